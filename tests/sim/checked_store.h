@@ -1,5 +1,6 @@
-// sim::CheckedStore: a store of one simulated member, in memory and, as of its last flush, on the
-// simulated disk. Every batch is held against the History first.
+// CheckedStore wraps the storage backend of a simulated member. It passes every write batch to the
+// History, which compares the batch with those of the other members. It also makes reads fail while
+// the simulated disk is unreadable.
 #pragma once
 
 #include <functional>
@@ -12,7 +13,7 @@
 
 namespace mainstay::sim {
 
-// An iterator whose first read has failed.
+// An empty iterator that reports an I/O error.
 class FailedIterator : public backend::Iterator {
  public:
   explicit FailedIterator(Status status) : status_(std::move(status)) {}
@@ -29,8 +30,8 @@ class FailedIterator : public backend::Iterator {
 
 class CheckedStore : public backend::Backend {
  public:
-  // `powered`: nothing counts that a machine does after its power has gone.
-  // `read_disk` stands for the disk access that each read of a real store may need.
+  // `powered` reports whether the machine has power. Writes after a power loss are not checked.
+  // `read_disk` is called before each read and returns the error that a real disk read would get.
   CheckedStore(std::unique_ptr<backend::Backend> inner,
                History& history,
                History::Replica replica,

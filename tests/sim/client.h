@@ -1,5 +1,5 @@
-// Simulated clients: each does one thing after another, moves to another member when one fails it,
-// and checks every answer.
+// The simulated clients, which generate the workload of a run. Each client sends one request at a
+// time and checks every response against the History. After a failure it picks a random member.
 #pragma once
 
 #include <cstdint>
@@ -13,6 +13,7 @@
 
 namespace mainstay::sim {
 
+// The parts of a run that all clients share.
 struct ClientContext {
   World& world;
   ClientNetwork& client_network;
@@ -20,31 +21,33 @@ struct ClientContext {
   ClientChecker& checker;
   LoadPattern& load;
   int members;
-  int64_t clock_error_ppm = 0;        // of any member's clock
-  size_t fragment_bytes = 2'000'000;  // of a watch message, where a client allows fragments
+  int64_t clock_error_ppm = 0;  // The largest clock drift of any member.
+  size_t fragment_bytes = 2'000'000;  // The size at which watch responses are fragmented.
 };
 
+// The base class of all clients. It calls Next() repeatedly, with a random pause between calls.
 class Client {
  public:
   Client(ClientContext context, Span pause_max) : c_(context), pause_max_(pause_max) {}
   virtual ~Client() = default;
   void Start() { Pause(); }
-  // Ends after what is under way.
+  // Stops the client once its current operation has finished.
   void Stop() { stopped_ = true; }
-  // Answers that were a success.
+  // Returns the number of operations that have succeeded.
   uint64_t successes() const { return successes_; }
   virtual std::string_view name() const = 0;
-  // The cluster is whole, nobody writes, and time has passed: nothing may be missing now.
+  // Runs the client's final checks. It is called after all faults have been healed and the cluster
+  // has been idle for a while.
   virtual void CheckSettled() {}
 
  protected:
-  // Begins the next thing; it ends with Done() or Failed().
+  // Starts the next operation. The operation must finish by calling Done() or Failed().
   virtual void Next() = 0;
   void Done() {
     ++successes_;
     Pause();
   }
-  // Another member may do better.
+  // Finishes a failed operation and picks a random member for the next one.
   void Failed() {
     node_ = AnyNode();
     Pause();
@@ -53,7 +56,7 @@ class Client {
   int AnyNode() const {
     return static_cast<int>(c_.world.random().Below(static_cast<uint64_t>(c_.members)));
   }
-  // How long to wait before the next thing.
+  // Returns how long to wait before the next operation.
   virtual Span NextPause() { return c_.load.Pause(pause_max_); }
 
   static constexpr Span kClientTimeout = std::chrono::seconds(10);
@@ -73,17 +76,19 @@ class Client {
   uint64_t successes_ = 0;
 };
 
-// Puts, deletes and reads of few keys, as an etcd client that knows nothing of transactions.
+// Returns a client that puts, deletes and reads a small set of keys.
 std::unique_ptr<Client> NewKvClient(ClientContext context, Span pause_max);
-// Reads an object, writes it back if nobody else did meanwhile, and lists: a kube-apiserver.
+// Returns a client that acts like a kube-apiserver. It lists objects, reads pages, and writes with
+// transactions that compare the mod revision.
 std::unique_ptr<Client> NewObjectClient(ClientContext context, Span pause_max);
-// Lists and watches, from member to member.
+// Returns a client that lists keys and then watches them, reconnecting to random members.
 std::unique_ptr<Client> NewWatchClient(ClientContext context, Span pause_max);
-// Holds a lease with a key on it, and then does not.
+// Returns a client that attaches a key to a lease, renews the lease, and later revokes or abandons
+// it.
 std::unique_ptr<Client> NewLeaseClient(ClientContext context);
-// Compares the hashes of members at one revision, while others write.
+// Returns a client that compares the members' HashKV results for one revision.
 std::unique_ptr<Client> NewAuditor(ClientContext context, Span pause_max);
-// Moves the compaction watermark to a little behind the newest revision.
+// Returns a client that compacts the store to a recent revision.
 std::unique_ptr<Client> NewCompactor(ClientContext context, Span pause_max);
 
 }  // namespace mainstay::sim

@@ -50,7 +50,7 @@ void ClientChecker::OnCommit(int64_t revision, const Commit& commit) {
     }
     Write& write = writes_[*number];
     if (write.revision != 0) {
-      world_.Violation(fmt::format("write {} was carried out twice: revisions {} and {}", *number,
+      world_.Violation(fmt::format("write {} was applied twice: revisions {} and {}", *number,
                                    write.revision, revision));
     } else if (write.refused) {
       world_.Violation(
@@ -63,7 +63,7 @@ void ClientChecker::OnCommit(int64_t revision, const Commit& commit) {
 void ClientChecker::CheckFresh(std::string_view what, const Response& response, int64_t seen_before) {
   if (response.revision < seen_before) {
     world_.Violation(fmt::format(
-        "{} through member {} is stale: revision {}, but {} was known before it was asked", what,
+        "{} through member {} is stale: revision {}, but {} was seen before the request", what,
         response.node, response.revision, seen_before));
   }
   CheckKnown(what, response);
@@ -72,7 +72,7 @@ void ClientChecker::CheckFresh(std::string_view what, const Response& response, 
 bool ClientChecker::CheckKnown(std::string_view what, const Response& response) {
   if (response.revision > history_.revision()) {
     world_.Violation(
-        fmt::format("{} through member {} names revision {}, which nobody has committed", what,
+        fmt::format("{} through member {} reports revision {}, which is not committed", what,
                     response.node, response.revision));
     return false;
   }
@@ -103,8 +103,8 @@ void ClientChecker::CheckRange(
   }
   if (!same) {
     world_.Violation(
-        fmt::format("member {} answers a range of '{}' at revision {} with {} of {} keys, which is "
-                    "not what is there: {} of {}",
+        fmt::format("member {} returns a wrong range of '{}' at revision {}: {} of {} keys, "
+                    "expected {} of {}",
                     response.node, key, at, kvs.size(), response.range.count, shown, expected.size()));
   }
 }

@@ -1,9 +1,11 @@
-// sim::Ledger: what clients have asked for and been told, held against the History.
+// ClientChecker compares what the simulated clients observe with the History.
 //
-// Checks  Every value names the write that made it: a write is in the history once at most, and
-// never
-//         when it was refused. Whoever asks for a linearizable answer must get one that is as new
-//         as all that anybody had seen when he asked.
+// Every written value carries a unique number. The checker uses it to verify that a write is
+// applied at most once, and that a refused write is never applied.
+//
+// The checker also verifies linearizability. Revisions already order all writes, so no search is
+// needed. A linearizable response must be at least as new as every revision that any client had
+// seen when the request was sent.
 #pragma once
 
 #include <cstdint>
@@ -22,29 +24,33 @@ class ClientChecker {
  public:
   ClientChecker(World& world, History& history);
 
-  // A value that no other write has, of about `size` bytes.
+  // Returns a unique value, padded to `size` bytes.
   std::string NewValue(size_t size);
-  // The write with this value was refused: it must never be seen.
+  // Records that the write of `value` was refused. It is a violation if the write is ever applied.
   void Refused(std::string_view value);
 
-  // The newest revision that some client knows of.
+  // Returns the newest revision that any client has seen.
   int64_t seen() const { return seen_; }
-  // A linearizable answer of `revision` to a question asked when `seen_before` was known.
+  // Checks that a linearizable response is not older than `seen_before`, the result of seen() when
+  // the request was sent. `what` names the operation in a violation message.
   void CheckFresh(std::string_view what, const Response& response, int64_t seen_before);
-  // False, and a violation: the answer names a revision that the history does not have.
+  // Checks that the response's revision has been committed, and advances seen(). Returns false if
+  // the check fails.
   bool CheckKnown(std::string_view what, const Response& response);
-  // The records found are those of the history at `at`.
+  // Checks that a range response matches the History at revision `at`. A `limit` of 0 means no
+  // limit.
   void CheckRange(
       std::string_view key, std::string_view end, int64_t at, int64_t limit, const Response& response);
+  // Returns true if the encoded key-value `record` equals `version`.
   bool Same(const Buffer& record, const History::Version& version) const;
 
-  // Writes acknowledged: what a run was good for.
+  // Counts of acknowledged writes and checked reads, for the summary of a run.
   uint64_t acknowledged = 0;
   uint64_t reads = 0;
 
  private:
   struct Write {
-    int64_t revision = 0;  // 0 = not seen
+    int64_t revision = 0;  // Zero until the write has been applied.
     bool refused = false;
   };
   void OnCommit(int64_t revision, const Commit& commit);

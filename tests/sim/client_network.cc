@@ -47,7 +47,7 @@ void ClientNetwork::Begin(int node,
   });
 }
 
-// What waited while the member stood still comes in the order in which it arrived.
+// Requests that arrive during a pause run when the process resumes.
 void ClientNetwork::WhenAwake(int node, Span after, std::function<void()> what) {
   world_.After(after, [this, node, what = std::move(what)]() mutable {
     Node& at = *nodes_[static_cast<size_t>(node)];
@@ -83,7 +83,8 @@ void ClientNetwork::Complete(uint64_t call, Response response) {
   }
 }
 
-// The process ends: its connections are reset, or nobody hears of it.
+// Called when a member's process exits. If `reset` is true, its pending calls fail promptly, as
+// after a TCP reset. Otherwise they time out.
 void ClientNetwork::OnProcessExit(int node, bool reset) {
   if (!reset) {
     return;
@@ -101,7 +102,7 @@ server::Responder ClientNetwork::ResponderOf(uint64_t call, bool barrier) {
   });
 }
 
-// On a task of the member: what goes on, goes on elsewhere.
+// Runs on one of the member's tasks, so any further work is scheduled as a separate event.
 void ClientNetwork::OnReply(uint64_t call, server::Reply&& reply, bool barrier) {
   const auto found = calls_.find(call);
   if (found == calls_.end() || Serving(found->second.node, found->second.incarnation) == nullptr) {
@@ -155,10 +156,10 @@ void ClientNetwork::ServeRange(uint64_t call) {
   MS_CHECK(mvcc::DecodeRange(found->second.request, &range));
   StatusOr<ErrorOr<mvcc::RangeResult>> result = server->View().Range(range);
   if (IsTransientDiskError(Message(result.status()))) {
-    return Respond(call, {.error = Error::kStoreFault});  // Unavailable, as for a real client
+    return Respond(call, {.error = Error::kStoreFault});  // A real client gets Unavailable too.
   }
   if (!result.ok()) {
-    return world_.Violation("a range met a broken store: " + std::string(Message(result.status())));
+    return world_.Violation("a range failed with a store error: " + std::string(Message(result.status())));
   }
   Response response{.error = result->error()};
   if (result->ok()) {

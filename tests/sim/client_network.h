@@ -1,7 +1,9 @@
-// sim::Gate: what clients see of the cluster: calls to one member each, over a network that may
-// lose the answer. Does what rpc's handlers do between the wire and server::Server.
+// ClientNetwork carries requests from simulated clients to members, and responses back. It adds
+// delays and can lose either message. It replaces gRPC and the handlers in src/api/rpc, and calls
+// server::Server directly.
 //
-// Threads  One. No callback comes from inside the call that asked for it.
+// Threads     Everything runs on the simulator's only thread. A callback never runs inside the call
+//             that registered it.
 #pragma once
 
 #include <cstdint>
@@ -20,14 +22,15 @@
 
 namespace mainstay::sim {
 
+// The result of a client request.
 struct Response {
-  // kLost: the connection broke or the client gave up; the request may have been carried out, or
-  // may yet be. kRefused: nobody took it.
+  // kLost means that the connection broke or the request timed out, so the request may have been
+  // applied or may still be. kRefused means that no member accepted the request.
   enum class Outcome : uint8_t { kResponded, kRefused, kLost };
   Outcome outcome = Outcome::kResponded;
   int node = 0;
   Error error = Error::kOk;
-  int64_t revision = 0;  // of the header
+  int64_t revision = 0;  // The revision in the response header.
   server::ReplyBody body = {};
   mvcc::RangeResult range = {};
   bool ok() const { return outcome == Outcome::kResponded && error == Error::kOk; }
@@ -39,9 +42,10 @@ class ClientNetwork {
 
   ClientNetwork(World& world, std::vector<std::unique_ptr<Node>>& nodes);
 
-  // `done` is called once, `patience` from now at the latest.
+  // Proposes an encoded write request through the member on `node`. As with all requests below,
+  // `done` is called exactly once, after `timeout` at the latest.
   void Write(int node, server::RequestKind kind, std::string request, Span timeout, Done done);
-  // `request`: an encoded RangeRequest.
+  // Reads from the member on `node`. `request` is an encoded RangeRequest.
   void Range(int node, std::string request, Span timeout, Done done);
   void KeepAlive(int node, LeaseId lease, Span timeout, Done done);
   void ChangeMembers(int node, server::MemberChange change, Span timeout, Done done);
@@ -53,10 +57,13 @@ class ClientNetwork {
     delay_max_ = max;
     lost_percent_ = lost_percent;
   }
+  // Returns a random one-way delay between a client and a member.
   Span Delay() { return world_.Between(delay_min_, delay_max_); }
-  // Null: it does not run, or does not serve clients yet.
+  // Returns the server on `node`, or null if it is not ready, has lost power or has restarted since
+  // `incarnation`.
   server::Server* Serving(int node, uint64_t incarnation) const;
-  // Runs `what` on a thread of the member that serves clients.
+  // Runs `what` after the delay `after`. If the member is paused then, `what` waits until it
+  // resumes.
   void WhenAwake(int node, Span after, std::function<void()> what);
   const Node& node(int number) const { return *nodes_[static_cast<size_t>(number)]; }
 
@@ -66,10 +73,10 @@ class ClientNetwork {
     uint64_t incarnation;
     Done done;
     Span timeout;
-    std::string request;  // of a range: its bytes
+    std::string request;  // The encoded request, for writes and ranges.
   };
-  // Reaches the member after a while: `start` gets the server, or the call is refused. Learners
-  // take some calls only.
+  // Delivers a request after a network delay and calls `start` with the server. The request is
+  // refused if the member is not serving, or if it is a learner and `also_by_learner` is false.
   void Begin(int node,
              bool also_by_learner,
              Span timeout,
@@ -79,7 +86,7 @@ class ClientNetwork {
   server::Responder ResponderOf(uint64_t call, bool barrier = false);
   void OnReply(uint64_t call, server::Reply&& reply, bool barrier);
   void ServeRange(uint64_t call);
-  // The answer leaves the member.
+  // Sends a response from the member to the client. The network may lose it.
   void Respond(uint64_t call, Response response);
   void Refuse(uint64_t call, Error error);
   void Complete(uint64_t call, Response response);
@@ -87,7 +94,9 @@ class ClientNetwork {
 
   World& world_;
   std::vector<std::unique_ptr<Node>>& nodes_;
-  uint64_t refusable_ = 0;  // an answer to this call means that it was never taken
+  // The call that is being passed to the server. A synchronous reply to it means that the server
+  // did not accept the request.
+  uint64_t refusable_ = 0;
   uint64_t next_call_ = 1;
   std::map<uint64_t, Call> calls_;
   Span delay_min_ = std::chrono::microseconds(50);

@@ -14,7 +14,7 @@ Cluster::Cluster(uint64_t seed, ClusterOptions options)
       network(world,
               options.quality,
               [this, one_history = options.one_history](int from, const raft::Message& message) {
-                // An OldMember has a number beyond those of the cluster.
+                // Ignore messages from an OldMember, whose node number lies outside the cluster.
                 if (one_history && static_cast<size_t>(from) < nodes.size()) {
                   CheckMessage(from, message);
                 }
@@ -22,7 +22,8 @@ Cluster::Cluster(uint64_t seed, ClusterOptions options)
       nodes(MakeNodes(options)),
       client_network(world, nodes) {}
 
-// Members answer what still waits when they end: whoever asked must be there.
+// A member fails its pending requests when it stops. So the members must stop before the
+// ClientNetwork that receives those responses is destroyed.
 Cluster::~Cluster() {
   for (const std::unique_ptr<Node>& node : nodes) {
     if (node->running()) {
@@ -80,7 +81,7 @@ int Cluster::Leader() const {
 void Cluster::CheckMessage(int from, const raft::Message& message) {
   using enum raft::MessageType;
   if (message.term == Term(0)) {
-    return;  // a store for one who lost its own: whoever sends it need not lead
+    return;  // A snapshot that repairs a lost store has no term, and a follower may send it.
   }
   if (message.type == kApp || message.type == kHeartbeat || message.type == kSnap) {
     const auto [leader, is_new] = leaders_.emplace(message.term, message.from);

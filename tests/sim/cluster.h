@@ -1,5 +1,6 @@
-// sim::Cluster: members, their network and what they have committed: one simulated run without its
-// clients and faults.
+// Cluster assembles a simulated cluster: the members, their networks and the History of what they
+// have committed. It has no clients and injects no faults. run.cc adds those, and some tests drive
+// a Cluster directly.
 #pragma once
 
 #include <cstdint>
@@ -15,19 +16,23 @@
 
 namespace mainstay::sim {
 
+// The performance characteristics of one simulated machine.
 struct Machine {
   Latencies latencies;
-  int64_t drift_ppm = 0;  // of its clock
+  int64_t drift_ppm = 0;  // Clock drift in parts per million.
 };
 
 struct ClusterOptions {
-  ClusterOptions() { server.wal_segment_bytes = 256 << 10; }  // segments end often, and cost little
+  // Small WAL segments are cheap to create and make rotation frequent.
+  ClusterOptions() { server.wal_segment_bytes = 256 << 10; }
   int members = 3;
-  std::vector<Machine> machines;  // of the first members; the others' are as usual
+  std::vector<Machine> machines;  // Members beyond the end of this list get a default Machine.
   NetworkQuality quality;
-  // False for a test that restores the cluster. Stores and elections are then not compared.
+  // Whether the cluster keeps one history throughout. A test that restores a snapshot sets this to
+  // false, which turns off the comparison of stores and the election checks.
   bool one_history = true;
-  server::Options server;  // of every member, but for its name, directory and URLs
+  // The options of every member. Cluster fills in the name, the data directory and the URLs.
+  server::Options server;
 };
 
 class Cluster {
@@ -35,9 +40,9 @@ class Cluster {
   Cluster(uint64_t seed, ClusterOptions options);
   ~Cluster();
 
-  // Starts every member that does not run. A start that fails is a violation.
+  // Starts every stopped member that is not marked absent. A failed startup is a violation.
   void StartAll();
-  // The member that others follow; -1: none is known to a majority.
+  // Returns the number of the node that a majority regards as leader, or -1 if there is none.
   int Leader() const;
 
   World world;
@@ -47,12 +52,13 @@ class Cluster {
   ClientNetwork client_network;
 
  private:
-  // What no member may ever say, whatever the faults.
+  // Checks a sent Raft message: a term has at most one leader, and a member votes at most once in a
+  // term.
   void CheckMessage(int from, const raft::Message& message);
   std::vector<std::unique_ptr<Node>> MakeNodes(const ClusterOptions& options);
 
-  std::map<Term, MemberId> leaders_;                     // who leads in each term
-  std::map<std::pair<MemberId, Term>, MemberId> votes_;  // whom each member elected
+  std::map<Term, MemberId> leaders_;  // The leader of each term.
+  std::map<std::pair<MemberId, Term>, MemberId> votes_;  // The vote of each member in each term.
 };
 
 }  // namespace mainstay::sim

@@ -1,3 +1,5 @@
+// Directed tests on a simulated cluster. They cover basic service, the size of the WAL, the strict
+// reconfiguration check, and the determinism of the simulator.
 #include "tests/sim/cluster.h"
 
 #include <gtest/gtest.h>
@@ -25,7 +27,7 @@ std::string RangeRequest(std::string_view key) {
   return out;
 }
 
-TEST(Cluster, ThreeMembersElectALeaderAndServeThroughEachOfThem) {
+TEST(Cluster, ThreeMembersElectALeaderAndEachServesRequests) {
   Cluster cluster(1, {});
   cluster.StartAll();
   cluster.world.RunFor(seconds(10));
@@ -46,7 +48,7 @@ TEST(Cluster, ThreeMembersElectALeaderAndServeThroughEachOfThem) {
     EXPECT_TRUE(put.ok()) << put.node << " " << static_cast<int>(put.error);
   }
   EXPECT_EQ(cluster.history.revision(), 4);
-  // Each member reads what was written through another.
+  // Each member must see the key that was written through another member.
   std::vector<Response> reads;
   for (int node = 0; node < 3; ++node) {
     cluster.client_network.Range(node, RangeRequest("k" + std::to_string((node + 1) % 3)), seconds(5),
@@ -61,15 +63,16 @@ TEST(Cluster, ThreeMembersElectALeaderAndServeThroughEachOfThem) {
   }
 }
 
-// Entries of a quarter of a segment, far fewer than --snapshot-count. The WAL must stay within
-// --max-wals segments and the one that is being filled.
+// These tests write entries that fill a quarter of a WAL segment each, but far fewer entries than
+// --snapshot-count. The WAL must still stay within --max-wals segments plus the active segment.
 class WalSizeTest : public ::testing::Test {
  protected:
   WalSizeTest() {
     cluster_.StartAll();
     cluster_.world.RunFor(seconds(10));
   }
-  // Returns the most segments that the leader had. The time is too short for a periodic flush.
+  // Sends `request` `count` times and returns the leader's highest number of WAL segments. The
+  // writes finish too soon for a periodic flush to help.
   size_t Write(int count, server::RequestKind kind, const std::string& request) {
     const int leader = cluster_.Leader();
     size_t most = 0;
@@ -95,7 +98,7 @@ class WalSizeTest : public ::testing::Test {
   Cluster cluster_{1, {}};
 };
 
-TEST_F(WalSizeTest, LargeValuesDoNotGrowItWhileAFollowerIsDown) {
+TEST_F(WalSizeTest, StaysBoundedWithLargeValuesWhileAFollowerIsDown) {
   Node& follower = Follower();
   follower.Stop();
   EXPECT_LE(Put(100), 6U);
@@ -104,11 +107,11 @@ TEST_F(WalSizeTest, LargeValuesDoNotGrowItWhileAFollowerIsDown) {
   EXPECT_EQ(follower.server().GetStatus().revision, cluster_.history.revision());
 }
 
-TEST_F(WalSizeTest, LargeRequestsWithoutEffectDoNotGrowIt) {
+TEST_F(WalSizeTest, StaysBoundedWithLargeNoOpRequests) {
   EXPECT_LE(Write(100, server::RequestKind::kDeleteRange, RangeRequest(large_)), 6U);
 }
 
-TEST_F(WalSizeTest, FrequentRestartsDoNotGrowIt) {
+TEST_F(WalSizeTest, StaysBoundedWithFrequentRestarts) {
   Node& follower = Follower();
   for (int i = 0; i < 40; ++i) {
     Put(1);
@@ -119,10 +122,10 @@ TEST_F(WalSizeTest, FrequentRestartsDoNotGrowIt) {
   EXPECT_LE(Segments(follower), 6U);
 }
 
-TEST_F(WalSizeTest, MemberStartsOnADiskWithoutAFreeByte) {
+TEST_F(WalSizeTest, MemberStartsOnACompletelyFullDisk) {
   Node& follower = Follower();
   follower.Stop();
-  // A leftover spare segment would make room by itself.
+  // Remove the spare WAL segment, because the member would delete it to free space.
   ASSERT_TRUE(follower.disk().RemoveTree(follower.member_dir() + "/wal/next.tmp").ok());
   constexpr uint64_t kLarge = uint64_t{1} << 40;
   follower.disk().SetCapacity(kLarge);
@@ -132,7 +135,8 @@ TEST_F(WalSizeTest, MemberStartsOnADiskWithoutAFreeByte) {
   EXPECT_TRUE(follower.ready());
 }
 
-// Returns the first violation of a few runs in which members freeze during membership changes.
+// Runs a few seeds in which members are paused during membership changes. Returns the first
+// violation, or an empty string if there is none.
 std::string FirstViolationWithFrozenMembers(bool strict_reconfig_check) {
   for (uint64_t seed = 1; seed <= 4; ++seed) {
     ClusterOptions options;
@@ -151,7 +155,7 @@ std::string FirstViolationWithFrozenMembers(bool strict_reconfig_check) {
   return "";
 }
 
-TEST(Cluster, OnlyTheStrictCheckKeepsChangesFromDestroyingTheQuorum) {
+TEST(Cluster, StrictReconfigCheckPreventsQuorumLoss) {
   EXPECT_EQ(FirstViolationWithFrozenMembers(true), "");
   const std::string found = FirstViolationWithFrozenMembers(false);
   EXPECT_NE(found.find("an accepted membership change leaves"), std::string::npos) << found;
@@ -169,7 +173,7 @@ uint64_t TraceOf(uint64_t seed) {
   return cluster.world.trace();
 }
 
-TEST(Cluster, OneSeedIsOneRun) {
+TEST(Cluster, SameSeedProducesSameTrace) {
   const uint64_t first = TraceOf(7);
   EXPECT_EQ(TraceOf(7), first);
   EXPECT_NE(TraceOf(8), first);

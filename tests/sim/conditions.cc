@@ -25,7 +25,7 @@ class Dice {
 
 void DrawSettings(Dice& dice, server::Options* out) {
   if (dice.Chance(50)) {
-    // Whoever misses a moment needs a snapshot.
+    // Keep the Raft log short, so that even a briefly absent follower needs a snapshot.
     out->snapshot_count = 20;
     out->snapshot_catchup_entries = 5;
   }
@@ -36,20 +36,21 @@ void DrawSettings(Dice& dice, server::Options* out) {
     out->compact_hash_check_time = seconds(5);
   }
   if (dice.Chance(50)) {
-    // Some entries in one message to a follower; and a single one.
+    // Limit each append message to a single entry or to a few entries.
     out->append_bytes_max = dice.Chance(50) ? 1 : 1000;
   }
   if (dice.Chance(50)) {
     out->watch_log_bytes = 1000;
     out->watch_chunk_bytes = 1000;
   }
-  // Small enough for the stalled readers of a short run to reach.
+  // These budgets are small enough for the stalled readers of a short run to exceed them.
   out->held_view_bytes_max = 8 << 10;
   out->reader_growth_bytes_max = 4 << 10;
   out->lease_checkpoint = dice.Chance(30);
 }
 
-// Some disks are old, some clocks are off: by what a bad quartz does, or by one percent.
+// Gives some machines a slow disk or a drifting clock. The drift is usually within 200 ppm, like
+// that of a poor quartz oscillator, and occasionally within 1 %.
 void DrawMachines(Dice& dice, int members, Conditions* out) {
   out->cluster.machines.clear();
   for (int i = 0; i < members; ++i) {
@@ -66,7 +67,8 @@ void DrawMachines(Dice& dice, int members, Conditions* out) {
   }
 }
 
-// Streams that keep their order, as in production; or a network that keeps to nothing.
+// In a quarter of the runs, the network reorders, duplicates and delays messages. In the others it
+// delivers them in order, as TCP does.
 void DrawNetwork(Dice& dice, NetworkQuality* out) {
   if (dice.Chance(25)) {
     out->ordered = false;
@@ -76,8 +78,8 @@ void DrawNetwork(Dice& dice, NetworkQuality* out) {
   }
 }
 
-// Single faults, storms in which the next comes before the last is over, or sieges: never more than
-// a bare majority, and the worst moment for whoever falls.
+// Chooses one of three schedules: frequent overlapping faults (30 % of runs), only the
+// minimal-quorum fault "siege" (40 %), or occasional single faults (30 %).
 void DrawFaultSchedule(Dice& dice, const RunOptions& options, FaultOptions* out) {
   out->only = options.faults;
   const int64_t schedule = dice.Between(0, 99);

@@ -1,5 +1,5 @@
-// What is particular to one run, drawn from its seed: the members' settings and machines, and how
-// faults come. Small limits let what happens at their ends happen often.
+// Derives the parameters of a run from its seed: server options, machine speeds, network quality
+// and the fault schedule. Many limits are set very low so that a short run reaches them often.
 #pragma once
 
 #include "tests/sim/cluster.h"
@@ -11,11 +11,12 @@ namespace mainstay::sim {
 struct Conditions {
   ClusterOptions cluster;
   FaultOptions faults;
-  int64_t clock_error_ppm = 0;  // of the worst clock
-  size_t fragment_bytes = 0;    // of a watch message
-  Span client_pause_max{0};     // between two requests of a client when it is busy
+  int64_t clock_error_ppm = 0;  // The largest clock drift of any member.
+  size_t fragment_bytes = 0;  // The size at which watch responses are fragmented.
+  Span client_pause_max{0};  // The longest pause between a client's requests in a busy period.
 };
 
+// Returns the conditions for `options.seed`. The same options always give the same conditions.
 Conditions DrawConditions(const RunOptions& options);
 
 }  // namespace mainstay::sim

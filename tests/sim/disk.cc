@@ -42,8 +42,8 @@ struct Disk::Inode {
   };
   std::string durable;
   std::string current;
-  std::vector<Write> pending;   // since the last sync
-  std::vector<uint64_t> sizes;  // that the file had since the last sync
+  std::vector<Write> pending;  // The writes since the last sync.
+  std::vector<uint64_t> sizes;  // Every size that the file has had since the last sync.
   bool unreadable = false;
 
   void Put(uint64_t offset, std::string_view bytes) {
@@ -60,7 +60,7 @@ struct Disk::Inode {
 
   void Resize(uint64_t size) {
     if (size < current.size()) {
-      // What is cut off reads as zeros if the file grows again.
+      // Record the truncated range as zeros, which a reader sees if the file grows again.
       pending.push_back({size, std::string(current.size() - size, '\0')});
     }
     current.resize(size);
@@ -85,7 +85,8 @@ struct Disk::Inode {
     sizes.clear();
   }
 
-  // Each sector takes one of the states that it had.
+  // Simulates a power loss. The file gets one of the sizes that it has had since the last sync, and
+  // each sector keeps a random prefix of its pending writes.
   void LoseAtRandom(Random& random) {
     sizes.push_back(durable.size());
     const uint64_t size = sizes[random.Below(sizes.size())];
@@ -116,8 +117,8 @@ struct Disk::Inode {
   }
 };
 
-// One change of a directory that is not durable yet. `from` is empty for a creation, `to` for a
-// removal; `inode` is null where a directory is renamed.
+// A directory change that has not been synced yet. `from` is empty for a creation, and `to` is
+// empty for a removal. `inode` is null when a directory is renamed.
 struct Disk::DirChange {
   std::string dir;
   std::string from;
@@ -176,8 +177,8 @@ class SimFile : public File {
     MS_RETURN_IF_ERROR(disk_.Alive(epoch_));
     const bool fits = Fits(offset + bytes.size());
     const Status status = disk_.Step();
-    // The write under which the power goes has reached the cache: some of its sectors may be on the
-    // disk.
+    // A write that the power loss interrupts still counts as pending, so some of its sectors may
+    // reach the disk.
     if (fits && (status.ok() || disk_.off_)) {
       inode_->Put(offset, bytes);
     }

@@ -1,16 +1,16 @@
-// A disk in memory that loses power: what was not synced may be lost, torn or reordered, what was
-// synced stays.
+// Disk is an in-memory file system that simulates power loss and disk faults. Synced data survives
+// a power loss. Unsynced data may be lost, torn or reordered.
 //
-// Role        Stands in env's FileSystem. A test runs production code on it, cuts the power at a
-//             chosen operation, calls PowerOn(), and runs recovery on what is left.
-// Model       Sectors of kSectorBytes are written whole or not at all, in any order. Data is
-//             durable after DataSync() of its file. A creation, a rename or a removal is durable
-//             after SyncDir() of its directory; before that a crash keeps a prefix of them, as a
-//             journal does. A rename is atomic.
-// Faults      PowerOffAt(), FailAt(), SetCapacity(), Damage(). Operations that change something are
-//             numbered from 1 in the order in which they come: steps().
-// Threads     Any: one lock. Runs are repeatable if the caller's order of calls is.
-// Errors      After the power went every call returns Unavailable("power is off").
+// Role        Disk implements FileSystem. A test runs production code on it, cuts the power at a
+//             chosen operation, calls PowerOn(), and then runs recovery on the surviving data.
+// Invariants  I1 Each sector of kSectorBytes is written atomically, but sectors reach the disk in
+//                any order.
+//             I2 File data is durable after DataSync() on the file.
+//             I3 A creation, rename or removal is durable after SyncDir() on its directory. A crash
+//                preserves a prefix of the unsynced directory changes, as a journaling file system
+//                does. A rename is atomic.
+// Threads     All methods are thread-safe. A run is repeatable if the calls come in the same order.
+// Errors      While the power is off, file operations return Unavailable("power is off").
 #pragma once
 
 #include <cstdint>
@@ -30,20 +30,21 @@ namespace mainstay::sim {
 
 inline constexpr uint64_t kSectorBytes = 512;
 
+// Selects how much unsynced data survives a power loss.
 enum class Survival : uint8_t {
-  kNothing,     // only what was synced
-  kEverything,  // all that was written, as a killed process leaves it
-  kRandom,      // each sector in one of the states it had since the last sync
+  kNothing,  // Only synced data survives.
+  kEverything,  // All written data survives, as it does when a process is killed.
+  kRandom,  // Each sector reverts to any state that it has had since the last sync.
 };
 
-// What can happen to a file that was synced.
+// The ways in which Damage() can corrupt a synced file.
 enum class DamageKind : uint8_t {
-  kFlipped,  // one bit
-  kZeroed,   // up to eight sectors in a row
-  kStale,    // a sector is as before its last write, or holds what belongs elsewhere
-  kCut,      // at any byte
+  kFlipped,  // One bit is flipped.
+  kZeroed,  // Up to eight consecutive sectors are zeroed.
+  kStale,  // A sector loses its last write, or holds a copy of an earlier sector.
+  kCut,  // The file is truncated at a random offset.
   kRemoved,
-  kUnreadable,  // it cannot be opened any more
+  kUnreadable,  // Opening the file fails with an I/O error.
 };
 inline constexpr uint64_t kDamageKindCount = 6;
 
@@ -63,36 +64,40 @@ class Disk : public FileSystem {
   Status SyncDir(const std::string& dir) override;
   StatusOr<std::unique_ptr<FileLock>> Lock(const std::string& path) override;
 
-  // Operations so far that change something or make it durable.
+  // Returns the number of steps so far. A step is an operation that modifies or syncs a file or a
+  // directory. Steps are numbered from 1.
   uint64_t steps() const;
-  // The power goes while step `step` runs: a write or a directory change may or may not reach the
-  // disk, a sync does not complete. 0: never.
+  // Cuts the power during step `step`. An interrupted write or directory change may or may not
+  // reach the disk, and an interrupted sync has no effect. Passing 0 cancels the power cut.
   void PowerOffAt(uint64_t step);
   void PowerOff();
   bool powered() const;
-  // What the disk holds after power came back. Files open from before stay dead. Locks are gone.
+  // Restores the power and discards unsynced data according to `survival`. Files that were open
+  // before remain unusable, and all file locks are released.
   void PowerOn(Survival survival, Random& random);
-  // Step `step` alone returns `status` and does nothing.
+  // Makes step `step` fail with `status` and have no effect. Other steps are unaffected.
   void FailAt(uint64_t step, Status status);
   // While `fails(path)` returns true, reading, opening and listing that path fail with EIO, and
-  // Exists() returns false. No byte changes.
+  // Exists() returns false. The stored data does not change.
   void FailReadsWhile(std::function<bool(const std::string& path)> fails);
   // Returns the error that a read of `path` would get from FailReadsWhile() now, or OK.
   Status TryRead(const std::string& path);
-  // Operations so far that the disk refused, for one of these reasons.
+  // Returns how many operations have failed because of FailAt(), FailReadsWhile() or a full disk.
   uint64_t refusals() const;
-  // Bytes that all files together may hold; a write beyond it is ResourceExhausted "no space left
-  // on device".
+  // Limits the total size of all files. A write that exceeds the limit fails with ResourceExhausted
+  // ("no space left on device").
   void SetCapacity(uint64_t bytes);
 
-  // Hits the part of the file that is in use. REQUIRES: the file exists and has no unsynced change.
+  // Corrupts the file at a random offset before its trailing zeros.
+  // REQUIRES: the file exists and has no unsynced changes.
   void Damage(const std::string& path, DamageKind kind, Random& random);
-  // The paths of all files below `dir`.
+  // Returns the paths of all files under `dir`, including those in subdirectories.
   std::vector<std::string> FilesBelow(const std::string& dir) const;
-  // Rot: changes durable and current content alike. REQUIRES: the byte exists.
+  // Flips one bit in both the synced and the current content. REQUIRES: the byte exists.
   void FlipBit(const std::string& path, uint64_t byte, int bit);
-  // The content as a reader sees it now. REQUIRES: the file exists.
+  // Returns the current content of a file, including unsynced writes. REQUIRES: the file exists.
   std::string Content(const std::string& path) const;
+  // Creates or replaces a file durably, without counting a step.
   void SetContent(const std::string& path, std::string bytes);
 
  private:
@@ -117,7 +122,7 @@ class Disk : public FileSystem {
   uint64_t steps_ ABSL_GUARDED_BY(mu_) = 0;
   uint64_t refusals_ ABSL_GUARDED_BY(mu_) = 0;
   uint64_t power_off_at_ ABSL_GUARDED_BY(mu_) = 0;
-  uint64_t epoch_ ABSL_GUARDED_BY(mu_) = 1;  // counts starts of the machine
+  uint64_t epoch_ ABSL_GUARDED_BY(mu_) = 1;  // Incremented by each PowerOn().
   bool off_ ABSL_GUARDED_BY(mu_) = false;
   uint64_t capacity_ ABSL_GUARDED_BY(mu_) = ~uint64_t{0};
   std::map<uint64_t, Status> failures_ ABSL_GUARDED_BY(mu_);

@@ -1,4 +1,5 @@
-// Disks that fail: a member may stop then, and must not lie.
+// Implements the disk faults of the Faults class: I/O errors, full disks and damaged files. A
+// member may exit when its disk fails, but it must never return wrong data.
 #include <algorithm>
 #include <string>
 #include <utility>
@@ -10,8 +11,8 @@
 
 namespace mainstay::sim {
 
-// One operation of the next few fails. If it is one on the log, the member gives up, and starts
-// again.
+// Makes one of a member's next 20 disk operations fail. If the operation belongs to the WAL, the
+// member exits and is restarted later.
 void Faults::FailDisk(Span length) {
   Node& node = AnyNode();
   if (!node.running()) {
@@ -22,8 +23,8 @@ void Faults::FailDisk(Span length) {
   StartLater(node, length);
 }
 
-// Reads fail for a while, on one member or on all at once, and some of these members restart
-// meanwhile. Errors that outlast DiskRetry can cost a member its store or its WAL.
+// Makes reads fail for a while, on one member or on all members, and restarts some of the affected
+// members meanwhile. If the errors outlast DiskRetry, a member may discard its store or its WAL.
 void Faults::FailReads(Span length) {
   if (DataIsMissing()) {
     return;
@@ -72,11 +73,12 @@ bool Faults::DataIsMissing() {
          (!old_members_.empty() && old_members_.back()->running());
 }
 
-// Ends a member whose files are to be damaged. It has to come back by itself, and to break no
-// promise on the way. Null: not now.
+// Stops a random member so that the caller can damage its files, and schedules its restart. The
+// member must then recover without help. Returns null if no member may lose data at the moment.
 Node* Faults::StopVictim(Span length) {
   Node& node = AnyNode();
-  // For a second after a change it has not noted yet whom to ask.
+  // A damaged member finds its peers through its saved copy of the member list. That copy lags for
+  // a second after a membership change, so skip the fault until the copy is current.
   membership::Cluster noted(membership::Cluster::Options{});
   if (!node.running() || DataIsMissing() || cluster_.nodes.size() < 3 ||
       !server::LoadMembersCopy(node.disk(), node.member_dir(), &noted).ok() ||
@@ -107,14 +109,14 @@ void Faults::DamageLog(Span length) {
   }
 }
 
-// The store, or any file.
+// Damages a file of the store or, less often, any file in the member directory.
 void Faults::DamageStore(Span length) {
   if (Node* node = StopVictim(length)) {
     DamageOneFile(*node, world_.Chance(60) ? node->store_dir() : node->member_dir());
   }
 }
 
-// The operator empties the directory and starts the member under its old id.
+// Simulates an operator who empties the data directory and restarts the member with its old ID.
 void Faults::EmptyDirectory(Span length) {
   if (Node* node = StopVictim(length)) {
     server::JoinedCluster cluster{node->cluster_id(), node->id(), {}, /*served_before=*/true};

@@ -73,7 +73,7 @@ void Faults::Schedule() {
     if (ended_ || kinds_.empty()) {
       return;
     }
-    // Most of them wait until there is something to break.
+    // During a quiet period, usually postpone the fault until clients are active again.
     if (!load_.busy() && world_.Chance(90)) {
       return Schedule();
     }
@@ -96,7 +96,7 @@ void Faults::End() {
     node->disk().PowerOffAt(0);
     node->FailReads(Span(0));
     node->disk().SetCapacity(~uint64_t{0});
-    // A failure that waits for its operation (FailDisk) is one of the next few.
+    // FailDisk() may have scheduled an error for one of the next 20 steps. Cancel it.
     for (uint64_t step = 1; step <= 20; ++step) {
       node->disk().FailAt(node->disk().steps() + step, absl::OkStatus());
     }
@@ -112,7 +112,7 @@ Survival Faults::AnySurvival() {
   return world_.Chance(30) ? Survival::kNothing : Survival::kRandom;
 }
 
-// Its disk is still full, or failed once more; or the power went again.
+// Returns true if an injected disk fault or a power loss explains why a startup failed.
 bool Faults::DiskFailed(Node& node, const Status& status) {
   return absl::IsResourceExhausted(status) || absl::IsInternal(status) ||
          IsTransientDiskError(Message(status)) || !node.disk().powered();
@@ -135,7 +135,7 @@ void Faults::StartLater(Node& node, Span after) {
   world_.After(after, [this, &node] { StartNow(node); });
 }
 
-// ---- processes and machines
+// ---- Process and machine faults
 
 void Faults::Kill(Span length) {
   if (Node& node = AnyNode(); node.running()) {
@@ -151,8 +151,8 @@ void Faults::StopGracefully(Span length) {
   }
 }
 
-// For longer than the others keep their log: stores are flushed once a minute at the latest, and
-// then it is released.
+// Stops a member for longer than the others retain their Raft log, so that it may need a snapshot.
+// Members flush their stores at least once a minute and then release old log entries.
 void Faults::StopForLong(Span length) {
   if (Node& node = AnyNode(); node.running()) {
     node.Stop();
@@ -167,7 +167,7 @@ void Faults::LosePower(Span length) {
   }
 }
 
-// In the middle of something that the disk does.
+// Cuts the power during one of a member's next 20 disk operations.
 void Faults::LosePowerInSync(Span length) {
   Node& node = AnyNode();
   if (!node.running()) {
@@ -217,7 +217,7 @@ void Faults::StallThreadOf(Node& node, Span length) {
   node.process().Stall(kTasks[world_.random().Below(std::size(kTasks))], world_.now() + length);
 }
 
-// Long enough for a compaction to pass the reader's revision.
+// The reader stalls for four times `length`, so that a compaction can pass its revision.
 void Faults::StallReader(Span length) {
   if (Node& node = AnyNode(); node.ready() && node.server().store_ok()) {
     StartStalledReader(world_, node, 4 * length);
@@ -229,7 +229,7 @@ void Faults::StepClock(Span) {
   AnyNode().clock().StepWall(world_.Chance(50) ? by : -by);
 }
 
-// ---- the network
+// ---- Network faults
 
 void Faults::CutOff(int alone) {
   for (const std::unique_ptr<Node>& node : cluster_.nodes) {
@@ -259,7 +259,7 @@ void Faults::CutOneWay(Span length) {
   world_.After(length, [this] { cluster_.network.HealAll(); });
 }
 
-// Any set of links: two halves, a ring, a bridge between strangers.
+// Cuts a random set of links in both directions. The result may be a full or a partial partition.
 void Faults::Split(Span length) {
   for (const std::unique_ptr<Node>& one : cluster_.nodes) {
     for (const std::unique_ptr<Node>& two : cluster_.nodes) {

@@ -1,9 +1,9 @@
-// sim::Faults: what goes wrong in a run: members die, stand still, lose power and each other.
+// Faults injects the failures of a simulated run: crashes, pauses, power loss, partitions, disk
+// errors and membership changes. docs/internals/simulator.md lists them all.
 //
-// Model  One fault after the other, each ending by itself after a while; several overlap when the
-// run's
-//        `pause_max` is short. What lies beyond a minority (all members lose power at once) happens
-//        too: then nothing is promised but that nothing is lost.
+// Faults start one after another at random times, and most end after a random duration. They
+// overlap when `pause_max` is short. Some faults affect a majority, such as a power loss on all
+// members. The cluster may then be unavailable, but it must not lose acknowledged writes.
 #pragma once
 
 #include <cstdint>
@@ -19,19 +19,22 @@
 namespace mainstay::sim {
 
 struct FaultOptions {
-  Span pause_max = std::chrono::seconds(20);  // between two faults
+  Span pause_max = std::chrono::seconds(20);  // The longest time between two faults.
+  // The longest duration of a fault.
   Span length_max = std::chrono::seconds(10);
-  std::vector<std::string> only = {};  // names; empty = all
+  std::vector<std::string> only = {};  // The names of the enabled faults. Empty enables all.
 };
 
 class Faults {
  public:
   Faults(Cluster& cluster, LoadPattern& load, FaultOptions options);
   void Start() { Schedule(); }
-  // No more faults; what is broken is mended now, and every member started.
+  // Stops injecting faults, heals the network and the disks, and starts all stopped members.
   void End();
+  // Returns the number of faults injected so far.
   uint64_t count() const { return count_; }
 
+  // Returns the fault names that --faults accepts.
   static std::vector<std::string_view> Names();
 
  private:
@@ -41,7 +44,9 @@ class Faults {
   };
   static const std::vector<Kind>& Kinds();
 
+  // Schedules the next fault.
   void Schedule();
+  // Each method from here to StartOldMember() injects one fault that lasts about `length`.
   void Kill(Span length);
   void StopGracefully(Span length);
   void StopForLong(Span length);
@@ -67,28 +72,32 @@ class Faults {
   Node* StopVictim(Span length);
   void DamageOneFile(Node& node, const std::string& dir);
   void DamageStore(Span length);
-  // Some member's data is gone for good and not back yet: what it acknowledged may lie with one
-  // other only, which must keep its own.
+  // Returns true while a member has lost data and has not recovered yet. An acknowledged write may
+  // then have only one copy, so no other member may lose data.
   bool DataIsMissing();
+  // Removes a random member from the cluster and adds a new member on the same machine.
   void Replace(Span length);
-  // As Replace(), but before each step another member may freeze.
+  // Like Replace(), but may pause another member for `length` before each step.
   void ReplaceWhileFreezing(Span length);
   void FreezeThen(absl::AnyInvocable<void()> step);
-  // Asks a member for the change, and checks that an accepted one leaves a quorum.
+  // Sends a membership change to a member. It is a violation if the cluster accepts a change that
+  // leaves it without a quorum of responsive voters.
   void ChangeMembers(int via, server::MemberChange change, ClientNetwork::Done done);
-  // Steps of Replace(): each goes on to the next when it has succeeded, and else tries again.
+  // The steps of Replace(). Each step retries until it succeeds and then starts the next step.
   void RemoveMember(MemberId id);
   void AddMember();
   void Join(const server::MembersResult& members);
   void Promote(MemberId id);
+  // Returns the number of a random node other than `than`.
   int OtherNode(int than);
 
-  // Sieges (quorum_faults.cc)
+  // Describes the Raft message that triggers the next partition of the minimal-quorum fault. See
+  // quorum_faults.cc.
   struct Trigger {
     raft::MessageType type;
-    bool arrives;    // or leaves
-    Term after;      // messages of later terms count
-    uint64_t count;  // it springs at the so many-th
+    bool arrives;  // True matches a message on arrival, false when it is sent.
+    Term after;  // Only messages with a higher term match.
+    uint64_t count;  // The trigger fires at the `count`-th matching message.
   };
   void KeepMinimalQuorum(Span length);
   void IsolateMinority(int isolated);
@@ -114,16 +123,17 @@ class Faults {
   std::vector<Kind> kinds_;
   const NetworkQuality quality_;
   uint64_t count_ = 0;
-  Node* replaced_ = nullptr;  // its place is being given to another
-  Node* damaged_ = nullptr;   // it has lost data
-  bool unreadable_ = false;   // some member may still give up files because of read errors
-  bool as_learner_ = false;   // who has to be promoted
+  Node* replaced_ = nullptr;  // The node whose member is being replaced, or null.
+  Node* damaged_ = nullptr;  // The node that has lost data and is recovering, or null.
+  bool unreadable_ = false;  // True until all members have recovered from injected read errors.
+  bool as_learner_ = false;  // True if the replacement joins as a learner and is not promoted yet.
   std::vector<std::unique_ptr<OldMember>> old_members_;  // Only the last one can be running.
-  Span freeze_length_{0};  // during this replacement; 0: nobody freezes
+  // How long members are paused during the current replacement. Zero means no pauses.
+  Span freeze_length_{0};
   std::optional<Trigger> trigger_;
   MonoTime minimal_quorum_until_{0};
-  bool isolate_leaders_ = false;  // this siege is about leaders
-  Term newest_term_;    // of any leader
+  bool isolate_leaders_ = false;  // True if the minimal-quorum fault isolates each new leader.
+  Term newest_term_;  // The highest term seen in an append message.
   uint64_t partition_changes_ = 0;
   bool ended_ = false;
 };

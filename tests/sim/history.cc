@@ -12,7 +12,8 @@
 namespace mainstay::sim {
 namespace {
 
-// Not replicated: each member removes old rows at its own pace.
+// Returns the key of the finished compaction revision. Its value may differ between members,
+// because each member compacts at its own pace.
 const std::string& FinishedCompaction() {
   static const std::string key = backend::StateKey("meta", "finishedCompactRev");
   return key;
@@ -23,7 +24,8 @@ const std::string& ScheduledCompaction() {
   return key;
 }
 
-// What each member keeps for itself, and the one row that every etcd image has, needed or not.
+// Returns true for backend entries that may differ between members. These are member-local metadata
+// and the auth revision, which an etcd snapshot contains even if it was never written.
 bool IsMemberLocal(std::string_view entry_key) {
   static const std::string local_metadata = backend::StateKey("meta", "mainstay");
   static const std::string auth = backend::StateKey("auth", "authRevision");
@@ -113,7 +115,8 @@ void History::OnWrite(const backend::WriteBatch& batch, backend::AppliedPosition
       TakeCommit(revision, std::move(commit), position.index, replica);
     }
   }
-  if (position.index != replica->position.index) {  // else it is a step of compaction, or of loading
+  // Compaction steps and partial snapshot loads do not advance the applied index.
+  if (position.index != replica->position.index) {
     replica->position = position;
     Compare(*replica);
   }
@@ -130,7 +133,7 @@ void History::TakeCommit(int64_t revision, Commit&& commit, Index index, Replica
     Add(revision, std::move(commit));
   } else if (this->commit(revision).hash != commit.hash) {
     world_.Violation(
-        fmt::format("member {} has another revision {} than others have", replica->node, revision));
+        fmt::format("member {} differs from the others at revision {}", replica->node, revision));
   }
 }
 
@@ -142,7 +145,7 @@ void History::CheckLoaded(int64_t revision, const Commit& loaded, int node) {
   if (revision > this->revision() ||
       !std::all_of(loaded.changes.begin(), loaded.changes.end(), is_known)) {
     world_.Violation(fmt::format(
-        "member {} loads a snapshot with another revision {} than others have", node, revision));
+        "member {} loads a snapshot that differs from the history at revision {}", node, revision));
   }
 }
 
@@ -152,7 +155,7 @@ void History::FinishLoading(backend::AppliedPosition position, Replica* replica)
   const auto known = applied_.find(position.index.value());
   if (known == applied_.end()) {
     return world_.Violation(
-        fmt::format("member {} loads a snapshot of index {}, where nobody has stood", replica->node,
+        fmt::format("member {} loads a snapshot of index {}, where no batch has ended", replica->node,
                     position.index.value()));
   }
   replica->revision = known->second.revision;
@@ -180,7 +183,8 @@ void History::Compare(const Replica& replica) {
   }
 }
 
-// Rows that another member has otherwise. It may have gone on since: a hint, not a proof.
+// Lists the backend entries that differ from those of other members. The list is only a hint,
+// because another member may have applied further entries since.
 std::string History::Differences(const Replica& replica) const {
   const auto printable = [](std::string_view key) {
     std::string out;
@@ -195,7 +199,7 @@ std::string History::Differences(const Replica& replica) const {
     for (const auto& [key, hash] : replica.entry_hashes) {
       const auto theirs = other->entry_hashes.find(key);
       if (hash != (theirs == other->entry_hashes.end() ? 0 : theirs->second)) {
-        out += fmt::format("; row {} is not that of member {} at {}", printable(key), other->node,
+        out += fmt::format("; entry {} differs from member {} at index {}", printable(key), other->node,
                            other->position.index.value());
       }
     }

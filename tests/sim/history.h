@@ -1,9 +1,10 @@
-// sim::History: what the cluster has committed, as its members' stores were told it. The first
-// member that writes a revision or an applied index says what it is; every other must agree.
+// History records everything that the simulated cluster has committed, and is the reference for the
+// simulator's checks. The first member to write a revision or reach an applied index defines its
+// content. Any member that later differs causes a violation.
 //
-// Role     Fed by CheckedStore with each batch before the store has it. The checkers of clients,
-//          watches and leases hold their answers against it.
-// Limits   Keeps every version of every key of the run.
+// Role        CheckedStore passes each write batch to OnWrite() before the store applies it. The
+//             simulated clients compare their responses with the History.
+// Limits      The History keeps every version of every key until the run ends.
 #pragma once
 
 #include <cstdint>
@@ -21,6 +22,7 @@
 
 namespace mainstay::sim {
 
+// One put or delete of a key.
 struct Change {
   std::string key;
   bool tombstone = false;
@@ -31,10 +33,11 @@ struct Change {
   friend bool operator==(const Change&, const Change&) = default;
 };
 
+// The changes of one revision.
 struct Commit {
   std::vector<Change> changes;
-  uint64_t hash = 0;  // of the rows
-  Index index;        // of the batch that first held it: its entry is at or before this
+  uint64_t hash = 0;  // A hash of the revision's backend keys and value log records.
+  Index index;  // The applied index of the first batch that contained the revision.
   MonoTime first_seen{0};
 };
 
@@ -42,47 +45,53 @@ class History {
  public:
   explicit History(World& world) : world_(world) {}
 
-  // What one store holds, as far as the others must hold the same.
+  // The part of one member's store that must match the other members.
   struct Replica {
     int node = 0;
-    bool loads = false;  // a snapshot, until its last batch says at which index it stands
-    std::unordered_map<std::string, int64_t> loaded;  // the newest revision of each key
+    bool loads = false;  // True while the store is loading a snapshot.
+    // The newest revision of each key that the snapshot has supplied so far.
+    std::unordered_map<std::string, int64_t> loaded;
     int64_t revision = 1;
     backend::AppliedPosition position;
-    std::unordered_map<std::string, uint64_t> entry_hashes;  // hash of each row beside the keys
-    uint64_t state = 0;                                    // their sum
+    // The hash of each backend entry outside the key-value history, such as leases and members.
+    std::unordered_map<std::string, uint64_t> entry_hashes;
+    uint64_t state = 0;  // The sum of `entry_hashes`.
   };
-  // `reader` moves on. A difference is a violation.
+  // Applies `batch` to `replica`, and reports a violation if the result differs from other members.
   void OnWrite(const backend::WriteBatch& batch, backend::AppliedPosition position, Replica* replica);
-  // A store that was found on the disk must be as all were at its mark. `from_snapshot`: if it is
-  // new, a snapshot will be loaded into it.
+  // Returns the state of a store that a member has just opened, and checks it against the state
+  // that was recorded at the same applied index. `from_snapshot` means that a snapshot will be
+  // loaded into the store if it is empty.
   Replica OnOpen(int node, const backend::Backend& store, bool from_snapshot);
 
-  // `reader` is used until Unregister(): what differs is named by comparing with the others.
+  // Registers `replica` until Unregister(). A violation message compares the registered replicas to
+  // name the entries that differ.
   void Register(const Replica& replica) { replicas_.push_back(&replica); }
   void Unregister(const Replica& replica) { std::erase(replicas_, &replica); }
 
-  // `then` hears of every new revision, once.
+  // Registers a callback that is called once for each new revision.
   void OnCommit(std::function<void(int64_t revision, const Commit&)> then) {
     on_commit_.push_back(std::move(then));
   }
 
-  // Of the newest revision that some member has applied.
+  // Returns the newest revision that any member has applied.
   int64_t revision() const { return first_revision_ + static_cast<int64_t>(commits_.size()) - 1; }
-  // The compaction watermark that some member has applied; -1: none.
+  // Returns the highest compaction revision that any member has applied, or -1 if there is none.
   int64_t compacted() const { return compacted_; }
-  // REQUIRES: 1 < revision <= revision().
+  // Returns the changes of `revision`. REQUIRES: 1 < revision <= revision().
   const Commit& commit(int64_t revision) const {
     return commits_[static_cast<size_t>(revision - first_revision_)];
   }
-  // The newest change of `key` up to `at`, and its revision; null if there was none.
+  // A change of a key and its revision. `change` is null if the key has never been written.
   struct Version {
     int64_t revision = 0;
     const Change* change = nullptr;
     bool live() const { return change != nullptr && !change->tombstone; }
   };
+  // Returns the newest change of `key` at or before revision `at`.
   Version Find(std::string_view key, int64_t at) const;
-  // Live keys of [key, end) in order; `end` as in etcd's ranges.
+  // Returns the keys in [key, end) that exist at revision `at`, in order. `end` works like etcd's
+  // range_end.
   std::vector<Version> Range(std::string_view key, std::string_view end, int64_t at) const;
 
  private:
@@ -96,13 +105,13 @@ class History {
     uint64_t state = 0;
   };
   void Add(int64_t revision, Commit&& commit);
-  // The end of a batch that moved the applied index.
+  // Checks `replica` against the state first recorded at its applied index.
   void Compare(const Replica& replica);
   std::string Differences(const Replica& replica) const;
   void TakeCommit(int64_t revision, Commit&& commit, Index index, Replica* replica);
-  // From a snapshot: what compaction took is not in it.
+  // Checks a revision loaded from a snapshot. Compaction may have removed some of its changes.
   void CheckLoaded(int64_t revision, const Commit& loaded, int node);
-  // All of it is in: nothing that lives may be missing.
+  // Checks that a fully loaded snapshot contains the current version of every live key.
   void FinishLoading(backend::AppliedPosition position, Replica* replica);
 
   World& world_;
@@ -112,10 +121,11 @@ class History {
   std::vector<Commit> commits_;
   int64_t compacted_ = -1;
   std::map<std::string, std::vector<ChangeRef>, std::less<>> keys_;
-  std::unordered_map<uint64_t, Applied> applied_;  // by index, where a batch ended
+  // The state at each applied index at which a batch ended.
+  std::unordered_map<uint64_t, Applied> applied_;
 };
 
-// True if `key` is in etcd's range.
+// Returns true if `key` is in [from, end), where `end` works like etcd's range_end.
 bool InRange(std::string_view key, std::string_view from, std::string_view end);
 
 }  // namespace mainstay::sim

@@ -1,5 +1,6 @@
-// Goal: every history gets one ID of its own, and a member of another history never disturbs it.
-// Method: production members on simulated disks. Each seed chooses the timing.
+// Tests history IDs on a simulated cluster. Each new, restored or forced cluster must get its own
+// ID, and a member of another history must never disrupt it. Each scenario runs with many seeds,
+// which vary the timing.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -22,7 +23,7 @@ constexpr uint64_t kHistorySeeds = 100;
 constexpr uint64_t kHistorySeeds = 8;
 #endif
 
-// Three members that live through several histories.
+// A cluster of three members that a test can snapshot, restore and restart.
 class HistoryRig {
  public:
   explicit HistoryRig(uint64_t seed) : cluster(seed, Settings()) {}
@@ -35,7 +36,8 @@ class HistoryRig {
   int64_t RevisionOf(int i) { return node(i).server().View().revision(); }
 
   void Start(int i) { ASSERT_EQ(node(i).Start(), Status()); }
-  // Starts the members that are stopped, at different times. Returns true once all are ready.
+  // Starts those of `members` that are stopped, at different times. Returns true if all of them
+  // become ready within 30 seconds.
   bool Serve(const std::vector<int>& members) {
     for (const int i : members) {
       if (!node(i).running()) {
@@ -64,7 +66,7 @@ class HistoryRig {
       AppendBytesField(&put, 1, "k" + std::to_string(i));
       std::optional<Response> response;
       cluster.client_network.Write(0, server::RequestKind::kPut, put, std::chrono::seconds(5),
-                         [&](Response response) { response = std::move(response); });
+                         [&](Response result) { response = std::move(result); });
       while (!response && !cluster.world.failed()) {
         Run(std::chrono::milliseconds(5));
       }
@@ -84,7 +86,7 @@ class HistoryRig {
       StopAll();
     }
   }
-  // Runs a new cluster, writes to it, and keeps its snapshot.
+  // Bootstraps a cluster, writes to it, saves a snapshot, and stops all members.
   void BootstrapAndSave() {
     ASSERT_TRUE(Serve({0, 1, 2}));
     ASSERT_GT(Write(10), 0);
@@ -111,7 +113,7 @@ class HistoryRig {
                                      .bump_revision = bump_revision}),
               Status());
   }
-  // Leaves the directory as etcd or an older Mainstay would have left it.
+  // Removes the history file, so that the directory looks like one of etcd or an older Mainstay.
   void RemoveHistoryFile(int i) {
     ASSERT_EQ(node(i).disk().Remove(node(i).member_dir() + server::kHistoryFile), Status());
   }
@@ -179,7 +181,7 @@ void ForEachHistorySeed(const std::function<void(HistoryRig&)>& scenario) {
   }
 }
 
-// Restores members 0 and 1 of a cluster that has grown since its snapshot.
+// Takes a snapshot, lets the cluster continue, and then restores only members 0 and 1.
 void RestoreTwoOfThree(HistoryRig& rig) {
   rig.BootstrapAndSave();
   rig.AdvanceTermAndLog();
@@ -241,7 +243,7 @@ TEST(HistoryIdTest, AnOldMemberDoesNotUndoARestoreByEtcdutl) {
   });
 }
 
-TEST(HistoryIdTest, TwoRestoresOfOneSnapshotAreTwoHistories) {
+TEST(HistoryIdTest, TwoRestoresOfOneSnapshotGetDifferentIds) {
   ForEachHistorySeed([](HistoryRig& rig) {
     rig.BootstrapAndSave();
     for (const int i : {0, 1, 2}) {
@@ -254,7 +256,8 @@ TEST(HistoryIdTest, TwoRestoresOfOneSnapshotAreTwoHistories) {
   });
 }
 
-// Member 2 serves in the restored cluster. Then its old directory, which has no ID, is put back.
+// Restores all three members. Then puts member 2's data directory from before the restore back, and
+// expects the restored cluster to keep its writes. The old member presents no history ID.
 void PutOldDirectoryBack(HistoryRig& rig, bool as_etcd) {
   rig.BootstrapAndSave();
   rig.AdvanceTermAndLog();
@@ -343,7 +346,7 @@ TEST(HistoryIdTest, ARollingUpgradeGivesAllMembersOneId) {
   });
 }
 
-TEST(HistoryIdTest, NoIdIsDrawnWhileAnOlderMainstayMayHoldOne) {
+TEST(HistoryIdTest, NoIdIsGeneratedWhileAnOlderMainstayMayHoldOne) {
   ForEachHistorySeed([](HistoryRig& rig) {
     ASSERT_TRUE(rig.Serve({0, 1, 2}));
     const uint64_t id = rig.IdOf(2);
@@ -368,10 +371,10 @@ TEST(HistoryIdTest, AMemberThatRejoinsEmptyRefusesTheOldEtcdMemberOnceItHasCaugh
     rig.Start(2);
     ASSERT_TRUE(rig.Serve({0, 1}));
     const int64_t acknowledged = rig.Write(5);
-    rig.node(1).options().force_vote = true;  // Member 0 has no quorum without it.
+    rig.node(1).options().force_vote = true;  // Member 0 needs the vote of member 1 for a quorum.
     rig.EmptyAndRejoin(1, /*served_before=*/false);
     rig.Run(std::chrono::seconds(5));
-    // The old member makes contact while member 1 is empty, but cannot ask for its vote yet.
+    // The old member connects while member 1 is still empty, but cannot request its vote yet.
     rig.Start(1);
     ASSERT_TRUE(rig.cluster.network.HaveStream(1, 2));
     rig.cluster.network.Cut(2, 1);
@@ -381,7 +384,7 @@ TEST(HistoryIdTest, AMemberThatRejoinsEmptyRefusesTheOldEtcdMemberOnceItHasCaugh
   });
 }
 
-TEST(HistoryIdTest, AForcedMemberBeginsANewHistory) {
+TEST(HistoryIdTest, ForceNewClusterBeginsANewHistory) {
   ForEachHistorySeed([](HistoryRig& rig) {
     ASSERT_TRUE(rig.Serve({0, 1, 2}));
     const uint64_t old_id = rig.IdOf(0);

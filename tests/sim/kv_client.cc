@@ -1,3 +1,5 @@
+// Implements three simulated clients. KvClient puts, deletes and reads keys, Auditor compares the
+// members' hashes, and Compactor compacts the store.
 #include <map>
 #include <string>
 #include <utility>
@@ -55,12 +57,12 @@ class KvClient : public Client {
             c_.world.Violation(fmt::format("an acknowledged put of {} is not in its revision {}",
                                            key, response.revision));
           }
-          // Somebody else who was told of it looks at once.
+          // Sometimes read the key at once through a random member, which must see the write.
           c_.world.Chance(30) ? Get(AnyNode(), key, "", false) : Done();
         });
   }
 
-  // One revision with several changes: whoever sees one of them sees all.
+  // Puts several keys in one transaction and checks that they all land in the same revision.
   void PutAll() {
     std::vector<std::pair<std::string, std::string>> puts;
     const uint64_t step = 1 + c_.world.random().Below(4);
@@ -93,11 +95,11 @@ class KvClient : public Client {
         });
   }
 
-  // The answer to something that changed the store.
+  // Checks that a write's revision is newer than every revision seen before the request was sent.
   void CheckNewRevision(std::string_view what, const Response& response, int64_t seen_before) {
     if (response.revision <= seen_before) {
       c_.world.Violation(
-          fmt::format("{} through member {} made revision {}, but {} was known before it was asked",
+          fmt::format("{} through member {} made revision {}, but {} was seen before the request",
                       what, response.node, response.revision, seen_before));
     }
     c_.checker.CheckFresh(what, response, seen_before);
@@ -111,13 +113,13 @@ class KvClient : public Client {
             return Failed();
           }
           if (std::get<mvcc::DeleteResult>(response.body).deleted == 0) {
-            c_.checker.CheckFresh("a delete of nothing", response, seen);
+            c_.checker.CheckFresh("a delete that matched no key", response, seen);
           } else {
             CheckNewRevision("a delete", response, seen);
           }
           if (!c_.history.Range(key, end, response.revision).empty()) {
             c_.world.Violation(fmt::format(
-                "{} lives at revision {}, which says that it was deleted", key, response.revision));
+                "{} still exists at revision {}, after its delete", key, response.revision));
           }
           Done();
         });
@@ -142,7 +144,8 @@ class KvClient : public Client {
                   });
   }
 
-  // What one member shows never goes back, whatever happened to it between.
+  // Checks that the revision of one member's serializable reads never decreases, even across
+  // restarts.
   void CheckMonotonic(const Response& response) {
     int64_t& last = shown_[response.node];
     if (response.revision < last) {
@@ -169,7 +172,9 @@ class Auditor : public Client {
   }
 
  private:
-  using Hashes = std::map<int64_t, uint32_t>;  // by what had been compacted
+  // Maps a compaction revision to a hash. Only hashes with equal compaction revisions are
+  // comparable.
+  using Hashes = std::map<int64_t, uint32_t>;
   void RequestHash(int member, int64_t at, Hashes found) {
     if (member == c_.members) {
       return Done();
@@ -181,7 +186,7 @@ class Auditor : public Client {
         const auto [first, is_new] = all.emplace(result.compact_revision, result.hash);
         if (!is_new && first->second != result.hash) {
           c_.world.Violation(
-              fmt::format("member {} has another hash of revision {} than others", member, at));
+              fmt::format("member {} differs from the others in the hash of revision {}", member, at));
         }
       }
       RequestHash(member + 1, at, all);
@@ -201,7 +206,8 @@ class Compactor : public Client {
     if (target < 2) {
       return Done();
     }
-    // A delete at exactly the compacted revision is kept, unlike all before it.
+    // Prefer to compact at a delete. This is an edge case: a delete at exactly the compacted
+    // revision must be kept, while earlier deletes are removed.
     while (target < c_.checker.seen() && !c_.history.commit(target).changes.front().tombstone) {
       ++target;
     }

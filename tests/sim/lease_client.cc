@@ -1,8 +1,9 @@
-// A client that holds a lease with a key on it, keeps it alive for a while, then forgets it.
+// A simulated client that grants a lease, attaches a key, renews the lease for a while, and then
+// revokes or abandons it.
 //
-// Checks  The lease ends no earlier than its TTL after the last renewal that was answered, whoever
-// leads
-//         meanwhile; and when nobody renews it any more it does end, and takes its key along.
+// The client checks that the lease lives for at least its TTL after the last successful renewal,
+// even if the leader changes. It also checks that an abandoned lease expires and its key is
+// deleted.
 #include <memory>
 #include <utility>
 
@@ -32,15 +33,15 @@ class LeaseClient : public Client {
     for (const std::string& key : abandoned_) {
       if (c_.history.Find(key, c_.history.revision()).live()) {
         c_.world.Violation(
-            fmt::format("{} is still there although its lease is not kept alive any more", key));
+            fmt::format("{} still exists although its lease was abandoned", key));
       }
     }
   }
 
  protected:
-  // Leases want to be kept alive at night too.
+  // Ignores the load pattern, because a lease needs renewals during quiet periods too.
   Span NextPause() override {
-    // At times a renewal comes about when the end does.
+    // Sometimes time the renewal so that it races with the expiry of the lease.
     const Span left = until_ - c_.world.now();
     if (attached_ && left > kLastMoment && c_.world.Chance(10)) {
       return left + c_.world.Between(-kLastMoment, 2 * kLastMoment);
@@ -84,8 +85,8 @@ class LeaseClient : public Client {
                   });
   }
 
-  // A renewal that was sent then has been answered with success. The member counts by its own
-  // clock.
+  // Extends the guaranteed lifetime of the lease after a successful grant or renewal that was sent
+  // at `sent`. The TTL is shortened by the largest drift of the members' clocks.
   void OnRenewed(MonoTime sent) {
     const Span ttl = std::chrono::seconds(ttl_);
     until_ = std::max(until_, sent + ttl - ttl * c_.clock_error_ppm / 1'000'000);
@@ -95,7 +96,7 @@ class LeaseClient : public Client {
     }
   }
 
-  // The member says that there is no such lease.
+  // Handles a response that reports the lease as missing. The lease must be past its TTL.
   void OnLeaseNotFound(std::string_view who) {
     if (c_.world.now() < until_) {
       c_.world.Violation(fmt::format("{} does not find lease {:x}, which has {} ms left", who, *id_,
@@ -179,11 +180,11 @@ class LeaseClient : public Client {
   std::string key_;
   bool attached_ = false;
   bool revoking_ = false;
-  MonoTime until_{0};  // the lease was promised to live so long
+  MonoTime until_{0};  // The lease must not expire before this time.
   bool ended_ = false;
   MonoTime ended_at_{0};
   int64_t end_ = 0;
-  std::vector<std::string> abandoned_;  // keys whose lease nobody renews
+  std::vector<std::string> abandoned_;  // The keys of leases that the client no longer renews.
 };
 
 }  // namespace

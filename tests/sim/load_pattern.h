@@ -1,5 +1,5 @@
-// sim::Tide: when the cluster is used. Clients come and go together, as people do: some seconds
-// full of requests, then a longer stretch with hardly any. Faults look for the busy ones.
+// LoadPattern decides when the simulated clients are active. Busy periods of a few seconds
+// alternate with quiet periods, for all clients together. Most faults start during busy periods.
 #pragma once
 
 #include <algorithm>
@@ -16,19 +16,20 @@ class LoadPattern {
     Advance();
     return !steady_ && world_.now() >= from_;
   }
-  // How long a client waits before its next request, if it waits `pause_max` at most when busy.
+  // Returns how long a client waits before its next request. The wait lasts until the next busy
+  // period, plus a random time of at most `pause_max`.
   Span Pause(Span pause_max) {
     if (steady_) {
       return world_.Between(Span(0), std::max(pause_max, kSteadyPauseMax));
     }
     return TimeUntilBusy() + world_.Between(Span(0), pause_max);
   }
-  // 0 when the tide is high.
+  // Returns the time until the next busy period, or zero during a busy period.
   Span TimeUntilBusy() {
     Advance();
     return std::max(Span(0), from_ - world_.now());
   }
-  // From now on clients ask now and then, evenly.
+  // Switches to a light, steady load for the rest of the run.
   void MakeSteady() { steady_ = true; }
   bool steady() const { return steady_; }
 
@@ -46,7 +47,7 @@ class LoadPattern {
   }
 
   World& world_;
-  MonoTime from_{0};  // the busy stretch that goes on, or comes next
+  MonoTime from_{0};  // The start of the current or next busy period.
   MonoTime until_{0};
   bool steady_ = false;
 };

@@ -7,7 +7,7 @@ namespace mainstay::sim {
 namespace {
 
 constexpr Span kWallStart = std::chrono::seconds(1'700'000'000);
-// A task that wants to run now but finds nothing to do is asked again after this.
+// If a task requests a wake-up time that has already passed, it runs again after this delay.
 constexpr Span kIdleStep = std::chrono::milliseconds(1);
 
 }  // namespace
@@ -19,14 +19,14 @@ MachineClock::MachineClock(World& world, int64_t drift_ppm)
       wall_(kWallStart + world.Between(Span(0), std::chrono::milliseconds(50))) {}
 
 struct Process::Thread {
-  Process* process;  // as long as not `stopped`
+  Process* process;  // Valid only while `stopped` is false.
   Task* task;
   bool is_wal;
   const MonoTime* stalled_until;
   bool stopped = false;
   bool running = false;
-  bool woken = false;    // since it ran last
-  MonoTime at = kNever;  // when it runs next
+  bool woken = false;  // True if Wake() has been called since the last run.
+  MonoTime at = kNever;  // The time of the next scheduled run.
 };
 
 class Process::Handle : public TaskHandle {
@@ -63,7 +63,7 @@ Span Process::WakeDelay(const Thread& thread) {
 }
 
 void Process::Wake(const std::shared_ptr<Thread>& thread) {
-  // One wake-up serves all that came before it.
+  // Several Wake() calls before the next run result in a single run.
   if (!std::exchange(thread->woken, true) && !thread->running) {
     Schedule(thread, world_.now() + WakeDelay(*thread));
   }
@@ -75,7 +75,8 @@ void Process::Schedule(const std::shared_ptr<Thread>& thread, MonoTime at) {
     return;
   }
   thread->at = at;
-  // Holds no more than fits into the event itself. Only the newest plan counts.
+  // The lambda captures only `thread`, so that it needs no allocation. The event does nothing if
+  // the task has been rescheduled since.
   world_.At(at, [thread] {
     if (!thread->stopped && thread->at == thread->process->world_.now()) {
       thread->process->Run(thread);

@@ -1,9 +1,5 @@
-// The simulated machine of one member but for its disk (disk.h) and its links (network.h): clocks,
-// threads and a pool, on a World's time.
-//
-//   MachineClock  lives as long as the machine; it may run fast or slow, and its wall clock can be
-//                 stepped.
-//   Process       lives as long as one start of the member: its tasks run only while it does.
+// The clock and the threads of a simulated machine, both driven by the World's virtual time. The
+// machine's disk is in disk.h, and its peer connections are in network.h.
 #pragma once
 
 #include <cstdint>
@@ -18,15 +14,17 @@
 
 namespace mainstay::sim {
 
+// The clock of one machine. It persists across restarts of the member. It may run fast or slow, and
+// its wall time can jump.
 class MachineClock : public Clock {
  public:
-  // Gains `drift_ppm` microseconds in each second; loses them if negative.
+  // The clock gains `drift_ppm` microseconds per second, or loses them if the value is negative.
   MachineClock(World& world, int64_t drift_ppm);
   MonoTime Now() const override { return ToMachine(world_.now()); }
   WallTime WallNow() const override { return ToMachine(world_.now()) - mono_ + wall_; }
   void StepWall(Span by) { wall_ += by; }
   MonoTime ToMachine(MonoTime at) const { return at + at * drift_ppm_ / kMillion + mono_; }
-  // The first moment of the world that this clock calls `at`, or later.
+  // Converts a time of this clock to World time, rounding up.
   MonoTime ToWorld(MonoTime at) const {
     const Span ran = at - mono_;
     return ran - ran * drift_ppm_ / (kMillion + drift_ppm_) + Span(drift_ppm_ == 0 ? 0 : 1);
@@ -37,38 +35,43 @@ class MachineClock : public Clock {
 
   World& world_;
   const int64_t drift_ppm_;
-  const Span mono_;  // every machine counts from another start
+  const Span mono_;  // A random offset, so that monotonic times differ between machines.
   Span wall_;
 };
 
-// How long things take. Drawn per run.
+// The scheduling and disk latencies of a machine.
 struct Latencies {
-  Span wake_max = std::chrono::microseconds(50);  // from Wake() to RunOnce()
-  Span step = std::chrono::microseconds(10);      // what a RunOnce() that did something costs
+  // The longest usual delay between Wake() and RunOnce().
+  Span wake_max = std::chrono::microseconds(50);
+  // The delay between consecutive RunOnce() calls of a busy task.
+  Span step = std::chrono::microseconds(10);
   Span sync_min = std::chrono::microseconds(100);
   Span sync_max = std::chrono::milliseconds(2);
-  double late_percent = 0.1;  // of wake-ups, by up to `late_max`: the scheduler had other things
+  // The percentage of wake-ups that are delayed by up to `late_max`, as on an overloaded machine.
+  double late_percent = 0.1;
   Span late_max = std::chrono::milliseconds(20);
 };
 
+// Simulates the threads and thread pools of one member process by running its tasks as World
+// events. Each startup of the member creates a new Process.
 class Process : public Executor, public WorkPool {
  public:
   Process(World& world, const MachineClock& clock, Latencies latencies);
   ~Process() override;
 
-  // Task "wal" is late by the time that a sync takes; what comes meanwhile shares it.
+  // Starts a task. Wake-ups of the task named "wal" are delayed by the sync latency, so writes that
+  // arrive meanwhile share one sync.
   std::unique_ptr<TaskHandle> Start(std::string name, Task& task) override;
   [[nodiscard]] bool TrySubmit(absl::AnyInvocable<void()> work) override;
 
-  // Runs what the pool has taken, as the end of a real pool does. To be called when the member has
-  // stopped and before it is destroyed.
+  // Runs all work that is still queued, as a real pool does at shutdown. Call this after the server
+  // has stopped and before it is destroyed.
   void FinishWork();
 
-  // Nothing runs before `until`: SIGSTOP, a swapping machine.
+  // Suspends the whole process until `until`, as SIGSTOP or heavy swapping would.
   void Pause(MonoTime until);
   MonoTime paused_until() const { return paused_until_; }
-  // The task `name` does not run before `until`, and all others do: the disk hangs ("wal"), a page
-  // is not there, the scheduler forgets a thread.
+  // Suspends only the task `name` until `until`. For the task "wal", this simulates a hung disk.
   void Stall(const std::string& name, MonoTime until) { stalled_until_[name] = until; }
 
   static constexpr size_t kWorkMax = 10'000;
@@ -76,7 +79,8 @@ class Process : public Executor, public WorkPool {
  private:
   struct Thread;
   class Handle;
-  using Works = std::map<uint64_t, absl::AnyInvocable<void()>>;  // by number, in order of arrival
+  // Queued pool work, by submission number.
+  using Works = std::map<uint64_t, absl::AnyInvocable<void()>>;
   void Wake(const std::shared_ptr<Thread>& thread);
   void Schedule(const std::shared_ptr<Thread>& thread, MonoTime at);
   void Run(const std::shared_ptr<Thread>& thread);
@@ -86,9 +90,9 @@ class Process : public Executor, public WorkPool {
   const MachineClock& clock_;
   const Latencies latencies_;
   MonoTime paused_until_{0};
-  std::map<std::string, MonoTime> stalled_until_;  // by task
+  std::map<std::string, MonoTime> stalled_until_;  // Keyed by task name.
   uint64_t next_work_ = 0;
-  std::shared_ptr<Works> works_;  // shared with events that outlive the process
+  std::shared_ptr<Works> works_;  // Shared with events that may outlive the process.
 };
 
 }  // namespace mainstay::sim

@@ -9,10 +9,11 @@
 namespace mainstay::sim {
 namespace {
 
-// A message on the way back of a call, or news of a link.
+// The longest delay of a local notification, such as a refused or closed connection.
 constexpr Span kNotifyDelayMax = std::chrono::milliseconds(2);
-// Snapshots go as to an etcd, and have a bit flipped where a checksum covers it, this often.
+// The percentage of snapshots that are sent in etcd's database format.
 constexpr double kDatabasePercent = 25;
+// The percentage of entry stream chunks in which a lossy network flips a bit.
 constexpr double kDamagedPercent = 2;
 constexpr uint64_t kSnapshotChunks = 4;
 
@@ -83,7 +84,7 @@ class Network::Links : public transport::Peers {
     return up == network_.up_.end() ? kNever : clock_.ToMachine(up->second);
   }
 
-  // Runs `what` on this process's thread of links, if it still lives then.
+  // Runs `what` after a random delay of at most `within`, unless this process has exited by then.
   template <class What>
   void Later(Span within, What what) {
     network_.world_.After(
@@ -98,7 +99,7 @@ class Network::Links : public transport::Peers {
   const int node;
   const Incarnation incarnation;
   Process& process;
-  transport::Host* host = nullptr;  // null: not started, or stopped
+  transport::Host* host = nullptr;  // Null before Start() and after Stop().
   MemberId self;
 
  private:
@@ -114,12 +115,12 @@ class Network::Links : public transport::Peers {
   transport::Members members_;
   uint64_t next_call_ = 1;
   std::map<uint64_t, transport::CallDone> calls_;
-  // The two ends of transfers, which go with their processes.
+  // The sending and receiving ends of snapshot transfers. They are destroyed with the process.
   std::map<uint64_t, std::unique_ptr<ByteStream>> sources_;
   std::map<uint64_t, std::unique_ptr<transport::SnapshotSink>> sinks_;
 };
 
-// ---- messages
+// ---- Raft messages
 
 void Network::Links::Post(int to, std::vector<raft::Message>&& messages) {
   World& world = network_.world_;
@@ -153,7 +154,8 @@ void Network::Deliver(int from, int to, Incarnation incarnation, std::vector<raf
       return;
     }
     if (const MonoTime until = links->process.paused_until(); until > world_.now()) {
-      // Kept by the kernel; in order, since events of one moment are.
+      // The process is paused, so deliver the messages when it resumes. They stay in order, because
+      // events with the same time run in the order of their creation.
       return world_.At(until, [this, to, incarnation, messages = std::move(messages)]() mutable {
         if (Links* awake = Find(to, incarnation)) {
           for (raft::Message& message : messages) {
@@ -214,7 +216,7 @@ MonoTime Network::Arrival(Direction direction) {
   return at;
 }
 
-// ---- calls
+// ---- Peer calls
 
 void Network::Links::Complete(uint64_t number, StatusOr<transport::CallResponse> response) {
   if (auto pending = calls_.extract(number); !pending.empty()) {
@@ -240,7 +242,7 @@ void Network::Links::SendCall(MemberId to,
     return Later(kNotifyDelayMax,
                  [number](Links& own) { own.Complete(number, Unavailable("connection refused")); });
   }
-  // Each half of the exchange is lost if its direction is cut then.
+  // The request or the response is lost if its direction is cut when it would arrive.
   world.After(network_.Delay(), [&network = network_, from = node, caller_incarnation = incarnation, self = self,
                                  to = peer->node, callee_incarnation = peer->incarnation, number, for_any_history,
                                  call = std::move(call)]() mutable {
@@ -272,9 +274,10 @@ void Network::Links::SendCall(MemberId to,
   });
 }
 
-// ---- snapshots
+// ---- Snapshots
 
-// A connection. It breaks when nobody goes on with it, and both ends hear of that.
+// One snapshot transfer. The pending events of the transfer own it. When the last of them is gone,
+// the destructor reports the result to the sender and releases the receiver's sink.
 struct Network::Links::Transfer {
   ~Transfer() {
     const std::shared_ptr<Network*> alive = network.lock();
@@ -323,7 +326,8 @@ void Network::Links::SendSnapshot(raft::Message message, transport::SnapshotSour
   SendChunk(transfer);
 }
 
-// The store lives on between the pieces. An empty one is the end.
+// Sends the next chunk of a snapshot. An empty chunk marks the end. The sender keeps applying
+// entries between chunks.
 void Network::Links::SendChunk(const std::shared_ptr<Transfer>& transfer) {
   ByteStream& source = *sources_.at(transfer->number);
   std::string chunk;
@@ -366,7 +370,7 @@ void Network::Links::ReceiveChunk(const std::shared_ptr<Transfer>& transfer,
   });
 }
 
-// ---- who is there
+// ---- Processes and link state
 
 Network::Network(World& world, NetworkQuality quality, SendObserver on_send)
     : world_(world), quality_(quality), on_send_(std::move(on_send)) {}
@@ -403,7 +407,7 @@ void Network::Attach(Links& links) {
 
 void Network::Detach(Links& links, bool reset) {
   if (links_.erase(links.node) == 0) {
-    return;  // vanished before
+    return;  // DetachSilently() has already removed the process.
   }
   for (const auto& [other, peer] : links_) {
     up_.erase(std::minmax(links.node, other));

@@ -58,12 +58,13 @@ Status Node::Start() {
   return absl::OkStatus();
 }
 
-// main prints the status and leaves without another word to the disk.
+// Handles a fatal server error as main() does, by exiting without further disk writes. The error is
+// a violation unless a disk fault, a power loss or the member's removal explains it.
 void Node::OnFatal(const Status& status) {
   const bool disk_failed = disk_.refusals() > refusals_;
   if (disk_.powered() && !disk_failed && !server::WasRemoved(status)) {
     p_.world.Violation(
-        fmt::format("member {} gave up: {}", p_.number, std::string(Message(status))));
+        fmt::format("member {} exited with a fatal error: {}", p_.number, std::string(Message(status))));
     return;
   }
   p_.world.After(Span(0), [this, incarnation = incarnations_, status] {
@@ -76,7 +77,8 @@ void Node::OnFatal(const Status& status) {
   });
 }
 
-// Does what main, or else the supervisor, does. If no start succeeds, the member is down in the end.
+// Retries the startup once a second, as main() or a process supervisor would. If it never succeeds,
+// the final check of the run reports that the member is down.
 void Node::RestartAfterDiskError() {
   p_.world.After(std::chrono::seconds(1), [this] {
     if (!running() && !absent && !Start().ok()) {
@@ -120,10 +122,10 @@ void Node::EraseDataDir() {
   MS_CHECK(!running());
   disk_.PowerOff();
   disk_.PowerOn(Survival::kEverything,
-                p_.world.random());  // none of the old one's faults stay armed
+                p_.world.random());  // The power cycle cancels all scheduled disk faults.
   disk_.SetCapacity(~uint64_t{0});
   MS_CHECK(disk_.RemoveTree(p_.options.data_dir).ok());
-  // The removal is durable before anything new is written: a journal keeps that order.
+  // Make the removal durable before any new write, as a journaling file system would.
   disk_.PowerOff();
   disk_.PowerOn(Survival::kEverything, p_.world.random());
 }

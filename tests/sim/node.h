@@ -1,5 +1,5 @@
-// sim::Node: one member's machine: its disk and clock, and the process that runs on it now and
-// then.
+// Node is the simulated machine of one member. It owns the disk and the clock, which persist across
+// restarts, and it starts and stops the production server::Server that runs on them.
 #pragma once
 
 #include <map>
@@ -23,7 +23,7 @@ class Node {
   struct Params {
     World& world;
     Network& network;
-    History* history;  // Checks every write to the store. Null: nothing is checked.
+    History* history;  // Checks every write to the store. Null disables the checks.
     int number = 0;
     server::Options options;
     Latencies latencies;
@@ -32,49 +32,53 @@ class Node {
   explicit Node(Params params);
   ~Node();
 
-  // Boots the machine if it is off, then the member. REQUIRES: !running().
+  // Powers the machine on if necessary and starts the member. Returns the error if the server
+  // cannot be opened. REQUIRES: !running().
   Status Start();
-  // SIGTERM: the member ends in order.
+  // Shuts the member down gracefully, as SIGTERM does.
   void Stop();
-  // SIGKILL: files keep what was written.
+  // Kills the member, as SIGKILL does. All data written to files survives.
   void Kill();
-  // What was not synced is lost as `survival` says.
+  // Cuts the power. `survival` selects how much unsynced data survives.
   void LosePower(Survival survival);
+  // Suspends the process for `span`, as SIGSTOP does.
   void Pause(Span span);
   // For `span`, reads fail on all paths that contain `part`. It replaces an earlier such fault.
   void FailReads(Span span, std::string part = "");
   bool reads_fail() const { return p_.world.now() < reads_fail_until_; }
   // Removes the data directory durably. REQUIRES: !running().
   void EraseDataDir();
-  // What is on the disk goes; the next start joins `cluster` as a new member. REQUIRES: !running().
+  // Erases the data directory and makes the next startup join `cluster`. REQUIRES: !running().
   void Replace(server::JoinedCluster cluster);
-  // Its place in the cluster is being given to another: nobody starts it.
+  // While this is true, the simulator does not restart the member, because it is being replaced.
   bool absent = false;
 
   bool running() const { return incarnation_ != nullptr; }
-  // Counts starts: what belongs to an earlier one is void.
+  // Returns the number of startups so far. Callbacks compare it to detect a restart.
   uint64_t incarnation() const { return incarnations_; }
-  // REQUIRES: running().
+  // The next four accessors require running().
   server::Server& server() { return *incarnation_->server; }
   const MetricRegistry& metrics() const { return incarnation_->metrics; }
   Process& process() { return incarnation_->process; }
   const server::Server& server() const { return *incarnation_->server; }
-  // Of the member that runs, or ran last.
+  // Return the IDs of the running member, or of the member that ran last.
   MemberId id() const { return id_; }
   ClusterId cluster_id() const { return cluster_id_; }
-  // Of the next start.
+  // Returns the options for the next startup.
   server::Options& options() { return p_.options; }
   std::string member_dir() const { return p_.options.data_dir + "/member"; }
   bool ready() const { return running() && incarnation_->server->ready(); }
   Disk& disk() { return disk_; }
   MachineClock& clock() { return clock_; }
   int number() const { return p_.number; }
-  // Of the store that was opened last.
+  // Returns the directory of the most recently opened store.
   const std::string& store_dir() const { return store_dir_; }
-  // Called in front of every end of a process.
+  // Sets a callback that runs just before the process exits. `reset` is false after a power loss,
+  // when clients get no connection reset.
   void OnEnd(absl::AnyInvocable<void(bool reset)> then) { on_end_ = std::move(then); }
 
  private:
+  // The objects that exist only while the member's process runs.
   struct Incarnation {
     Incarnation(World& world, const MachineClock& clock, Latencies latencies, uint64_t seed)
         : process(world, clock, latencies), random(seed) {}
@@ -93,7 +97,8 @@ class Node {
   MachineClock clock_;
   Disk disk_;
   MonoTime reads_fail_until_{0};
-  // No time passes during a call, so a pause between two attempts shortens the fault instead.
+  // Virtual time cannot advance during a call, so a pause between retries shortens the fault
+  // instead.
   DiskRetry retry_{clock_, [this](Span pause) { reads_fail_until_ -= pause; }};
   const std::unique_ptr<FileSystem> files_ = NewRetryingFileSystem(disk_, retry_);
   Survival survival_ = Survival::kEverything;
@@ -102,7 +107,7 @@ class Node {
   MemberId id_;
   ClusterId cluster_id_;
   std::string store_dir_;
-  uint64_t refusals_ = 0;  // of the disk, when this life began
+  uint64_t refusals_ = 0;  // The value of Disk::refusals() at the last startup.
   absl::AnyInvocable<void(bool reset)> on_end_;
 };
 

@@ -1,3 +1,5 @@
+// A simulated client that uses the store as a kube-apiserver does. It lists objects, reads pages at
+// past revisions, and writes with transactions that compare the key's mod revision.
 #include <optional>
 #include <utility>
 
@@ -30,7 +32,7 @@ class ObjectClient : public Client {
     }
     const std::string key = fmt::format("{}{:03}", kPrefix, c_.world.random().Below(kObjects));
     const bool deletes = dice < 45;
-    // From a watch cache, which may be old; the transaction says if it was.
+    // Use a slightly stale mod revision, as a watch cache might. The comparison can then fail.
     const int64_t from = c_.checker.seen() - static_cast<int64_t>(c_.world.random().Below(3));
     const History::Version known = c_.history.Find(key, from);
     Write(key, known.live() ? known.revision : 0, deletes && known.live());
@@ -69,7 +71,7 @@ class ObjectClient : public Client {
     const History::Version after = c_.history.Find(key, revision);
     if ((before.live() ? before.revision : 0) != mod_revision) {
       c_.world.Violation(fmt::format(
-          "a transaction at revision {} was let through by a guard that did not hold: {} "
+          "a transaction at revision {} succeeded although its comparison was false: {} "
           "was changed at {}, not at {}",
           revision, key, before.revision, mod_revision));
     }
@@ -87,12 +89,12 @@ class ObjectClient : public Client {
     const auto& found = std::get<mvcc::RangeResult>(result.responses.at(0).result);
     if ((now.live() ? now.revision : 0) == mod_revision) {
       c_.world.Violation(
-          fmt::format("a guard on {} failed at revision {}, but it holds", key, revision));
+          fmt::format("a comparison on {} failed at revision {}, but it is true", key, revision));
     }
     if (found.kvs.size() != (now.live() ? 1U : 0U) ||
         (now.live() && !c_.checker.Same(found.kvs[0], now))) {
       c_.world.Violation(
-          fmt::format("a failed transaction shows another {} than revision {} has", key, revision));
+          fmt::format("a failed transaction returns the wrong {} for revision {}", key, revision));
     }
   }
 
@@ -115,7 +117,7 @@ class ObjectClient : public Client {
                   });
   }
 
-  // A page at a revision of the past, as a client that goes through a long list asks for.
+  // Reads one page at a past revision, as a client does when it continues a paginated list.
   void Page() {
     const int64_t at = c_.checker.seen() - static_cast<int64_t>(c_.world.random().Below(100));
     if (at < 2) {
@@ -132,7 +134,7 @@ class ObjectClient : public Client {
           if (!response.ok()) {
             if (response.error == Error::kFutureRev) {
               c_.world.Violation(
-                  fmt::format("member {} calls revision {} one of the future", response.node, at));
+                  fmt::format("member {} rejects revision {} as a future revision", response.node, at));
             }
             return Failed();
           }

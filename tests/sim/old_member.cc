@@ -79,7 +79,8 @@ void OldMember::Leave() {
   node_->Kill();
 }
 
-// The operator starts one member on a data directory from before a restore, and later corrects that.
+// Simulates an operator who starts one member on a data directory from before a restore, and who
+// corrects the mistake after `length`.
 void Faults::StartOldMember(Span length) {
   const auto knows_history = [](const std::unique_ptr<Node>& node) {
     return node->ready() && node->server().history().id != 0;

@@ -1,7 +1,8 @@
-// sim::OldMember: a member of an older history that returns in the place of a current member.
+// OldMember simulates a member that is started on a data directory from before a restore.
 //
-// It has the same cluster ID and member ID as the member that it stands in for. Its Raft term is
-// usually higher and its log longer, so it would win an election if the others listened to it.
+// The old member has the same cluster ID and member ID as a current member, but another history ID.
+// Its Raft term is usually higher and its log longer, so it would win an election if the other
+// members admitted it.
 #pragma once
 
 #include <cstdint>
@@ -13,8 +14,9 @@ namespace mainstay::sim {
 
 class OldMember {
  public:
-  // Runs another cluster with the same flags in a world of its own, and starts a copy of one of its
-  // members in `cluster`'s network. REQUIRES: `place` is not running.
+  // Runs a second cluster with the same flags in a separate World. Then copies the data directory
+  // of the member that corresponds to `current`, and starts that copy on `cluster`'s network.
+  // REQUIRES: `current` is not running.
   OldMember(Cluster& cluster, Node& current);
   ~OldMember();
 
@@ -25,7 +27,7 @@ class OldMember {
  private:
   World& world_;
   std::unique_ptr<Node> node_;
-  uint64_t last_index_ = 0;  // The highest index that its own history has committed.
+  uint64_t last_index_ = 0;  // The highest index that the older history has committed.
 };
 
 }  // namespace mainstay::sim

@@ -1,9 +1,11 @@
-// Sieges: never more than a bare majority is connected, and who belongs to it changes at moments
-// that chance alone seldom meets: just when a message of some kind leaves or arrives. Whatever was
-// promised on the strength of one copy, one vote or one answer is then needed.
+// Implements the minimal-quorum fault, which is named "siege" on the command line.
 //
-// Coups: the same, but each time it is a new leader that is cut off, after a few messages, so that
-// elections follow each other with entries that are partly replicated (Raft paper, figure 8).
+// The fault keeps only a bare majority connected. It changes that majority just as a Raft message
+// of a chosen type is sent or received, and often crashes the sender or the receiver too. Random
+// faults rarely hit these moments. Safety then depends on every single vote and acknowledgment.
+//
+// A variant isolates each new leader after it has sent a few append messages. This causes repeated
+// elections with partly replicated entries, as in figure 8 of the Raft paper.
 #include <iterator>
 
 #include "tests/sim/faults.h"
@@ -15,12 +17,14 @@ using raft::MessageType;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-constexpr Span kStepMin = seconds(1);  // a trap that nothing springs is given up
+// If the trigger does not fire, the partition changes after a time between these two limits.
+constexpr Span kStepMin = seconds(1);
 constexpr Span kStepMax = seconds(6);
 constexpr Span kStallTimeMax = seconds(3);
 constexpr uint64_t kCountMax = 8;
-// Messages that a new leader sends to its followers before it is cut off: none arrives; some
-// entries of earlier terms do; it reigns for a while.
+// Limits on the number of append messages that a new leader sends before it is isolated. The
+// smallest limit replicates nothing, the middle ones replicate some entries of earlier terms, and
+// the largest lets the leader work for a while.
 constexpr uint64_t kLeaderMessageLimits[] = {1, 2, 6, 100};
 
 constexpr MessageType kTriggerTypes[] = {
@@ -31,7 +35,7 @@ constexpr MessageType kTriggerTypes[] = {
 
 }  // namespace
 
-// Clients are not besieged: they go on asking everybody, deposed leaders too.
+// Starts or extends the fault. Clients can still reach all members, including deposed leaders.
 void Faults::KeepMinimalQuorum(Span length) {
   const bool already_active = minimal_quorum_until_ > world_.now();
   minimal_quorum_until_ = world_.now() + length;
@@ -45,7 +49,8 @@ void Faults::KeepMinimalQuorum(Span length) {
   IsolateMinority(ChooseIsolatedNode());
 }
 
-// `apart` and others, up to a minority, are cut off from now on.
+// Replaces the current partition: isolates the node `isolated` and others, up to a minority in
+// total, and sets a new trigger. Only heals the network if the fault's time is over.
 void Faults::IsolateMinority(int isolated) {
   cluster_.network.HealAll();
   const uint64_t step = ++partition_changes_;
@@ -69,7 +74,7 @@ void Faults::IsolateMinority(int isolated) {
   });
 }
 
-// The leader, often: votes are as worth looking at as writes.
+// Chooses the node to isolate next. Half of the time this is the leader, which forces an election.
 int Faults::ChooseIsolatedNode() {
   const int leader = cluster_.Leader();
   return leader >= 0 && world_.Chance(50) ? leader : AnyNode().number();
@@ -93,7 +98,8 @@ void Faults::OnMessage(int from, int to, const raft::Message& message, bool arri
   if (trigger_ && trigger_->type == message.type && trigger_->arrives == arrives &&
       message.term > trigger_->after && --trigger_->count == 0) {
     trigger_.reset();
-    // Not from inside the member; but mostly before the message is anywhere else.
+    // Act in a separate event, because the member is still on the call stack. The delay is usually
+    // zero, so that the fault strikes before the message has any further effect.
     const Span delay =
         isolate_leaders_ || world_.Chance(60) ? Span(0) : world_.Between(Span(0), milliseconds(2));
     world_.After(delay, [this, from, to, step = partition_changes_] {

@@ -1,6 +1,7 @@
-// Goal: whatever happens to its files, a member serves all that it acknowledged or refuses by name,
-//       and a cluster repairs itself while a majority is whole.
-// Method: production members on simulated disks; each seed is one damage, or twenty power cuts.
+// Tests recovery from damaged files, read errors and power loss on simulated disks.
+//
+// A member must either serve every acknowledged write or fail to start with a specific error. A
+// cluster must repair a damaged member as long as a majority is intact.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -18,13 +19,14 @@ using std::chrono::seconds;
 using ::testing::HasSubstr;
 using ::testing::IsEmpty;
 
-// A build without optimisation, or with a sanitizer, runs a twentieth of the seeds.
+// Unoptimized and sanitized builds run only every twentieth seed.
 #if defined(__OPTIMIZE__) && !defined(__SANITIZE_ADDRESS__) && !defined(__SANITIZE_THREAD__)
 constexpr uint64_t kSeedStep = 1;
 #else
 constexpr uint64_t kSeedStep = 20;
 #endif
 
+// A simulated cluster with helpers that write to it and damage its files.
 class Rig {
  public:
   Rig(uint64_t seed, int members) : cluster(seed, Settings(members)) {}
@@ -48,7 +50,8 @@ class Rig {
       Run(milliseconds(20));
     }
   }
-  // Starts all members. History checks that a revision is the same wherever it turns up.
+  // Starts all members. Returns true if each becomes ready and has every acknowledged revision. The
+  // History checks that the content of those revisions is the same on all members.
   bool AllServeEverything() {
     cluster.StartAll();
     const auto whole = [this](const std::unique_ptr<Node>& one) {
@@ -69,7 +72,8 @@ class Rig {
     node(i).disk().PowerOn(Survival::kEverything, random());
     return node(i).disk();
   }
-  // Leaves writes in the store and in several segments, then kills member 0 and harms one file.
+  // Fills the store and several WAL segments, kills member 0, and damages one of its files. Returns
+  // the path of that file.
   std::string WriteAndDamage() {
     EXPECT_TRUE(AllServeEverything());
     Write(random().Below(40));
@@ -83,7 +87,7 @@ class Rig {
     return path;
   }
 
-  int64_t acknowledged = 0;  // the newest revision
+  int64_t acknowledged = 0;  // The newest acknowledged revision.
   Cluster cluster;
 
  private:
@@ -105,7 +109,7 @@ Status RepairLog(Node& node) {
   return plan.damage.empty() ? Status() : server::RebuildLog(node.disk(), node.options(), plan);
 }
 
-TEST(RecoveryTest, M30AloneItServesEverythingOrRefusesByName) {
+TEST(RecoveryTest, DamagedSingleMemberServesAllWritesOrFailsWithASpecificError) {
   int refused = 0;
   for (uint64_t seed = 1; seed <= 2000; seed += kSeedStep) {
     Rig rig(seed, 1);
@@ -119,7 +123,7 @@ TEST(RecoveryTest, M30AloneItServesEverythingOrRefusesByName) {
     ASSERT_THAT(status.ToString(),
                 AllOf(HasSubstr("/m0/member/"), HasSubstr("restore a snapshot")));
     if (status.ToString().find("log repair") != std::string::npos) {
-      // A repair that loses power is run again.
+      // Interrupt the repair with a power loss. A second repair must then succeed.
       Disk& disk = rig.node(0).disk();
       disk.PowerOffAt(disk.steps() + 1 + rig.random().Below(30));
       ASSERT_TRUE(RepairLog(rig.node(0)).ok() || !disk.powered());
@@ -131,7 +135,7 @@ TEST(RecoveryTest, M30AloneItServesEverythingOrRefusesByName) {
   EXPECT_GT(refused, 0);
 }
 
-TEST(RecoveryTest, M30InAClusterItFetchesWhatItLacks) {
+TEST(RecoveryTest, DamagedMemberRecoversFromItsPeers) {
   for (uint64_t seed = 1; seed <= 1000; seed += kSeedStep) {
     Rig rig(seed, 3);
     SCOPED_TRACE(std::to_string(seed) + " " + rig.WriteAndDamage());
@@ -139,8 +143,9 @@ TEST(RecoveryTest, M30InAClusterItFetchesWhatItLacks) {
   }
 }
 
-// Until its first flush, an installed store looks as it does when a crash interrupts the installation.
-TEST(RecoveryTest, M30AfterALeadersSnapshotEachSegmentMayBeLost) {
+// Until its first flush, a store installed from a snapshot looks the same as one whose installation
+// was interrupted by a crash.
+TEST(RecoveryTest, RecoversFromLosingAnyWalSegmentAfterASnapshot) {
   for (const bool store_was_faulty : {false, true}) {
     for (size_t lost = 0, count = 1; lost < count; ++lost) {
       Rig rig(1, 3);
@@ -153,11 +158,11 @@ TEST(RecoveryTest, M30AfterALeadersSnapshotEachSegmentMayBeLost) {
       } else {
         rig.Run(seconds(5));
         rig.Write(40, /*through=*/1);
-        rig.Run(seconds(65));  // The others flush their stores, and then release their logs.
+        rig.Run(seconds(65));  // The other members flush their stores and then release their logs.
       }
       ASSERT_TRUE(rig.AllServeEverything());
       ASSERT_THAT(rig.node(0).store_dir(), HasSubstr("/store-"));
-      // So many writes would otherwise cause a flush.
+      // Stall the timer task, because the following writes would otherwise trigger a flush.
       rig.node(0).process().Stall("timer", rig.cluster.world.now() + seconds(10));
       rig.Write(40);
       const std::vector<std::string> segments = rig.Kill(0).FilesBelow("/m0/member/wal");
@@ -170,7 +175,8 @@ TEST(RecoveryTest, M30AfterALeadersSnapshotEachSegmentMayBeLost) {
   }
 }
 
-// Writes are on members 0 and 1 alone; then 1 loses them, and is started beside 2.
+// Commits writes on members 0 and 1 only. Then removes the path `lost` from member 1, and restarts
+// members 1 and 2 while member 0 stays down.
 void LoseTheSecondCopy(Rig& rig, const std::string& lost) {
   ASSERT_TRUE(rig.AllServeEverything());
   rig.Kill(2);
@@ -184,7 +190,7 @@ void LoseTheSecondCopy(Rig& rig, const std::string& lost) {
   rig.Run(seconds(30));
 }
 
-TEST(RecoveryTest, M38AMemberThatLostItsLogDoesNotVote) {
+TEST(RecoveryTest, AMemberThatLostItsWalDoesNotVote) {
   for (const char* lost : {"/m1/member/wal", "/m1"}) {
     SCOPED_TRACE(lost);
     Rig rig(1, 3);
@@ -193,11 +199,11 @@ TEST(RecoveryTest, M38AMemberThatLostItsLogDoesNotVote) {
     ASSERT_TRUE(rig.AllServeEverything());
     rig.Kill(0);
     rig.Run(seconds(5));
-    EXPECT_NE(rig.cluster.Leader(), -1) << "it votes again";
+    EXPECT_NE(rig.cluster.Leader(), -1) << "member 1 must vote again after it has caught up";
   }
 }
 
-TEST(RecoveryTest, AFounderThatStartsLateVotes) {
+TEST(RecoveryTest, AnInitialMemberThatStartsLateVotes) {
   Rig rig(1, 3);
   ASSERT_TRUE(rig.node(0).Start().ok() && rig.node(1).Start().ok());
   rig.Run(seconds(5));
@@ -208,7 +214,7 @@ TEST(RecoveryTest, AFounderThatStartsLateVotes) {
   EXPECT_TRUE(rig.node(2).ready());
 }
 
-TEST(RecoveryTest, M32AMistakeOnAllMembersCanBeTakenBack) {
+TEST(RecoveryTest, WrongWalDirOnAllMembersCanBeReverted) {
   Rig rig(1, 3);
   ASSERT_TRUE(rig.AllServeEverything());
   rig.Write(10);
@@ -221,7 +227,7 @@ TEST(RecoveryTest, M32AMistakeOnAllMembersCanBeTakenBack) {
   }
 }
 
-// Returns the files that show that a member has given up its store or its WAL.
+// Returns the files which show that a member has discarded its store or its WAL.
 std::vector<std::string> DiscardedFiles(Rig& rig) {
   std::vector<std::string> out;
   for (const std::unique_ptr<Node>& node : rig.cluster.nodes) {
@@ -235,12 +241,12 @@ std::vector<std::string> DiscardedFiles(Rig& rig) {
   return out;
 }
 
-// Makes a member read its store, as a client's request does.
+// Makes a member read its store, as a client request would. Returns true if the read succeeds.
 bool CanHash(Node& node) {
   return node.server().View().HashKv(0).ok();
 }
 
-TEST(RecoveryTest, ShortReadErrorsAtStartupCostNoFile) {
+TEST(RecoveryTest, ShortReadErrorsAtStartupDiscardNoFile) {
   for (const char* part : {"", "/store", "/wal", "/log.", "/member.id"}) {
     SCOPED_TRACE(part);
     Rig rig(1, 3);
@@ -253,7 +259,7 @@ TEST(RecoveryTest, ShortReadErrorsAtStartupCostNoFile) {
   }
 }
 
-TEST(RecoveryTest, LongReadErrorsOnAllMembersCostNoFile) {
+TEST(RecoveryTest, LongReadErrorsOnAllMembersDiscardNoFile) {
   Rig rig(1, 3);
   ASSERT_TRUE(rig.AllServeEverything());
   rig.Write(10);
@@ -322,7 +328,7 @@ TEST(RecoveryTest, AFailedLookupNeitherReusesNorRemovesAStoreDirectory) {
   EXPECT_THAT(disk.FilesBelow(installed), ::testing::SizeIs(1));
 }
 
-TEST(RecoveryTest, M34AFirstStartMayLosePowerAtEveryStep) {
+TEST(RecoveryTest, FirstStartupSurvivesPowerLossAtEveryStep) {
   for (uint64_t seed = 0; seed < 8 * 80; seed += std::min<uint64_t>(kSeedStep, 7)) {
     SCOPED_TRACE(seed);
     Rig rig(seed, 1);
@@ -338,7 +344,7 @@ TEST(RecoveryTest, M34AFirstStartMayLosePowerAtEveryStep) {
   }
 }
 
-TEST(RecoveryTest, M39TheSpareSegmentGoesBeforeAnythingIsWritten) {
+TEST(RecoveryTest, SpareWalSegmentIsDeletedBeforeAnyWriteOnAFullDisk) {
   Rig rig(1, 1);
   ASSERT_TRUE(rig.AllServeEverything());
   rig.Write(3);
@@ -349,19 +355,19 @@ TEST(RecoveryTest, M39TheSpareSegmentGoesBeforeAnythingIsWritten) {
     used += disk.Content(path).size();
   }
   disk.SetCapacity(used);
-  // The engine, which is opened next, writes when it opens.
+  // RocksDB is opened next and writes while it opens, so OpenDataDir() must free the space.
   ASSERT_TRUE(server::OpenDataDir(disk, rig.node(0).options()).ok());
   EXPECT_FALSE(disk.Exists("/m0/member/wal/next.tmp"));
   EXPECT_TRUE(rig.AllServeEverything());
 }
 
-TEST(RecoveryTest, ThreeMembersGoOnAfterEachOfTenThousandPowerCuts) {
+TEST(RecoveryTest, ThreeMembersRecoverFromTenThousandPowerLosses) {
   for (uint64_t seed = 1; seed <= 500; seed += kSeedStep * kSeedStep) {
     SCOPED_TRACE(seed);
     Rig rig(seed, 3);
     ASSERT_TRUE(rig.AllServeEverything());
     for (int cut = 0; cut < 20; ++cut) {
-      // Each disk stops in the middle of one of its next operations.
+      // Each disk loses power during one of its next 12 operations.
       for (uint64_t i = 0; i < 3; ++i) {
         rig.node(i).disk().PowerOffAt(rig.node(i).disk().steps() + 1 + rig.random().Below(12));
       }
@@ -377,7 +383,7 @@ TEST(RecoveryTest, ThreeMembersGoOnAfterEachOfTenThousandPowerCuts) {
       }
       for (const std::unique_ptr<Node>& node : rig.cluster.nodes) {
         ASSERT_EQ(node->Start(), Status());
-        ASSERT_FALSE(node->server().GetHealth().log_incomplete) << "a torn tail is no damage";
+        ASSERT_FALSE(node->server().GetHealth().log_incomplete) << "a torn tail is not corruption";
       }
       ASSERT_TRUE(rig.AllServeEverything());
     }

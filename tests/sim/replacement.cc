@@ -1,5 +1,5 @@
-// What operators do to the membership: leadership moves, and a member's place is given to a new
-// one. The steps go on after the last fault, since the cluster is not whole without them.
+// Implements the operator actions of the Faults class: leadership transfer and member replacement.
+// A replacement continues after Faults::End(), because the cluster would otherwise lack a member.
 #include <algorithm>
 #include <map>
 #include <utility>
@@ -32,7 +32,7 @@ void Faults::MoveLeader(Span) {
   cluster_.client_network.MoveLeader(leader, to, kClientTimeout, [](const Response&) {});
 }
 
-// The member may run, and then hears of its end; or it is gone already.
+// The old member is either killed first or still running when it is removed.
 void Faults::Replace(Span) {
   ReplaceWhileFreezing(Span(0));
 }
@@ -53,7 +53,8 @@ void Faults::ReplaceWhileFreezing(Span length) {
   FreezeThen([this, id] { RemoveMember(id); });
 }
 
-// The links of a paused process stay up, so only its silence can give it away.
+// Sometimes pauses another member, and then runs `step`. The connections of a paused process stay
+// open, so the leader can detect the pause only from the missing responses.
 void Faults::FreezeThen(absl::AnyInvocable<void()> step) {
   Node& node = *cluster_.nodes[static_cast<size_t>(OtherNode(replaced_->number()))];
   if (freeze_length_ == Span(0) || ended_ || !node.running() || world_.Chance(25)) {
@@ -73,7 +74,7 @@ void Faults::ChangeMembers(int via, server::MemberChange change, ClientNetwork::
   const bool adds = change.kind == server::MemberChange::Kind::kAdd;
   auto check = [this, adds, frozen_until, done = std::move(done)](Response response) mutable {
     if (response.ok()) {
-      // A voter is down if it is new, or was frozen from the request until now.
+      // Count a voter as down if it was just added or was paused for the whole request.
       const auto& result = std::get<server::MembersResult>(response.body);
       const std::vector<MemberId> voters = result.members->Voters();
       size_t down = adds && !result.members->Find(result.changed)->is_learner ? 1 : 0;
@@ -117,7 +118,7 @@ void Faults::AddMember() {
         if (response.ok()) {
           return Join(std::get<server::MembersResult>(response.body));
         }
-        // An answer that was lost: it may be there already.
+        // An earlier attempt may have succeeded without a response. Look for the new member.
         if (const Node& node = *cluster_.nodes[static_cast<size_t>(via)];
             response.outcome == Response::Outcome::kResponded && node.running()) {
           server::MembersResult members{MemberId(0), node.server().Members()};
@@ -149,8 +150,9 @@ void Faults::Join(const server::MembersResult& members) {
   FreezeThen([this, id = members.changed] { Promote(id); });
 }
 
-// A learner becomes a voter when it has caught up. The next member may go when the new one serves:
-// with both gone, those who do not know the newcomer yet would wait for ever for the one who does.
+// Promotes the new member if it is a learner, and then waits until it is ready. The next
+// replacement must not start earlier. Otherwise it could remove the only member that knows the new
+// member, and the others would wait for the removed member forever.
 void Faults::Promote(MemberId id) {
   if (!as_learner_) {
     if (replaced_->ready()) {

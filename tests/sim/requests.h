@@ -1,4 +1,4 @@
-// The requests that simulated clients send, encoded.
+// Functions that encode the etcd v3 requests which the simulated clients send.
 #pragma once
 
 #include <cstdint>
@@ -22,13 +22,14 @@ struct RangeParams {
 };
 std::string RangeBytes(const RangeParams& params);
 
-// If `key` was last changed at `mod_revision` (0: is not there) put `value`, or delete the key if
-// there is none; else read it. What a kube-apiserver sends for every write.
+// Encodes the transaction that a kube-apiserver sends for every write. If the mod revision of `key`
+// equals `mod_revision` (0 for a missing key), it puts `*value`, or deletes the key if `value` is
+// null. Otherwise it reads the key.
 std::string GuardedBytes(std::string_view key,
                          int64_t mod_revision,
                          const std::string* value,
                          int64_t lease = 0);
-// Puts them all in one revision.
+// Encodes a transaction that puts all the given keys in one revision.
 std::string PutAllBytes(const std::vector<std::pair<std::string, std::string>>& puts);
 std::string CompactBytes(int64_t revision, bool physical);
 std::string GrantBytes(int64_t id, int64_t ttl_seconds);

@@ -15,7 +15,7 @@
 namespace mainstay::sim {
 namespace {
 
-// After the last fault: time to elect, to catch up, and to serve everybody again.
+// The time that the cluster gets after the last fault to elect a leader and catch up.
 constexpr Span kHealing = std::chrono::seconds(30);
 constexpr Span kQuiet = std::chrono::seconds(15);
 
@@ -88,7 +88,8 @@ class Runner {
     clients_.push_back(NewCompactor(context, std::chrono::seconds(10)));
   }
 
-  // Everything is mended: every client must be served again soon.
+  // Heals all faults and checks that every client is served again. Then stops the writers and runs
+  // each client's final checks.
   void Heal() {
     faults_.End();
     load_.MakeSteady();
@@ -101,7 +102,7 @@ class Runner {
     for (size_t i = 0; i < clients_.size() && !cluster_.world.failed(); ++i) {
       if (clients_[i]->successes() == before[i]) {
         cluster_.world.Violation(
-            fmt::format("a client ({}) is not served although nothing is broken any more",
+            fmt::format("a client ({}) is not served although all faults are healed",
                         clients_[i]->name()));
       }
     }
@@ -116,12 +117,13 @@ class Runner {
     }
   }
 
-  // With nothing left to do, all members have the same.
+  // Checks that all members of the idle cluster are running, have no alarms, and have the same
+  // applied index, revision and hash.
   void Compare() {
     for (const std::unique_ptr<Node>& node : cluster_.nodes) {
       if (!node->running()) {
         return cluster_.world.Violation(
-            fmt::format("member {} is down in the end", node->number()));
+            fmt::format("member {} is down at the end of the run", node->number()));
       }
     }
     const server::MemberStatus first = cluster_.nodes[0]->server().GetStatus();
@@ -130,19 +132,19 @@ class Runner {
       if (status.raft_applied_index != first.raft_applied_index ||
           status.revision != cluster_.history.revision()) {
         cluster_.world.Violation(
-            fmt::format("member {} is at index {} and revision {} in the end, others at {} and {}",
+            fmt::format("member {} is at index {} and revision {} at the end, others at {} and {}",
                         node->number(), status.raft_applied_index, status.revision,
                         first.raft_applied_index, cluster_.history.revision()));
       }
       if (!status.alarms.empty()) {
-        cluster_.world.Violation(fmt::format("an alarm of type {} was raised, and nothing is wrong",
+        cluster_.world.Violation(fmt::format("an alarm of type {} is active at the end of the run",
                                              static_cast<int>(status.alarms.front().type)));
       }
       const auto hash = node->server().View().HashKv(0);
       const auto other = cluster_.nodes[0]->server().View().HashKv(0);
       if (!hash.ok() || !hash->ok() || (**hash).hash != (**other).hash) {
         cluster_.world.Violation(
-            fmt::format("member {} has another hash in the end", node->number()));
+            fmt::format("member {} has a different hash at the end of the run", node->number()));
       }
     }
   }

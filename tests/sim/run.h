@@ -1,4 +1,5 @@
-// One simulated run: a cluster, its clients and its faults, from one seed; and what it found.
+// Runs one simulation from one seed: builds a cluster, adds clients, injects faults, heals them,
+// and checks the final state. See docs/internals/simulator.md.
 #pragma once
 
 #include <cstdint>
@@ -12,24 +13,28 @@ namespace mainstay::sim {
 struct RunOptions {
   uint64_t seed = 1;
   int members = 3;
-  Span length = std::chrono::seconds(60);  // with faults; the end without them comes on top
-  std::string workload = "mixed";          // kv, objects, watch, lease, mixed
-  std::vector<std::string> faults = {};    // names; empty = all; "none"
+  // The simulated time with faults. A recovery phase of 75 seconds follows it.
+  Span length = std::chrono::seconds(60);
+  std::string workload = "mixed";  // One of kv, objects, watch, lease and mixed.
+  // The names of the enabled faults. Empty enables all, and "none" disables all.
+  std::vector<std::string> faults = {};
 };
 
 struct RunResult {
-  std::vector<std::string> violations;  // empty: clean
+  std::vector<std::string> violations;  // Empty if all checks passed.
+  // A hash of the run's events. The same options always give the same trace.
   uint64_t trace = 0;
   Span simulated{0};
   uint64_t events = 0;
-  uint64_t acknowledged = 0;  // writes
+  uint64_t acknowledged = 0;  // The number of acknowledged writes.
   uint64_t reads = 0;
   uint64_t faults = 0;
   int64_t revision = 0;
 };
 
+// Runs a simulation until it ends or until the first violation.
 RunResult Run(const RunOptions& options);
-// The command that does the same again.
+// Returns the command line that reproduces a run.
 std::string CommandOf(const RunOptions& options);
 
 }  // namespace mainstay::sim

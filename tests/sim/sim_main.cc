@@ -1,5 +1,6 @@
-// mainstay_sim: runs seeds of the simulated cluster. Ends with 1 at the first run that found
-// something, after the one command that repeats it.
+// The mainstay_sim command runs the cluster simulator on a range of seeds. At the first violation
+// it prints the command that reproduces the run and exits with status 1. See
+// docs/internals/simulator.md.
 #include <algorithm>
 #include <cstdio>
 #include <cstdlib>
@@ -23,7 +24,7 @@ constexpr char kUsage[] =
     "             [--members N] [--workload mixed|kv|objects|watch|lease]\n"
     "             [--faults all|none|NAME,...] [--log]\n";
 
-// What this process has had of a core.
+// Returns the CPU time that this process has used, in seconds.
 double CoreSeconds() {
   return static_cast<double>(std::clock()) / CLOCKS_PER_SEC;
 }
@@ -31,11 +32,12 @@ double CoreSeconds() {
 struct Command {
   RunOptions run;
   uint64_t seeds = 1;
-  double core_seconds = 0;  // no new seed after it; 0 = for ever
+  double core_seconds = 0;  // No new seed starts after this much CPU time. Zero means no limit.
   bool log = false;
 };
 
-// A run whose code breaks a claim of its own aborts: the seed must be known then.
+// Prints log lines with their virtual time. A failed MS_CHECK aborts the process, so a fatal line
+// is followed by the command that reproduces the run.
 class SeedSink : public LogSink {
  public:
   explicit SeedSink(const Command& command) : command_(command) {}
@@ -45,7 +47,7 @@ class SeedSink : public LogSink {
       std::fprintf(stderr, "%.6f %.*s\n", at, static_cast<int>(line.size()), line.data());
     }
     if (level >= LogLevel::kFatal) {
-      std::fprintf(stderr, "FOUND a broken claim, after %.1f s of a core; repeat with\n  %s\n",
+      std::fprintf(stderr, "FOUND a failed assertion, after %.1f s of a core; repeat with\n  %s\n",
                    CoreSeconds(), CommandOf(command_.run).c_str());
     }
   }
@@ -146,7 +148,7 @@ int Main(int argc, char** argv) {
   }
   if (argc > 2 && std::string_view(argv[1]) == "--plant") {
     if (!Plant(argv[2])) {
-      std::fputs("no such fault; --list-planted names them\n", stderr);
+      std::fputs("unknown planted fault; run --list-planted to list them\n", stderr);
       return 2;
     }
     argc -= 2;

@@ -66,25 +66,25 @@ class StalledReader : public std::enable_shared_from_this<StalledReader> {
         SchedulePoll();
       }
     } else if (Read(SIZE_MAX) && received_.ToString() != expected_.ToString()) {
-      Fail("has read other records than the store held when it began");
+      Fail("read key-values that differ from the store at its revision");
     }
   }
 
-  // Returns false if the reader has ended.
+  // Reads about `bytes` more of the response. Returns false if the read has failed or was aborted.
   bool Read(size_t bytes) {
     const Status status = cursor_->Read(bytes, &received_);
     if (!absl::IsAborted(status)) {
       return Check(status);
     }
     if (!store_replaced() && !delays_compaction()) {
-      Fail("was ended although no compaction waits for it");
+      Fail("was aborted although no compaction waits for it");
     }
     return false;
   }
 
   void CheckRetainedMemory() {
     constexpr std::string_view kGauge = "\nmainstay_readers_retained_bytes ";
-    // Rendering all metrics is slow, so only some looks do it.
+    // Rendering all metrics is slow, so only a few polls and the final one do it.
     if (world_.now() < until_ && !world_.Chance(3)) {
       return;
     }
@@ -116,10 +116,10 @@ class StalledReader : public std::enable_shared_from_this<StalledReader> {
   bool delays_compaction() const {
     return node_.server().View().compact_revision() > cursor_->read_revision();
   }
-  // Returns false if the read has ended. Only an injected read error may end it in this way.
+  // Returns true if `status` is OK. Any error but an injected read error is a violation.
   bool Check(const Status& status) {
     if (!status.ok() && !IsTransientDiskError(Message(status))) {
-      Fail("met an error: " + std::string(Message(status)));
+      Fail("got an error: " + std::string(Message(status)));
     }
     return status.ok();
   }
@@ -132,11 +132,12 @@ class StalledReader : public std::enable_shared_from_this<StalledReader> {
   const uint64_t incarnation_;
   const uint64_t stores_installed_;
   const MonoTime until_;
-  const bool crawls_;  // It reads one record at each look.
+  const bool crawls_;  // If true, the reader takes one key-value at each poll.
   std::optional<mvcc::RangeCursor> cursor_;
-  mvcc::HeldView queued_;  // as of a second request of this client that waits for the pool
+  // Simulates a second request of this client that is still queued for the thread pool.
+  mvcc::HeldView queued_;
   BufferChain expected_, received_;
-  int64_t budget_start_size_ = INT64_MAX;  // of the store, when the current budget began
+  int64_t budget_start_size_ = INT64_MAX;  // The size of the store when the current budget began.
   int budgets_used_ = 0;
 };
 

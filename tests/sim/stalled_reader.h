@@ -1,9 +1,11 @@
-// A fault: a client requests all keys and then reads very slowly, or not at all for a while.
+// The "reader" fault: a client requests all keys and then reads the response very slowly, or not at
+// all for a while.
 //
-// It uses the store as the Range handler does, and checks three things:
-//   - The replaced index memory that readers keep alive stays within the member's budget.
-//   - It loses its hold once it has delayed a compaction beyond the budget, and not without cause.
-//   - If it gets to the end, it has read exactly what the store held when it began.
+// The reader uses the store as the Range handler does, and checks three things:
+// - The old index memory that readers keep alive stays within the member's budget.
+// - The read is aborted once it has delayed a compaction beyond the budget, and is never aborted
+//   without a reason.
+// - A read that completes returns exactly what the store held when the read began.
 #pragma once
 
 #include "tests/sim/node.h"
@@ -11,8 +13,8 @@
 
 namespace mainstay::sim {
 
-// Starts such a client on `node`. It reads the rest of its response after `length`, and it ends
-// early if the member stops. REQUIRES: node.ready().
+// Starts a stalled reader on `node`. It reads the rest of its response after `length`, and gives up
+// if the member stops. REQUIRES: node.ready().
 void StartStalledReader(World& world, Node& node, Span length);
 
 }  // namespace mainstay::sim

@@ -1,9 +1,8 @@
-// A client that keeps a copy of some keys: lists them, watches from there, and goes on where it was
-// when the stream breaks. Every message is held against the history.
+// A simulated client that lists some keys, watches them from the revision of the list, and resumes
+// when its stream breaks. It compares every watch response with the History.
 //
-// Checks  Events come in order, once each, whole revisions, none left out; progress says nothing
-// that is
-//         not so; a watch is refused as compacted only when it is.
+// Events must arrive in order, exactly once, and in whole revisions. A progress notification must
+// not skip an event. A watch may be canceled as compacted only if its revision was compacted.
 #include <memory>
 #include <utility>
 #include <vector>
@@ -34,19 +33,19 @@ class WatchClient : public Client {
   using Client::Client;
   std::string_view name() const override { return "watch"; }
 
-  // What is still to come when nothing is written any more.
+  // Checks that every watch has received all of its events, now that the writers have stopped.
   void CheckSettled() override {
     for (const Watch& watch : watches_) {
       if (!watch.listed && c_.world.now() - watch.lost_at < kRelistMax) {
         continue;
       }
       if (!watch.listed) {
-        c_.world.Violation("a watching client could not even list in the end");
+        c_.world.Violation("a watching client still cannot list at the end of the run");
       } else if (const int64_t missing = NextChange(watch, watch.next);
                  missing <= c_.history.revision()) {
         c_.world.Violation(fmt::format(
-            "a watch of '{}' has not been told of revision {} although all is quiet: it "
-            "has all before {}",
+            "a watch of '{}' lacks revision {} although the cluster is idle: it "
+            "has all events before {}",
             watch.target.key, missing, watch.next));
       }
     }
@@ -60,10 +59,10 @@ class WatchClient : public Client {
     bool no_delete = false;
     bool progress = false;
     bool fragment = false;
-    etcdserverpb::WatchResponse parts;  // of a message that comes in fragments
+    etcdserverpb::WatchResponse parts;  // The fragments received so far of the current response.
     bool listed = false;
-    MonoTime lost_at{0};  // when it had to list anew
-    int64_t next = 0;     // everything before it was told
+    MonoTime lost_at{0};  // The time at which the watch was canceled as compacted.
+    int64_t next = 0;  // All events before this revision have been received.
   };
 
   void Next() override {
@@ -82,7 +81,7 @@ class WatchClient : public Client {
     if (dice < 60) {
       stream_->RequestProgress();
     } else if (c_.load.steady()) {
-      return Done();  // what is still missing is to come
+      return Done();  // In the recovery phase, leave the stream alone so that it can catch up.
     } else if (dice < 65) {
       stream_->StopReading(c_.world.Between(Span(0), kStallMax));
     } else if (dice < 75) {
@@ -130,7 +129,7 @@ class WatchClient : public Client {
                      {.message = [this](const etcdserverpb::WatchResponse& m) { OnMessage(m); },
                       .broken =
                           [this] {
-                            // Not from inside the stream.
+                            // Destroy the stream in a separate event, outside its own callback.
                             c_.world.After(Span(0), [this] { stream_ = nullptr; });
                           }});
     if (stream_ == nullptr) {
@@ -138,7 +137,8 @@ class WatchClient : public Client {
     }
     created_ = 0;
     for (Watch& watch : watches_) {
-      // Again from the oldest revision that is still whole: the compacted one itself.
+      // Drop any incomplete response. Sometimes restart at exactly the compacted revision, which is
+      // the oldest revision that can still be watched.
       watch.parts.Clear();
       if (c_.world.Chance(20) && c_.history.compacted() > 1) {
         watch.next = std::min(watch.next, c_.history.compacted());
@@ -153,7 +153,7 @@ class WatchClient : public Client {
                        .fragment = watch.fragment});
     }
     if (c_.world.Chance(50)) {
-      stream_->RequestProgress();  // while all that is behind is still on its way
+      stream_->RequestProgress();  // This request races with the catch-up of the new watches.
     }
     Done();
   }
@@ -161,7 +161,7 @@ class WatchClient : public Client {
   void OnMessage(const etcdserverpb::WatchResponse& message) {
     if (message.created()) {
       if (message.canceled() || message.watch_id() != created_) {
-        c_.world.Violation(fmt::format("watch {} was answered by id {}: {}", created_,
+        c_.world.Violation(fmt::format("watch {} got a create response with ID {}: {}", created_,
                                        message.watch_id(), message.cancel_reason()));
       }
       ++created_;
@@ -175,7 +175,7 @@ class WatchClient : public Client {
     }
     if (message.watch_id() < 0 || message.watch_id() >= created_) {
       return c_.world.Violation(
-          fmt::format("a message for watch {}, which is not there", message.watch_id()));
+          fmt::format("a message for watch {}, which does not exist", message.watch_id()));
     }
     Watch& watch = watches_[static_cast<size_t>(message.watch_id())];
     if (message.canceled()) {
@@ -202,7 +202,7 @@ class WatchClient : public Client {
     if (message.compact_revision() == 0 || message.compact_revision() > c_.history.compacted() ||
         needed >= message.compact_revision()) {
       return c_.world.Violation(
-          fmt::format("a watch that needs revision {} was ended as compacted at {}: {}", watch.next,
+          fmt::format("a watch that needs revision {} was canceled as compacted at {}: {}", watch.next,
                       message.compact_revision(), message.cancel_reason()));
     }
     watch.listed = false;
@@ -216,11 +216,11 @@ class WatchClient : public Client {
     }
     if (revision > c_.history.revision()) {
       return c_.world.Violation(
-          fmt::format("progress to revision {}, which nobody has committed", revision));
+          fmt::format("progress to revision {}, which is not committed", revision));
     }
     if (const int64_t missing = NextChange(watch, watch.next); missing <= revision) {
       return c_.world.Violation(
-          fmt::format("progress to revision {} on a watch of '{}' that was not told of {}",
+          fmt::format("progress to revision {} on a watch of '{}' that has not received {}",
                       revision, watch.target.key, missing));
     }
     watch.next = std::max(watch.next, revision + 1);
@@ -233,14 +233,14 @@ class WatchClient : public Client {
       const int64_t expected = NextChange(watch, watch.next);
       if (revision != expected) {
         return c_.world.Violation(
-            fmt::format("a watch of '{}' with all before {} is told of revision {}; the next is {}",
+            fmt::format("a watch of '{}' that is complete before {} gets revision {}, expected {}",
                         watch.target.key, watch.next, revision, expected));
       }
       for (const Change& change : c_.history.commit(revision).changes) {
         if (Wants(watch, change) &&
             (at == message.events_size() || !Same(watch, message.events(at++), change, revision))) {
           return c_.world.Violation(
-              fmt::format("a watch of '{}' is told other events of revision {} than it has",
+              fmt::format("a watch of '{}' gets the wrong events for revision {}",
                           watch.target.key, revision));
         }
       }
@@ -266,7 +266,7 @@ class WatchClient : public Client {
       return !event.has_prev_kv();
     }
     const History::Version before = c_.history.Find(change.key, revision - 1);
-    // What was there before may have been compacted since.
+    // The previous value may be missing only if there was none or it has been compacted.
     return event.has_prev_kv()
                ? before.live() && event.prev_kv().mod_revision() == before.revision &&
                      event.prev_kv().value() == before.change->value
@@ -277,8 +277,8 @@ class WatchClient : public Client {
     return !(change.tombstone ? watch.no_delete : watch.no_put) &&
            InRange(change.key, watch.target.key, watch.target.end);
   }
-  // The first revision from `from` on that holds something for the watch; one after the newest if
-  // none.
+  // Returns the first revision at or after `from` that has an event for `watch`. If there is none,
+  // returns a revision beyond the newest.
   int64_t NextChange(const Watch& watch, int64_t from) const {
     for (; from <= c_.history.revision(); ++from) {
       for (const Change& change : c_.history.commit(from).changes) {
@@ -290,7 +290,7 @@ class WatchClient : public Client {
     return from;
   }
 
-  std::vector<Watch> watches_;  // by watch id
+  std::vector<Watch> watches_;  // Indexed by watch ID.
   std::unique_ptr<WatchStream> stream_;
   int64_t created_ = 0;
 };

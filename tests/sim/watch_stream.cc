@@ -11,12 +11,13 @@
 namespace mainstay::sim {
 namespace {
 
-// How long a client waits for a sign of life of a member that vanished without a word.
+// The interval at which a client checks that its member is still running, like a gRPC keepalive.
 constexpr Span kPing = std::chrono::seconds(5);
 
 }  // namespace
 
-// Held by the hub's shard until it has seen the end of the stream; the client may be gone by then.
+// The shared state of a stream. The hub's shard keeps it alive until the shard has processed the
+// end of the stream, so it can outlive the WatchStream.
 class WatchStream::Connection : public watch::StreamSink, public std::enable_shared_from_this<Connection> {
  public:
   Connection(World& world, ClientNetwork& client_network, const Node& node, size_t fragment_bytes, Events events)
@@ -41,12 +42,12 @@ class WatchStream::Connection : public watch::StreamSink, public std::enable_sha
     closed_ = true;
     SendToMember([](watch::Hub& hub, watch::StreamId id) { hub.CloseStream(id); });
   }
-  // Runs `what` at the member after the way there; requests of one stream keep their order.
+  // Runs `what` on the member after a network delay. The requests of one stream stay in order.
   void SendToMember(std::function<void(watch::Hub&, watch::StreamId)> what) {
     to_member_ = std::max(to_member_, world_.now() + client_network_.Delay());
     requests_.push_back(std::move(what));
     world_.At(to_member_, [self = shared_from_this()] {
-      // A member that wakes up is reached in any order: each arrival runs the oldest request.
+      // A pause can reorder these events, so each event runs the oldest queued request.
       self->client_network_.WhenAwake(self->node_, Span(0), [self] {
         const auto oldest = std::move(self->requests_.front());
         self->requests_.pop_front();
@@ -63,7 +64,7 @@ class WatchStream::Connection : public watch::StreamSink, public std::enable_sha
     }
   }
 
-  // ---- StreamSink: on the shard's task
+  // Send() and Fail() implement StreamSink and run on the shard's task.
   void Send(BufferChain body) override {
     if (Server() == nullptr) {
       return;
@@ -85,7 +86,7 @@ class WatchStream::Connection : public watch::StreamSink, public std::enable_sha
   void Arrive(const Buffer& body) {
     server::Server* server = Server();
     if (server == nullptr) {
-      return;  // lost on the way: the connection is gone
+      return;  // The connection closed while the response was in flight.
     }
     server->hub().OnDrained(*id_, body.size());
     if (closed_) {
@@ -118,7 +119,8 @@ class WatchStream::Connection : public watch::StreamSink, public std::enable_sha
   std::optional<watch::StreamId> id_;
   bool closed_ = false;
   MonoTime to_member_{0};
-  std::deque<std::function<void(watch::Hub&, watch::StreamId)>> requests_;  // on their way
+  // The requests in flight, oldest first.
+  std::deque<std::function<void(watch::Hub&, watch::StreamId)>> requests_;
   MonoTime to_client_{0};
 };
 

@@ -1,4 +1,5 @@
-// sim::Stream: one watch stream between a client and a member, with a network between them.
+// WatchStream simulates one gRPC watch stream between a client and a member. It connects the client
+// to the member's real watch::Hub and adds network delays.
 #pragma once
 
 #include <cstdint>
@@ -15,18 +16,18 @@ class WatchStream {
  public:
   struct Events {
     std::function<void(const etcdserverpb::WatchResponse&)> message;
-    // The stream is over: the member ended or refused it, or nothing was heard for too long.
+    // Called when the member ends or rejects the stream, or when a keepalive finds the member gone.
     std::function<void()> broken;
   };
-  // Null: the member serves nobody now.
+  // Opens a stream to `node`. Returns null if the member is not serving watches.
   static std::unique_ptr<WatchStream> Open(
       World& world, ClientNetwork& client_network, const Node& node, size_t fragment_bytes, Events events);
-  // Nothing is told from here on.
+  // Closes the stream. No callback runs afterward.
   ~WatchStream();
 
   void Create(watch::CreateRequest request);
   void RequestProgress();
-  // The client reads nothing for a while.
+  // Holds back further responses for `span`, as if the client had stopped reading.
   void StopReading(Span span);
 
  private:

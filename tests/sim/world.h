@@ -1,7 +1,9 @@
-// sim::World: virtual time and chance. All that happens in a run is an event of one queue, in the
-// order of its time, then of its making: one seed is one run.
+// World is the core of the simulator. It owns the virtual time, the random number generator and the
+// event queue. Events run in order of time, and events with equal times run in order of creation.
+// The seed therefore determines the whole run.
 //
-// Threads  One. Nothing in a run reads a real clock, starts a thread or looks at an address.
+// Threads     The simulator has one thread. Code in a run must not read a real clock, start a
+//             thread or depend on memory addresses, because each of these breaks determinism.
 #pragma once
 
 #include <algorithm>
@@ -29,30 +31,32 @@ class World {
 
   MonoTime now() const { return now_; }
   SeededRandom& random() { return random_; }
-  // True in `percent` of all cases.
+  // Returns true with a probability of `percent` percent.
   bool Chance(double percent) {
     return static_cast<double>(random_.Below(1'000'000)) < percent * 10'000;
   }
+  // Returns a uniformly random duration in [from, to].
   Span Between(Span from, Span to) {
     return from + Span(static_cast<int64_t>(
                       random_.Below(static_cast<uint64_t>((to - from).count()) + 1)));
   }
 
+  // Schedules `what` to run at `when`. A time in the past counts as now.
   void At(MonoTime when, absl::AnyInvocable<void()> what);
   void After(Span delay, absl::AnyInvocable<void()> what) { At(now_ + delay, std::move(what)); }
-  // Runs events until `end`, or until something was found to be wrong.
+  // Runs events until the time `end` or until the first violation.
   void RunUntil(MonoTime end);
   void RunFor(Span span) { RunUntil(now_ + span); }
 
-  // The one that runs, for log lines; null: none.
+  // Returns the most recently created World that still exists, or null. Log lines use its time.
   static const World* current() { return current_; }
 
-  // A finding ends the run. The first is what counts; later ones may follow from it.
+  // Records a failed check, which stops the run. Later violations may be effects of the first.
   void Violation(std::string what);
   bool failed() const { return !violations_.empty(); }
   const std::vector<std::string>& violations() const { return violations_; }
 
-  // Mixes `value` into the trace: two runs of a seed end with the same.
+  // Mixes `value` into the trace, a hash that must be equal for two runs of the same seed.
   void AddToTrace(uint64_t value) { trace_ = (trace_ ^ value) * 0x9E3779B97F4A7C15 + (trace_ >> 29); }
   uint64_t trace() const { return trace_; }
   uint64_t events() const { return next_number_; }
@@ -61,8 +65,8 @@ class World {
   struct Event {
     MonoTime at;
     uint64_t number;
-    uint32_t slot;  // of `slots_`: what is small is cheap to sort
-    // Of a heap whose top comes first.
+    uint32_t slot;  // The index of the callback in `slots_`. This keeps heap elements small.
+    // The order is reversed so that the earliest event is at the top of the max-heap.
     bool operator<(const Event& other) const {
       return at != other.at ? at > other.at : number > other.number;
     }
@@ -87,7 +91,7 @@ class World {
   };
   static constexpr Span kNear = std::chrono::milliseconds(1);
 
-  // Is there an event at or before `end`? If so, it is near_.top().
+  // Returns true if an event is due at or before `end`. That event is then near_.top().
   bool NextBy(MonoTime end);
 
   static inline const World* current_ = nullptr;
@@ -96,8 +100,8 @@ class World {
   SeededRandom random_;
   MonoTime now_{0};
   uint64_t next_number_ = 0;
-  // Most events are due at once, among thousands of timeouts that are not: those before near_end_
-  // have a small heap of their own.
+  // Most events are due almost immediately, while thousands of timeouts lie far in the future. For
+  // speed, the events before `near_end_` are kept in a separate, small heap.
   Heap near_, far_;
   MonoTime near_end_{0};
   std::vector<absl::AnyInvocable<void()>> slots_;
