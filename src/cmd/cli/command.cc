@@ -152,8 +152,8 @@ int UsageError(const std::string& program,
 
 }  // namespace
 
-Found FindCommand(const Command& root, const std::vector<std::string>& args) {
-  Found found{.path = {&root}, .rest = args};
+CommandMatch FindCommand(const Command& root, const std::vector<std::string>& args) {
+  CommandMatch found{.path = {&root}, .rest = args};
   FlagSet flags;
   while (true) {
     const Command& at = *found.path.back();
@@ -211,7 +211,7 @@ namespace {
 int RunHelp(const std::string& program,
             const Command& root,
             const std::vector<std::string>& topic) {
-  const Found found = FindCommand(root, topic);
+  const CommandMatch found = FindCommand(root, topic);
   if (found.path.size() == 1 && !topic.empty()) {
     std::string names;
     for (const std::string& word : topic) {
@@ -228,7 +228,7 @@ int RunHelp(const std::string& program,
 int RunCommandLine(const std::string& program,
                    const Command& root,
                    const std::vector<std::string>& args) {
-  Found found = FindCommand(root, args);
+  CommandMatch found = FindCommand(root, args);
   Invocation invocation;
   invocation.program = program;
   invocation.root = &root;

@@ -55,11 +55,11 @@ struct Invocation {
 };
 
 // Where an argument list leads.
-struct Found {
+struct CommandMatch {
   std::vector<const Command*> path;  // root first
   std::vector<std::string> rest;     // arguments without the command names
 };
-Found FindCommand(const Command& root, const std::vector<std::string>& args);
+CommandMatch FindCommand(const Command& root, const std::vector<std::string>& args);
 
 // The usage block, and the whole help text. `options_hint` is added as help's last line.
 std::string UsageText(const std::string& program, const std::vector<const Command*>& path);

@@ -29,18 +29,18 @@ std::string_view TypeName(FlagType type) {
 }
 
 std::string DefaultNote(const FlagSpec& flag) {
-  const bool zero = flag.initial.empty() || flag.initial == "false" ||
-                    (flag.initial == "0" && flag.type != FlagType::kString);
+  const bool zero = flag.default_value.empty() || flag.default_value == "false" ||
+                    (flag.default_value == "0" && flag.type != FlagType::kString);
   if (zero) {
     return "";
   }
   if (flag.type == FlagType::kString) {
-    return fmt::format(" (default {})", GoQuote(flag.initial));
+    return fmt::format(" (default {})", GoQuote(flag.default_value));
   }
   if (flag.type == FlagType::kStrings) {
-    return fmt::format(" (default [{}])", flag.initial);
+    return fmt::format(" (default [{}])", flag.default_value);
   }
-  return fmt::format(" (default {})", flag.initial);
+  return fmt::format(" (default {})", flag.default_value);
 }
 
 // Go's error for a value that does not parse, or empty.
@@ -64,7 +64,7 @@ std::string CheckValue(FlagType type, std::string_view value) {
 }  // namespace
 
 void FlagSet::Add(const FlagSpec& spec) {
-  values_[std::string(spec.name)] = Value{&spec, std::string(spec.initial)};
+  values_[std::string(spec.name)] = Value{&spec, std::string(spec.default_value)};
 }
 
 const FlagSet::Value* FlagSet::Short(char shorthand) const {

@@ -21,7 +21,7 @@ struct FlagSpec {
   std::string_view name{};
   char shorthand = 0;
   FlagType type = FlagType::kString;
-  std::string_view initial{};
+  std::string_view default_value{};
   std::string_view usage{};
   bool hidden = false;  // accepted, but not listed in a command's help
 };

@@ -48,11 +48,11 @@ std::string Line(const std::vector<size_t>& widths,
 std::string Row(const std::vector<std::string>& cells,
                 const std::vector<size_t>& widths,
                 const Border& border,
-                bool centred) {
+                bool centered) {
   std::string out(border.bar);
   for (size_t i = 0; i < widths.size(); ++i) {
     const size_t blanks = widths[i] - Width(cells[i]);
-    const size_t left = centred ? blanks / 2 : blanks;
+    const size_t left = centered ? blanks / 2 : blanks;
     out += " " + std::string(left, ' ') + cells[i] + std::string(blanks - left, ' ') + " ";
     out += border.bar;
   }

@@ -17,22 +17,22 @@ constexpr std::string_view kExclusive = "--from-key and --prefix flags are mutua
 
 // Opens, asks and prints; most commands here are no more than that.
 template <class Response>
-int Ask(Invocation& in,
-        const std::function<absl::StatusOr<Response>(client::Client&)>& ask,
+int CallAndPrint(Invocation& in,
+        const std::function<absl::StatusOr<Response>(client::Client&)>& call,
         const std::function<Printed(const Printer&, const Response&)>& print) {
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  const absl::StatusOr<Response> response = ask(*to.client);
+  const absl::StatusOr<Response> response = call(*to.client);
   return response.ok() ? Print(print(to.session.printer(), *response))
                        : Fail(kExitError, ErrorText(response.status()));
 }
 
 // Runs a command whose fields form is the header and whose simple form is one line.
 template <class Response>
-int AskSimply(Invocation& in,
-              const std::function<absl::StatusOr<Response>(client::Client&)>& ask,
+int CallAndConfirm(Invocation& in,
+              const std::function<absl::StatusOr<Response>(client::Client&)>& call,
               const std::string& simple) {
-  return Ask<Response>(in, ask, [&](const Printer& printer, const Response& response) {
+  return CallAndPrint<Response>(in, call, [&](const Printer& printer, const Response& response) {
     return printer.HeaderOnly(response, response.header(), simple);
   });
 }
@@ -41,7 +41,7 @@ int RunEnable(Invocation& in) {
   if (!in.args.empty()) {
     return Fail(kExitBadArguments, "auth enable command does not accept any arguments");
   }
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const client::CallOptions timed = to.session.Timed();
   absl::Status status = to.client->AuthEnable(timed).status();
@@ -65,7 +65,7 @@ int RunDisable(Invocation& in) {
   if (!in.args.empty()) {
     return Fail(kExitBadArguments, "auth disable command does not accept any arguments");
   }
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const auto response = to.client->AuthDisable(to.session.Timed());
   if (!response.ok()) {
@@ -79,7 +79,7 @@ int RunAuthStatus(Invocation& in) {
   if (!in.args.empty()) {
     return Fail(kExitBadArguments, "auth status command does not accept any arguments");
   }
-  return Ask<pb::AuthStatusResponse>(
+  return CallAndPrint<pb::AuthStatusResponse>(
       in, [](client::Client& client) { return client.AuthStatus(); },
       [](const Printer& printer, const pb::AuthStatusResponse& response) {
         return printer.Plain(response, fmt::format("Authentication Status: {}\nAuthRevision: {}\n",
@@ -96,11 +96,11 @@ int ReadNewPassword(const Invocation& in, const std::string& user, std::string& 
     std::cin >> std::noskipws >> password;
     return kExitOk;
   }
-  password = AskPassword(fmt::format("Password of {}: ", user));
+  password = PromptForPassword(fmt::format("Password of {}: ", user));
   if (password.empty()) {
     return Fail(kExitBadArguments, "empty password");
   }
-  if (AskPassword(fmt::format("Type password of {} again for confirmation: ", user)) != password) {
+  if (PromptForPassword(fmt::format("Type password of {} again for confirmation: ", user)) != password) {
     return Fail(kExitBadArguments, "given passwords are different");
   }
   return kExitOk;
@@ -130,7 +130,7 @@ int RunUserAdd(Invocation& in) {
   request.set_name(user);
   request.set_password(password);
   request.mutable_options();
-  return AskSimply<pb::AuthUserAddResponse>(
+  return CallAndConfirm<pb::AuthUserAddResponse>(
       in, [&](client::Client& client) { return client.UserAdd(request); },
       fmt::format("User {} created\n", user));
 }
@@ -139,7 +139,7 @@ int RunUserDelete(Invocation& in) {
   if (in.args.size() != 1) {
     return Fail(kExitBadArguments, "user delete command requires user name as its argument");
   }
-  return AskSimply<pb::AuthUserDeleteResponse>(
+  return CallAndConfirm<pb::AuthUserDeleteResponse>(
       in, [&](client::Client& client) { return client.UserDelete(in.args[0]); },
       fmt::format("User {} deleted\n", in.args[0]));
 }
@@ -148,7 +148,7 @@ int RunUserGet(Invocation& in) {
   if (in.args.size() != 1) {
     return Fail(kExitBadArguments, "user get command requires user name as its argument");
   }
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const std::string& name = in.args[0];
   const auto response = to.client->UserGet(name);
@@ -179,7 +179,7 @@ int RunUserList(Invocation& in) {
   if (!in.args.empty()) {
     return Fail(kExitBadArguments, "user list command requires no arguments");
   }
-  return Ask<pb::AuthUserListResponse>(
+  return CallAndPrint<pb::AuthUserListResponse>(
       in, [](client::Client& client) { return client.UserList(); },
       [](const Printer& printer, const pb::AuthUserListResponse& response) {
         std::string names;
@@ -196,7 +196,7 @@ int RunPasswd(Invocation& in) {
   }
   std::string password;
   MS_RETURN_IF_FAILED(ReadNewPassword(in, in.args[0], password));
-  return AskSimply<pb::AuthUserChangePasswordResponse>(
+  return CallAndConfirm<pb::AuthUserChangePasswordResponse>(
       in, [&](client::Client& client) { return client.UserChangePassword(in.args[0], password); },
       "Password updated\n");
 }
@@ -206,7 +206,7 @@ int RunGrantRole(Invocation& in) {
     return Fail(kExitBadArguments,
                 "user grant command requires user name and role name as its argument");
   }
-  return AskSimply<pb::AuthUserGrantRoleResponse>(
+  return CallAndConfirm<pb::AuthUserGrantRoleResponse>(
       in, [&](client::Client& client) { return client.UserGrantRole(in.args[0], in.args[1]); },
       fmt::format("Role {} is granted to user {}\n", in.args[1], in.args[0]));
 }
@@ -216,7 +216,7 @@ int RunRevokeRole(Invocation& in) {
     return Fail(kExitBadArguments,
                 "user revoke-role requires user name and role name as its argument");
   }
-  return AskSimply<pb::AuthUserRevokeRoleResponse>(
+  return CallAndConfirm<pb::AuthUserRevokeRoleResponse>(
       in, [&](client::Client& client) { return client.UserRevokeRole(in.args[0], in.args[1]); },
       fmt::format("Role {} is revoked from user {}\n", in.args[1], in.args[0]));
 }
@@ -225,7 +225,7 @@ int RunRoleAdd(Invocation& in) {
   if (in.args.size() != 1) {
     return Fail(kExitBadArguments, "role add command requires role name as its argument");
   }
-  return AskSimply<pb::AuthRoleAddResponse>(
+  return CallAndConfirm<pb::AuthRoleAddResponse>(
       in, [&](client::Client& client) { return client.RoleAdd(in.args[0]); },
       fmt::format("Role {} created\n", in.args[0]));
 }
@@ -234,7 +234,7 @@ int RunRoleDelete(Invocation& in) {
   if (in.args.size() != 1) {
     return Fail(kExitBadArguments, "role delete command requires role name as its argument");
   }
-  return AskSimply<pb::AuthRoleDeleteResponse>(
+  return CallAndConfirm<pb::AuthRoleDeleteResponse>(
       in, [&](client::Client& client) { return client.RoleDelete(in.args[0]); },
       fmt::format("Role {} deleted\n", in.args[0]));
 }
@@ -243,7 +243,7 @@ int RunRoleGet(Invocation& in) {
   if (in.args.size() != 1) {
     return Fail(kExitBadArguments, "role get command requires role name as its argument");
   }
-  return Ask<pb::AuthRoleGetResponse>(
+  return CallAndPrint<pb::AuthRoleGetResponse>(
       in, [&](client::Client& client) { return client.RoleGet(in.args[0]); },
       [&](const Printer& printer, const pb::AuthRoleGetResponse& response) {
         return printer.RoleGet(in.args[0], response);
@@ -254,7 +254,7 @@ int RunRoleList(Invocation& in) {
   if (!in.args.empty()) {
     return Fail(kExitBadArguments, "role list command requires no arguments");
   }
-  return Ask<pb::AuthRoleListResponse>(
+  return CallAndPrint<pb::AuthRoleListResponse>(
       in, [](client::Client& client) { return client.RoleList(); },
       [](const Printer& printer, const pb::AuthRoleListResponse& response) {
         return printer.RoleList(response);
@@ -301,7 +301,7 @@ int RunGrantPermission(Invocation& in) {
   request.mutable_perm()->set_permtype(type);
   request.mutable_perm()->set_key(key);
   request.mutable_perm()->set_range_end(end);
-  return AskSimply<pb::AuthRoleGrantPermissionResponse>(
+  return CallAndConfirm<pb::AuthRoleGrantPermissionResponse>(
       in, [&](client::Client& client) { return client.RoleGrantPermission(request); },
       fmt::format("Role {} updated\n", in.args[0]));
 }
@@ -323,7 +323,7 @@ int RunRevokePermission(Invocation& in) {
                            : end == std::string(1, '\0')
                                ? fmt::format("range [{}, <open ended>", shown)
                                : fmt::format("range [{}, {})", shown, end);
-  return AskSimply<pb::AuthRoleRevokePermissionResponse>(
+  return CallAndConfirm<pb::AuthRoleRevokePermissionResponse>(
       in, [&](client::Client& client) { return client.RoleRevokePermission(request); },
       fmt::format("Permission of {} is revoked from role {}\n", what, in.args[0]));
 }

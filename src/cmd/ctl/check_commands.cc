@@ -50,9 +50,9 @@ struct Results {
 };
 
 // Hands out the numbers of writes, at a pace if there is one, until time or count is used up.
-class Pace {
+class WriteSchedule {
  public:
-  Pace(double per_s, SteadyClock::time_point end, int64_t count_max)
+  WriteSchedule(double per_s, SteadyClock::time_point end, int64_t count_max)
       : start_(SteadyClock::now()), per_s_(per_s), end_(end), count_max_(count_max) {}
 
   // False: no more. Otherwise returns when the write is due.
@@ -71,7 +71,7 @@ class Pace {
     }
     return SteadyClock::now() < end_;
   }
-  int64_t handed_out() const { return next_.load(std::memory_order_relaxed); }
+  int64_t writes_started() const { return next_.load(std::memory_order_relaxed); }
 
  private:
   const SteadyClock::time_point start_;
@@ -85,13 +85,13 @@ void Write(client::Client& client,
            const std::string& prefix,
            size_t key_bytes,
            size_t value_bytes,
-           Pace& pace,
+           WriteSchedule& schedule,
            Results& results) {
   std::random_device seed;
   std::mt19937_64 random(seed());
   pb::PutRequest request;
   request.set_value(std::string(value_bytes, '\0'));
-  while (pace.Next()) {
+  while (schedule.Next()) {
     std::string key(key_bytes, '\0');
     const uint64_t number = random();
     for (size_t i = 0; i < sizeof number; ++i) {
@@ -179,7 +179,7 @@ bool PrintErrors(const Results& results) ABSL_NO_THREAD_SAFETY_ANALYSIS {
 }
 
 // The verdict on a finished run. All writers have ended.
-bool Judge(const Results& results,
+bool EvaluateResults(const Results& results,
            const Load& load,
            double seconds) ABSL_NO_THREAD_SAFETY_ANALYSIS {
   bool ok = PrintErrors(results);
@@ -242,7 +242,7 @@ int RunPerf(Invocation& in) {
   MS_RETURN_IF_FAILED(RefuseExistingKeys(*clients[0], prefix));
   Results results;
   const auto start = SteadyClock::now();
-  Pace pace(load->writes_per_s, start + kDuration, std::numeric_limits<int64_t>::max());
+  WriteSchedule schedule(load->writes_per_s, start + kDuration, std::numeric_limits<int64_t>::max());
   std::chrono::duration<double> seconds{};
   {
     const ProgressBar bar(kDuration.count(), [start] {
@@ -250,13 +250,13 @@ int RunPerf(Invocation& in) {
     });
     std::vector<std::jthread> writers;
     for (auto& client : clients) {
-      writers.emplace_back([&] { Write(*client, prefix, 256, 1024, pace, results); });
+      writers.emplace_back([&] { Write(*client, prefix, 256, 1024, schedule, results); });
     }
     writers.clear();
     seconds = SteadyClock::now() - start;
   }
   MS_RETURN_IF_FAILED(CleanUp(in, session, *clients[0], prefix));
-  const bool ok = Judge(results, *load, seconds.count());
+  const bool ok = EvaluateResults(results, *load, seconds.count());
   Out(ok ? "PASS\n" : "FAIL\n");
   return ok ? kExitOk : kExitError;
 }
@@ -312,12 +312,12 @@ int RunDatascale(Invocation& in) {
       "concurrent clients].\n",
       load->keys, load->clients));
   Results results;
-  Pace pace(0, SteadyClock::time_point::max(), load->keys);
+  WriteSchedule schedule(0, SteadyClock::time_point::max(), load->keys);
   {
-    const ProgressBar bar(load->keys, [&pace] { return pace.handed_out(); });
+    const ProgressBar bar(load->keys, [&schedule] { return schedule.writes_started(); });
     std::vector<std::jthread> writers;
     for (auto& client : clients) {
-      writers.emplace_back([&] { Write(*client, prefix, 512, 512, pace, results); });
+      writers.emplace_back([&] { Write(*client, prefix, 512, 512, schedule, results); });
     }
   }
   const double after = measure("after");

@@ -101,14 +101,14 @@ int RunHealth(Invocation& in) {
 // Calls `ask` with a client of each endpoint in turn.
 int ForEachEndpoint(Invocation& in,
                     Session& session,
-                    const std::function<void(const std::string&, client::Client&)>& ask) {
+                    const std::function<void(const std::string&, client::Client&)>& visit) {
   std::vector<std::string> endpoints;
   MS_RETURN_IF_FAILED(session.Open(in));
   MS_RETURN_IF_FAILED(TargetEndpoints(in, session, endpoints));
   for (const std::string& endpoint : endpoints) {
     std::unique_ptr<client::Client> client;
     MS_RETURN_IF_FAILED(session.Connect(endpoint, client));
-    ask(endpoint, *client);
+    visit(endpoint, *client);
   }
   return kExitOk;
 }
@@ -143,7 +143,7 @@ struct HashedMember {
 };
 
 // Runs `work` for all members at once, so that a compaction rarely comes between them.
-void ForAllAtOnce(std::vector<HashedMember>& members,
+void ForEachInParallel(std::vector<HashedMember>& members,
                   const std::function<void(HashedMember&)>& work) {
   std::vector<std::jthread> threads;
   for (HashedMember& member : members) {
@@ -164,7 +164,7 @@ void HashAt(const Session& session, int64_t revision, HashedMember& member) {
 // Hashes all members at the newest revision that any of them has. A member that does not reach it
 // within --command-timeout, or has compacted it, is hashed at its own newest revision.
 void HashAtCommonRevision(const Session& session, std::vector<HashedMember>& members) {
-  ForAllAtOnce(members, [&](HashedMember& member) {
+  ForEachInParallel(members, [&](HashedMember& member) {
     const auto status = member.client->Status(session.Timed());
     member.hash =
         status.ok() ? absl::StatusOr<pb::HashKVResponse>(pb::HashKVResponse()) : status.status();
@@ -172,7 +172,7 @@ void HashAtCommonRevision(const Session& session, std::vector<HashedMember>& mem
   });
   const int64_t newest = std::ranges::max(members | std::views::transform(&HashedMember::revision));
   const auto end = std::chrono::steady_clock::now() + *session.Timed().timeout;
-  ForAllAtOnce(members, [&](HashedMember& member) {
+  ForEachInParallel(members, [&](HashedMember& member) {
     if (!member.hash.ok()) {
       return;
     }
@@ -246,7 +246,7 @@ int RunHashKv(Invocation& in) {
     if (one_cluster && revision == 0) {
       HashAtCommonRevision(session, members);
     } else {
-      ForAllAtOnce(members, [&](HashedMember& member) { HashAt(session, revision, member); });
+      ForEachInParallel(members, [&](HashedMember& member) { HashAt(session, revision, member); });
     }
     if (!one_cluster || attempt == kHashRoundsMax || CompareHashes(members).ok()) {
       break;
@@ -294,7 +294,7 @@ int RunAlarm(Invocation& in, bool disarm) {
     return Fail(kExitBadArguments,
                 fmt::format("alarm {} command accepts no arguments", disarm ? "disarm" : "list"));
   }
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   pb::AlarmRequest request;
   request.set_action(pb::AlarmRequest::GET);
@@ -367,7 +367,7 @@ int RunDowngrade(Invocation& in,
     }
     request.set_version(in.args[0]);
   }
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const auto response = to.client->Downgrade(request, to.session.Timed());
   if (!response.ok()) {

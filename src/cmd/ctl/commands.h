@@ -29,6 +29,6 @@ Command MakeMirrorCommand();
 Command LiveMigrateCommand();
 
 // The whole tree of mainstayctl.
-Command ControlRoot();
+Command MainstayctlRoot();
 
 }  // namespace mainstay::cli

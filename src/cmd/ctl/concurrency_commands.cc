@@ -7,7 +7,7 @@
 #include <thread>
 
 #include "cmd/ctl/commands.h"
-#include "cmd/ctl/ownership.h"
+#include "cmd/ctl/distributed_lock.h"
 #include "cmd/session/session.h"
 
 extern char** environ;  // NOLINT(readability-redundant-declaration): POSIX wants it declared
@@ -48,8 +48,8 @@ class SignalWait {
 };
 
 // Runs a command with the lock's variables; its exit code.
-int RunHolding(const std::vector<std::string>& command,
-               const Ownership& lock,
+int RunWithLock(const std::vector<std::string>& command,
+               const DistributedLock& lock,
                const sigset_t& mask,
                int& code) {
   std::vector<std::string> variables{"ETCD_LOCK_KEY=" + lock.key(),
@@ -101,9 +101,9 @@ int RunLock(Invocation& in) {
                 "lock takes a lock name argument and an optional command to execute");
   }
   SignalWait signals;
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  Ownership lock(*to.client);
+  DistributedLock lock(*to.client);
   if (const absl::Status status = lock.StartSession(in.flags.Int("ttl")); !status.ok()) {
     return Fail(kExitError, ErrorText(status));
   }
@@ -114,7 +114,7 @@ int RunLock(Invocation& in) {
   if (in.args.size() > 1) {
     int child_code = 0;
     const int error =
-        RunHolding({in.args.begin() + 1, in.args.end()}, lock, signals.before(), child_code);
+        RunWithLock({in.args.begin() + 1, in.args.end()}, lock, signals.before(), child_code);
     const absl::Status released = lock.Release();
     if (error != 0) {
       return Fail(kExitError,
@@ -135,9 +135,9 @@ int RunLock(Invocation& in) {
 
 int Campaign(Invocation& in) {
   SignalWait signals;
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  Ownership leadership(*to.client);
+  DistributedLock leadership(*to.client);
   if (const absl::Status status = leadership.StartSession(kElectionTtl); !status.ok()) {
     return Fail(kExitError, ErrorText(status));
   }
@@ -155,7 +155,7 @@ int Campaign(Invocation& in) {
 
 // The oldest key is the leader. It is printed whenever it or its value changes.
 int Observe(Invocation& in) {
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const std::string prefix = in.args[0] + "/";
   std::string last;
@@ -183,8 +183,8 @@ int Observe(Invocation& in) {
   options.range_end = client::PrefixEnd(prefix);
   options.start_revision = revision + 1;
   const auto watch = to.client->StartWatch(std::move(options));
-  while (const auto answer = watch->Next()) {
-    if (answer->canceled) {
+  while (const auto result = watch->Next()) {
+    if (result->canceled) {
       break;
     }
     MS_RETURN_IF_FAILED(show());

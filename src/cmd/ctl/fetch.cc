@@ -40,20 +40,20 @@ absl::StatusOr<std::string> FetchPlaintext(const std::string& host_port, const s
       static_cast<ssize_t>(request.size())) {
     return ErrnoStatus("send " + host_port, errno);
   }
-  std::string answer;
+  std::string response;
   char part[16384];
   ssize_t n = 0;
   while ((n = ::recv(fd, part, sizeof part, 0)) > 0) {
-    answer.append(part, static_cast<size_t>(n));
-    if (answer.size() > kBodyMax) {
+    response.append(part, static_cast<size_t>(n));
+    if (response.size() > kBodyMax) {
       return ResourceExhausted("answer is too large");
     }
   }
-  const size_t body = answer.find("\r\n\r\n");
+  const size_t body = response.find("\r\n\r\n");
   if (n < 0 || body == std::string::npos) {
     return ErrnoStatus("read " + host_port, n < 0 ? errno : EPROTO);
   }
-  return answer.substr(body + 4);
+  return response.substr(body + 4);
 }
 
 }  // namespace mainstay::cli

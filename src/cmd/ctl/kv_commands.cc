@@ -17,7 +17,7 @@ constexpr std::string_view kKvGroup = "Key-value commands";
 int RunGet(Invocation& in) {
   pb::RangeRequest request;
   MS_RETURN_IF_FAILED(MakeGet(in.flags, in.args, request));
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const absl::StatusOr<pb::RangeResponse> response =
       in.flags.Bool("stream") ? to.client->RangeStream(request, to.session.Timed())
@@ -43,7 +43,7 @@ int RunGet(Invocation& in) {
 int RunPut(Invocation& in) {
   pb::PutRequest request;
   MS_RETURN_IF_FAILED(MakePut(in.flags, in.args, true, request));
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const absl::StatusOr<pb::PutResponse> response = to.client->Put(request, to.session.Timed());
   return response.ok() ? Print(to.session.printer().Put(*response))
@@ -53,7 +53,7 @@ int RunPut(Invocation& in) {
 int RunDelete(Invocation& in) {
   pb::DeleteRangeRequest request;
   MS_RETURN_IF_FAILED(MakeDelete(in.flags, in.args, request));
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const auto response = to.client->DeleteRange(request, to.session.Timed());
   return response.ok() ? to.session.ExitCode(Print(to.session.printer().Delete(*response)),
@@ -69,7 +69,7 @@ int RunCompaction(Invocation& in) {
   if (!revision.ok()) {
     return Fail(kExitError, revision.error);
   }
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   pb::CompactionRequest request;
   request.set_revision(revision.value);
@@ -110,7 +110,7 @@ int ParseOperation(const std::string& line, pb::RequestOp& op) {
   verbs.subcommands = {{.name = "put", .flags = PutFlags()},
                        {.name = "get", .flags = GetFlags()},
                        {.name = "del", .flags = DeleteFlags()}};
-  const Found found = FindCommand(verbs, *words);
+  const CommandMatch found = FindCommand(verbs, *words);
   FlagSet flags;
   for (const FlagSpec& flag : found.path.back()->flags) {
     flags.Add(flag);
@@ -159,7 +159,7 @@ int RunTxn(Invocation& in) {
   if (!in.args.empty()) {
     return Fail(kExitBadArguments, "txn command does not accept argument");
   }
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const auto prompt = [&](std::string_view text) {
     if (in.flags.Bool("interactive")) {

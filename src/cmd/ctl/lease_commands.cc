@@ -24,7 +24,7 @@ int RunGrant(Invocation& in) {
   if (!ttl.ok()) {
     return Fail(kExitBadArguments, fmt::format("bad TTL ({})", ttl.error));
   }
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const auto response = to.client->LeaseGrant(ttl.value, 0, to.session.Timed());
   return response.ok() ? Print(to.session.printer().LeaseGrant(*response))
@@ -37,7 +37,7 @@ int RunRevoke(Invocation& in) {
     return Fail(kExitBadArguments, "lease revoke command needs 1 argument");
   }
   int64_t id = 0;
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(ParseLease(in.args[0], id));
   MS_RETURN_IF_FAILED(to.Open(in));
   const auto response = to.client->LeaseRevoke(id, to.session.Timed());
@@ -51,7 +51,7 @@ int RunTimeToLive(Invocation& in) {
     return Fail(kExitBadArguments, "lease timetolive command needs lease ID as argument");
   }
   int64_t id = 0;
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   MS_RETURN_IF_FAILED(ParseLease(in.args[0], id));
   const bool keys = in.flags.Bool("keys");
@@ -63,7 +63,7 @@ int RunTimeToLive(Invocation& in) {
 }
 
 int RunLeaseList(Invocation& in) {
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const auto response = to.client->LeaseList();
   return response.ok() ? Print(to.session.printer().LeaseList(*response))
@@ -76,7 +76,7 @@ int RunKeepAlive(Invocation& in) {
   }
   int64_t id = 0;
   MS_RETURN_IF_FAILED(ParseLease(in.args[0], id));
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const Printer& printer = to.session.printer();
   if (in.flags.Bool("once")) {

@@ -18,5 +18,5 @@ int main(int argc, char** argv) {
   name = name.substr(name.rfind('/') + 1);
   const std::vector<std::string> args(argv + (argc > 0 ? 1 : 0), argv + argc);
   return mainstay::cli::ExplainFailure(mainstay::cli::RunCommandLine(
-      name == "etcdctl" ? "etcdctl" : "mainstayctl", mainstay::cli::ControlRoot(), args));
+      name == "etcdctl" ? "etcdctl" : "mainstayctl", mainstay::cli::MainstayctlRoot(), args));
 }

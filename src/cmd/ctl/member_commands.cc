@@ -14,7 +14,7 @@ namespace {
 int RunMemberList(Invocation& in) {
   bool serializable = false;
   MS_RETURN_IF_FAILED(ParseConsistency(in.flags.String("consistency"), serializable));
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const auto response = to.client->MemberList(!serializable, to.session.Timed());
   return response.ok() ? Print(to.session.printer().MemberList(*response))
@@ -54,7 +54,7 @@ int RunAdd(Invocation& in) {
   if (urls.empty()) {
     return Fail(kExitBadArguments, "member peer urls not provided");
   }
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const auto response =
       to.client->MemberAdd(Split(urls, ','), in.flags.Bool("learner"), to.session.Timed());
@@ -85,7 +85,7 @@ int ParseMember(const Invocation& in, uint64_t& id) {
 }
 
 template <class Response>
-int Answer(const Session& session,
+int PrintMemberChange(const Session& session,
            uint64_t id,
            std::string_view done,
            const absl::StatusOr<Response>& response) {
@@ -100,9 +100,9 @@ int Answer(const Session& session,
 int RunRemove(Invocation& in) {
   uint64_t id = 0;
   MS_RETURN_IF_FAILED(ParseMember(in, id));
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  return Answer(to.session, id, "removed from", to.client->MemberRemove(id, to.session.Timed()));
+  return PrintMemberChange(to.session, id, "removed from", to.client->MemberRemove(id, to.session.Timed()));
 }
 
 int RunUpdate(Invocation& in) {
@@ -112,18 +112,18 @@ int RunUpdate(Invocation& in) {
   if (urls.empty()) {
     return Fail(kExitBadArguments, "member peer urls not provided");
   }
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  return Answer(to.session, id, "updated in",
+  return PrintMemberChange(to.session, id, "updated in",
                 to.client->MemberUpdate(id, Split(urls, ','), to.session.Timed()));
 }
 
 int RunPromote(Invocation& in) {
   uint64_t id = 0;
   MS_RETURN_IF_FAILED(ParseMember(in, id));
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  return Answer(to.session, id, "promoted in", to.client->MemberPromote(id, to.session.Timed()));
+  return PrintMemberChange(to.session, id, "promoted in", to.client->MemberPromote(id, to.session.Timed()));
 }
 
 }  // namespace

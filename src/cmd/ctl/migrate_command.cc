@@ -137,7 +137,7 @@ class LiveMigration {
       if (!may_be_closed_) {
         ignored_.reset();
       }
-      display_.Say(fmt::format("trying again: {}", Message(status)));
+      display_.PrintLine(fmt::format("trying again: {}", Message(status)));
       std::this_thread::sleep_for(kMigrateRetryPause);
       // The member that was in use may be the one that has failed.
       for (std::vector<std::string>* endpoints : {&from_.endpoints, &to_.endpoints}) {
@@ -179,7 +179,7 @@ class LiveMigration {
     MS_RETURN_IF_ERROR(ConnectSource());
     if (flags_.Bool("abort")) {
       MS_RETURN_IF_ERROR(BeginSession(StepRequest::UNSEAL));
-      display_.Say(
+      display_.PrintLine(
           "the source has no alarm of this migration, and the new cluster serves no client");
       return absl::OkStatus();
     }
@@ -193,7 +193,7 @@ class LiveMigration {
     const MonoTime began = SystemClock().Now();
     MS_ASSIGN_OR_RETURN(const int64_t compared, CompareAllMembers(copy));
     const bool hash_is_quick = SystemClock().Now() - began < flags_.Duration("max-pause") / 4;
-    display_.Say(fmt::format("the hashes are equal at revision {}", compared));
+    display_.PrintLine(fmt::format("the hashes are equal at revision {}", compared));
     return flags_.Bool("follow") ? Follow(copy) : HandOver(copy, hash_is_quick);
   }
 
@@ -294,7 +294,7 @@ class LiveMigration {
       if (IsOwnAlarm(alarm) && alarm.memberid() < AlarmIdOf(state_)) {
         may_be_closed_ = true;
         MS_RETURN_IF_ERROR(source_->Disarm(alarm.memberid()));
-        display_.Say("took back the alarm of an unfinished hand-over");
+        display_.PrintLine("took back the alarm of an unfinished hand-over");
       }
     }
     may_be_closed_ = source_stopped_ = false;
@@ -424,7 +424,7 @@ class LiveMigration {
           "three hand-overs were taken back; try it with less load, or a longer --max-pause");
     }
     MS_RETURN_IF_ERROR(Rehearse(copy));
-    display_.Say("closing the source for writes");
+    display_.PrintLine("closing the source for writes");
     ignored_.emplace();
     ++pauses_;
     may_be_closed_ = true;
@@ -445,7 +445,7 @@ class LiveMigration {
     MS_RETURN_IF_ERROR(sealed);
     MS_RETURN_IF_ERROR(StopSourceAndOpen());
     if (copy.leases_unchecked() > 0) {
-      display_.Say(
+      display_.PrintLine(
           fmt::format("the pause was too short to look at {} leases without keys again; one that "
                       "was just granted again under its id keeps its earlier TTL",
                       copy.leases_unchecked()));
@@ -486,7 +486,7 @@ class LiveMigration {
     if (copy_is_trusted_) {
       return true;
     }
-    display_.Say("verifying the copy that an earlier run has sealed");
+    display_.PrintLine("verifying the copy that an earlier run has sealed");
     const std::string& spool_dir = flags_.String("spool-dir");
     MS_ASSIGN_OR_RETURN(const SnapshotContent expected,
                         FetchContent(*source_, WithFirstEndpoint(from_), budget_, spool_dir));
@@ -535,7 +535,7 @@ class LiveMigration {
     }
     const Status reached = ConnectSource();
     if (IsWorthRetrying(reached)) {
-      display_.Say(
+      display_.PrintLine(
           fmt::format("cluster {:x} was handed over at revision {} before; --from does not answer, "
                       "and was not checked",
                       state_.source_cluster_id(), state_.revision()));
@@ -561,9 +561,9 @@ class LiveMigration {
           std::chrono::ceil<std::chrono::milliseconds>(SystemClock().Now() - *closed_at_);
       line += fmt::format("; writes paused for {} ms", pause.count());
     }
-    display_.Say(line);
+    display_.PrintLine(line);
     if (flags_.String("stop-source").empty()) {
-      display_.Say(
+      display_.PrintLine(
           "stop the old cluster now: until then its clients get old data and failed writes. Never "
           "disarm its alarm");
     }

@@ -24,7 +24,7 @@ using migrationpb::StepRequest;
 constexpr size_t kStepBytes = 256 << 10;
 constexpr size_t kChangeFrameBytes = 4;
 constexpr int kStepLeasesMax = 256;
-constexpr size_t kWatchAnswersMax = 256;
+constexpr size_t kWatchResponsesMax = 256;
 constexpr int64_t kListedKeysMax = 1000;
 constexpr std::chrono::nanoseconds kNoWait(1);
 
@@ -40,7 +40,7 @@ Status ReadRevisionKey(std::string_view key, migrationpb::Change* change) {
   return absl::OkStatus();
 }
 
-Status WalkImage(const File& file,
+Status WalkSnapshot(const File& file,
                  const snapshot::BoltReader::PairVisitor& visit,
                  std::optional<std::string_view> skipped) {
   MS_ASSIGN_OR_RETURN(snapshot::BoltReader reader, snapshot::BoltReader::Open(file));
@@ -48,7 +48,7 @@ Status WalkImage(const File& file,
 }
 
 Status ForEachChange(const File& file, const std::function<Status(migrationpb::Change&)>& visit) {
-  const auto row = [&](std::string_view bucket, std::string_view key, std::string_view value) {
+  const auto on_entry = [&](std::string_view bucket, std::string_view key, std::string_view value) {
     if (bucket != "key") {
       return absl::OkStatus();
     }
@@ -60,13 +60,13 @@ Status ForEachChange(const File& file, const std::function<Status(migrationpb::C
     }
     return visit(change);
   };
-  return WalkImage(file, row, std::nullopt);
+  return WalkSnapshot(file, on_entry, std::nullopt);
 }
 
 // Fills `users`, and returns the compacted revision or -1.
 StatusOr<int64_t> ReadSideBuckets(const File& file, StepRequest* users) {
   int64_t compacted = -1;
-  const auto row = [&](std::string_view bucket, std::string_view key, std::string_view value) {
+  const auto on_entry = [&](std::string_view bucket, std::string_view key, std::string_view value) {
     if (!snapshot::IsBucket(bucket)) {
       return FailedPrecondition(
           fmt::format("the source's bucket \"{}\" is unknown and would be lost", bucket));
@@ -85,7 +85,7 @@ StatusOr<int64_t> ReadSideBuckets(const File& file, StepRequest* users) {
     }
     return absl::OkStatus();
   };
-  MS_RETURN_IF_ERROR(WalkImage(file, row, "key"));
+  MS_RETURN_IF_ERROR(WalkSnapshot(file, on_entry, "key"));
   return compacted;
 }
 
@@ -130,7 +130,7 @@ StatusOr<SnapshotContent> FetchContent(MigrationSource& source,
   SnapshotContent content;
   MS_ASSIGN_OR_RETURN(content.history, HashHistory(*file));
   RunningSha256 users;
-  const auto row = [&](std::string_view bucket, std::string_view, std::string_view value) {
+  const auto on_entry = [&](std::string_view bucket, std::string_view, std::string_view value) {
     if (bucket == "authUsers" || bucket == "authRoles") {
       AddField(users, bucket);
       AddField(users, value);
@@ -144,7 +144,7 @@ StatusOr<SnapshotContent> FetchContent(MigrationSource& source,
     }
     return absl::OkStatus();
   };
-  MS_RETURN_IF_ERROR(WalkImage(*file, row, "key"));
+  MS_RETURN_IF_ERROR(WalkSnapshot(*file, on_entry, "key"));
   content.users = users.Digest();
   return content;
 }
@@ -165,7 +165,7 @@ void MigrationDisplay::Clear() {
   }
 }
 
-void MigrationDisplay::Say(std::string_view text) {
+void MigrationDisplay::PrintLine(std::string_view text) {
   Clear();
   Out(fmt::format("{}\n", text));
 }
@@ -218,16 +218,16 @@ Status ClusterCopy::Start(bool trusted) {
   watch_ = p_.source.client().StartWatch({.key = std::string(1, '\0'),
                                           .range_end = std::string(1, '\0'),
                                           .start_revision = resumes ? state_.revision() : head,
-                                          .pending_max = kWatchAnswersMax});
+                                          .pending_max = kWatchResponsesMax});
   if (!resumes) {
-    p_.display.Say(fmt::format("copying a snapshot of cluster {:x} (etcd {})",
+    p_.display.PrintLine(fmt::format("copying a snapshot of cluster {:x} (etcd {})",
                                p_.source.cluster_id(), p_.source.version()));
     const bool has_keys =
         state_.revision() > 1 || state_.next_sub() > 0 || state_.compact_revision() >= 0;
     MS_RETURN_IF_ERROR(CopySnapshotAndVerify(head, /*verify=*/has_keys && !trusted));
   }
   following_ = true;
-  p_.display.Say(fmt::format("following from revision {}", state_.revision()));
+  p_.display.PrintLine(fmt::format("following from revision {}", state_.revision()));
   return absl::OkStatus();
 }
 
@@ -238,7 +238,7 @@ Status ClusterCopy::CopySnapshotAndVerify(int64_t head, bool verify) {
   if (!verify) {
     return absl::OkStatus();
   }
-  p_.display.Say("verifying the keys that the new cluster held before this run");
+  p_.display.PrintLine("verifying the keys that the new cluster held before this run");
   MS_ASSIGN_OR_RETURN(const std::string expected, HashHistory(*file));
   file.reset();  // makes space for the second snapshot
   MS_ASSIGN_OR_RETURN(const SnapshotContent found,
@@ -320,16 +320,16 @@ Status ClusterCopy::DeleteAllBut(const std::set<std::string>& live, int64_t revi
 }
 
 // An answer holds whole revisions, and an event's place in its revision is its sub.
-Status ClusterCopy::AppendEvents(client::WatchResult& answer) {
-  if (answer.canceled) {
+Status ClusterCopy::AppendEvents(client::WatchResult& result) {
+  if (result.canceled) {
     return absl::AbortedError(
-        fmt::format("the source ended the watch: {}", Message(answer.status)));
+        fmt::format("the source ended the watch: {}", Message(result.status)));
   }
   const int64_t copied =
       batch_.changes().empty() ? state_.revision() : batch_.changes().rbegin()->revision();
   int64_t revision = copied;
   int64_t sub = 0;
-  for (mvccpb::Event& event : answer.events) {
+  for (mvccpb::Event& event : result.events) {
     const int64_t at = event.kv().mod_revision();
     if (at <= copied) {
       continue;
@@ -361,12 +361,12 @@ Status ClusterCopy::AppendEvents(client::WatchResult& answer) {
 }
 
 Status ClusterCopy::CopyEvents(std::chrono::nanoseconds wait) {
-  for (size_t i = 0; i < kWatchAnswersMax; ++i) {
-    std::optional<client::WatchResult> answer = watch_->Next(i == 0 ? wait : kNoWait);
-    if (!answer) {
+  for (size_t i = 0; i < kWatchResponsesMax; ++i) {
+    std::optional<client::WatchResult> result = watch_->Next(i == 0 ? wait : kNoWait);
+    if (!result) {
       break;
     }
-    MS_RETURN_IF_ERROR(AppendEvents(*answer));
+    MS_RETURN_IF_ERROR(AppendEvents(*result));
   }
   return batch_.changes().empty() ? absl::OkStatus() : Flush(/*whole=*/true);
 }

@@ -30,7 +30,7 @@ class MigrationDisplay {
  public:
   void Progress(std::string_view text);
   // Prints a line that stays.
-  void Say(std::string_view text);
+  void PrintLine(std::string_view text);
   void Clear();
 
  private:
@@ -92,7 +92,7 @@ class ClusterCopy {
   Status CopySnapshot(const File& file, int64_t head);
   Status CopySnapshotAndVerify(int64_t head, bool verify);
   Status DeleteAllBut(const std::set<std::string>& live, int64_t revision);
-  Status AppendEvents(client::WatchResult& answer);
+  Status AppendEvents(client::WatchResult& result);
   StatusOr<int64_t> ReadLeaseTtl(int64_t id);
   Status SyncLeases();
 

@@ -106,10 +106,10 @@ StatusOr<bool> MigrationSource::HasAuthState(uint64_t revision, bool enabled) {
   if (found != revision || enabled || revision == 1) {
     return found == revision;
   }
-  client::Options stranger = options_;
-  stranger.user = "mainstayctl migrate asks whether authentication is on";
-  stranger.password = stranger.token = "";
-  const Status login = client::Client::Create(stranger, *budget_->Next().timeout).status();
+  client::Options unknown_user = options_;
+  unknown_user.user = "mainstayctl migrate asks whether authentication is on";
+  unknown_user.password = unknown_user.token = "";
+  const Status login = client::Client::Create(unknown_user, *budget_->Next().timeout).status();
   if (!login.ok() && !absl::IsInvalidArgument(login)) {
     return login;
   }

@@ -37,12 +37,12 @@ class PrefixMirror {
     const std::unique_ptr<client::Watch> watch = source_.StartWatch(
         {.key = first_key(), .range_end = client::PrefixEnd(prefix_), .start_revision = revision});
     while (true) {
-      const std::optional<client::WatchResult> answer = watch->Next(std::chrono::seconds(1));
-      if (answer && answer->canceled && !answer->status.ok()) {
-        return answer->status;
+      const std::optional<client::WatchResult> result = watch->Next(std::chrono::seconds(1));
+      if (result && result->canceled && !result->status.ok()) {
+        return result->status;
       }
-      if (answer) {
-        MS_RETURN_IF_ERROR(CopyEvents(*answer));
+      if (result) {
+        MS_RETURN_IF_ERROR(CopyEvents(*result));
       } else if (watch->done()) {
         return Unavailable("etcdclient: the source ended the watch");
       }
@@ -79,9 +79,9 @@ class PrefixMirror {
   }
 
   // Each revision becomes one txn, or several if it has too many changes.
-  Status CopyEvents(const client::WatchResult& answer) {
+  Status CopyEvents(const client::WatchResult& result) {
     pb::TxnRequest txn;
-    for (auto event = answer.events.begin(); event != answer.events.end(); ++event) {
+    for (auto event = result.events.begin(); event != result.events.end(); ++event) {
       pb::RequestOp& op = *txn.add_success();
       if (event->type() == mvccpb::Event::DELETE) {
         op.mutable_request_delete_range()->set_key(NewKey(event->kv().key()));
@@ -90,7 +90,7 @@ class PrefixMirror {
         op.mutable_request_put()->set_value(event->kv().value());
       }
       const auto next = event + 1;
-      if (next == answer.events.end() || next->kv().mod_revision() != event->kv().mod_revision() ||
+      if (next == result.events.end() || next->kv().mod_revision() != event->kv().mod_revision() ||
           static_cast<uint64_t>(txn.success_size()) == txn_ops_max_) {
         MS_RETURN_IF_ERROR(destination_.Txn(txn).status());
         CountCopied(txn.success_size());
@@ -127,7 +127,7 @@ int RunMakeMirror(Invocation& in) {
         kExitBadArguments,
         "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one");
   }
-  Connected source;
+  ConnectedSession source;
   MS_RETURN_IF_FAILED(source.Open(in));
   std::unique_ptr<client::Client> destination;
   MS_RETURN_IF_FAILED(source.session.ConnectDestination(in.flags, in.args[0], destination));

@@ -5,7 +5,7 @@
 
 namespace mainstay::cli {
 
-Command ControlRoot() {
+Command MainstayctlRoot() {
   return {.name = "mainstayctl",
           .summary = "Command line client of Mainstay and etcd",
           .inherited_flags = GlobalFlags(),

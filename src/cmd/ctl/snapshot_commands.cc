@@ -18,17 +18,17 @@ namespace mainstay::cli {
 namespace {
 
 // A file that appears under its name only when it is complete and on disk.
-class NewFile {
+class AtomicFile {
  public:
-  explicit NewFile(std::string path) : path_(std::move(path)), part_(path_ + ".part") {}
-  ~NewFile() {
+  explicit AtomicFile(std::string path) : path_(std::move(path)), part_(path_ + ".part") {}
+  ~AtomicFile() {
     if (fd_ >= 0) {
       ::close(fd_);
       ::unlink(part_.c_str());
     }
   }
-  NewFile(const NewFile&) = delete;
-  NewFile& operator=(const NewFile&) = delete;
+  AtomicFile(const AtomicFile&) = delete;
+  AtomicFile& operator=(const AtomicFile&) = delete;
 
   absl::Status Open() {
     fd_ = ::open(part_.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
@@ -57,8 +57,8 @@ class NewFile {
     ::close(fd_);
     fd_ = -1;
     const size_t slash = path_.rfind('/');
-    const std::string folder = slash == std::string::npos ? "." : path_.substr(0, slash + 1);
-    const int dir = ::open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    const std::string parent = slash == std::string::npos ? "." : path_.substr(0, slash + 1);
+    const int dir = ::open(parent.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (dir >= 0) {
       ::fsync(dir);  // so that the name survives a power loss too
       ::close(dir);
@@ -108,7 +108,7 @@ int RunSave(Invocation& in) {
   if (in.args.size() != 1) {
     return Fail(kExitBadArguments, "snapshot save expects one argument <filename>");
   }
-  Connected to;
+  ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const std::vector<std::string>& endpoints = to.session.endpoints();
   if (endpoints.size() != 1) {
@@ -117,7 +117,7 @@ int RunSave(Invocation& in) {
                             fmt::join(endpoints, " ")));
   }
   const std::string& path = in.args[0];
-  NewFile file(path);
+  AtomicFile file(path);
   if (const absl::Status opened = file.Open(); !opened.ok()) {
     return Fail(kExitInterrupted,
                 fmt::format("could not open {} ({})", file.part(), Message(opened)));

@@ -141,27 +141,27 @@ std::string RunForEvent(const std::vector<std::string>& command,
 
 // Prints until the watch ends. Returns an exit code other than 0 only if the process is to end with
 // it at once.
-int PrintAnswers(client::Watch& watch,
+int PrintWatchResponses(client::Watch& watch,
                  const Printer& printer,
                  const std::vector<std::string>& exec,
                  Mutex& output) {
-  while (std::optional<client::WatchResult> answer = watch.Next()) {
+  while (std::optional<client::WatchResult> result = watch.Next()) {
     MutexLock lock(output);
-    if (answer->canceled) {
-      const std::string why = !answer->cancel_reason.empty() && answer->compact_revision == 0
-                                  ? answer->cancel_reason
-                                  : ErrorText(answer->status);
+    if (result->canceled) {
+      const std::string why = !result->cancel_reason.empty() && result->compact_revision == 0
+                                  ? result->cancel_reason
+                                  : ErrorText(result->status);
       Err(fmt::format("watch was canceled ({})\n", why));
     }
-    if (answer->IsProgress()) {
-      Out(fmt::format("progress notify: {}\n", answer->header.revision()));
+    if (result->IsProgress()) {
+      Out(fmt::format("progress notify: {}\n", result->header.revision()));
     }
-    MS_RETURN_IF_FAILED(Print(printer.Watch(*answer)));
+    MS_RETURN_IF_FAILED(Print(printer.Watch(*result)));
     if (exec.empty()) {
       continue;
     }
-    for (const mvccpb::Event& event : answer->events) {
-      const std::string error = RunForEvent(exec, answer->header.revision(), event);
+    for (const mvccpb::Event& event : result->events) {
+      const std::string error = RunForEvent(exec, result->header.revision(), event);
       if (!error.empty()) {
         Err(fmt::format("command {} error ({})\n", GoList(exec), error));
         return kExitError;
@@ -172,7 +172,7 @@ int PrintAnswers(client::Watch& watch,
 }
 
 // One watch of the interactive mode with the thread that prints it.
-struct Printing {
+struct RunningWatch {
   std::unique_ptr<client::Watch> watch;
   std::jthread thread;
 };
@@ -188,7 +188,7 @@ class Interactive {
         env_key_(std::move(env_key)),
         env_end_(std::move(env_end)) {}
   ~Interactive() {
-    for (Printing& each : printing_) {
+    for (RunningWatch& each : watches_) {
       each.watch->Cancel();
     }
   }
@@ -210,7 +210,7 @@ class Interactive {
     if (words->empty()) {
       Err(fmt::format("Invalid command: {} (watch and progress supported)\n", line));
     } else if ((*words)[0] == "progress") {
-      for (Printing& each : printing_) {
+      for (RunningWatch& each : watches_) {
         each.watch->RequestProgress();
       }
     } else if ((*words)[0] != "watch") {
@@ -244,10 +244,10 @@ class Interactive {
       Err(fmt::format("Invalid command {} ({})\n", line, error));
       return kExitOk;
     }
-    Printing& each = printing_.emplace_back();
+    RunningWatch& each = watches_.emplace_back();
     each.watch = client_.StartWatch(std::move(options));
     each.thread = std::jthread([this, watch = each.watch.get(), exec = plan.exec] {
-      const int code = PrintAnswers(*watch, printer_, exec, output_);
+      const int code = PrintWatchResponses(*watch, printer_, exec, output_);
       if (code != kExitOk) {
         std::_Exit(code);  // as etcdctl: a failed command ends all watches
       }
@@ -259,7 +259,7 @@ class Interactive {
   const Printer& printer_;
   const std::string env_key_, env_end_;
   Mutex output_;                    // one answer is printed at a time
-  std::vector<Printing> printing_;  // last: its threads use all of the above
+  std::vector<RunningWatch> watches_;  // last: its threads use all of the above
 };
 
 int RunWatch(Invocation& in) {
@@ -270,7 +270,7 @@ int RunWatch(Invocation& in) {
                 fmt::format("ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END={}",
                             GoQuote(env_end)));
   }
-  Connected to;
+  ConnectedSession to;
   if (in.flags.Bool("interactive")) {
     MS_RETURN_IF_FAILED(to.Open(in));
     return Interactive(*to.client, to.session.printer(), env_key, env_end).Run();
@@ -287,7 +287,7 @@ int RunWatch(Invocation& in) {
   }
   const std::unique_ptr<client::Watch> watch = to.client->StartWatch(std::move(options));
   Mutex output;
-  MS_RETURN_IF_FAILED(PrintAnswers(*watch, to.session.printer(), plan.exec, output));
+  MS_RETURN_IF_FAILED(PrintWatchResponses(*watch, to.session.printer(), plan.exec, output));
   return Fail(kExitInterrupted, "watch is canceled by the server");
 }
 

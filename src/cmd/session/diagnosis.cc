@@ -47,7 +47,7 @@ struct Failures {
     return failures;
   }
   Mutex mu;
-  std::map<std::string, client::Options> silent_endpoints ABSL_GUARDED_BY(mu);
+  std::map<std::string, client::Options> unresponsive_endpoints ABSL_GUARDED_BY(mu);
   std::set<std::string> explained_while_waiting ABSL_GUARDED_BY(mu);
   Status last_shown ABSL_GUARDED_BY(mu);
 };
@@ -67,7 +67,7 @@ bool MemberResponded(const Status& probe) {
 }
 
 // Returns a sentence that names the other members that do not respond, or an empty string.
-std::string NameSilentMembers(client::Options options, const std::string& endpoint) {
+std::string DescribeUnresponsiveMembers(client::Options options, const std::string& endpoint) {
   options.endpoints = {endpoint};
   options.user.clear();  // A login needs a quorum.
   options.on_unreachable = nullptr;
@@ -204,7 +204,7 @@ Finding Diagnose(const client::Options& options, const std::string& endpoint) {
         fmt::format("{} responds but has no leader, because it cannot reach a quorum of the "
                     "members.{} Start the members that are down, or repair the network between "
                     "them; if they are lost, see \"The majority is lost\" in docs/operations.md",
-                    endpoint, NameSilentMembers(options, endpoint))};
+                    endpoint, DescribeUnresponsiveMembers(options, endpoint))};
   }
   if (probe.ok() && !probe->errors().empty()) {
     return {kCannotServe,
@@ -227,8 +227,8 @@ void NoteNoResponse(const client::Options& options, const std::string& endpoint,
   Failures& failures = Failures::Instance();
   {
     MutexLock lock(failures.mu);
-    if (failures.silent_endpoints.size() < kProbedEndpointsMax) {
-      failures.silent_endpoints.try_emplace(endpoint, options);
+    if (failures.unresponsive_endpoints.size() < kProbedEndpointsMax) {
+      failures.unresponsive_endpoints.try_emplace(endpoint, options);
     }
     if (!still_waits || !failures.explained_while_waiting.insert(endpoint).second) {
       return;
@@ -248,7 +248,7 @@ void NoteShownError(const Status& status) {
 void SuppressHints() {
   Failures& failures = Failures::Instance();
   MutexLock lock(failures.mu);
-  failures.silent_endpoints.clear();
+  failures.unresponsive_endpoints.clear();
 }
 
 int ExplainFailure(int exit_code) {
@@ -261,7 +261,7 @@ int ExplainFailure(int exit_code) {
     Failures& failures = Failures::Instance();
     MutexLock lock(failures.mu);
     shown = failures.last_shown;
-    for (const auto& [endpoint, options] : failures.silent_endpoints) {
+    for (const auto& [endpoint, options] : failures.unresponsive_endpoints) {
       probes.push_back(std::async(std::launch::async, Diagnose, options, endpoint));
     }
   }

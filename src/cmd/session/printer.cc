@@ -239,30 +239,30 @@ Printed Printer::Txn(const pb::TxnResponse& response) const {
   return Render(response, [&] { return TxnText(response); }, [&] { return TxnFields(response); });
 }
 
-Printed Printer::Watch(const client::WatchResult& answer) const {
+Printed Printer::Watch(const client::WatchResult& result) const {
   Printed printed;
   if (format_ == Format::kJson) {
     std::string events;
-    for (const mvccpb::Event& event : answer.events) {
+    for (const mvccpb::Event& event : result.events) {
       events += (events.empty() ? "" : ",") + ToJson(event);
     }
     printed.out = fmt::format(
         "{{\"Header\":{},\"Events\":{},\"CompactRevision\":{},\"Canceled\":{},\"Created\":false,"
         "\"CancelReason\":{}}}\n",
-        ToJson(answer.header), answer.events.empty() ? "null" : "[" + events + "]",
-        answer.compact_revision, answer.canceled, JsonString(answer.cancel_reason));
+        ToJson(result.header), result.events.empty() ? "null" : "[" + events + "]",
+        result.compact_revision, result.canceled, JsonString(result.cancel_reason));
     return printed;
   }
   pb::WatchResponse response;
-  *response.mutable_header() = answer.header;
-  response.set_compact_revision(answer.compact_revision);
-  response.set_canceled(answer.canceled);
-  for (const mvccpb::Event& event : answer.events) {
+  *response.mutable_header() = result.header;
+  response.set_compact_revision(result.compact_revision);
+  response.set_canceled(result.canceled);
+  for (const mvccpb::Event& event : result.events) {
     *response.add_events() = event;
   }
   const auto simple = [&] {
     std::string out;
-    for (const mvccpb::Event& event : answer.events) {
+    for (const mvccpb::Event& event : result.events) {
       out += TypeName(event) + "\n";
       out += event.has_prev_kv() ? KeyValueLines(event.prev_kv()) : "";
       out += KeyValueLines(event.kv());
@@ -270,8 +270,8 @@ Printed Printer::Watch(const client::WatchResult& answer) const {
     return out;
   };
   const auto fields = [&] {
-    std::string out = Header(answer.header);
-    for (const mvccpb::Event& event : answer.events) {
+    std::string out = Header(result.header);
+    for (const mvccpb::Event& event : result.events) {
       out += fmt::format("\"Type\" : {}\n", TypeName(event));
       out += event.has_prev_kv() ? KeyValueFields("Prev", event.prev_kv()) : "";
       out += KeyValueFields("", event.kv());
@@ -303,16 +303,16 @@ Printed Printer::Tabular(const std::vector<std::string>& head,
   return {.out = RenderTable(head, rows, TableStyleFromEnvironment())};
 }
 
-Printed Printer::Render(const EndpointAnswers& answers) const {
+Printed Printer::Render(const EndpointResponses& responses) const {
   switch (format_) {
     case Format::kSimple:
-      return {.out = Rows(answers.rows)};
+      return {.out = Rows(responses.rows)};
     case Format::kTable:
-      return Tabular(answers.head, answers.rows);
+      return Tabular(responses.head, responses.rows);
     case Format::kJson:
-      return {.out = answers.json.empty() ? "null\n" : "[" + Join(answers.json, ",") + "]\n"};
+      return {.out = responses.json.empty() ? "null\n" : "[" + Join(responses.json, ",") + "]\n"};
     case Format::kFields:
-      return {.out = answers.fields};
+      return {.out = responses.fields};
     default:
       return Unsupported();
   }

@@ -54,7 +54,7 @@ class Printer {
   Printed Put(const pb::PutResponse& response) const;
   Printed Delete(const pb::DeleteRangeResponse& response) const;
   Printed Txn(const pb::TxnResponse& response) const;
-  Printed Watch(const client::WatchResult& answer) const;
+  Printed Watch(const client::WatchResult& result) const;
 
   Printed LeaseGrant(const pb::LeaseGrantResponse& response) const;
   Printed LeaseRevoke(int64_t id, const pb::LeaseRevokeResponse& response) const;
@@ -99,13 +99,13 @@ class Printer {
   std::string TxnFields(const pb::TxnResponse& response) const;
   std::string StatusFields(const EndpointStatus& endpoint) const;
   // The answers of several endpoints, in each form that can be printed.
-  struct EndpointAnswers {
+  struct EndpointResponses {
     std::vector<std::string> head;
     std::vector<std::vector<std::string>> rows{};
     std::vector<std::string> json{};
     std::string fields{};
   };
-  Printed Render(const EndpointAnswers& answers) const;
+  Printed Render(const EndpointResponses& responses) const;
   Printed Tabular(const std::vector<std::string>& head,
                   const std::vector<std::vector<std::string>>& rows) const;
 

@@ -32,14 +32,14 @@ std::vector<std::string> StatusRow(const EndpointStatus& endpoint) {
 }  // namespace
 
 Printed Printer::Health(const std::vector<EndpointHealth>& endpoints) const {
-  EndpointAnswers answers{.head = {"endpoint", "health", "took", "error"}};
+  EndpointResponses responses{.head = {"endpoint", "health", "took", "error"}};
   Printed simple;
   for (const EndpointHealth& e : endpoints) {
-    answers.rows.push_back({e.endpoint, e.healthy ? "true" : "false", e.took, e.error});
-    answers.json.push_back(fmt::format(R"({{"endpoint":{},"health":{},"took":{}{}}})",
+    responses.rows.push_back({e.endpoint, e.healthy ? "true" : "false", e.took, e.error});
+    responses.json.push_back(fmt::format(R"({{"endpoint":{},"health":{},"took":{}{}}})",
                                        JsonString(e.endpoint), e.healthy, JsonString(e.took),
                                        e.error.empty() ? "" : ",\"error\":" + JsonString(e.error)));
-    answers.fields +=
+    responses.fields +=
         fmt::format("\"Endpoint\" : {}\n\"Health\" : {}\n\"Took\" : {}\n\"Error\" : {}\n\n",
                     GoQuote(e.endpoint), e.healthy, e.took, e.error);
     if (e.error.empty()) {
@@ -50,7 +50,7 @@ Printed Printer::Health(const std::vector<EndpointHealth>& endpoints) const {
           fmt::format("{} is unhealthy: failed to commit proposal: {}\n", e.endpoint, e.error);
     }
   }
-  return format_ == Format::kSimple ? simple : Render(answers);
+  return format_ == Format::kSimple ? simple : Render(responses);
 }
 
 std::string Printer::StatusFields(const EndpointStatus& endpoint) const {
@@ -77,31 +77,31 @@ std::string Printer::StatusFields(const EndpointStatus& endpoint) const {
 }
 
 Printed Printer::Statuses(const std::vector<EndpointStatus>& endpoints) const {
-  EndpointAnswers answers{.head = {"endpoint", "ID", "version", "storage version", "db size",
+  EndpointResponses responses{.head = {"endpoint", "ID", "version", "storage version", "db size",
                                    "in use", "percentage not in use", "quota", "is leader",
                                    "is learner", "raft term", "raft index", "raft applied index",
                                    "errors", "downgrade target version", "downgrade enabled"}};
   for (const EndpointStatus& e : endpoints) {
-    answers.rows.push_back(StatusRow(e));
-    answers.json.push_back(
+    responses.rows.push_back(StatusRow(e));
+    responses.json.push_back(
         fmt::format(R"({{"Endpoint":{},"Status":{}}})", JsonString(e.endpoint), ToJson(e.status)));
-    answers.fields += StatusFields(e);
+    responses.fields += StatusFields(e);
   }
-  return Render(answers);
+  return Render(responses);
 }
 
 Printed Printer::Hashes(const std::vector<EndpointHash>& endpoints) const {
-  EndpointAnswers answers{.head = {"endpoint", "hash", "hash_revision"}};
+  EndpointResponses responses{.head = {"endpoint", "hash", "hash_revision"}};
   for (const EndpointHash& e : endpoints) {
-    answers.rows.push_back(
+    responses.rows.push_back(
         {e.endpoint, std::to_string(e.hash.hash()), std::to_string(e.hash.hash_revision())});
-    answers.json.push_back(
+    responses.json.push_back(
         fmt::format(R"({{"Endpoint":{},"HashKV":{}}})", JsonString(e.endpoint), ToJson(e.hash)));
-    answers.fields += Header(e.hash.header());
-    answers.fields += fmt::format("\"Endpoint\" : {}\n\"Hash\" : {}\n\"HashRevision\" : {}\n\n",
+    responses.fields += Header(e.hash.header());
+    responses.fields += fmt::format("\"Endpoint\" : {}\n\"Hash\" : {}\n\"HashRevision\" : {}\n\n",
                                   GoQuote(e.endpoint), e.hash.hash(), e.hash.hash_revision());
   }
-  return Render(answers);
+  return Render(responses);
 }
 
 }  // namespace mainstay::cli

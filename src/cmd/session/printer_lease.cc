@@ -9,7 +9,7 @@
 namespace mainstay::cli {
 namespace {
 
-uint64_t Bits(int64_t id) {
+uint64_t AsUnsigned(int64_t id) {
   return static_cast<uint64_t>(id);
 }
 
@@ -28,7 +28,7 @@ Printed Printer::LeaseGrant(const pb::LeaseGrantResponse& response) const {
                                 JsonString(response.error())));
   }
   const auto simple = [&] {
-    return fmt::format("lease {:016x} granted with TTL({}s)\n", Bits(response.id()),
+    return fmt::format("lease {:016x} granted with TTL({}s)\n", AsUnsigned(response.id()),
                        response.ttl());
   };
   const auto fields = [&] {
@@ -43,7 +43,7 @@ Printed Printer::LeaseRevoke(int64_t id, const pb::LeaseRevokeResponse& response
     // The one lease answer without an embedded header, which Go then has no protobuf form of.
     return {.code = 4, .error = "marshal unsupported for type *clientv3.LeaseRevokeResponse"};
   }
-  return HeaderOnly(response, response.header(), fmt::format("lease {:016x} revoked\n", Bits(id)));
+  return HeaderOnly(response, response.header(), fmt::format("lease {:016x} revoked\n", AsUnsigned(id)));
 }
 
 Printed Printer::LeaseKeepAlive(const pb::LeaseKeepAliveResponse& response) const {
@@ -52,7 +52,7 @@ Printed Printer::LeaseKeepAlive(const pb::LeaseKeepAliveResponse& response) cons
                     fmt::format("\"ID\":{},\"TTL\":{}", response.id(), response.ttl()));
   }
   const auto simple = [&] {
-    return fmt::format("lease {:016x} keepalived with TTL({})\n", Bits(response.id()),
+    return fmt::format("lease {:016x} keepalived with TTL({})\n", AsUnsigned(response.id()),
                        response.ttl());
   };
   const auto fields = [&] {
@@ -75,10 +75,10 @@ Printed Printer::LeaseTimeToLive(const pb::LeaseTimeToLiveResponse& response, bo
   }
   const auto simple = [&] {
     if (response.grantedttl() == 0 && response.ttl() == -1) {
-      return fmt::format("lease {:016x} already expired\n", Bits(response.id()));
+      return fmt::format("lease {:016x} already expired\n", AsUnsigned(response.id()));
     }
     std::string out = fmt::format("lease {:016x} granted with TTL({}s), remaining({}s)",
-                                  Bits(response.id()), response.grantedttl(), response.ttl());
+                                  AsUnsigned(response.id()), response.grantedttl(), response.ttl());
     if (keys) {
       out += fmt::format(", attached keys([{}])",
                          fmt::join(response.keys().begin(), response.keys().end(), " "));
@@ -108,7 +108,7 @@ Printed Printer::LeaseList(const pb::LeaseLeasesResponse& response) const {
   const auto simple = [&] {
     std::string out = fmt::format("found {} leases\n", response.leases_size());
     for (const pb::LeaseStatus& lease : response.leases()) {
-      out += fmt::format("{:016x}\n", Bits(lease.id()));
+      out += fmt::format("{:016x}\n", AsUnsigned(lease.id()));
     }
     return out;
   };

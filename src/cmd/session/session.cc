@@ -211,7 +211,7 @@ void Session::SetUser(const std::string& user,
   }
   const size_t colon = user.find(':');
   options_.user = user.substr(0, colon);
-  options_.password = colon == std::string::npos ? AskPassword(prompt) : user.substr(colon + 1);
+  options_.password = colon == std::string::npos ? PromptForPassword(prompt) : user.substr(colon + 1);
 }
 
 int Session::Open(Invocation& invocation) {
@@ -316,7 +316,7 @@ int Print(const Printed& printed) {
   return printed.code == 0 ? kExitOk : Fail(printed.code, printed.error);
 }
 
-std::string AskPassword(std::string_view prompt) {
+std::string PromptForPassword(std::string_view prompt) {
   Err(prompt);
   termios before{};
   const bool terminal = tcgetattr(STDIN_FILENO, &before) == 0;

@@ -68,7 +68,7 @@ class Session {
 int ApplyEnvironment(Invocation& invocation, const std::vector<std::string_view>& extra_names);
 
 // Opens a session and a client in one go.
-struct Connected {
+struct ConnectedSession {
   Session session;
   std::unique_ptr<client::Client> client;
   int Open(Invocation& invocation) {
@@ -79,6 +79,6 @@ struct Connected {
 
 // Asks on the terminal without echo (or reads a line of stdin if it is none). Empty at end of
 // input.
-std::string AskPassword(std::string_view prompt);
+std::string PromptForPassword(std::string_view prompt);
 
 }  // namespace mainstay::cli

@@ -18,6 +18,6 @@ Command UtilityDefragCommand();
 Command UtilityExportCommand();
 
 // Returns the whole command tree of mainstayutl.
-Command UtilityRoot();
+Command MainstayutlRoot();
 
 }  // namespace mainstay::cli

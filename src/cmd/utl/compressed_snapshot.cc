@@ -40,21 +40,21 @@ StatusOr<std::string> ReadExactly(const File& file, uint64_t offset, size_t leng
 }
 
 // One packed file within the archive.
-struct PackedFile {
+struct ArchiveEntry {
   enum class Encoding { kStored, kDeflate, kGzip } encoding = Encoding::kGzip;
   uint64_t offset = 0;
-  uint64_t packed_bytes = 0;
+  uint64_t compressed_bytes = 0;
   std::optional<uint32_t> crc = std::nullopt;  // of the content; zlib checks that of gzip itself
 };
 
 class Unpacker {
  public:
-  Unpacker(const File& file, const PackedFile& packed)
+  Unpacker(const File& file, const ArchiveEntry& packed)
       : file_(file),
         encoding_(packed.encoding),
         offset_(packed.offset),
-        left_(packed.packed_bytes) {
-    const int window = encoding_ == PackedFile::Encoding::kGzip ? MAX_WBITS + 16 : -MAX_WBITS;
+        left_(packed.compressed_bytes) {
+    const int window = encoding_ == ArchiveEntry::Encoding::kGzip ? MAX_WBITS + 16 : -MAX_WBITS;
     MS_CHECK(inflateInit2(&stream_, window) == Z_OK);
   }
   ~Unpacker() { inflateEnd(&stream_); }
@@ -63,7 +63,7 @@ class Unpacker {
 
   // Returns the next kUnpackChunkBytes of the content. It is shorter only at the end.
   StatusOr<std::string> Next() {
-    if (encoding_ == PackedFile::Encoding::kStored) {
+    if (encoding_ == ArchiveEntry::Encoding::kStored) {
       return ReadInput();
     }
     std::string chunk(kUnpackChunkBytes, '\0');
@@ -100,7 +100,7 @@ class Unpacker {
   }
 
   const File& file_;
-  const PackedFile::Encoding encoding_;
+  const ArchiveEntry::Encoding encoding_;
   uint64_t offset_, left_;
   z_stream stream_{};
   std::string input_;
@@ -171,7 +171,7 @@ void ReadZip64Fields(std::string_view extra, std::initializer_list<uint64_t*> fi
 }
 
 // Reads the first entry of `directory` and removes it.
-StatusOr<PackedFile> TakeZipEntry(const File& file, std::string_view* directory) {
+StatusOr<ArchiveEntry> TakeZipEntry(const File& file, std::string_view* directory) {
   constexpr size_t kEntryBytes = 46, kLocalHeaderBytes = 30;
   constexpr uint16_t kEncryptedFlag = 1, kStoredMethod = 0;
   if (directory->size() < kEntryBytes || !directory->starts_with("PK\x01\x02")) {
@@ -190,14 +190,14 @@ StatusOr<PackedFile> TakeZipEntry(const File& file, std::string_view* directory)
   if (entry_bytes > directory->size()) {
     return DamagedArchive("the zip directory is malformed");
   }
-  PackedFile packed{.encoding = method == kStoredMethod ? PackedFile::Encoding::kStored
-                                                        : PackedFile::Encoding::kDeflate,
+  ArchiveEntry packed{.encoding = method == kStoredMethod ? ArchiveEntry::Encoding::kStored
+                                                        : ArchiveEntry::Encoding::kDeflate,
                     .offset = LoadLE<uint32_t>(entry + 42),
-                    .packed_bytes = LoadLE<uint32_t>(entry + 20),
+                    .compressed_bytes = LoadLE<uint32_t>(entry + 20),
                     .crc = LoadLE<uint32_t>(entry + 16)};
   uint64_t content_bytes = LoadLE<uint32_t>(entry + 24);
   ReadZip64Fields(directory->substr(extra_at, extra_bytes),
-                  {&content_bytes, &packed.packed_bytes, &packed.offset});
+                  {&content_bytes, &packed.compressed_bytes, &packed.offset});
   directory->remove_prefix(entry_bytes);
   MS_ASSIGN_OR_RETURN(const std::string local, ReadExactly(file, packed.offset, kLocalHeaderBytes));
   packed.offset +=
@@ -205,11 +205,11 @@ StatusOr<PackedFile> TakeZipEntry(const File& file, std::string_view* directory)
   return packed;
 }
 
-StatusOr<std::vector<PackedFile>> ListPackedFiles(const File& file) {
-  std::vector<PackedFile> files;
+StatusOr<std::vector<ArchiveEntry>> ListArchiveEntries(const File& file) {
+  std::vector<ArchiveEntry> files;
   MS_ASSIGN_OR_RETURN(const std::string magic, ReadExactly(file, 0, kGzipMagic.size()));
   if (magic == kGzipMagic) {
-    MS_ASSIGN_OR_RETURN(files.emplace_back().packed_bytes, file.Size());
+    MS_ASSIGN_OR_RETURN(files.emplace_back().compressed_bytes, file.Size());
     return files;
   }
   MS_ASSIGN_OR_RETURN(const std::string directory, ReadZipDirectory(file));
@@ -220,14 +220,14 @@ StatusOr<std::vector<PackedFile>> ListPackedFiles(const File& file) {
 }
 
 Status CheckScratchSpace(const std::string& output, uint64_t bytes) {
-  const Status room = CheckFreeSpace(PosixFileSystem(), output, bytes);
-  return room.ok() ? room
+  const Status space = CheckFreeSpace(PosixFileSystem(), output, bytes);
+  return space.ok() ? space
                    : ResourceExhausted(
-                         fmt::format("{}; choose another disk with --scratch-dir", Message(room)));
+                         fmt::format("{}; choose another disk with --scratch-dir", Message(space)));
 }
 
 Status WriteUnpacked(const File& file,
-                     const PackedFile& packed,
+                     const ArchiveEntry& packed,
                      uint64_t declared_bytes,
                      const std::string& output) {
   MS_ASSIGN_OR_RETURN(const auto to, PosixFileSystem().Open(output, OpenMode::kCreate));
@@ -263,10 +263,10 @@ bool IsCompressedSnapshot(const std::string& path) {
 
 Status UnpackSnapshot(const std::string& path, const std::string& output) {
   MS_ASSIGN_OR_RETURN(const auto file, PosixFileSystem().Open(path, OpenMode::kRead));
-  MS_ASSIGN_OR_RETURN(const std::vector<PackedFile> files, ListPackedFiles(*file));
-  std::vector<std::pair<PackedFile, uint64_t>> databases;
-  for (const PackedFile& packed : files) {
-    if (packed.packed_bytes == 0) {
+  MS_ASSIGN_OR_RETURN(const std::vector<ArchiveEntry> files, ListArchiveEntries(*file));
+  std::vector<std::pair<ArchiveEntry, uint64_t>> databases;
+  for (const ArchiveEntry& packed : files) {
+    if (packed.compressed_bytes == 0) {
       continue;  // a directory
     }
     MS_ASSIGN_OR_RETURN(const std::string head, Unpacker(*file, packed).Next());

@@ -84,7 +84,7 @@ class DrillServer {
     for (const MonoTime began = SystemClock().Now(); SystemClock().Now() - began < timeout;) {
       if (::waitpid(pid_, nullptr, WNOHANG) == pid_) {
         pid_ = 0;
-        return Ended();
+        return ExitError();
       }
       if (PosixFileSystem().Exists(socket)) {
         MS_ASSIGN_OR_RETURN(std::unique_ptr<client::Client> made, client::Client::Create(options));
@@ -98,7 +98,7 @@ class DrillServer {
   }
 
  private:
-  Status Ended() const {
+  Status ExitError() const {
     MS_ASSIGN_OR_RETURN(const auto log,
                         PosixFileSystem().Open(dir_ + "/server.log", OpenMode::kRead));
     MS_ASSIGN_OR_RETURN(const uint64_t size, log->Size());
@@ -234,7 +234,7 @@ Command UtilityDrillCommand() {
               "on it, and compares its hash and its number of keys. Exits with 0 if all is right "
               "and with 1 if not. "
               "It only reads the target and leaves nothing behind.",
-          .flags = WithMomentFlags(
+          .flags = WithPointInTimeFlags(
               {{"from", 0, kString, "", "required: the URL that --backup-to has"},
                {"max-age", 0, kDuration, "0s", "fail if the backup is older than this"},
                {"every", 0, kDuration, "0s", "repeat at this interval until a drill fails"},

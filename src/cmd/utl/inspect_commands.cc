@@ -250,7 +250,7 @@ int RunSnapshotGet(Invocation& in) {
   const StatusOr<pb::RangeResponse> keys = FindKeys(in);
   MS_RETURN_IF_FAILED(ExitWith(keys.status()));
   in.inherited = GlobalFlags();  // the session reads their ETCDCTL_* variables
-  Connected to;
+  ConnectedSession to;
   if (in.flags.Bool("deleted")) {
     MS_RETURN_IF_FAILED(to.Open(in));
     return ExitWith(Undelete(to, *keys, in.flags.Bool("drop-leases")));
@@ -275,12 +275,12 @@ Status RunDiff(const Invocation& in) {
   };
   std::map<std::string, std::array<Side, 2>> keys;
   const std::string& prefix = in.flags.String("prefix");
-  const std::string spare = scratch->path() + "/db";
+  const std::string temp_path = scratch->path() + "/db";
   for (size_t side = 0; side < 2; ++side) {
     const std::string flag = side == 0 ? "" : "to-";
     MS_ASSIGN_OR_RETURN(
         const std::string path,
-        FindSnapshot(in.flags, side == 0 ? in.args.front() : in.args.back(), spare, flag));
+        FindSnapshot(in.flags, side == 0 ? in.args.front() : in.args.back(), temp_path, flag));
     const auto add = [&](const StoredChange& change) {
       if (change.record.key.starts_with(prefix)) {
         keys[std::string(change.record.key)][side] =
@@ -288,7 +288,7 @@ Status RunDiff(const Invocation& in) {
       }
     };
     MS_RETURN_IF_ERROR(ForEachChange(path, in.flags.Int(flag + "revision"), add).status());
-    MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(spare));
+    MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(temp_path));
   }
   TableRows rows;
   for (const auto& [key, sides] : keys) {
@@ -316,14 +316,14 @@ Status RunUnpack(const Invocation& in) {
   if (files.Exists(path)) {
     return FailedPrecondition(path + " exists");
   }
-  const std::string folder = path.substr(0, path.rfind('/') + 1) + ".";
-  MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(folder));
+  const std::string output_dir = path.substr(0, path.rfind('/') + 1) + ".";
+  MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(output_dir));
   const std::string part = scratch->path() + "/db";
   MS_ASSIGN_OR_RETURN(const RebuiltState rebuilt, RebuildFrom(in.flags, in.args[0], part));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(part, OpenMode::kReadWrite));
   MS_RETURN_IF_ERROR(file->DataSync());
   MS_RETURN_IF_ERROR(files.Rename(part, path));
-  MS_RETURN_IF_ERROR(files.SyncDir(folder));
+  MS_RETURN_IF_ERROR(files.SyncDir(output_dir));
   Out(fmt::format("Unpacked {}\n", Describe(rebuilt)));
   WarnIfRevisionGoesBack(rebuilt);
   return absl::OkStatus();
@@ -337,7 +337,7 @@ Command SnapshotLsCommand() {
           .summary = "Shows the space that each prefix takes, or lists backups",
           .description = fmt::format(
               "Shows the keys and bytes of each prefix, the largest first.{}", kSourceHelp),
-          .flags = WithMomentFlags(
+          .flags = WithPointInTimeFlags(
               {kSourceWalDirFlag,
                {"depth", 0, FlagType::kUint, "2", "how many names between slashes make a prefix"},
                {"backups", 0, FlagType::kBool, "false", "list the backups instead"}}),
@@ -346,7 +346,7 @@ Command SnapshotLsCommand() {
 
 Command SnapshotGetCommand() {
   using enum FlagType;
-  std::vector<FlagSpec> flags = WithMomentFlags(
+  std::vector<FlagSpec> flags = WithPointInTimeFlags(
       {kSourceWalDirFlag,
        {"prefix", 0, kBool, "false", "all keys that begin with the key"},
        {"print-value-only", 0, kBool, "false", "leave the keys out of the simple format"},
@@ -379,7 +379,7 @@ Command SnapshotDiffCommand() {
       .description = fmt::format(
           "Lists the keys that were added, deleted, changed, or rewritten with the same value.{}",
           kSourceHelp),
-      .flags = WithMomentFlags(
+      .flags = WithPointInTimeFlags(
           {{"prefix", 0, kString, "", "only keys that begin with this"},
            kSourceWalDirFlag,
            {"to-source-wal-dir", 0, kString, "", "--source-wal-dir of the second state"},
@@ -391,7 +391,7 @@ Command SnapshotDiffCommand() {
 }
 
 Command SnapshotUnpackCommand() {
-  std::vector<FlagSpec> flags = WithMomentFlags({});
+  std::vector<FlagSpec> flags = WithPointInTimeFlags({});
   // It works beside the file, so that it can rename the result.
   std::erase_if(flags, [](const FlagSpec& flag) { return flag.name == "scratch-dir"; });
   return {.name = "unpack",

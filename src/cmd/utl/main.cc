@@ -13,5 +13,5 @@ int main(int argc, char** argv) {
   const std::vector<std::string> args(argv + (argc > 0 ? 1 : 0), argv + argc);
   mainstay::SetLogFormat(mainstay::LogFormat::kConsole);
   return mainstay::cli::ExplainFailure(mainstay::cli::RunCommandLine(
-      name == "etcdutl" ? "etcdutl" : "mainstayutl", mainstay::cli::UtilityRoot(), args));
+      name == "etcdutl" ? "etcdutl" : "mainstayutl", mainstay::cli::MainstayutlRoot(), args));
 }

@@ -138,10 +138,10 @@ int RunRestore(Invocation& in) {
   return status.ok() ? kExitOk : Fail(kExitError, Message(status));
 }
 
-Status CheckOwner(const std::string& folder) {
+Status CheckOwner(const std::string& member_dir) {
   // Opening the store writes files, which the server could then not read.
   struct stat info{};
-  if (::geteuid() == 0 && ::stat((folder + server::kLockFile).c_str(), &info) == 0 &&
+  if (::geteuid() == 0 && ::stat((member_dir + server::kLockFile).c_str(), &info) == 0 &&
       info.st_uid != 0) {
     return FailedPrecondition(fmt::format("run this as user {}, who owns the data", info.st_uid));
   }
@@ -245,10 +245,10 @@ int RunOfflineDefrag(Invocation& in) {
 
 Status ExportMember(const server::Options& member, const takeover::ExportOptions& options) {
   FileSystem& files = PosixFileSystem();
-  const std::string folder = member.data_dir + "/member";
-  MS_RETURN_IF_ERROR(CheckOwner(folder));
+  const std::string member_dir = member.data_dir + "/member";
+  MS_RETURN_IF_ERROR(CheckOwner(member_dir));
   const bool in_place = options.output_dir.empty();
-  if (!in_place || !files.Exists(folder + server::kExportedDir)) {
+  if (!in_place || !files.Exists(member_dir + server::kExportedDir)) {
     MS_ASSIGN_OR_RETURN(const server::DataDir dir, OpenStopped(member));
     MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, OpenStore(dir.store));
     MS_RETURN_IF_ERROR(takeover::ExportEtcdDir(files, dir, *store, options));
@@ -345,7 +345,7 @@ Command UtilityRestoreCommand() {
               "--revision "
               "names, for one member of a new cluster. Every member must be restored to the same "
               "index.",
-          .flags = WithMomentFlags(std::move(flags)),
+          .flags = WithPointInTimeFlags(std::move(flags)),
           .run = [](Invocation& in) { return ExitWith(RestoreFromBackups(in)); }};
 }
 

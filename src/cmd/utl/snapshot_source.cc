@@ -27,7 +27,7 @@ bool IsUrl(const std::string& source) {
   return source.find("://") != std::string::npos;
 }
 
-StatusOr<backup::Moment> ReadMoment(const FlagSet& flags, const std::string& prefix) {
+StatusOr<backup::Moment> ReadPointInTime(const FlagSet& flags, const std::string& prefix) {
   backup::Moment out{.revision = flags.Int(prefix + "revision")};
   // An empty value, as from an unset variable of a script, must not mean "the newest".
   const bool has_time = flags.Changed(prefix + "at");
@@ -69,7 +69,7 @@ std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags) {
   return flags;
 }
 
-std::vector<FlagSpec> WithMomentFlags(std::vector<FlagSpec> flags) {
+std::vector<FlagSpec> WithPointInTimeFlags(std::vector<FlagSpec> flags) {
   using enum FlagType;
   flags.insert(
       flags.end(),
@@ -119,7 +119,7 @@ StatusOr<RebuiltState> RebuildQuietly(const FlagSet& flags,
                                       const std::string& source,
                                       const std::string& path,
                                       const std::string& flag_prefix) {
-  MS_ASSIGN_OR_RETURN(const backup::Moment moment, ReadMoment(flags, flag_prefix));
+  MS_ASSIGN_OR_RETURN(const backup::Moment moment, ReadPointInTime(flags, flag_prefix));
   MS_ASSIGN_OR_RETURN(const backup::HistoryFilter filter, ReadHistoryFilter(flags, flag_prefix));
   MS_ASSIGN_OR_RETURN(const OpenedBackups backups, OpenBackups(flags, source));
   MS_ASSIGN_OR_RETURN(const backup::HistoryChoice choice,
@@ -181,13 +181,13 @@ bool HoldsBackups(const std::string& source) {
 
 StatusOr<std::string> FindSnapshot(const FlagSet& flags,
                                    const std::string& source,
-                                   const std::string& spare_path,
+                                   const std::string& temp_path,
                                    const std::string& flag_prefix) {
   if (HoldsBackups(source)) {
-    MS_RETURN_IF_ERROR(RebuildFrom(flags, source, spare_path, flag_prefix).status());
-    return spare_path;
+    MS_RETURN_IF_ERROR(RebuildFrom(flags, source, temp_path, flag_prefix).status());
+    return temp_path;
   }
-  MS_ASSIGN_OR_RETURN(const backup::Moment moment, ReadMoment(flags, flag_prefix));
+  MS_ASSIGN_OR_RETURN(const backup::Moment moment, ReadPointInTime(flags, flag_prefix));
   if (moment.time || moment.backup || flags.Changed(flag_prefix + "history")) {
     return InvalidArgument(
         fmt::format("{0} holds no backups, so --{1}at, --{1}backup and --{1}history do not apply",
@@ -197,8 +197,8 @@ StatusOr<std::string> FindSnapshot(const FlagSet& flags,
     return source;
   }
   MS_RETURN_IF_ERROR(
-      ConvertToSnapshot(source, flags.String(flag_prefix + "source-wal-dir"), spare_path));
-  return spare_path;
+      ConvertToSnapshot(source, flags.String(flag_prefix + "source-wal-dir"), temp_path));
+  return temp_path;
 }
 
 int ExitWith(const Status& status) {

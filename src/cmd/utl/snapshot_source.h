@@ -17,7 +17,7 @@ namespace mainstay::cli {
 // Adds the flags that OpenBackups() reads, and --scratch-dir.
 std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags);
 // Adds those, and --backup, --at and --revision.
-std::vector<FlagSpec> WithMomentFlags(std::vector<FlagSpec> flags);
+std::vector<FlagSpec> WithPointInTimeFlags(std::vector<FlagSpec> flags);
 
 struct OpenedBackups {
   std::unique_ptr<backup::Target> target;
@@ -60,10 +60,10 @@ void WarnIfRevisionGoesBack(const RebuiltState& rebuilt);
 bool HoldsBackups(const std::string& source);
 
 // Returns a snapshot file for a URL, a directory of backups, a stopped member's data directory, or
-// a snapshot file, which may be compressed. It writes `spare_path` if it has to make one.
+// a snapshot file, which may be compressed. It writes `temp_path` if it has to make one.
 StatusOr<std::string> FindSnapshot(const FlagSet& flags,
                                    const std::string& source,
-                                   const std::string& spare_path,
+                                   const std::string& temp_path,
                                    const std::string& flag_prefix = "");
 
 // Prints the error, if there is one, and returns the exit code.

@@ -48,9 +48,9 @@ Status CopyMemberFile(const std::string& from, const std::string& to) {
   MS_ASSIGN_OR_RETURN(const auto source, files.Open(from, OpenMode::kRead));
   MS_ASSIGN_OR_RETURN(const auto copy, files.Open(to, OpenMode::kCreate));
   MS_ASSIGN_OR_RETURN(const uint64_t size, source->Size());
-  if (const Status room = CheckFreeSpace(files, to, size); !room.ok()) {
+  if (const Status space = CheckFreeSpace(files, to, size); !space.ok()) {
     return ResourceExhausted(
-        fmt::format("{}; choose another disk with --scratch-dir", Message(room)));
+        fmt::format("{}; choose another disk with --scratch-dir", Message(space)));
   }
   std::string chunk;
   for (uint64_t offset = 0; offset < size; offset += kCopyChunkBytes) {

@@ -27,7 +27,7 @@ void AddPutIfAbsent(const mvccpb::KeyValue& kv, int64_t lease, pb::TxnRequest* o
 
 }  // namespace
 
-Status Undelete(const Connected& to, const pb::RangeResponse& keys, bool drop_leases) {
+Status Undelete(const ConnectedSession& to, const pb::RangeResponse& keys, bool drop_leases) {
   int restored = 0, present = 0, expired = 0, txns = 0;
   pb::TxnRequest txn;
   const auto send = [&]() -> Status {

@@ -9,6 +9,6 @@
 namespace mainstay::cli {
 
 // Prints what it did. A key whose lease has ended is left out, unless `drop_leases` is set.
-Status Undelete(const Connected& to, const pb::RangeResponse& keys, bool drop_leases);
+Status Undelete(const ConnectedSession& to, const pb::RangeResponse& keys, bool drop_leases);
 
 }  // namespace mainstay::cli

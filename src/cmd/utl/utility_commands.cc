@@ -154,7 +154,7 @@ Command SnapshotStatusCommand() {
           .run = RunSnapshotStatus};
 }
 
-Command UtilityRoot() {
+Command MainstayutlRoot() {
   Command hashkv{.name = "hashkv",
                  .arguments = "<filename>",
                  .summary = "Prints the hash of a snapshot file's key-value history",

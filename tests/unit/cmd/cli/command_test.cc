@@ -16,8 +16,8 @@ namespace mainstay::cli {
 namespace {
 
 std::string PathOf(const std::vector<std::string>& args) {
-  static const auto& root = *new Command(ControlRoot());
-  const Found found = FindCommand(root, args);
+  static const auto& root = *new Command(MainstayctlRoot());
+  const CommandMatch found = FindCommand(root, args);
   std::string out;
   for (size_t i = 1; i < found.path.size(); ++i) {
     out += (i == 1 ? "" : " ") + found.path[i]->name;
@@ -54,7 +54,7 @@ TEST(FindCommandTest, NothingAfterTheDoubleDash) {
 }
 
 TEST(CommandTreeTest, EveryCommandHasSummaryAndGroup) {
-  const Command root = ControlRoot();
+  const Command root = MainstayctlRoot();
   std::set<std::string> names;
   const std::function<void(const Command&)> check = [&](const Command& command) {
     EXPECT_FALSE(command.summary.empty()) << command.name;
@@ -74,8 +74,8 @@ TEST(CommandTreeTest, EveryCommandHasSummaryAndGroup) {
 }
 
 TEST(HelpTextTest, HasUsageCommandsAndHint) {
-  const Command root = ControlRoot();
-  const Found found = FindCommand(root, {"lease"});
+  const Command root = MainstayctlRoot();
+  const CommandMatch found = FindCommand(root, {"lease"});
   const std::string help = HelpText("etcdctl", found.path);
   EXPECT_NE(help.find("Usage:\n  etcdctl lease [command]\n\nAvailable Commands:\n  grant       "),
             std::string::npos)
@@ -87,7 +87,7 @@ TEST(HelpTextTest, HasUsageCommandsAndHint) {
 }
 
 TEST(CompletionTest, KnowsCommandsAndFlagsOfEachShell) {
-  const Command root = ControlRoot();
+  const Command root = MainstayctlRoot();
   for (const char* shell : {"bash", "zsh", "fish", "powershell"}) {
     const std::string script = CompletionScript("etcdctl", root, shell);
     EXPECT_NE(script.find("keep-alive"), std::string::npos) << shell;

@@ -15,9 +15,9 @@
 
 namespace mainstay::cli {
 
-class Ownership {
+class DistributedLock {
  public:
-  explicit Ownership(client::Client& client) : client_(client) {}
+  explicit DistributedLock(client::Client& client) : client_(client) {}
 
   // Grants the lease that ends the ownership when we die, and keeps it alive.
   absl::Status StartSession(int64_t ttl_s);

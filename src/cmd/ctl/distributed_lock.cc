@@ -1,4 +1,4 @@
-#include "cmd/ctl/ownership.h"
+#include "cmd/ctl/distributed_lock.h"
 
 #include <fmt/format.h>
 
@@ -8,11 +8,11 @@ namespace {
 namespace pb = ::etcdserverpb;
 
 // How often a wait looks whether it was interrupted.
-constexpr std::chrono::milliseconds kLook{100};
+constexpr std::chrono::milliseconds kInterruptPollInterval{100};
 
 }  // namespace
 
-absl::Status Ownership::StartSession(int64_t ttl_s) {
+absl::Status DistributedLock::StartSession(int64_t ttl_s) {
   const auto lease = client_.LeaseGrant(ttl_s);
   if (!lease.ok()) {
     return lease.status();
@@ -22,7 +22,7 @@ absl::Status Ownership::StartSession(int64_t ttl_s) {
   return absl::OkStatus();
 }
 
-absl::Status Ownership::Acquire(const std::string& name, const std::string& value) {
+absl::Status DistributedLock::Acquire(const std::string& name, const std::string& value) {
   const std::string prefix = name + "/";
   key_ = fmt::format("{}{:x}", prefix, static_cast<uint64_t>(lease_));
   pb::TxnRequest request;
@@ -46,7 +46,7 @@ absl::Status Ownership::Acquire(const std::string& name, const std::string& valu
   return WaitForOlder(prefix);
 }
 
-absl::Status Ownership::WaitForOlder(const std::string& prefix) {
+absl::Status DistributedLock::WaitForOlder(const std::string& prefix) {
   pb::RangeRequest older;
   older.set_key(prefix);
   older.set_range_end(client::PrefixEnd(prefix));
@@ -70,26 +70,26 @@ absl::Status Ownership::WaitForOlder(const std::string& prefix) {
     const auto watch = client_.StartWatch(std::move(options));
     bool gone = false;
     while (!gone) {
-      const auto answer = watch->Next(kLook);
+      const auto result = watch->Next(kInterruptPollInterval);
       if (interrupted()) {
         static_cast<void>(Release());
         return absl::CancelledError("context canceled");
       }
-      if (answer.has_value() && answer->canceled) {
-        return answer->status;
+      if (result.has_value() && result->canceled) {
+        return result->status;
       }
-      gone = answer.has_value() && !answer->events.empty();
+      gone = result.has_value() && !result->events.empty();
     }
   }
 }
 
-absl::Status Ownership::Release() {
+absl::Status DistributedLock::Release() {
   return client_.Delete(key_).status();
 }
 
-bool Ownership::WaitUntilLost() {
+bool DistributedLock::WaitUntilLost() {
   while (!interrupted()) {
-    static_cast<void>(keeper_->Next(kLook));
+    static_cast<void>(keeper_->Next(kInterruptPollInterval));
     if (keeper_->done()) {
       return !interrupted();
     }
@@ -97,7 +97,7 @@ bool Ownership::WaitUntilLost() {
   return false;
 }
 
-void Ownership::Interrupt() {
+void DistributedLock::Interrupt() {
   interrupted_ = true;
 }
 
