@@ -4,14 +4,17 @@ find_package(ZLIB REQUIRED)
 find_package(spdlog REQUIRED)
 
 mainstay_library(main
-  SRCS backup_source.cc config_file.cc default_host.cc first_boot.cc flag_table.cc flag_values.cc listen.cc log_output.cc login_tokens.cc migration_port.cc open_files.cc parse.cc peer_links.cc peer_reporter.cc
-       process.cc process_metrics.cc rotating_log.cc running_cluster.cc start_checks.cc token_discovery.cc validate.cc
+  SRCS backup_source.cc component_options.cc config_file.cc default_host.cc first_boot.cc flag_table.cc
+       flag_values.cc listen.cc lock_memory.cc log_output.cc login_tokens.cc migration_port.cc open_files.cc
+       parse.cc peer_links.cc peer_reporter.cc process.cc process_log.cc process_metrics.cc rotating_log.cc
+       running_cluster.cc start_checks.cc token_discovery.cc validate.cc
   DEPS common env backend mvcc auth membership snapshot takeover net transport backup server rpc http profile release
   LIBS yaml-cpp spdlog::spdlog ZLIB::ZLIB)
 
 add_executable(mainstay main.cc)
 target_link_libraries(mainstay PRIVATE ms_main)
-# glibc's allocator costs 40 % of the wire engine's time; the sanitizers bring their own.
+# Link jemalloc if it is available, because the network code spends about 40% of its time in glibc's
+# allocator. Sanitizer builds need their own allocator.
 if(JEMALLOC_FOUND AND NOT MAINSTAY_SANITIZER)
   target_link_libraries(mainstay PRIVATE PkgConfig::JEMALLOC)
 endif()

@@ -1,4 +1,5 @@
-// A running member as the source of its backups.
+// Adapts a running server::Server to the backup::MemberSource interface, through which the backup
+// scheduler reads the member.
 #pragma once
 
 #include <memory>
@@ -8,7 +9,8 @@
 
 namespace mainstay::main {
 
-// Borrows the server, which must not stop while a call runs.
+// Returns a MemberSource that reads from `server`. The server must outlive it, and must not be
+// stopped while a call is in progress.
 std::unique_ptr<backup::MemberSource> NewBackupSource(server::Server& server);
 
 }  // namespace mainstay::main

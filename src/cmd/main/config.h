@@ -1,8 +1,10 @@
-// Config: what an operator may set, by flag, environment variable or file, with etcd 3.7's names,
-// defaults and errors (docs/operations.md).
+// Config holds everything that an operator can set with a flag, an environment variable or the
+// configuration file. Names, defaults and error messages follow etcd 3.7 (see
+// docs/reference/configuration.md).
 //
-// Role        Filled by ParseCommandLine() and checked by Validate(). Constant afterwards.
-// Errors      ParseOutcome carries the text and exit code with which etcd ends.
+// Role        ParseCommandLine() fills in a Config and checks it with Validate(). It does not
+//             change afterward.
+// Errors      On an error, ParseOutcome holds the message and the exit code that etcd would use.
 #pragma once
 
 #include <chrono>
@@ -21,6 +23,7 @@
 
 namespace mainstay::main {
 
+// The TLS flags of either the client port or the peer port.
 struct TlsConfig {
   std::string cert_file, key_file, client_cert_file, client_key_file, trusted_ca_file, crl_file;
   bool client_cert_auth = false;
@@ -33,14 +36,14 @@ struct TlsConfig {
 struct Config {
   using Ns = std::chrono::nanoseconds;
 
-  // Flags that a part takes unchanged land in its options directly.
+  // Flags that a component uses unchanged are parsed directly into that component's options.
   server::Options member;
   net::ServerOptions listeners;
   rpc::ServicesOptions services{.log = {.cost_interval = std::chrono::minutes(1)}};
   http::FrontOptions front{};
   backup::Settings backups;
 
-  // Member
+  // Member flags.
   std::string name = "default";
   std::string data_dir, wal_dir;
   uint64_t heartbeat_ms = 100, election_ms = 1000;
@@ -52,7 +55,7 @@ struct Config {
   uint32_t bootstrap_defrag_threshold_mib = 0;
   std::map<std::string, bool> feature_gates;
 
-  // Clustering
+  // Clustering flags.
   std::vector<std::string> initial_advertise_peer_urls{"http://localhost:2380"};
   std::string initial_cluster = "default=http://localhost:2380";
   std::string initial_cluster_state = "new";
@@ -67,13 +70,13 @@ struct Config {
   std::string auto_compaction_retention = "0";
   std::string v2_deprecation = "write-only";
 
-  // Security
+  // TLS flags.
   TlsConfig client_tls, peer_tls;
   uint64_t self_signed_cert_validity_years = 1;
   std::vector<std::string> cipher_suites;
   std::string tls_min_version = "TLS1.2", tls_max_version;
 
-  // Auth, monitoring, logging
+  // Authentication, monitoring and logging flags.
   std::string auth_token = "simple";
   uint64_t bcrypt_cost = 10;
   uint64_t auth_token_ttl_s = 300;
@@ -85,26 +88,28 @@ struct Config {
   std::string log_rotation_config_json =
       R"({"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false})";
 
-  // Unsafe switches
+  // Unsafe flags.
   bool force_new_cluster = false;
 
   std::string config_file;
 
-  // Which flags were set by the command line or the environment (names as in flags).
+  // The names of the flags that were set explicitly, as opposed to left at their defaults.
   std::map<std::string, bool> set;
   bool was_set(const std::string& flag) const { return set.contains(flag); }
-  // True if a client or metrics URL is https or unixs.
+  // Returns true if any client, metrics or migration listen URL uses https or unixs.
   bool serves_client_tls() const;
   bool skips_v2_check() const { return v2_deprecation == "write-only-skip-check"; }
+  // Returns true if the feature gate `name` is enabled, explicitly or by default.
   bool gate(const std::string& name) const;
 };
 
-// What to tell the operator and with which code to end, or a configuration to go on with.
+// The result of parsing the command line: either a configuration to run with, or output to print
+// and an exit code.
 struct ParseOutcome {
-  std::optional<int> exit_code;  // nullopt: run
+  std::optional<int> exit_code;  // If set, the process exits with this code instead of running.
   std::string to_stdout, to_stderr;
   Config config;
-  // Log lines that belong at the head of the run: level, message, key-value pairs.
+  // A message to log as soon as logging has been configured.
   struct Note {
     bool warn = false;
     std::string message;
@@ -113,31 +118,38 @@ struct ParseOutcome {
   std::vector<Note> notes;
 };
 
-// `environment`: "ETCD_X=value" strings. Reads the configuration file when one is named.
+// Parses and validates the flags in `args` and the "NAME=value" strings in `environment`. If they
+// name a configuration file, reads that file instead of the other settings.
 ParseOutcome ParseCommandLine(const std::vector<std::string>& args,
                               const std::vector<std::string>& environment);
 
-// The first broken rule in etcd's words, or empty. May fill in what depends on other settings.
+// Checks `config` and fills in the defaults that depend on other settings. Returns the first error,
+// in etcd's wording, or an empty string. Appends warnings to `notes`.
 std::string Validate(Config* config, std::vector<ParseOutcome::Note>* notes);
 
-// Reads the YAML file. Returns nothing, or what is wrong. Each unknown key adds a warning.
+// Loads the YAML configuration file into `config`. Returns an error message, or an empty string on
+// success. Appends a warning to `notes` for each unknown key.
 std::string LoadConfigFile(const std::string& path,
                            Config* config,
                            std::vector<ParseOutcome::Note>* notes);
 
-// Splits at commas and trims each item.
+// Splits `text` at commas and trims the whitespace around each item.
 std::vector<std::string> SplitComma(std::string_view text);
-// Trims, checks, sorts. Empty or the error.
+// Parses a comma-separated list of URLs into `urls`, normalized, sorted and without duplicates.
+// Returns an error message, or an empty string on success.
 std::string ParseUrls(std::string_view text, std::vector<std::string>* urls);
-// Empty or the error; unknown gates are refused.
+// Parses "Name=true,Name=false" and adds the settings to `gates`. Returns an error message, for
+// example for an unknown gate, or an empty string on success.
 std::string ParseFeatureGates(std::string_view text, std::map<std::string, bool>* gates);
 
 struct FeatureGate {
   std::string_view name;
   bool on_by_default;
   std::string_view stage;
-  std::string_view no_effect{};  // why the gate does nothing here; empty if it works
+  // Why the gate has no effect in Mainstay. Empty if it is supported.
+  std::string_view no_effect{};
 };
+// Returns the feature gates that --feature-gates accepts, which are those of etcd 3.7.
 const std::vector<FeatureGate>& KnownFeatureGates();
 
 }  // namespace mainstay::main

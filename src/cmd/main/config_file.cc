@@ -1,5 +1,6 @@
-// The YAML configuration file. Keys are flag names, except in the nested maps; durations are whole
-// nanoseconds. Scalars follow YAML 1.1, as in etcd: `yes` is true and `8e9` is a number.
+// Reads the YAML configuration file. Its keys are the flag names, except in the nested maps, and
+// durations are integer nanoseconds. As in etcd, scalars follow YAML 1.1: `yes` is true and `8e9`
+// is a number.
 #include <yaml-cpp/yaml.h>
 
 #include <array>
@@ -23,10 +24,10 @@
 namespace mainstay::main {
 namespace {
 
-// Aliases can make a small file endless.
+// Maximum number of maps to visit. YAML aliases could otherwise make a small file recurse forever.
 constexpr size_t kYamlMapsMax = 1000;
 
-// The flag behind each key of the file. Nested keys are joined with '/'.
+// Returns a map from each configuration file key to its flag. Nested keys are joined with '/'.
 std::map<std::string, std::string> FlagsByKey() {
   std::map<std::string, std::string> out = {
       {"socket-options/reuse-port", "socket-reuse-port"},
@@ -68,7 +69,8 @@ std::map<std::string, std::string> FlagsByKey() {
   return out;
 }
 
-// The items of a sequence, or of a scalar with commas. Throws for anything deeper.
+// Returns the items of a YAML sequence or of a comma-separated scalar. Throws a YAML exception for
+// a nested structure.
 std::vector<std::string> YamlItems(const YAML::Node& node) {
   if (!node.IsScalar()) {
     return node.as<std::vector<std::string>>();
@@ -76,7 +78,7 @@ std::vector<std::string> YamlItems(const YAML::Node& node) {
   return node.Scalar().empty() ? std::vector<std::string>() : SplitComma(node.Scalar());
 }
 
-// The value as the command line would spell it.
+// Returns the value of `node` as it would be written on the command line.
 std::string YamlAsFlagText(const YAML::Node& node, FlagValue::Type type) {
   if (!node.IsScalar()) {
     return fmt::format("{}", fmt::join(YamlItems(node), ","));
@@ -92,22 +94,26 @@ std::string YamlAsFlagText(const YAML::Node& node, FlagValue::Type type) {
   return node.Scalar();
 }
 
-// Returns the flag for an experimental-* key of etcd 3.5 or 3.6. The value counts only for a gate.
+// Returns the current flag for an experimental-* key of etcd 3.5 or 3.6. The returned value is
+// meaningful only if the key has become a feature gate.
 Replacement ReplacementOfKey(const std::string& key, const YAML::Node& node) {
-  if (key == "experimental-snapshot-catch-up-entries") {  // The flag is spelled differently.
+  // The key and the flag are spelled differently.
+  if (key == "experimental-snapshot-catch-up-entries") {
     return {"snapshot-catchup-entries", {}};
   }
   return ReplaceExperimental(key,
                              node.IsScalar() ? YamlAsFlagText(node, FlagValue::Type::kSwitch) : "");
 }
 
-// Methods return nothing, or what is wrong. They let yaml-cpp's exceptions pass.
+// Applies the keys of a YAML document to a Config. Each method returns an error message, or an
+// empty string on success. Exceptions from yaml-cpp propagate to the caller.
 class YamlLoader {
  public:
   YamlLoader(Config* config, std::vector<ParseOutcome::Note>* notes)
       : config_(*config), notes_(*notes) {}
 
-  // Keys are matched in any case. Of two equal keys the later one wins.
+  // Loads all keys of `map`. Keys are case-insensitive, and a later duplicate overrides an earlier
+  // one.
   std::string LoadMap(const YAML::Node& map, const std::string& prefix) {
     if (!map.IsMap() || ++maps_ > kYamlMapsMax) {
       return prefix.empty() ? "error unmarshaling JSON: the configuration file is no map"
@@ -125,7 +131,8 @@ class YamlLoader {
   }
 
  private:
-  // "<<: *map" or "<<: [*first, *second]", where the first one wins.
+  // Handles a YAML merge key: "<<: *map" or "<<: [*first, *second]". In a list, earlier maps take
+  // precedence.
   std::string Merge(const YAML::Node& node, const std::string& prefix) {
     if (!node.IsSequence()) {
       return LoadMap(node, prefix);
@@ -146,7 +153,7 @@ class YamlLoader {
     }
     if (const Replacement now = ReplacementOfKey(key, node); !now.flag.empty()) {
       notes_.push_back({true,
-                        "this key was removed in etcd 3.7; its present name is used",
+                        "this key was removed in etcd 3.7; using its replacement",
                         {{"key", key}, {"use", now.flag}}});
       return SetFlag(*FindFlag(now.flag),
                      now.flag == "feature-gates" ? YAML::Node(now.value) : node);
@@ -155,7 +162,7 @@ class YamlLoader {
         below != flags_.end() && below->first.starts_with(key + "/")) {
       return LoadMap(node, key + "/");
     }
-    // These lists do not go through a flag, because a name may contain a comma.
+    // Set these lists directly instead of through their flag, because a name may contain a comma.
     TlsConfig& tls = key.starts_with("peer") ? config_.peer_tls : config_.client_tls;
     if (key.ends_with("-transport-security/allowed-cn")) {
       tls.allowed_cn = YamlItems(node);
@@ -169,7 +176,7 @@ class YamlLoader {
 
   std::string SetFlag(const FlagRow& row, const YAML::Node& node) {
     std::string text = YamlAsFlagText(node, row.value.type);
-    // Flags that etcd lacks also take a duration with its unit.
+    // Mainstay's own --backup-* keys also accept a duration with a unit, such as 1h.
     const bool has_unit = row.name.starts_with("backup-") && !GoParseInt(text, 0).ok();
     if (row.value.type == FlagValue::Type::kDuration && !has_unit) {
       const Parsed<int64_t> count = GoParseInt(text, 0);
@@ -193,7 +200,8 @@ class YamlLoader {
                  : fmt::format("invalid value \"{}\" for {} in the configuration file: {}", text,
                                row.name, reason);
     }
-    // In a file, listen-client-urls does not require advertise-client-urls.
+    // Do not mark listen-client-urls as set. Unlike the flag, the key in a file does not make
+    // advertise-client-urls mandatory.
     if (row.name != "listen-client-urls") {
       config_.set[std::string(row.name)] = true;
     }
@@ -206,14 +214,15 @@ class YamlLoader {
   size_t maps_ = 0;
 };
 
-// In Go's words: "open /etc/x: no such file or directory".
+// Formats errno as Go does, for example "open /etc/x: no such file or directory".
 std::string ErrorOf(std::string_view what, const std::string& path) {
   std::string reason = std::generic_category().message(errno);
   reason[0] = static_cast<char>(std::tolower(static_cast<unsigned char>(reason[0])));
   return fmt::format("{} {}: {}", what, path, reason);
 }
 
-// yaml-cpp's own reading of a directory ends the process.
+// Reads a file into `out`, and returns an error message or an empty string. yaml-cpp's own file
+// loading is not used, because it aborts the process if the path is a directory.
 std::string ReadWhole(const std::string& path, std::string* out) {
   const std::unique_ptr<FILE, int (*)(FILE*)> file(std::fopen(path.c_str(), "re"), std::fclose);
   if (file == nullptr) {
@@ -235,7 +244,7 @@ std::string LoadConfigFile(const std::string& path,
   if (std::string error = ReadWhole(path, &text); !error.empty()) {
     return error;
   }
-  try {  // yaml-cpp reports by exception; none leaves this function
+  try {  // yaml-cpp reports errors with exceptions, which must not leave this function.
     const YAML::Node root = YAML::Load(text);
     if (std::string error = root.IsNull() ? "" : YamlLoader(config, notes).LoadMap(root, "");
         !error.empty()) {

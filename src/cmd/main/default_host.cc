@@ -9,8 +9,8 @@
 namespace mainstay::main {
 
 StatusOr<std::string> DefaultHost() {
-  // No interface has these documentation addresses (RFC 5737, RFC 3849), so the route to them is
-  // the default one. Connecting a datagram socket only chooses the route.
+  // These addresses are reserved for documentation (RFC 5737, RFC 3849), so only the default route
+  // matches them. Connecting a UDP socket selects the route without sending anything.
   for (const char* elsewhere : {"192.0.2.1", "2001:db8::1"}) {
     MS_ASSIGN_OR_RETURN(const auto to, LookUpHost(elsewhere, "9", AI_NUMERICHOST));
     const int fd = ::socket(to[0].storage.ss_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);

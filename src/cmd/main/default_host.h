@@ -1,4 +1,5 @@
-// The address under which others reach this machine, when the operator named none.
+// Finds the IP address that a member advertises if it listens on 0.0.0.0 and the operator has not
+// set an advertise URL.
 #pragma once
 
 #include <string>
@@ -7,8 +8,8 @@
 
 namespace mainstay::main {
 
-// Of the interface that the default route leaves by, IPv4 first. Nothing is sent. NotFound without
-// such a route.
+// Returns the local address of the interface that has the default route, preferring IPv4. Sends no
+// packets. Returns NotFound if there is no default route.
 StatusOr<std::string> DefaultHost();
 
 }  // namespace mainstay::main

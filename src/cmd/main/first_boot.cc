@@ -17,7 +17,8 @@ namespace {
 
 constexpr std::string_view kJoinFailed = "failed to join discovery cluster (";
 
-// Members under one DNS name, this one under its own, the others numbered.
+// Returns a "name=url" item for each SRV record of `service`. This member gets its own name, and
+// the other members are numbered.
 StatusOr<std::vector<std::string>> ClusterOfService(const Config& config,
                                                     const std::string& scheme,
                                                     const std::string& service,
@@ -26,7 +27,7 @@ StatusOr<std::vector<std::string>> ClusterOfService(const Config& config,
     return Unavailable(
         fmt::format("error querying DNS SRV records for _{} {}", service, Message(status)));
   };
-  std::map<std::string, std::string> own;  // URL by address
+  std::map<std::string, std::string> own;  // This member's peer URLs, keyed by resolved address.
   for (const std::string& url : config.initial_advertise_peer_urls) {
     const auto address = names.Address(std::string(SplitUrlOrAddress(url).location), {});
     if (!address.ok()) {
@@ -72,7 +73,7 @@ struct Source {
 StatusOr<Source> ClusterFromConfig(const Config& config, NameService& names) {
   Source out{{}, config.initial_cluster_token};
   if (!config.discovery_endpoints.empty()) {
-    // The list has only this member until the discovery cluster returns the others.
+    // List only this member for now. The discovery cluster supplies the others later.
     out.cluster[config.name] = config.initial_advertise_peer_urls;
     out.token = config.discovery_token;
     return out;
@@ -89,7 +90,8 @@ StatusOr<Source> ClusterFromConfig(const Config& config, NameService& names) {
   return out;
 }
 
-// "host:port" is a URL too; TLS as the flags say.
+// Returns --discovery-endpoints as URLs. A bare "host:port" gets the scheme https if the
+// --discovery-* flags configure TLS, and http otherwise.
 std::vector<std::string> DiscoveryUrls(const Config& config) {
   const bool tls = !config.discovery_insecure_transport || !config.discovery_cert.empty() ||
                    !config.discovery_cacert.empty();
@@ -102,6 +104,8 @@ std::vector<std::string> DiscoveryUrls(const Config& config) {
   return out;
 }
 
+// Registers this member with the discovery cluster, and replaces `cluster` with the full member
+// list.
 Status Discover(const Config& config,
                 const FirstBootTools& tools,
                 MemberId self,

@@ -1,9 +1,11 @@
-// Who a member is when it has no log yet: from --initial-cluster, DNS, a discovery cluster, or the
-// running cluster that it joins.
+// Determines the identity and the cluster of a member that starts without a WAL. The information
+// comes from --initial-cluster, DNS SRV records, a discovery cluster, or the running cluster that
+// the member joins.
 //
-// Threads  The caller's; blocks while names are looked up and others are asked.
-// Errors   In etcd's words. DiscoveryFailed() recognises those of a used-up discovery token.
-// Sources  etcd: server/etcdserver/bootstrap.go.
+// Threads     The functions block the caller's thread during DNS lookups and requests to other
+//             servers.
+// Errors      Error messages use etcd's wording.
+// Sources     etcd, server/etcdserver/bootstrap.go.
 #pragma once
 
 #include <functional>
@@ -16,6 +18,7 @@
 
 namespace mainstay::main {
 
+// The network and clock dependencies of the first boot, which tests replace.
 struct FirstBootTools {
   NameService& names;
   Ask ask_peer;
@@ -23,11 +26,15 @@ struct FirstBootTools {
   std::function<void(std::chrono::nanoseconds)> sleep;
 };
 
-// Fills initial_cluster, initial_cluster_token and join.
+// Sets initial_cluster_token in `options`, and either initial_cluster (for a new cluster) or join
+// (for --initial-cluster-state=existing).
 Status SetFirstBoot(const Config& config, const FirstBootTools& tools, server::Options* options);
+// Returns true if `status` is an error of SetFirstBoot() from joining through a discovery cluster.
 bool DiscoveryFailed(const Status& status);
 
-// The members that DNS names: "name=url,0=url,1=url" (--discovery-srv).
+// Looks up the SRV records of --discovery-srv and returns the members in the format of
+// --initial-cluster. This member gets its own name and the others get numbers:
+// "name=url,0=url,1=url".
 StatusOr<std::string> ClusterFromDns(const Config& config, NameService& names);
 
 }  // namespace mainstay::main

@@ -40,7 +40,8 @@ std::string ExpectedForm() {
   }
 }
 
-// Reads `text` as Go's flag package reads a value of this type.
+// Parses `text` into `into` as Go's flag package parses this type. Returns the reason for a
+// failure, or an empty string.
 template <class T>
 std::string ParseFlagValue(std::string_view text, T& into) {
   [[maybe_unused]] const auto store = [&into](const auto& parsed) {
@@ -79,11 +80,12 @@ std::string FlagText(const T& value) {
   }
 }
 
-// The parts of a Config in which a flag can land.
+// Returns references to all structs within a Config that can hold a flag's value.
 template <class AnyConfig>
 auto PartsOf(AnyConfig& c) {
   return std::tie(c, c.member, c.listeners, c.services, c.services.log, c.front, c.backups);
 }
+// Returns a FlagValue that stores the flag's value in `field`.
 template <class Part, class T>
 FlagValue Into(T Part::* field) {
   return {kFlagTypeOf<T>,
@@ -100,7 +102,7 @@ FlagValue Into(TlsConfig Config::* side, T TlsConfig::* field) {
           [=](const Config& c) { return FlagText(c.*side.*field); },
           std::is_same_v<T, std::vector<std::string>>, ExpectedForm<T>()};
 }
-// Checks the value and drops it.
+// Returns a FlagValue that validates the value and then discards it, for a flag without effect.
 template <class T>
 FlagValue Discard(T initial = {}) {
   return {kFlagTypeOf<T>,
@@ -183,51 +185,61 @@ const FlagRow kMemberFlags[] = {
     {.name = "name", .value = Into(&Config::name), .help = "Human-readable name of this member."},
     {.name = "data-dir",
      .value = Into(&Config::data_dir),
-     .help = "Directory of this member's data ('<name>.etcd' if empty)."},
+     .help = "Path of the data directory. The default is NAME.etcd, where NAME is the value of "
+             "--name."},
     {.name = "wal-dir",
      .value = Into(&Config::wal_dir),
-     .help = "Directory of the log, when it is to live apart from the data."},
+     .help = "Path of a dedicated directory for the write-ahead log (WAL). The default is "
+             "member/wal in the data directory."},
     {.name = "snapshot-count",
      .value = Into(&server::Options::snapshot_count),
-     .help =
-         "Applied entries between two truncations of the WAL. Large entries cause earlier ones."},
+     .help = "Number of applied Raft entries after which the WAL is truncated. It is truncated "
+             "earlier if the entries are large."},
     {.name = "snapshot-catchup-entries",
      .value = Into(&server::Options::snapshot_catchup_entries),
-     .help = "Entries kept for slow followers, as far as they fit into half of --max-wals."},
+     .help = "Number of Raft entries to keep so that a slow follower can catch up without a "
+             "snapshot. They normally take at most half of the space that --max-wals allows."},
     {.name = "max-snapshots",
      .value = Discard<uint64_t>(5),
      .no_effect = "snapshots are not kept as files",
      .deprecation = "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8."},
     {.name = "max-wals",
      .value = Into(&server::Options::max_wals),
-     .help = "WAL segments of 64 MB to keep (0: all)."},
+     .help = "Number of 64 MB WAL segments to keep, even if the store no longer needs them. 0 "
+             "keeps all segments."},
     {.name = "heartbeat-interval",
      .value = Milliseconds(Into(&Config::heartbeat_ms)),
-     .help = "Milliseconds between heartbeats."},
+     .help = "Time between the leader's heartbeats, in milliseconds."},
     {.name = "election-timeout",
      .value = Milliseconds(Into(&Config::election_ms)),
-     .help = "Milliseconds without a leader before an election."},
+     .help = "Time without a heartbeat after which a follower starts an election, in "
+             "milliseconds. It must be at least five times --heartbeat-interval and at most "
+             "50000."},
     {.name = "initial-election-tick-advance",
      .value = Into(&server::Options::initial_election_tick_advance),
-     .help = "Advance the election clock at boot, for a faster first election."},
+     .help = "Shorten the first election timeout after startup, so that the cluster elects a "
+             "leader sooner."},
     {.name = "listen-peer-urls",
      .value = Urls(&Config::listen_peer_urls),
-     .help = "URLs to listen on for other members."},
+     .help = "Comma-separated URLs on which to listen for other members."},
     {.name = "listen-client-urls",
      .value = Urls(&Config::listen_client_urls),
-     .help = "URLs to listen on for clients, gRPC and HTTP."},
+     .help = "Comma-separated URLs on which to listen for gRPC and HTTP clients. Setting this "
+             "flag also requires --advertise-client-urls."},
     {.name = "listen-client-http-urls",
      .value = Urls(&Config::listen_client_http_urls),
-     .help = "URLs for HTTP clients only; the client URLs then serve gRPC only."},
+     .help = "Comma-separated URLs on which to listen for HTTP clients. If this flag is set, "
+             "--listen-client-urls serves only gRPC."},
     {.name = "listen-metrics-urls",
      .value = Urls(&Config::listen_metrics_urls),
-     .help = "Further URLs that answer /metrics and health."},
+     .help = "Comma-separated additional URLs that serve /metrics and the health endpoints."},
     {.name = "quota-backend-bytes",
      .value = Bytes(Into(&server::Options::quota_backend_bytes)),
-     .help = "Size at which writes stop with an alarm (0: 2 GiB; negative: no quota)."},
+     .help = "Size of the store, in bytes, at which the member raises the NOSPACE alarm and "
+             "rejects writes. 0 means 2 GiB, and a negative value disables the quota."},
     {.name = "backend-bbolt-freelist-type",
      .value = Discard<std::string>("map"),
-     .no_effect = "the store is not bbolt"},
+     .no_effect = "Mainstay does not use bbolt"},
     {.name = "backend-batch-interval",
      .value = Discard<Config::Ns>(),
      .no_effect = "the store is written after each batch of applied entries"},
@@ -236,78 +248,91 @@ const FlagRow kMemberFlags[] = {
      .no_effect = "the store is written after each batch of applied entries"},
     {.name = "max-txn-ops",
      .value = Into(&rpc::ServicesOptions::txn_ops_max),
-     .help = "Operations allowed in one transaction."},
+     .help = "Maximum number of operations in one transaction."},
     {.name = "max-request-bytes",
      .value = Bytes(Into(&server::Options::max_request_bytes)),
-     .help = "Largest request, in bytes."},
+     .help = "Maximum size of a client request, in bytes."},
     {.name = "max-client-memory-bytes",
      .value = Bytes(Into(&net::ServerOptions::memory_bytes_max)),
-     .help = "Memory for the requests and unsent answers of all clients; one connection may use "
-             "half. Never less than 16 of the largest requests."},
+     .help = "Memory limit, in bytes, for the requests and unsent responses of all clients. One "
+             "connection may use half of it. The limit is raised if it would not hold 16 requests "
+             "of the maximum size."},
     {.name = "max-concurrent-streams",
      .value = ReadWith(Into(&net::ServerOptions::max_concurrent_streams), SetStreams),
-     .help = "Streams that one connection may have open."},
+     .help = "Maximum number of concurrent HTTP/2 streams on one client connection."},
     {.name = "grpc-keepalive-min-time",
      .value = Into(&net::ServerOptions::ping_min_interval),
-     .help = "Shortest time between two pings of a client."},
+     .help = "Minimum time that a client must wait between keepalive pings. A client that keeps "
+             "pinging faster is disconnected."},
     {.name = "grpc-keepalive-interval",
      .value = Into(&net::ServerOptions::keepalive_interval),
-     .help = "Time between pings to a silent client (0: none)."},
+     .help = "Time after which the server pings a silent client connection. 0 disables these "
+             "pings."},
     {.name = "grpc-keepalive-timeout",
      .value = Into(&net::ServerOptions::keepalive_timeout),
-     .help = "How long to wait for the answer to such a ping."},
+     .help = "Time to wait for the response to a keepalive ping before closing the connection. 0 "
+             "disables these pings."},
     {.name = "socket-reuse-port",
      .value = Into(&net::ServerOptions::reuse_port),
-     .help = "SO_REUSEPORT on listeners."},
+     .help = "Set SO_REUSEPORT on listening sockets, so that several processes can bind the same "
+             "port."},
     {.name = "socket-reuse-address",
      .value = Discard<bool>(),
      .no_effect = "listeners always set SO_REUSEADDR"},
     {.name = "raft-read-timeout",
      .value = Into(&Config::raft_read_timeout),
-     .help = "Read timeout of peer connections (at least 5s)."},
+     .help = "Read timeout of connections between members. A value below 5s is raised to 5s."},
     {.name = "raft-write-timeout",
      .value = Into(&Config::raft_write_timeout),
-     .help = "Write timeout of peer connections (at least 5s)."},
+     .help = "Write timeout of connections between members. A value below 5s is raised to 5s."},
     {.name = "memory-mlock",
      .value = Into(&Config::memory_mlock),
-     .help = "Lock memory once it is used. Needs CAP_IPC_LOCK or 'ulimit -l unlimited'."},
+     .help = "Lock the process's memory pages in RAM as they are used, so that they are never "
+             "swapped out. This needs CAP_IPC_LOCK or 'ulimit -l unlimited'."},
     {.name = "enable-grpc-gateway",
      .value = Into(&http::FrontOptions::gateway),
-     .help = "Serve JSON under /v3/."},
+     .help = "Serve the gRPC API as JSON over HTTP under /v3/."},
     {.name = "feature-gates",
      .value = {FlagValue::Type::kText, SetGates, ShowGates, false,
                "Name=true or Name=false, separated by commas; --help lists the names"},
-     .help = "Feature switches, Name=bool, comma separated."},
+     .help = "Comma-separated Name=true or Name=false pairs that turn optional features on or "
+             "off. Only InitialCorruptCheck, CompactHashCheck and LeaseCheckpoint have an effect."},
 };
 
 const FlagRow kClusteringFlags[] = {
     {.name = "initial-advertise-peer-urls",
      .value = Urls(&Config::initial_advertise_peer_urls),
-     .help = "Peer URLs advertised to the other members."},
+     .help = "Comma-separated URLs at which other members reach this member. They are stored at "
+             "the first startup; change them later with 'mainstayctl member update'."},
     {.name = "initial-cluster",
      .value = Into(&Config::initial_cluster),
-     .help = "Members at first boot: name=url,name=url."},
+     .help = "The members of the cluster, as name=peer-url,name=peer-url. It is used only at the "
+             "first startup."},
     {.name = "initial-cluster-state",
      .value = OneOf(&Config::initial_cluster_state, {"new", "existing"}, "invalid value"),
-     .help = "'new', or 'existing' to join a running cluster."},
+     .help = "At the first startup, 'new' creates a cluster and 'existing' joins a running "
+             "cluster."},
     {.name = "initial-cluster-token",
      .value = Into(&Config::initial_cluster_token),
-     .help = "Tells clusters with equal URLs apart."},
+     .help = "A name for the new cluster that goes into its cluster and member IDs, so that two "
+             "clusters with the same URLs do not mix. It is used only at the first startup."},
     {.name = "advertise-client-urls",
      .value = Urls(&Config::advertise_client_urls),
-     .help = "Client URLs advertised to clients."},
+     .help = "Comma-separated URLs at which clients reach this member. They appear in the member "
+             "list."},
     {.name = "discovery-endpoints",
      .value = Into(&Config::discovery_endpoints),
-     .help = "Endpoints of a discovery cluster."},
+     .help = "Comma-separated endpoints of an existing cluster through which the members of a new "
+             "cluster find each other. Setting this flag also requires --discovery-token."},
     {.name = "discovery-token",
      .value = Into(&Config::discovery_token),
-     .help = "Token of this cluster in the discovery cluster."},
+     .help = "Token that identifies the new cluster in the discovery cluster."},
     {.name = "discovery-dial-timeout",
      .value = Discard<Config::Ns>(std::chrono::seconds(2)),
      .no_effect = "discovery requests are bounded by --discovery-request-timeout"},
     {.name = "discovery-request-timeout",
      .value = Into(&Config::discovery_request_timeout),
-     .help = "Discovery: request timeout."},
+     .help = "Timeout of each request to the discovery cluster."},
     {.name = "discovery-keepalive-time",
      .value = Discard<Config::Ns>(std::chrono::seconds(2)),
      .no_effect = "discovery requests are bounded by --discovery-request-timeout"},
@@ -316,48 +341,54 @@ const FlagRow kClusteringFlags[] = {
      .no_effect = "discovery requests are bounded by --discovery-request-timeout"},
     {.name = "discovery-insecure-transport",
      .value = Into(&Config::discovery_insecure_transport),
-     .help = "Discovery: no TLS."},
+     .help = "Connect to the discovery cluster without TLS, unless an endpoint is an https URL or "
+             "--discovery-cert or --discovery-cacert is set."},
     {.name = "discovery-insecure-skip-tls-verify",
      .value = Into(&Config::discovery_insecure_skip_tls_verify),
-     .help = "Discovery: do not verify the server."},
+     .help = "Do not verify the discovery cluster's server certificate. This is insecure."},
     {.name = "discovery-cert",
      .value = Into(&Config::discovery_cert),
-     .help = "Discovery: client certificate."},
+     .help = "Path of the client certificate to present to the discovery cluster."},
     {.name = "discovery-key",
      .value = Into(&Config::discovery_key),
-     .help = "Key of --discovery-cert."},
+     .help = "Path of the private key for --discovery-cert."},
     {.name = "discovery-cacert",
      .value = Into(&Config::discovery_cacert),
-     .help = "Discovery: certificate authorities."},
+     .help = "Path of the CA certificates with which to verify the discovery cluster."},
     {.name = "discovery-user",
      .value = ShowWith(Into(&Config::discovery_user), ShowDiscoveryUser),
-     .help = "Discovery: user[:password]."},
+     .help = "User name for the discovery cluster, as user or user:password."},
     {.name = "discovery-password",
      .value = ShowWith(Into(&Config::discovery_password), ShowDiscoveryPassword),
-     .help = "Discovery: password."},
+     .help = "Password of --discovery-user."},
     {.name = "discovery-srv",
      .value = Into(&Config::discovery_srv),
-     .help = "DNS domain whose SRV records name the members."},
+     .help = "DNS domain whose SRV records list the members of a new cluster."},
     {.name = "discovery-srv-name",
      .value = Into(&Config::discovery_srv_name),
-     .help = "Suffix of the SRV service name."},
+     .help = "Suffix for the service names that --discovery-srv looks up, as in "
+             "_etcd-server-ssl-SUFFIX. It lets several clusters share a domain."},
     {.name = "discovery-fallback",
      .value = OneOf(&Config::discovery_fallback, {"exit", "proxy"}, ""),
-     .no_effect = "a failed discovery always ends the process"},
+     .no_effect = "the process always exits if discovery fails"},
     {.name = "strict-reconfig-check",
      .value = Into(&server::Options::strict_reconfig_check),
-     .help = "Refuse member changes that would lose the quorum."},
+     .help = "Reject membership changes that would leave too few healthy members for a quorum."},
     {.name = "pre-vote",
      .value = Into(&server::Options::pre_vote),
-     .help = "Ask before raising the term in an election."},
+     .help = "Use Raft's pre-vote phase, which keeps a member that rejoins after a partition from "
+             "disrupting the leader."},
     {.name = "auto-compaction-mode",
      .value = Into(&Config::auto_compaction_mode),
-     .help = "'periodic' or 'revision'."},
+     .help = "How to interpret --auto-compaction-retention: 'periodic' for a duration, or "
+             "'revision' for a number of revisions."},
     {.name = "auto-compaction-retention",
      .value = Into(&Config::auto_compaction_retention),
-     .help = "History to keep: a duration, hours or a number of revisions (0: no automatic "
-             "compaction)."},
-    // The next two are flags of etcd 3.5 that many units and manifests still carry.
+     .help = "How much history automatic compaction keeps. In periodic mode it is a duration such "
+             "as 30m, or a number of hours. In revision mode it is a number of revisions. 0 "
+             "disables automatic compaction."},
+    // The next two flags belong to etcd 3.5. They are accepted because many systemd units and
+    // manifests still set them.
     {.name = "enable-v2", .value = Discard<bool>(), .no_effect = "there is no v2 API"},
     {.name = "proxy",
      .value = Expecting("off", ReadWith(Discard<std::string>("off"), CheckProxyIsOff)),
@@ -366,9 +397,8 @@ const FlagRow kClusteringFlags[] = {
      .value = OneOf(&Config::v2_deprecation,
                     {"write-only", "write-only-skip-check", "write-only-drop-data", "gone"},
                     ""),
-     .help =
-         "'write-only-skip-check' lets a takeover of etcd's data leave v2 keys behind. All other "
-         "values refuse such a takeover.",
+     .help = "Set to 'write-only-skip-check' to take over an etcd data directory that still has "
+             "v2 keys, which are not carried over. With any other value, such a takeover fails.",
      .deprecation = "--v2-deprecation is deprecated and scheduled for removal in v3.8. The default "
                     "value is enforced, ignoring user input."},
 };
@@ -376,129 +406,151 @@ const FlagRow kClusteringFlags[] = {
 const FlagRow kSecurityFlags[] = {
     {.name = "cert-file",
      .value = Into(&Config::client_tls, &TlsConfig::cert_file),
-     .help = "Server certificate for clients."},
+     .help = "Path of the TLS server certificate for client connections."},
     {.name = "key-file",
      .value = Into(&Config::client_tls, &TlsConfig::key_file),
-     .help = "Key of --cert-file."},
+     .help = "Path of the private key for --cert-file."},
     {.name = "client-cert-file",
      .value = Into(&Config::client_tls, &TlsConfig::client_cert_file),
-     .no_effect = "the JSON gateway does not dial the client port"},
+     .no_effect = "the JSON gateway runs in-process and does not connect to the client port"},
     {.name = "client-key-file",
      .value = Into(&Config::client_tls, &TlsConfig::client_key_file),
-     .no_effect = "the JSON gateway does not dial the client port"},
+     .no_effect = "the JSON gateway runs in-process and does not connect to the client port"},
     {.name = "client-cert-auth",
      .value = Into(&Config::client_tls, &TlsConfig::client_cert_auth),
-     .help = "Require client certificates."},
+     .help = "Require clients to present a certificate. If authentication is enabled, the "
+             "certificate's common name identifies the user."},
     {.name = "trusted-ca-file",
      .value = Into(&Config::client_tls, &TlsConfig::trusted_ca_file),
-     .help = "Authorities for client certificates; set alone it requires them."},
+     .help = "Path of the CA certificates with which to verify client certificates. Setting it "
+             "makes client certificates mandatory, even without --client-cert-auth."},
     {.name = "client-crl-file",
      .value = Into(&Config::client_tls, &TlsConfig::crl_file),
-     .help = "Revoked client certificates (DER or PEM)."},
+     .help = "Path of the revocation list for client certificates, in DER or PEM format."},
     {.name = "client-cert-allowed-hostname",
      .value = Into(&Config::client_tls, &TlsConfig::allowed_hostname),
-     .help = "Names, one of which a client certificate must carry."},
+     .help = "Comma-separated host names or IP addresses. A client certificate must be valid for "
+             "one of them."},
     {.name = "auto-tls",
      .value = Into(&Config::client_tls, &TlsConfig::auto_tls),
-     .help = "Make a self-signed certificate for clients."},
+     .help = "Generate and use a self-signed certificate for client connections if --cert-file is "
+             "not set."},
     {.name = "peer-cert-file",
      .value = Into(&Config::peer_tls, &TlsConfig::cert_file),
-     .help = "Certificate for other members, both ways."},
+     .help = "Path of the TLS certificate for connections between members. It is used for "
+             "outgoing connections too, unless --peer-client-cert-file is set."},
     {.name = "peer-key-file",
      .value = Into(&Config::peer_tls, &TlsConfig::key_file),
-     .help = "Key of --peer-cert-file."},
+     .help = "Path of the private key for --peer-cert-file."},
     {.name = "peer-client-cert-file",
      .value = Into(&Config::peer_tls, &TlsConfig::client_cert_file),
-     .help = "Certificate for dialling members."},
+     .help = "Path of a separate TLS certificate for outgoing connections to other members."},
     {.name = "peer-client-key-file",
      .value = Into(&Config::peer_tls, &TlsConfig::client_key_file),
-     .help = "Key of --peer-client-cert-file."},
+     .help = "Path of the private key for --peer-client-cert-file."},
     {.name = "peer-client-cert-auth",
      .value = Into(&Config::peer_tls, &TlsConfig::client_cert_auth),
-     .help = "Require certificates of members."},
+     .help = "Require other members to present a certificate when they connect."},
     {.name = "peer-trusted-ca-file",
      .value = Into(&Config::peer_tls, &TlsConfig::trusted_ca_file),
-     .help = "Authorities for members."},
+     .help = "Path of the CA certificates with which to verify other members. Setting it makes "
+             "peer certificates mandatory, even without --peer-client-cert-auth."},
     {.name = "peer-crl-file",
      .value = Into(&Config::peer_tls, &TlsConfig::crl_file),
-     .help = "Revoked member certificates (DER or PEM)."},
+     .help = "Path of the revocation list for peer certificates, in DER or PEM format."},
     {.name = "peer-cert-allowed-cn",
      .value = Into(&Config::peer_tls, &TlsConfig::allowed_cn),
-     .help = "Common names allowed for members."},
+     .help = "Comma-separated common names. A peer certificate must have one of them."},
     {.name = "peer-cert-allowed-hostname",
      .value = Into(&Config::peer_tls, &TlsConfig::allowed_hostname),
-     .help = "Names allowed for members."},
+     .help = "Comma-separated host names or IP addresses. A peer certificate must be valid for "
+             "one of them."},
     {.name = "peer-auto-tls",
      .value = Into(&Config::peer_tls, &TlsConfig::auto_tls),
-     .help = "Make self-signed certificates for members."},
+     .help = "Generate and use a self-signed certificate for connections between members if "
+             "--peer-cert-file is not set. Members then do not verify each other's certificates."},
     {.name = "peer-skip-client-san-verification",
      .value = Into(&Config::peer_tls, &TlsConfig::skip_client_san_verification),
-     .help = "Do not compare a member's address with its certificate."},
+     .help = "Do not check that a connecting member's IP address matches the subject alternative "
+             "names in its certificate."},
     {.name = "self-signed-cert-validity",
      .value = Expecting("a number of years without a unit, such as 1",
                         Into(&Config::self_signed_cert_validity_years)),
-     .help = "Years for which self-signed certificates hold."},
+     .help = "Validity, in years, of the certificates that --auto-tls and --peer-auto-tls "
+             "generate."},
     {.name = "cipher-suites",
      .value = Into(&Config::cipher_suites),
-     .help = "Allowed TLS 1.2 cipher suites, comma separated, in any order."},
+     .help = "Comma-separated TLS 1.2 cipher suites to allow for clients and members. The order "
+             "does not matter."},
     {.name = "tls-min-version",
      .value = Into(&Config::tls_min_version),
-     .help = "TLS1.2 or TLS1.3."},
+     .help = "Minimum TLS version: TLS1.2 or TLS1.3."},
     {.name = "tls-max-version",
      .value = Into(&Config::tls_max_version),
-     .help = "TLS1.2 or TLS1.3 (empty: newest)."},
+     .help = "Maximum TLS version: TLS1.2 or TLS1.3. The default is the newest supported version."},
     {.name = "cors",
      .value = Expecting("*, or URLs separated by commas",
                         ReadWith(Into(&http::FrontOptions::cors), SetCors)),
-     .help = "Origins allowed to use the JSON API from a browser."},
+     .help = "Comma-separated origins from which browsers may call the HTTP API (CORS), or * for "
+             "any origin."},
     {.name = "host-whitelist",
      .value = Into(&http::FrontOptions::host_whitelist),
-     .help = "Host names accepted from plaintext HTTP clients."},
+     .help = "Comma-separated host names to accept in the Host header of HTTP requests without "
+             "TLS, or * for any. This protects against DNS rebinding."},
 };
 
 const FlagRow kAuthFlags[] = {
     {.name = "auth-token",
      .value = Into(&Config::auth_token),
-     .help = "'simple', or 'jwt' with its options."},
+     .help = "Type of authentication tokens: 'simple', or 'jwt' with options, as in "
+             "jwt,pub-key=PATH,priv-key=PATH,sign-method=RS256,ttl=5m."},
     {.name = "bcrypt-cost",
      .value = Into(&Config::bcrypt_cost),
-     .help = "Cost of hashing passwords, 4 to 31."},
+     .help = "The bcrypt cost factor for hashing passwords, from 4 to 31."},
     {.name = "auth-token-ttl",
      .value = Expecting("a number of seconds without a unit, such as 300",
                         Into(&Config::auth_token_ttl_s)),
-     .help = "Seconds that a simple token lives unused."},
+     .help = "Time in seconds after which an unused simple token expires."},
 };
 
 const FlagRow kMonitoringFlags[] = {
     {.name = "enable-pprof",
      .value = Into(&http::FrontOptions::profiles),
-     .help = "Serve CPU and heap profiles under /debug/pprof/ (also on with --log-level debug)."},
+     .help = "Serve CPU and heap profiles under /debug/pprof/. --log-level debug also enables "
+             "them."},
     {.name = "metrics",
      .value = Into(&Config::metrics),
-     .help = "'basic', or 'extensive' for request histograms."},
-    {.name = "logger", .value = Into(&Config::logger), .help = "'zap'."},
+     .help = "Level of detail of the metrics: 'basic', or 'extensive' to add latency histograms "
+             "for gRPC requests."},
+    {.name = "logger", .value = Into(&Config::logger), .help = "The logger implementation. The flag exists for compatibility with etcd and accepts "
+             "only 'zap'."},
     {.name = "log-outputs",
      .value = Into(&Config::log_outputs),
-     .help = "'default', 'stderr', 'stdout', 'systemd/journal' or files."},
+     .help = "Comma-separated destinations of the server log: 'stderr', 'stdout', "
+             "'systemd/journal' or file paths. 'default' means stderr."},
     {.name = "log-level",
      .value = Into(&Config::log_level),
-     .help = "debug, info, warn, error, panic or fatal."},
-    {.name = "log-format", .value = Into(&Config::log_format), .help = "'json' or 'console'."},
+     .help = "Minimum level of the messages to log: debug, info, warn, error, panic or fatal."},
+    {.name = "log-format", .value = Into(&Config::log_format), .help = "Format of the server log: 'json' or 'console'."},
     {.name = "enable-log-rotation",
      .value = Into(&Config::enable_log_rotation),
-     .help = "Rotate the one log file."},
+     .help = "Rotate the server log file as --log-rotation-config-json specifies. --log-outputs "
+             "must name exactly one file."},
     {.name = "log-rotation-config-json",
      .value = Into(&Config::log_rotation_config_json),
-     .help = "JSON with maxsize (MiB), maxage (days), maxbackups, localtime, compress."},
+     .help = "Log rotation settings as a JSON object: maxsize (MiB per file), maxage (days to "
+             "keep rotated files), maxbackups (number of rotated files), localtime and compress. "
+             "A maxage or maxbackups of 0 means no limit."},
     {.name = "warning-apply-duration",
      .value = Into(&server::Options::warning_apply_duration),
-     .help = "Warn of applies and reads slower than this."},
+     .help = "Log a warning if applying an entry or executing a read takes longer than this."},
     {.name = "warning-unary-request-duration",
      .value = Into(&rpc::RequestLogOptions::slow_request),
-     .help = "Warn of requests slower than this."},
+     .help = "Log a warning if a unary request takes longer than this."},
     {.name = "client-cost-log-interval",
      .value = Into(&rpc::RequestLogOptions::cost_interval),
-     .help = "Period of the line that names the clients that cost most (at least 1s; 0: off)."},
+     .help = "Interval at which to log the clients that cause the most load, from 1s to 24h. 0 "
+             "disables this log line."},
 };
 
 const FlagRow kTracingFlags[] = {
@@ -522,81 +574,99 @@ const FlagRow kTracingFlags[] = {
 const FlagRow kFeatureFlags[] = {
     {.name = "corrupt-check-time",
      .value = Into(&server::Options::corrupt_check_time),
-     .help = "Period of comparing hashes (0: off)."},
+     .help = "Interval at which the leader compares the hashes of the members' stores to detect "
+             "corruption. 0 disables this check."},
     {.name = "compact-hash-check-time",
      .value = Into(&server::Options::compact_hash_check_time),
-     .help = "Period of comparing compaction hashes under the gate CompactHashCheck."},
+     .help = "Interval at which the leader compares the hashes that the members computed at "
+             "recent compactions. It applies only with the feature gate CompactHashCheck."},
     {.name = "compaction-batch-limit",
      .value = Into(&server::Options::compaction_batch_limit),
-     .help = "Revisions that a compaction removes between two pauses."},
+     .help = "Number of revisions that a compaction deletes between two pauses."},
     {.name = "compaction-sleep-interval",
      .value = Into(&server::Options::compaction_sleep_interval),
-     .help = "Length of those pauses (0: compaction sets its own pace)."},
+     .help = "Minimum pause between two batches of a compaction. With 0, the compaction paces "
+             "itself."},
     {.name = "watch-progress-notify-interval",
      .value = Into(&server::Options::watch_progress_interval),
-     .help = "Period of progress notifications (0: 10m)."},
+     .help = "Interval between progress notifications to idle watchers that request them. 0 means "
+             "10m, and the minimum is 100ms."},
     {.name = "downgrade-check-time",
      .value = Discard<Config::Ns>(std::chrono::seconds(5)),
      .no_effect = "versions are checked at a fixed interval"},
     {.name = "bootstrap-defrag-threshold-megabytes",
      .value = Expecting("a number of megabytes without a unit, such as 100",
                         Into(&Config::bootstrap_defrag_threshold_mib)),
-     .help = "Defragment after the start if that frees at least so much (0: never)."},
+     .help = "Defragment in the background at startup if that would free at least this many "
+             "megabytes. 0 disables it."},
     {.name = "max-learners",
      .value = Into(&server::Options::learners_max),
-     .help = "Learners allowed at a time."},
+     .help = "Maximum number of learners in the cluster."},
 };
 
 const FlagRow kBackupFlags[] = {
     {.name = "backup-to",
      .value = ShowWith(Into(&backup::Settings::url),
                        [](const Config& c) { return backup::PrintableUrl(c.backups); }),
-     .help = "Make backups to file:///directory or s3://bucket/prefix[?endpoint=URL&region=NAME]."},
+     .help = "Enable backups and write them to this URL: file:///directory or s3://bucket/prefix. "
+             "An S3 URL accepts the query parameters endpoint=URL, region=NAME and ca-file=PATH."},
     {.name = "backup-every",
      .value = Into(&backup::Settings::every),
-     .help = "Time between two full backups."},
+     .help = "Interval between full backups."},
     {.name = "backup-keep",
      .value = Into(&backup::Settings::keep),
-     .help = "Keep the last backup of so many hours, days and weeks."},
+     .help = "Which full backups to keep. '24h 7d 4w' keeps the last backup of each of the latest "
+             "24 hours, 7 days and 4 weeks. The units are s, m, h, d and w."},
     {.name = "backup-log-every",
      .value = Into(&backup::Settings::log_every),
-     .help = "Time between two pieces of the log; about so much is lost in a disaster."},
+     .help = "Interval at which new WAL entries are archived to the backup target. Losing the "
+             "whole cluster loses about this much of the latest writes."},
     {.name = "backup-keep-log",
      .value = Into(&backup::Settings::keep_log),
-     .help = "How far back any moment can be restored (0: the log is not saved)."},
+     .help = "How long to keep the archived WAL, which is how far back a point-in-time restore "
+             "can go. The units are s, m, h, d and w. 0 disables WAL archiving."},
     {.name = "backup-timeout",
      .value = Into(&backup::Settings::timeout),
-     .help = "Longest time for writing and verifying one backup."},
+     .help = "Time limit for writing and verifying one full backup."},
     {.name = "backup-key-file",
      .value = Into(&backup::Settings::key_file),
-     .help = "Encrypt backups with the key in this file (openssl rand -hex 32)."},
+     .help = "Path of a file with the key that encrypts backups, as generated by 'openssl rand "
+             "-hex 32'. Further lines may hold older keys, which are used only for reading."},
     {.name = "backup-credentials-file",
      .value = Into(&backup::Settings::credentials_file),
-     .help = "S3 credentials in the format of ~/.aws/credentials (empty: the AWS_* variables)."},
+     .help = "Path of a file with S3 credentials, in the format of ~/.aws/credentials. The "
+             "default is to read the AWS_* environment variables."},
 };
 
 const FlagRow kUnsafeFlags[] = {
     {.name = "force-new-cluster",
      .value = Into(&Config::force_new_cluster),
-     .help = "Start a one-member cluster from this data."},
+     .help = "Remove all other members and start a one-member cluster from this member's data. "
+             "Use it only to recover from a permanent loss of quorum, and remove it after one "
+             "startup."},
     {.name = "force-vote",
      .value = Into(&server::Options::force_vote),
-     .help = "Let a member that lost part of its log vote at once. May lose acknowledged writes."},
+     .help = "Let a member that has lost part of its WAL vote immediately, instead of after it "
+             "has fetched the missing entries. Acknowledged writes may be lost."},
     {.name = "listen-migration-urls",
      .value = Urls(&Config::listen_migration_urls),
-     .help = "URLs for mainstayctl migrate. The new cluster serves no client until the hand-over."},
+     .help = "Comma-separated URLs on which a new, empty cluster receives data from 'mainstayctl "
+             "migrate'. The cluster serves no clients until the migration hands over."},
     {.name = "raise-cluster-version",
      .value = Into(&server::Options::raise_cluster_version),
-     .help = "Raise a cluster version of 3.5 or 3.6 when this member leads and all members can."},
+     .help = "Let this member, as leader, raise a cluster version of 3.5 or 3.6 once all members "
+             "support a newer one. Members that run the older etcd can then no longer rejoin."},
     {.name = "unsafe-no-fsync",
      .value = Into(&server::Options::unsafe_no_fsync),
-     .help = "Do not wait for the disk. Loses data at a crash."},
+     .help = "Acknowledge writes without syncing them to disk. Acknowledged writes can be lost if "
+             "the machine crashes."},
 };
 
 const FlagRow kOtherFlags[] = {
     {.name = "config-file",
      .value = Into(&Config::config_file),
-     .help = "Read the configuration from this file; flags and environment are then ignored."},
+     .help = "Path of a YAML configuration file. If it is set, all other flags and environment "
+             "variables are ignored."},
 };
 
 }  // namespace

@@ -1,5 +1,6 @@
-// The table of flags. A row gives a flag's name, the field that it sets (and so its type and
-// default) and its help text. The environment and the configuration file use the same rows.
+// The table of the server's flags. Each row has a flag's name, its help text, and the Config field
+// that it sets, which determines its type and default. Environment variables and configuration file
+// keys are parsed with the same rows.
 #pragma once
 
 #include <cstdint>
@@ -13,44 +14,50 @@
 
 namespace mainstay::main {
 
+// Describes how to parse and print the value of a flag.
 struct FlagValue {
   enum class Type : uint8_t { kText, kSwitch, kNumber, kDuration };
   Type type;
-  // Stores the value. Returns nothing, or the reason as etcd prints it after "invalid value ...: ".
+  // Parses the value and stores it. Returns an empty string on success, or else the reason that
+  // etcd prints after "invalid value ...: ".
   std::function<std::string(Config&, std::string_view)> set;
-  // Returns the value as the command line spells it, without any password. A flag that stores
-  // nothing returns its default.
+  // Returns the value as it would be written on the command line, with any password hidden. A flag
+  // without effect returns its default.
   std::function<std::string(const Config&)> get;
   bool is_list = false;
-  std::string expected{};  // the form of a valid value, for errors: "true or false"
+  std::string expected{};  // Describes a valid value in error messages, such as "true or false".
 };
 
 struct FlagRow {
   std::string_view name;
   FlagValue value;
   std::string_view help{};
-  // Instead of `help`: why this flag of etcd does nothing here. Setting it logs a warning.
+  // For an etcd flag that Mainstay accepts but ignores: the reason, which replaces `help`. Setting
+  // such a flag logs a warning.
   std::string_view no_effect{};
-  std::string_view deprecation{};  // etcd's warning when the flag is set
-  std::string_view section{};      // filled in by FlagTable()
+  std::string_view deprecation{};  // The deprecation warning that etcd logs if the flag is set.
+  std::string_view section{};  // The flag's heading in --help. FlagTable() fills it in.
 
   bool is_switch() const { return value.type == FlagValue::Type::kSwitch; }
-  // Stores `text` in `config`. Returns nothing, or etcd's reason followed by the expected form.
+  // Parses `text` into `config`. Returns an empty string on success, or else etcd's reason followed
+  // by a description of a valid value.
   std::string Set(Config& config, std::string_view text) const;
 };
 
+// Returns all flags, in the order of --help.
 const std::vector<FlagRow>& FlagTable();
+// Returns the flag `name` (without dashes), or null if there is no such flag.
 const FlagRow* FindFlag(std::string_view name);
-// Adds a field for each flag, with the value that is in effect.
+// Adds the effective value of every flag to the log line.
 void AddSettings(const Config& config, LogLine& line);
-// Accepted and without effect, as in etcd.
+// Returns true for the obsolete flags that etcd still accepts and ignores.
 bool IsIgnoredFlag(std::string_view name);
-// The flag of 3.7 that a removed --experimental-* name stands for now, with the value translated;
-// empty if none.
+// The etcd 3.7 flag and value that replace a removed --experimental-* flag.
 struct Replacement {
   std::string flag;
   std::string value;
 };
+// Returns the replacement for the flag `name` with `value`. Its `flag` is empty if there is none.
 Replacement ReplaceExperimental(std::string_view name, std::string_view value);
 
 }  // namespace mainstay::main

@@ -1,4 +1,4 @@
-// The flag values that have a structure: lists, URLs and feature gates.
+// Parses the flag values that have an inner structure: lists, URLs and feature gates.
 #include <algorithm>
 
 #include "absl/strings/ascii.h"
@@ -37,7 +37,7 @@ const std::vector<FeatureGate>& KnownFeatureGates() {
       {"StopGRPCServiceOnDefrag", false, "ALPHA", "defragmentation does not block requests"},
       {"InitialCorruptCheck", false, "ALPHA"},
       {"CompactHashCheck", false, "ALPHA"},
-      {"TxnModeWriteWithSharedBuffer", true, "BETA", "the store is not bbolt"},
+      {"TxnModeWriteWithSharedBuffer", true, "BETA", "Mainstay does not use bbolt"},
       {"LeaseCheckpoint", false, "ALPHA"},
       {"LeaseCheckpointPersist", false, "ALPHA", "checkpoints are always stored"},
       {"SetMemberLocalAddr", false, "ALPHA", "the system chooses the source address"},
@@ -48,7 +48,8 @@ const std::vector<FeatureGate>& KnownFeatureGates() {
 }
 
 std::string ParseFeatureGates(std::string_view text, std::map<std::string, bool>* gates) {
-  std::map<std::string, bool> out = *gates;  // repeated settings add up, as in etcd
+  // As in etcd, repeating the flag adds to the earlier settings.
+  std::map<std::string, bool> out = *gates;
   for (const std::string& item : SplitComma(text)) {
     if (item.empty()) {
       continue;

@@ -11,8 +11,8 @@
 namespace mainstay::main {
 namespace {
 
-// Several URLs may share one address, one with TLS and one without: the first byte of a connection
-// then decides.
+// Creates one listener per address in `urls`. A TLS URL and a plaintext URL may share an address.
+// The first byte of each connection then shows whether it uses TLS.
 Status ListenOn(const std::vector<std::string>& urls,
                 net::Protocols protocols,
                 net::TlsContext* tls,
@@ -43,7 +43,7 @@ Status ListenOn(const std::vector<std::string>& urls,
 
 StatusOr<std::unique_ptr<net::TlsContext>> ClientTls(const Config& config,
                                                      net::TlsMonitor& monitor) {
-  // As etcd, also where nothing is encrypted.
+  // Like etcd, validate --cipher-suites even if no URL uses TLS.
   MS_RETURN_IF_ERROR(net::CheckCipherSuites(config.cipher_suites));
   for (const std::string& url : config.listen_client_urls) {
     if (config.client_tls.client_cert_auth && !SplitUrl(url).is_tls()) {

@@ -1,4 +1,4 @@
-// From listen URLs to listeners of the wire engine.
+// Creates the client, metrics and migration listeners from the --listen-*-urls and TLS flags.
 #pragma once
 
 #include <memory>
@@ -11,31 +11,34 @@
 
 namespace mainstay::main {
 
-// The roles under which the TLS monitor knows a member's three sets of files.
-inline constexpr char kClientRole[] = "client";  // also the metrics and migration ports
+// The names under which net::TlsMonitor tracks a member's three sets of TLS files: for serving
+// clients, for serving peers, and for connecting to peers.
+inline constexpr char kClientRole[] = "client";  // Also used by the metrics and migration ports.
 inline constexpr char kPeerRole[] = "peer";
 inline constexpr char kPeerDialRole[] = "peer-dial";
 
-// The TLS settings of the client port, watched by `monitor`; null when no URL needs them. Makes the
-// self-signed pair for --auto-tls.
+// Returns the TLS context of the client port, or null if no URL uses TLS. `monitor` watches its
+// files for changes. With --auto-tls, creates a self-signed certificate first.
 StatusOr<std::unique_ptr<net::TlsContext>> ClientTls(const Config& config,
                                                      net::TlsMonitor& monitor);
-// The self-signed pair of --auto-tls and --peer-auto-tls, <data-dir>/fixtures/<side>: made for the
-// hosts of `urls` if it is not there yet.
+// Returns, in `cert_file` and `key_file`, the paths of the self-signed certificate and key for
+// --auto-tls or --peer-auto-tls. If they do not exist yet, creates them in
+// <data-dir>/fixtures/<side> for the hosts in `urls`.
 Status MakeSelfSigned(const Config& config,
                       const std::string& side,
                       const std::vector<std::string>& urls,
                       std::string* cert_file,
                       std::string* key_file);
 
-// The following functions bind URLs. The caller adds the handlers with net::Server::SetHandlers().
-// `tls` may be null when no URL is https or unixs.
+// The following functions bind listen URLs on `server`. The caller then adds the request handlers
+// with net::Server::SetHandlers(). `tls` may be null if no URL uses https or unixs.
 
-// Binds every client and client-HTTP URL.
+// Binds --listen-client-urls and --listen-client-http-urls.
 Status ListenClients(const Config& config, net::TlsContext* tls, net::Server* server);
-// Binds the metrics URLs on a server of their own, which answers before the member is ready.
+// Binds --listen-metrics-urls. They need a separate `server`, because they accept requests before
+// the member is ready.
 Status ListenMetrics(const Config& config, net::TlsContext* tls, net::Server* server);
-// Binds the migration URLs, which serve gRPC only.
+// Binds --listen-migration-urls, which serve only gRPC.
 Status ListenMigration(const Config& config, net::TlsContext* tls, net::Server* server);
 
 }  // namespace mainstay::main

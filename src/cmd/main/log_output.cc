@@ -23,7 +23,7 @@ namespace mainstay::main {
 namespace {
 
 constexpr size_t kQueueLines = 8192;
-// A blocked log output must not keep the process from exiting.
+// Time limit for Flush(), so that a blocked log output cannot keep the process from exiting.
 constexpr std::chrono::seconds kFlushMax{2};
 
 int SyslogPriority(spdlog::level::level_enum level) {
@@ -46,13 +46,13 @@ class JournalSink : public spdlog::sinks::base_sink<std::mutex> {
   void sink_it_(const spdlog::details::log_msg& msg) override {
     const std::string line(msg.payload.data(), msg.payload.size());
     if (!SendToJournal(SyslogPriority(msg.level), line).ok()) {
-      std::fprintf(stderr, "%s\n", line.c_str());  // etcd has the same fallback.
+      std::fprintf(stderr, "%s\n", line.c_str());  // Fall back to stderr, as etcd does.
     }
   }
   void flush_() override {}
 };
 
-// The last sink of all: counts the lines that the others have written.
+// Counts log lines. It is placed after all other sinks, so a counted line has been written by them.
 class Tally : public spdlog::sinks::sink {
  public:
   size_t lines() const { return lines_.load(); }
@@ -100,8 +100,9 @@ class SpdlogSink : public LogSink {
     taken_.fetch_add(1);
     logger_->log(ToSpdlog(level), spdlog::string_view_t(line.data(), line.size()));
   }
-  // The async logger's own flush only queues, and a line that has left the queue is not written
-  // yet.
+  // Waits until every line logged so far has been written or dropped. spdlog's own flush is not
+  // enough, because it only queues a request, and an empty queue does not mean that the last line
+  // is written.
   void Flush() override {
     const size_t taken = taken_.load();
     const auto end = std::chrono::steady_clock::now() + kFlushMax;
@@ -164,7 +165,7 @@ StatusOr<std::unique_ptr<LogSink>> OpenLogOutputs(const Config& config) {
     } else if (output == "systemd/journal") {
       sinks.push_back(std::make_shared<JournalSink>());
     } else {
-      try {  // spdlog reports a file that will not open by exception
+      try {  // spdlog throws an exception if it cannot open the file.
         if (config.enable_log_rotation) {
           MS_ASSIGN_OR_RETURN(const Rotation rotation,
                               ParseRotation(config.log_rotation_config_json));

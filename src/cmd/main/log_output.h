@@ -1,8 +1,8 @@
-// Where log lines go: --log-outputs, --log-rotation-config-json. A thread of its own writes;
-// callers never wait.
+// Writes the server log to the destinations in --log-outputs. A background thread does the writing,
+// so logging never blocks the caller.
 //
-// Threads  Write(): any.
-// Limits   8,192 lines wait; beyond that the oldest are dropped.
+// Threads     The sink's Write() method is thread-safe.
+// Limits      At most 8,192 lines are queued. When the queue is full, the oldest lines are dropped.
 #pragma once
 
 #include <memory>
@@ -13,10 +13,13 @@
 
 namespace mainstay::main {
 
-// REQUIRES: Validate() passed. Errors: a file that cannot be opened, a malformed rotation setting.
+// Returns a sink that writes to all --log-outputs. Fails if a file cannot be opened or
+// --log-rotation-config-json is malformed.
+// REQUIRES: `config` has passed Validate().
 StatusOr<std::unique_ptr<LogSink>> OpenLogOutputs(const Config& config);
 
-// Empty, or why the text is no log level.
+// Sets the process's log level. Returns an error message if `name` is not a level, or else an empty
+// string.
 std::string SetLogLevelByName(const std::string& name);
 
 }  // namespace mainstay::main

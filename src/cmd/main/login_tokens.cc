@@ -17,7 +17,8 @@ constexpr uint64_t kKeyFileBytesMax = 1 << 20;
 
 using Settings = std::map<std::string, std::string, std::less<>>;
 
-// "jwt,pub-key=a,ttl=5m" behind its first comma.
+// Parses the options that follow the token type in --auth-token, such as "pub-key=a,ttl=5m".
+// Returns nullopt if an option is malformed or repeated.
 std::optional<Settings> ParseSettings(std::string_view text) {
   Settings out;
   while (!text.empty()) {

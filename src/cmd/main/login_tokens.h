@@ -1,8 +1,6 @@
-// --auth-token, --auth-token-ttl and --bcrypt-cost as the server wants them.
+// Converts --auth-token, --auth-token-ttl and --bcrypt-cost to server options.
 //
-// Errors   InvalidArgument with etcd's texts; those of reading the key files.
-// Threads  The caller's; reads files.
-// Sources  etcd: server/auth/options.go.
+// Sources     etcd, server/auth/options.go.
 #pragma once
 
 #include "base/common/status.h"
@@ -12,6 +10,8 @@
 
 namespace mainstay::main {
 
+// Sets the token and password options in `out`, and reads the JWT key files if there are any.
+// Returns InvalidArgument, with etcd's text, for bad options, or the error from reading a key file.
 Status SetLoginTokens(const Config& config, FileSystem& files, server::Options* out);
 
 }  // namespace mainstay::main

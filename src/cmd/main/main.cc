@@ -1,4 +1,5 @@
-// The program "mainstay".
+// The entry point of the `mainstay` server binary. It parses the flags, sets up logging and calls
+// RunProcess().
 #include <unistd.h>
 
 #include <climits>
@@ -31,11 +32,12 @@ void LogNotes(const ParseOutcome& outcome) {
   }
 }
 
-// The proxies are a program beside this one. Returns only if that cannot be run.
+// Replaces this process with the mainstay-proxy binary from the same directory, which implements
+// the `gateway` and `grpc-proxy` subcommands. Returns only if that fails.
 int RunProxyProgram(char** argv) {
   std::string path(PATH_MAX, '\0');
   const ssize_t length = ::readlink("/proc/self/exe", path.data(), path.size());
-  // Without /proc, the bare name is looked for in $PATH.
+  // If /proc is not mounted, `path` has no directory and execvp() searches $PATH.
   path.resize(length > 0 ? path.rfind('/') + 1 : 0);
   path += "mainstay-proxy";
   ::execvp(path.c_str(), argv);
@@ -75,7 +77,8 @@ int Main(int argc, char** argv) {
   SetLogSink(sink->get());
   LogNotes(outcome);
   std::vector<std::string> command_line(argv, argv + argc);
-  for (int i = 1; i < argc; ++i) {  // it is shown by /debug/vars
+  // Hide the discovery credentials, because /debug/vars shows the command line.
+  for (int i = 1; i < argc; ++i) {
     const std::string flag(argv[i], std::strcspn(argv[i], "="));
     if (flag.ends_with("-discovery-password") || flag.ends_with("-discovery-user")) {
       const bool joined = flag != argv[i] || i + 1 == argc;
@@ -92,15 +95,15 @@ int Main(int argc, char** argv) {
 }  // namespace
 }  // namespace mainstay::main
 
-// jemalloc reads this before main(); MALLOC_CONF in the environment comes after it and wins. One
-// arena a processor instead of four, unused pages go back after a second instead of ten, and no
-// thread keeps big blocks: a quarter of jemalloc's resident memory under writes was unused pages.
-// The background thread returns pages on an idle server too. The heap sampler can only be set up
-// here; it stays idle without --enable-pprof.
+// jemalloc's options, which it reads before main(). MALLOC_CONF in the environment overrides them.
+// They reduce the memory that unused pages keep resident: there is one arena per CPU instead of
+// four, unused pages are returned after one second instead of ten, and thread caches keep no large
+// blocks. The background thread returns pages even while the server is idle. Heap profiling can be
+// enabled only here, but stays inactive without --enable-pprof.
 extern "C" {
 extern const char* malloc_conf;
 const char* malloc_conf =
-#if defined(__x86_64__)  // Debian's jemalloc for arm64 has no sampler and would print an error.
+#if defined(__x86_64__)  // Debian's arm64 jemalloc lacks profiling and would print an error.
     "prof:true,prof_active:false,"
 #endif
     "narenas_ratio:1,dirty_decay_ms:1000,muzzy_decay_ms:0,tcache_max:4096,"

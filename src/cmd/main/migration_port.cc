@@ -14,7 +14,7 @@
 namespace mainstay::main {
 namespace {
 
-// Each waits for at most the request timeout.
+// Maximum number of times to propose the AWAIT step. Each attempt waits up to the request timeout.
 constexpr int kAwaitAttemptsMax = 10;
 
 Error ProposeAwait(server::Server& server) {
@@ -37,7 +37,8 @@ Error ProposeAwait(server::Server& server) {
 Status BeginToWait(server::Server& server) {
   Error error = Error::kTimeout;
   for (int attempt = 0;; ++attempt) {
-    // Apply checks this too. Here it keeps the step out of the log of a cluster that is in use.
+    // The state machine also checks that the cluster is unused. Checking here as well keeps the
+    // AWAIT step out of the Raft log of a cluster that has data.
     const bool used = error == Error::kOk || server.View().revision() > 1 ||
                       !server.Leases().empty() || server.Users()->revision > 1;
     if (!server.Members()->migration.empty()) {

@@ -1,8 +1,10 @@
-// MigrationPort: the listener of --listen-migration-urls, and the step with which a new cluster
-// begins to wait for `mainstayctl migrate`.
+// MigrationPort serves --listen-migration-urls, through which `mainstayctl migrate` copies a live
+// etcd cluster into a new Mainstay cluster. It also puts the new cluster into the state in which it
+// waits for that migration.
 //
-// Threads     The main thread.
-// Ownership   Borrows the Services and the TLS context. Destroy it after the pools.
+// Threads     Only the main thread calls the methods.
+// Ownership   The port borrows the Services and the TLS context. It must be destroyed after the
+//             thread pools.
 #pragma once
 
 #include <memory>
@@ -17,12 +19,13 @@ namespace mainstay::main {
 
 class MigrationPort {
  public:
-  // REQUIRES: `bound` has one loop, and listens on the migration URLs (ListenMigration()).
+  // REQUIRES: `bound` has one event loop, and ListenMigration() has bound the migration URLs on it.
   MigrationPort(const Config& config, rpc::Services& services, std::unique_ptr<net::Server> bound);
-  // Starts the loop. Connections wait until Open().
+  // Starts the event loop. Connections are not accepted until Open().
   Status Start();
-  // Makes a new cluster wait, then accepts connections. Blocks until the cluster has agreed.
-  // FailedPrecondition if it has data of its own. REQUIRES: the member is ready.
+  // Proposes that the cluster wait for a migration, blocks until that is applied, and then accepts
+  // connections. Returns FailedPrecondition if the cluster already has data.
+  // REQUIRES: The member is ready.
   Status Open();
   void Shutdown() { net_->Shutdown({}); }
 
@@ -32,7 +35,8 @@ class MigrationPort {
   rpc::MigrationFront front_;
   std::unique_ptr<net::Handler> handler_;
   std::unique_ptr<rpc::NetLoop> loop_;
-  std::unique_ptr<net::Server> net_;  // last: its connections use the above
+  // Declared last, so that its connections are destroyed before the fields that they use.
+  std::unique_ptr<net::Server> net_;
 };
 
 }  // namespace mainstay::main

@@ -10,9 +10,9 @@
 namespace mainstay::main {
 
 StatusOr<OpenFileShares> ClaimOpenFiles() {
-  constexpr rlim_t kReservedMin = 150;  // etcd's number
+  constexpr rlim_t kReservedMin = 150;  // etcd reserves the same number.
   constexpr rlim_t kReservedMax = 2048;
-  // Each connection has buffers that the memory budget does not count.
+  // Cap the number of connections, because each has buffers that the memory budget does not count.
   constexpr rlim_t kConnectionsMax = 100'000;
   rlimit files{};
   if (::getrlimit(RLIMIT_NOFILE, &files) != 0) {

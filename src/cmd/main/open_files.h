@@ -1,6 +1,4 @@
-// How the process divides its limit on open files.
-//
-// Errors  FailedPrecondition, with etcd's text, if the limit leaves nothing for connections.
+// Divides the process's limit on open files between network connections and the store.
 #pragma once
 
 #include <cstddef>
@@ -9,13 +7,15 @@
 
 namespace mainstay::main {
 
-// The remainder is for the log, the loops, the links to other members and snapshots.
+// The number of file descriptors for each use. The remaining descriptors are reserved for the WAL,
+// event loops, outgoing peer connections and snapshots.
 struct OpenFileShares {
-  size_t connections = 0;  // of all ports together
-  int store = 0;           // of one store; two are open while one replaces the other
+  size_t connections = 0;  // Accepted connections on all ports together.
+  int store = 0;  // Files of one store. Two stores are open while a snapshot is installed.
 };
 
-// Raises the soft limit to the hard one, as Go's runtime does, and divides it.
+// Raises the soft limit on open files to the hard limit, as Go's runtime does, and divides it.
+// Returns FailedPrecondition, with etcd's text, if the limit leaves nothing for connections.
 StatusOr<OpenFileShares> ClaimOpenFiles();
 
 }  // namespace mainstay::main

@@ -1,4 +1,5 @@
-// The command line and the environment, by the rules of Go's flag package and etcd's use of it.
+// Parses the command line and the ETCD_* environment variables. The syntax and the error messages
+// follow etcd, which uses Go's flag package.
 #include <algorithm>
 #include <set>
 
@@ -13,7 +14,7 @@
 namespace mainstay::main {
 namespace {
 
-// Tools read the first four lines, which are etcd's.
+// The output of --version. The first four lines have etcd's format, because tools parse them.
 constexpr std::string_view kVersionText =
     "etcd Version: {}\nGit SHA: {}\nGo Version: none (Mainstay, C++20)\nGo OS/Arch: linux/{}\n"
     "Mainstay Version: {}\n";
@@ -104,6 +105,7 @@ class Parser {
     return std::move(out_);
   }
 
+  // Parses the flags in `args_`. Returns false if the process must exit, after an error or --help.
   bool Flags() {
     for (size_t i = 0; i < args_.size(); ++i) {
       std::string_view word = args_[i];
@@ -112,7 +114,7 @@ class Parser {
         return true;
       }
       word.remove_prefix(word[1] == '-' ? 2 : 1);
-      if (word.empty()) {  // "--" ends the flags
+      if (word.empty()) {  // "--" ends the flags.
         if (i + 1 < args_.size()) {
           positional_ = args_[i + 1];
         }
@@ -135,8 +137,8 @@ class Parser {
     return true;
   }
 
-  // Handles one flag; takes the next word as its value where the flag needs one. False when the run
-  // ends here.
+  // Parses one flag. If it needs a value and has none, takes the next argument and advances `*at`.
+  // Returns false if the process must exit, after an error or --help.
   bool One(const std::string& name, std::optional<std::string> value, size_t* at) {
     if (name == "h" || name == "help") {
       out_.to_stderr = kUsage;
@@ -182,7 +184,7 @@ class Parser {
     }
     if (replaced) {
       out_.notes.push_back({true,
-                            "this flag was removed in etcd 3.7; its present name is used",
+                            "this flag was removed in etcd 3.7; using its replacement",
                             {{"flag", name}, {"use", target}}});
       value = ReplaceExperimental(name, *value).value;
     }
@@ -213,6 +215,8 @@ class Parser {
     return {};
   }
 
+  // Applies the ETCD_* environment variables. Returns an error message, or an empty string on
+  // success.
   std::string Environment() {
     std::set<std::string> known = {"ETCD_VERSION", "ETCD_HELP", "ETCD_CONFIG_FILE",
                                    "ETCD_UNSUPPORTED_ARCH"};
@@ -248,8 +252,8 @@ class Parser {
     return OtherVariables(known);
   }
 
-  // Warns of what no flag owns; the removed experimental spellings work as they do on the command
-  // line.
+  // Handles the ETCD_* variables that match no current flag. A removed ETCD_EXPERIMENTAL_* variable
+  // sets its replacement, and any other variable causes a warning.
   std::string OtherVariables(const std::set<std::string>& known) {
     for (const std::string& entry : environment_) {
       const size_t equals = entry.find('=');
@@ -272,7 +276,7 @@ class Parser {
         }
         out_.config.set[now.flag] = true;
         out_.notes.push_back({true,
-                              "this variable was removed in etcd 3.7; its present name is used",
+                              "this variable was removed in etcd 3.7; using its replacement",
                               {{"variable-name", name}, {"use", EnvironmentName(now.flag)}}});
         continue;
       }
@@ -280,7 +284,8 @@ class Parser {
         out_.notes.push_back({true, "flag is no longer supported - ignoring", {{"flag", flag}}});
         continue;
       }
-      // Images and charts pass secrets this way, such as ETCD_ROOT_PASSWORD.
+      // Hide values that may be secrets. Container images and Helm charts pass variables such as
+      // ETCD_ROOT_PASSWORD.
       const auto names = [&](const char* word) { return name.find(word) != std::string::npos; };
       const bool secret = names("PAS") || names("PWD") || names("SECRET") || names("TOKEN") ||
                           names("USER") || names("KEY");
@@ -291,7 +296,8 @@ class Parser {
     return {};
   }
 
-  // Unlike etcd, this prints no usage text, so that the error is the last line.
+  // Reports a command-line error and returns false. Unlike etcd, it prints no usage text, so that
+  // the error is the last line of output.
   bool BadUsage(std::string text) {
     out_.to_stderr = std::move(text) + "\n";
     out_.exit_code = 2;

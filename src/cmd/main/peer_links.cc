@@ -11,8 +11,8 @@
 namespace mainstay::main {
 namespace {
 
-// The server side of https listeners. With a CA file clients must show a certificate, as on etcd's
-// peer port.
+// Returns the TLS options of the peer listeners. As in etcd, setting a CA file makes client
+// certificates mandatory.
 net::TlsOptions ServerTls(const Config& config, const TlsConfig& tls) {
   net::TlsOptions out;
   out.cert_file = tls.cert_file;
@@ -28,15 +28,18 @@ net::TlsOptions ServerTls(const Config& config, const TlsConfig& tls) {
   return out;
 }
 
+// Returns the TLS options for connecting to other members.
 net::ClientTlsOptions DialTls(const Config& config, const TlsConfig& tls, bool self_signed) {
   net::ClientTlsOptions out;
   const bool own_pair = !tls.empty() && !tls.client_cert_file.empty();
   out.cert_file = own_pair ? tls.client_cert_file : tls.cert_file;
   out.key_file = own_pair ? tls.client_key_file : tls.key_file;
   out.ca_file = tls.trusted_ca_file;
-  // A revoked member must not be dialled either: messages flow both ways on what we dial.
+  // Check the revocation list on outgoing connections too, because Raft messages also arrive over
+  // the connections that this member opens.
   out.crl_file = tls.crl_file;
-  // With DNS discovery and the system's authorities, members share a certificate for the domain.
+  // With DNS discovery and no CA file, expect a certificate for the --discovery-srv domain, which
+  // all members share.
   out.server_name = tls.trusted_ca_file.empty() ? config.discovery_srv : "";
   out.skip_verify = self_signed;
   out.allowed_names = tls.allowed_hostname;

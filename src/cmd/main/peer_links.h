@@ -1,6 +1,5 @@
-// From the peer flags to the links between members.
-//
-// Errors   As etcd words them: an address in use, a certificate that cannot be read.
+// Converts the peer flags to the options of the peer transport, and the --discovery-* TLS flags to
+// client options.
 #pragma once
 
 #include <string>
@@ -13,10 +12,11 @@
 
 namespace mainstay::main {
 
-// Makes the self-signed pair for --peer-auto-tls.
+// Returns the options of the peer transport. With --peer-auto-tls, creates a self-signed
+// certificate first. Fails, with etcd's text, if a TLS listen URL has no certificate.
 StatusOr<transport::NetworkOptions> PeerNetworkOptions(const Config& config);
 
-// The TLS settings for dialling the discovery cluster.
+// Returns the TLS options for connecting to the discovery cluster.
 net::ClientTlsOptions DiscoveryTls(const Config& config);
 
 }  // namespace mainstay::main

@@ -27,7 +27,8 @@ PeerReporter::PeerReporter(const Clock& clock,
 std::vector<membership::Member> PeerReporter::NamePeers() const {
   const server::Options& options = server_.options();
   std::map<MemberId, membership::Member> peers = server_.Members()->members;
-  // A new member knows the others only from its first start, until it has applied the Raft log.
+  // A new member's store has no members until it has applied the first Raft entries. Until then,
+  // use the member list from its bootstrap options.
   if (peers.empty() && options.join) {
     for (const server::JoinedCluster::Peer& peer : options.join->members) {
       peers[peer.id] = {.id = peer.id, .peer_urls = peer.peer_urls};
@@ -86,7 +87,7 @@ bool PeerReporter::RunOnce() {
     next_report_ = kNever;
     to_probe_.clear();
   } else if (next_report_ == kNever) {
-    // An ordinary election is not worth a report.
+    // Delay the first report, so that an ordinary election is not reported.
     next_report_ = now + 2 * server_.options().election_timeout;
   }
   if (!to_probe_.empty()) {

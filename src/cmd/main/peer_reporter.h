@@ -1,10 +1,11 @@
-// PeerReporter: tells the operator who the other members are, and which of them this one waits for.
+// PeerReporter helps an operator to see from the server log which peers a member without a leader
+// is waiting for.
 //
-// Role        Keeps the names and URLs in log lines up to date (base/common/log_peers.h). While there is
-//             no leader, it requests /members from each peer every ten seconds. It logs each peer
-//             that does not respond or that belongs to another cluster.
-// Threads     A thread of its own. RunOnce() blocks for up to a second for each URL of one peer.
-// Ownership   Borrows the clock and the server.
+// Role        It keeps the peers' names and URLs in log lines up to date (base/common/log_peers.h).
+//             While there is no leader, it requests /members from each peer every ten seconds, and
+//             logs each peer that does not respond or that belongs to another cluster.
+// Threads     It runs on its own thread. RunOnce() blocks for up to one second per URL of one peer.
+// Ownership   The clock and the server must outlive it.
 #pragma once
 
 #include <vector>
@@ -18,7 +19,8 @@ namespace mainstay::main {
 
 class PeerReporter : public Task {
  public:
-  // `flags` is --initial-cluster. It names the members that have not published a name yet.
+  // `flags` is the parsed --initial-cluster. It supplies the names of members that have not
+  // published a name yet.
   PeerReporter(const Clock& clock, const server::Server& server, server::UrlsByName flags, Ask ask);
 
   bool RunOnce() override;
@@ -27,6 +29,7 @@ class PeerReporter : public Task {
  private:
   // Returns the other members, and registers their names for log lines.
   std::vector<membership::Member> NamePeers() const;
+  // Requests /members from `peer`, and logs a message if it is unreachable or in another cluster.
   void Probe(const membership::Member& peer) const;
 
   const Clock& clock_;
@@ -34,7 +37,8 @@ class PeerReporter : public Task {
   const server::UrlsByName flags_;
   const Ask ask_;
   MonoTime next_round_{0};
-  MonoTime next_report_ = kNever;  // kNever while there is a leader
+  // When to probe the peers next. It is kNever while there is a leader.
+  MonoTime next_report_ = kNever;
   std::vector<membership::Member> to_probe_;
 };
 

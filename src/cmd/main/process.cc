@@ -2,8 +2,6 @@
 
 #include <poll.h>
 #include <sys/eventfd.h>
-#include <sys/mman.h>
-#include <sys/resource.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -39,14 +37,16 @@
 #include "base/profile/heap.h"
 #include "base/release/release.h"
 #include "cmd/main/backup_source.h"
+#include "cmd/main/component_options.h"
 #include "cmd/main/first_boot.h"
-#include "cmd/main/flag_table.h"
 #include "cmd/main/listen.h"
+#include "cmd/main/lock_memory.h"
 #include "cmd/main/login_tokens.h"
 #include "cmd/main/migration_port.h"
 #include "cmd/main/open_files.h"
 #include "cmd/main/peer_links.h"
 #include "cmd/main/peer_reporter.h"
+#include "cmd/main/process_log.h"
 #include "cmd/main/process_metrics.h"
 #include "cmd/main/start_checks.h"
 #include "member/backup/scheduler.h"
@@ -55,7 +55,6 @@
 #include "member/datadir/initial_cluster.h"
 #include "member/replication/snapshot_file.h"
 #include "member/server/server.h"
-#include "member/state/version.h"
 #include "member/takeover/takeover.h"
 #include "member/transport/network.h"
 #include "net/grpc/grpc.h"
@@ -67,34 +66,41 @@
 namespace mainstay::main {
 namespace {
 
-constexpr size_t kMetricsMemoryBytes = 64 << 20;
-// Reads that clients wait for have their own pool, because upkeep (hashes, snapshots,
-// defragmentation) takes time in proportion to the store's size.
-constexpr int kReadThreads = 3;  // one may be busy with the log's next segment
-// Clients that read everything again and again take both cores of a small machine.
+// Reads that clients wait for have their own thread pool, so that they never queue behind
+// maintenance (hashes, snapshots, defragmentation), which takes time proportional to the store's
+// size.
+constexpr int kReadThreads = 3;  // One thread may be busy preparing the next WAL segment.
+// Large responses use a small low-priority pool. Otherwise clients that repeatedly list all keys
+// could take all cores of a small machine.
 constexpr int kLongAnswerThreads = 2;
 constexpr int kLongAnswerNice = 10;
 constexpr int kMaintenanceThreads = 4;
 constexpr int kMaintenanceNice = 5;
-// A larger store is checked while it serves, so that the start need not wait for it.
+// A store up to this size is checked for damage before the member starts. A larger store is checked
+// in the background, so that startup does not wait for it.
 constexpr uint64_t kCheckedAtStartBytesMax = 128 << 20;
-// How long startup is repeated while it fails with disk errors that may pass.
+// How long startup keeps retrying while it fails with possibly transient disk errors.
 constexpr std::chrono::minutes kStartupDiskErrorsMax(1);
-// A member restarts itself this many times in a row. A run of kStableRun starts the count again.
+// After disk errors, a member restarts itself at most this many times in a row. Running for
+// kStableRun resets the count.
 constexpr int kRestartsMax = 30;
 constexpr std::chrono::minutes kStableRun(5);
 constexpr std::chrono::seconds kRestartPause(1);
 constexpr size_t kPoolPendingMax = 10000;
 constexpr size_t kMigrationMemoryBytes = 64 << 20;
-// gRPC gives up on a connection after 20 seconds, and then backs off.
+// While the cluster waits for a migration, client connections are held for this long and then
+// closed. It must be well below the 20 seconds after which gRPC gives up on a connection and backs
+// off.
 constexpr std::chrono::seconds kClientHoldPeriod(5);
-// A client that balances over several members sends at most one request in this time to a member
-// that is not ready. It is well below the second that gRPC C++ allows for a connection.
+// While a member has no quorum, it accepts waiting client connections only this often. A client
+// that balances over several members then sends it at most one request per period. The value is
+// well below the second that gRPC C++ allows for connecting.
 constexpr std::chrono::milliseconds kClientTricklePeriod(250);
 
 constexpr StartStep kClaimOpenFiles{"failed to start", "raise the limit on open files (ulimit -n)"};
 constexpr StartStep kOpenDataDir{"failed to open the data directory",
-                                 "check --data-dir and --wal-dir, and see docs/operations.md"};
+                                 "check --data-dir and --wal-dir, and see "
+                                 "docs/operations/troubleshooting.md"};
 constexpr StartStep kLoadTls{
     "failed to set up TLS", "check the certificate, key, CA and CRL files and the other TLS flags"};
 constexpr StartStep kLoadTokenKeys{"failed to set up authentication tokens",
@@ -103,12 +109,13 @@ constexpr StartStep kSetUpBackups{"failed to set up backups",
                                   "check the --backup-* flags and the files that they name"};
 constexpr StartStep kListen{"failed to listen", "check the --listen-*-urls flags"};
 constexpr StartStep kTakeOver{"failed to take over the data directory of etcd",
-                              "see \"If it is interrupted or refused\" in docs/migration.md"};
+                              "see \"If the takeover fails\" in docs/migration/takeover.md"};
 constexpr StartStep kBootstrap{"failed to bootstrap the member",
                                "check --name, --initial-advertise-peer-urls, --initial-cluster and "
                                "--initial-cluster-state"};
 constexpr StartStep kDiscover{"discovery failed", "check the --discovery-* flags"};
 
+// The stop signal that was received, or 0, and the eventfd that wakes the main thread.
 std::atomic<int> g_signal{0};
 int g_event = -1;
 
@@ -122,8 +129,9 @@ void OnSignal(int signal) {
   WakeMainThread();
 }
 
-// The threads of a store inherit the priority of the one that opens it, and cannot raise it. The
-// store for a snapshot is asked for by "bg-N", which steps back. So one thread opens them all.
+// Returns a factory that opens every store on one dedicated thread of normal priority. RocksDB's
+// threads inherit the priority of the thread that opens the store and cannot raise it, and the
+// store for a received snapshot is requested by a low-priority maintenance thread.
 server::BackendFactory StoreOpener(const backend::RocksOptions& options) {
   const std::shared_ptr<WorkPool> thread = NewThreadPool("open", 1, kPoolPendingMax);
   return [thread, options](const std::string& dir) {
@@ -134,62 +142,17 @@ server::BackendFactory StoreOpener(const backend::RocksOptions& options) {
   };
 }
 
-server::Options ServerOptions(const Config& config) {
-  server::Options out = config.member;
-  out.name = config.name;
-  out.data_dir = config.data_dir;
-  out.wal_dir = config.wal_dir;
-  out.force_new_cluster = config.force_new_cluster;
-  out.advertise_client_urls = config.advertise_client_urls;
-  out.heartbeat = std::chrono::milliseconds(config.heartbeat_ms);
-  out.election_timeout = std::chrono::milliseconds(config.election_ms);
-  out.initial_corrupt_check = config.gate("InitialCorruptCheck");
-  out.compact_hash_check = config.gate("CompactHashCheck");
-  out.lease_checkpoint = config.gate("LeaseCheckpoint");
-  return out;
-}
-
-rpc::ServicesOptions RpcOptions(const Config& config) {
-  rpc::ServicesOptions out = config.services;
-  out.request_bytes_max = config.member.max_request_bytes;
-  out.log.slow_read = config.member.warning_apply_duration;
-  out.extensive_metrics = config.metrics == "extensive";
-  out.client_certificates = config.client_tls.client_cert_auth;
-  return out;
-}
-
-// A budget is raised until the largest request fits several times, also as JSON.
-size_t MemoryBudgetBytes(const Config& config, size_t wanted) {
-  const size_t request = std::min<size_t>(config.member.max_request_bytes, UINT32_MAX);
-  return std::max(wanted, 16 * (request + kGrpcOverheadBytes));
-}
-
-net::ServerOptions NetOptions(const Config& config, int loops, net::ConnectionLimit& connections) {
-  net::ServerOptions out = config.listeners;
-  out.loops = loops;
-  out.connections = &connections;
-  out.memory_bytes_max = MemoryBudgetBytes(config, out.memory_bytes_max);
-  return out;
-}
-
-net::ServerOptions MetricsNetOptions(const Config& config, net::ConnectionLimit& connections) {
-  net::ServerOptions out = NetOptions(config, 1, connections);
-  out.name = "metrics";
-  out.kind = net::ConnectionKind::kMetrics;
-  out.memory_bytes_max = kMetricsMemoryBytes;
-  return out;
-}
-
-// transport::CallUrl() with the files of one side.
+// Returns a function that calls transport::CallUrl() with the TLS options `tls`.
 Ask AskWith(net::ClientTlsOptions tls) {
-  tls.watch = {};  // Each call loads the files anew.
+  tls.watch = {};  // Each call reloads the files, so they need no monitoring.
   return [tls = std::move(tls)](const std::string& url, const transport::Call& call,
                                 std::chrono::nanoseconds timeout) {
     return transport::CallUrl(url, call, tls, timeout);
   };
 }
 
-// Unlike etcd's, this defragmentation does not delay the start.
+// Implements --bootstrap-defrag-threshold-megabytes. Unlike in etcd, the defragmentation runs in
+// the background and does not delay startup.
 void DefragmentIfWorthIt(server::Server& server, uint64_t threshold_bytes) {
   const server::MemberStatus status = server.GetStatus();
   if (std::cmp_less(status.db_size_bytes - status.db_size_in_use_bytes, threshold_bytes)) {
@@ -207,6 +170,7 @@ void DefragmentIfWorthIt(server::Server& server, uint64_t threshold_bytes) {
   }));
 }
 
+// Owns all components of one run of the member. Only the main thread calls its methods.
 class Process {
  public:
   Process(const Config& config, std::vector<std::string> command_line)
@@ -215,9 +179,9 @@ class Process {
   Process& operator=(const Process&) = delete;
   ~Process() { Shutdown(); }
 
-  // Creates the parts of the member. Everything that can fail because of the configuration comes
-  // before OpenServer(), which is the first step that creates a member or takes over etcd's data.
-  // After an error, step() says what failed.
+  // Creates the components. Everything that can fail because of the configuration comes before
+  // OpenServer(), which is the first step that creates a member on disk or takes over etcd's data.
+  // After an error, step() returns the step that failed.
   Status Build() {
     MS_ASSIGN_OR_RETURN(open_files_, ClaimOpenFiles());
     connections_ = std::make_unique<net::ConnectionLimit>(open_files_.connections);
@@ -227,7 +191,8 @@ class Process {
     read_pool_ = NewThreadPool("read", kReadThreads, kPoolPendingMax);
     long_response_pool_ = NewThreadPool("list", kLongAnswerThreads, kPoolPendingMax, kLongAnswerNice);
     maintenance_pool_ = NewThreadPool("bg", kMaintenanceThreads, kPoolPendingMax, kMaintenanceNice);
-    // A snapshot that waited behind hashes and defragmentations would be given up as silent.
+    // Snapshot transfers get their own thread. If they queued behind hashes and defragmentations,
+    // the receiver would time out.
     image_pool_ = NewThreadPool("image", 1, kPoolPendingMax, kMaintenanceNice);
     executor_ = NewThreadExecutor(SystemClock());
     tls_monitor_ = std::make_unique<net::TlsMonitor>(SystemClock(), *metrics_);
@@ -276,7 +241,8 @@ class Process {
 
   const StartStep& step() const { return step_; }
 
-  // Starts the member; the metrics listener answers at once, the others once the member is ready.
+  // Starts the member. The metrics listener accepts requests immediately, and the client listeners
+  // only after Serve().
   void Start() {
     CompareFlagsWithDirectory();
     StartObservers();
@@ -307,8 +273,8 @@ class Process {
     }
   }
 
-  // Warns of flags that contradict an existing data directory, once. It does nothing while the
-  // store does not know this member, which can last until the WAL has been replayed.
+  // Warns once about flags that contradict an existing data directory. It does nothing until the
+  // store contains this member, which may not happen before the WAL has been replayed.
   void CompareFlagsWithDirectory() {
     const std::shared_ptr<const membership::View> cluster = server_->Members();
     const MemberId self = server_->Header().member_id;
@@ -321,8 +287,9 @@ class Process {
   const Status& fatal() const { return fatal_; }
   bool ready() const { return ready_.load(); }
 
-  // Lets an operator see why the member is not ready, once it is clear that it has no quorum. Until
-  // then connections wait in the kernel, so an ordinary restart refuses no request.
+  // If the member is not ready and clearly has no quorum, starts serving status and health requests
+  // so that an operator can see why. Before that, connections wait in the kernel's accept queue, so
+  // an ordinary restart rejects no request.
   void ServeStatusIfStuck() {
     if (cannot_serve_.load() && !services_->starting() && migration_ == nullptr && !migrating()) {
       services_->set_starting(true);
@@ -333,11 +300,13 @@ class Process {
 
   Status OpenMigrationPort() { return migration_ != nullptr ? migration_->Open() : Status(); }
   bool migrating() const { return server_->Members()->migrating; }
+  // Keeps clients out until a live migration has finished.
   void HoldClients() {
     net_->Hold(kClientHoldPeriod);
     MS_LOG(kInfo, "serving no client until mainstayctl migrate hands over");
   }
 
+  // Starts serving clients and making backups.
   void Serve() {
     services_->set_starting(false);
     net_->Accept();
@@ -359,7 +328,7 @@ class Process {
     }
   }
 
-  // Stops and destroys the parts, listeners first.
+  // Transfers leadership, and then stops and destroys the components, beginning with the listeners.
   void Shutdown() {
     if (server_ == nullptr) {
       return;
@@ -369,9 +338,8 @@ class Process {
     if (ready() && !failed()) {
       HandOver(timeout);
     }
-    // Streams without an end of their own (watches) are cut after a moment; requests in flight are
-    // answered first.
-    // A start that failed half-way has no listeners, or only some.
+    // Give in-flight requests a moment to finish, then close the remaining streams, such as
+    // watches. The null checks cover a startup that failed before all listeners were created.
     if (net_ != nullptr) {
       net_->Shutdown(std::min<std::chrono::nanoseconds>(timeout, std::chrono::milliseconds(500)));
     }
@@ -383,7 +351,7 @@ class Process {
     if (metrics_net_ != nullptr) {
       metrics_net_->Shutdown(std::chrono::nanoseconds(0));
     }
-    // The member has stopped, so nothing uses the links any more.
+    // The member has stopped, so the peer transport is no longer in use.
     peers_.reset();
     read_pool_.reset();
     long_response_pool_.reset();
@@ -403,8 +371,9 @@ class Process {
   }
 
  private:
-  // Checks the access to the directories, and waits while another process holds them. That comes
-  // before the ports are bound, because an old process of this member holds those too.
+  // Checks that the data and WAL directories are accessible, and waits while another process has
+  // locked the data directory. This must happen before the ports are bound, because a previous
+  // process of this member holds the ports too.
   Status AwaitDataDir(const server::Options& options) {
     step_ = kOpenDataDir;
     FileSystem& files = DataFileSystem();
@@ -419,7 +388,7 @@ class Process {
         .status();
   }
 
-  // Loads the files that the flags name, except for those of the peer port.
+  // Loads the TLS, token and backup key files. BindPeerPort() loads the peer TLS files.
   Status LoadFiles(server::Options* options) {
     step_ = kLoadTls;
     MS_ASSIGN_OR_RETURN(tls_, ClientTls(config_, *tls_monitor_));
@@ -447,7 +416,8 @@ class Process {
     return ListenMigration(config_, tls_.get(), migration_net_.get());
   }
 
-  // Returns why clients, or with `with_peers` also members, will refuse this member's certificate.
+  // Returns why clients would reject this member's certificate, or an empty string. With
+  // `with_peers`, also checks the peer certificates.
   std::string CertificateProblem(bool with_peers) const {
     std::string problem = tls_monitor_->CertificateProblem(kClientRole);
     for (const char* role : {kPeerRole, kPeerDialRole}) {
@@ -458,8 +428,8 @@ class Process {
     return problem;
   }
 
-  // Refuses to take over etcd's data directory with settings under which the member could not
-  // serve.
+  // If the data directory belongs to etcd, checks that the member could serve with these settings.
+  // The takeover is refused otherwise, before it changes anything.
   Status CheckTakeover(const server::Options& options) {
     step_ = kOpenDataDir;
     MS_ASSIGN_OR_RETURN(const server::DataDir dir,
@@ -494,7 +464,7 @@ class Process {
     std::future<void> handed_over = done->get_future();
     server_->HandOver([done](bool) { done->set_value(); });
     if (handed_over.wait_for(timeout) != std::future_status::ready) {
-      MS_LOG(kWarn, "leadership transfer failed").Error("it took too long");
+      MS_LOG(kWarn, "leadership transfer failed").Error("timed out");
     }
   }
 
@@ -521,7 +491,8 @@ class Process {
     MS_ASSIGN_OR_RETURN(transport::NetworkOptions network, PeerNetworkOptions(config_));
     network.connections = connections_.get();
     network.memory_bytes_max = MemoryBudgetBytes(config_, network.memory_bytes_max);
-    // Nobody verifies a certificate of --peer-auto-tls, or one that is given beside http URLs.
+    // Monitor the validity of the peer certificates only if peers verify them. They do not with
+    // --peer-auto-tls, or if all peer URLs are plaintext.
     const bool verified = network.server_tls && !network.client_tls.skip_verify;
     network.client_tls.watch = {tls_monitor_.get(), kPeerDialRole, verified};
     if (network.server_tls) {
@@ -534,7 +505,8 @@ class Process {
     return absl::OkStatus();
   }
 
-  // Finds out who this member is if it is new.
+  // Sets the initial cluster in `options`. For a new member, this may involve discovery or requests
+  // to a running cluster.
   Status SetBootstrapOptions(server::Options* options) {
     if (!server::HasMember(DataFileSystem(), *options)) {
       const bool discovers = !config_.discovery_endpoints.empty() || !config_.discovery_srv.empty();
@@ -552,7 +524,7 @@ class Process {
              "discovery token is ignored since cluster already initialized; valid logs are found")
           .Str("data-dir", config_.data_dir);
     }
-    // These are used only to finish a first boot that was interrupted.
+    // An existing member uses the initial cluster only to finish a first boot that was interrupted.
     if (const auto cluster = membership::ParseInitialCluster(config_.initial_cluster);
         cluster.ok()) {
       options->initial_cluster = server::InitialMembers(*cluster);
@@ -597,9 +569,9 @@ class Process {
     return RetryWhileLocked([&] { return TryOpenServer(options); });
   }
 
-  // Waits for the data directory, as etcd does: a restart may begin before the old process is gone.
-  // Returns the first result of `attempt` that is not Unavailable. A transient disk error is also
-  // retried, for kStartupDiskErrorsMax.
+  // Calls `attempt` until its result is not Unavailable, which means that another process has
+  // locked the data directory. etcd waits too, because a restart may begin before the old process
+  // has exited. A transient disk error is also retried, for up to kStartupDiskErrorsMax.
   template <class Attempt>
   std::invoke_result_t<Attempt> RetryWhileLocked(const Attempt& attempt) {
     constexpr std::chrono::milliseconds kRetry(100);
@@ -623,7 +595,7 @@ class Process {
         return result;
       }
       if (i % kRetriesPerLine == 0) {
-        MS_LOG(kInfo, "another process holds the data directory; waiting for it to end")
+        MS_LOG(kInfo, "another process holds the data directory; waiting for it to exit")
             .Str("data-dir", config_.data_dir)
             .Error(Message(result.status()));
       }
@@ -639,7 +611,7 @@ class Process {
   std::unique_ptr<http::HttpFront> http_front_, metrics_front_;
   std::unique_ptr<net::Handler> grpc_handler_;
   std::unique_ptr<net::Server> net_, metrics_net_;
-  std::unique_ptr<net::Server> migration_net_;  // until migration_ takes it
+  std::unique_ptr<net::Server> migration_net_;  // Moved into migration_ at the end of Build().
   std::vector<std::unique_ptr<rpc::NetLoop>> net_loops_;
   std::unique_ptr<MigrationPort> migration_;
   std::unique_ptr<PeerReporter> peer_reporter_;
@@ -648,42 +620,7 @@ class Process {
   Status fatal_;
 };
 
-int Fatal(std::string_view message, const Status& status) {
-  MS_LOG(kFatal, message).Error(Message(status));
-  FlushLog();
-  return 1;
-}
-
-// Logs, in etcd's words, that the member was removed. That is a success if it was serving, and an
-// error if it was started again after its removal.
-int Removed(const Status& status, bool served) {
-  MS_LOG(kWarn, "server error").Error(Message(status));
-  LogLine(served ? LogLevel::kWarn : LogLevel::kFatal, __FILE__, __LINE__,
-          "data-dir used by this member must be removed")
-      .Error(Message(status))
-      .Str("advice",
-           "to rejoin, run `mainstayctl member add`, empty the data directory, and start with "
-           "--initial-cluster-state existing");
-  FlushLog();
-  return served ? 0 : 1;
-}
-
-// Logs the last line of a start that has failed in `step`, and returns the exit code.
-int StartFailed(const Config& config, const StartStep& step, const Status& status) {
-  if (server::WasRemoved(status)) {
-    return Removed(status, false);
-  }
-  if (DiscoveryFailed(status) && Message(status).find("cluster is full") != std::string::npos) {
-    MS_LOG(kWarn, "failed to bootstrap; discovery token was already used")
-        .Str("discovery-token", config.discovery_token)
-        .Error(Message(status));
-  }
-  const StartStep explained = ExplainFailure(step, status);
-  MS_LOG(kFatal, explained.message).Error(Message(status)).Str("advice", explained.advice);
-  FlushLog();
-  return 1;
-}
-
+// Blocks until a signal handler or another thread calls WakeMainThread().
 void Wait() {
   pollfd wait{g_event, POLLIN, 0};
   while (::poll(&wait, 1, -1) < 0 && errno == EINTR) {
@@ -692,7 +629,8 @@ void Wait() {
   [[maybe_unused]] const ssize_t n = ::read(g_event, &count, sizeof count);
 }
 
-// Returns after a signal, or when the member has failed.
+// Serves clients, after any live migration has finished. Returns after a stop signal or a fatal
+// error of the member.
 Status ServeUntilStopped(Process& process) {
   process.CompareFlagsWithDirectory();
   MS_RETURN_IF_ERROR(process.OpenMigrationPort());
@@ -717,40 +655,6 @@ Status ServeUntilStopped(Process& process) {
   return absl::OkStatus();
 }
 
-// Locks each page when it is first used. Reserved address space, such as stacks, stays free.
-Status LockMemory() {
-  constexpr std::string_view kAdvice = "--memory-mlock needs CAP_IPC_LOCK or 'ulimit -l unlimited'";
-  rlimit limit{};
-  if (::mlockall(MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT) != 0 ||
-      ::getrlimit(RLIMIT_MEMLOCK, &limit) != 0) {
-    return ErrnoStatus(kAdvice, errno);
-  }
-  if (limit.rlim_cur == RLIM_INFINITY) {
-    return absl::OkStatus();
-  }
-  // Under a limit that the kernel enforces, some later allocation would fail and end the member.
-  const size_t size = limit.rlim_cur + 1;
-  void* const probe = ::mmap(nullptr, size, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-  if (probe == MAP_FAILED) {
-    return errno == EAGAIN ? FailedPrecondition(kAdvice) : absl::OkStatus();
-  }
-  ::munmap(probe, size);
-  return absl::OkStatus();
-}
-
-void LogStart(const Config& config) {
-  if (!LogEnabled(LogLevel::kInfo)) {
-    return;
-  }
-  LogLine line(LogLevel::kInfo, __FILE__, __LINE__, "starting an etcd server");
-  line.Str("etcd-version", server::kServerVersion)
-      .Str("mainstay-version", release::kVersion)
-      .Str("git-sha", release::kCommit);
-  line.Unsigned("max-cpu-available", std::thread::hardware_concurrency())
-      .Bool("member-initialized", server::HasMember(PosixFileSystem(), ServerOptions(config)));
-  AddSettings(config, line);
-}
-
 void EnableProfiles() {
   MS_LOG(kInfo, "pprof is enabled").Str("path", http::kProfilesPath);
   if (const Status status = profile::StartHeapSampling(); !status.ok()) {
@@ -758,8 +662,8 @@ void EnableProfiles() {
   }
 }
 
-// Starts the member and runs it until it ends. Returns the exit code of the process, or nothing if
-// `may_restart` is set and the member is to be started again.
+// Starts the member and runs it until it stops. Returns the exit code of the process, or nullopt if
+// the member should be restarted after a disk error, which requires `may_restart`.
 std::optional<int> RunMember(const Config& config,
                              const std::vector<std::string>& command_line,
                              bool may_restart) {
@@ -769,25 +673,25 @@ std::optional<int> RunMember(const Config& config,
     const StartStep step = process->step();
     process.reset();
     cleanup.Run();
-    return StartFailed(config, step, built);
+    return LogStartFailure(config, step, built);
   }
   process->Start();
-  // Until the member is ready, a signal's default action ends it at once. It has acknowledged
-  // nothing to clients yet.
+  // No signal handler is installed until the member is ready, so a signal kills the process
+  // immediately. That is safe, because the member has not acknowledged any request yet.
   while (!process->ready() && !process->failed()) {
     process->ServeStatusIfStuck();
     Wait();
   }
   if (const Status ran = process->failed() ? Status() : ServeUntilStopped(*process); !ran.ok()) {
-    process.reset();  // Its log lines come before the reason.
-    return Fatal("the member cannot go on", ran);
+    process.reset();  // Shut down first, so that the reason is the last line of the log.
+    return LogFatalError("the member cannot continue", ran);
   }
   if (process->failed()) {
     const Status status = process->fatal();
     if (server::WasRemoved(status)) {
       const bool served = process->ready();
       process.reset();
-      return Removed(status, served);
+      return LogRemoval(status, served);
     }
     if (may_restart && IsRestartNeeded(status) && g_signal.load() == 0) {
       MS_LOG(kWarn, "restarting the member after a disk error").Error(Message(status));
@@ -795,8 +699,8 @@ std::optional<int> RunMember(const Config& config,
       std::signal(SIGINT, SIG_DFL);
       return std::nullopt;
     }
-    const int code = Fatal("the member cannot go on", status);
-    // A disk that failed must not be written again: nothing is flushed on the way out.
+    const int code = LogFatalError("the member cannot continue", status);
+    // Exit without running destructors, so that nothing more is written to a disk that has failed.
     std::_Exit(code);
   }
   const int signal = g_signal.load();
@@ -823,7 +727,7 @@ int RunProcess(const Config& config, const std::vector<std::string>& command_lin
     EnableProfiles();
   }
   if (const Status locked = config.memory_mlock ? LockMemory() : Status(); !locked.ok()) {
-    return Fatal("failed to lock memory", locked);
+    return LogFatalError("failed to lock memory", locked);
   }
   Config next = config;
   for (int restarts = 0;;) {
@@ -831,7 +735,8 @@ int RunProcess(const Config& config, const std::vector<std::string>& command_lin
     if (const std::optional<int> code = RunMember(next, command_line, restarts < kRestartsMax)) {
       return *code;
     }
-    // The operator gave these for one start. Forcing again would remove the members added since.
+    // The --force-* flags apply only to the first start. Forcing a new cluster again would remove
+    // the members that were added since.
     next.force_new_cluster = next.member.force_vote = false;
     restarts = SystemClock().Now() - began < kStableRun ? restarts + 1 : 0;
     std::this_thread::sleep_for(kRestartPause);

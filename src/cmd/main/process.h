@@ -1,13 +1,14 @@
-// The server process: builds one member from its parts, runs it until a signal or a fatal error,
-// and shuts it down.
+// The life cycle of the server process. It assembles a member with its listeners, thread pools and
+// backups, runs it until a signal or a fatal error, and shuts it down.
 #pragma once
 
 #include "cmd/main/config.h"
 
 namespace mainstay::main {
 
-// Returns the process's exit code; a signal after readiness ends the process by that signal, as
-// etcd does.
+// Runs the server and returns the process's exit code. After SIGTERM or SIGINT it shuts down
+// gracefully and then, like etcd, re-raises the signal instead of returning (unless the process has
+// PID 1). `command_line` is shown by /debug/vars.
 int RunProcess(const Config& config, const std::vector<std::string>& command_line);
 
 }  // namespace mainstay::main

@@ -24,7 +24,7 @@ Stat ReadStat() {
   std::ifstream file("/proc/self/stat");
   std::string text((std::istreambuf_iterator<char>(file)), {});
   if (text.empty()) {
-    return {};  // There is no /proc, or no free descriptor.
+    return {};  // /proc is not mounted, or there is no free file descriptor.
   }
   std::istringstream rest(text.substr(text.rfind(')') + 2));
   std::string skip;
@@ -54,7 +54,8 @@ double OpenDescriptors() {
   if (dir != nullptr) {
     closedir(dir);
   }
-  return count > 3 ? count - 3 : 0;  // ".", ".." and the one that lists
+  // Do not count ".", ".." and the descriptor of the listing itself.
+  return count > 3 ? count - 3 : 0;
 }
 
 double DescriptorLimit() {
@@ -63,7 +64,8 @@ double DescriptorLimit() {
   return static_cast<double>(files.rlim_cur);
 }
 
-// Of the process's network namespace, which is what Prometheus' own client shows under these names.
+// Returns a byte counter of the process's whole network namespace. Prometheus's Go client reports
+// the same values under the process_network_* names.
 double NetworkOctets(std::string_view name) {
   std::ifstream file("/proc/self/net/netstat");
   for (std::string names, values; std::getline(file, names) && std::getline(file, values);) {
@@ -127,7 +129,9 @@ void AddBuildMetrics(MetricRegistry& metrics, const Config& config) {
                 {{"server_version", server::kServerVersion}})
       .Set(1);
   metrics
-      .AddGauge("mainstay_build_info", "Always 1. The labels name the build that is running.",
+      .AddGauge("mainstay_build_info",
+                "Always 1. The labels give the Mainstay version, its commit, and the etcd version "
+                "that the server reports.",
                 {{"commit", release::kCommit},
                  {"etcd_version", server::kServerVersion},
                  {"version", release::kVersion}})

@@ -1,4 +1,4 @@
-// process_* and os_fd_*: what the kernel says of this process, read at each scrape.
+// Registers the metrics that describe the process and the build instead of the member's state.
 #pragma once
 
 #include "base/common/metrics.h"
@@ -6,8 +6,10 @@
 
 namespace mainstay::main {
 
+// Registers the process_* and os_fd_* metrics, which are read from the kernel at each scrape.
 void AddProcessMetrics(MetricRegistry& metrics);
-// etcd_server_version, etcd_server_go_version and etcd_server_feature_enabled: constant for a run.
+// Registers the constant metrics for the versions and the feature gates, such as
+// etcd_server_version and mainstay_build_info.
 void AddBuildMetrics(MetricRegistry& metrics, const Config& config);
 
 }  // namespace mainstay::main

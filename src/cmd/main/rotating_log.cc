@@ -19,7 +19,8 @@
 namespace mainstay::main {
 namespace {
 
-// A log may name keys and users, so only its owner may read a new one.
+// Makes the file accessible only to its owner, because the server log may contain key and user
+// names.
 Status MakePrivate(const std::string& path) {
   return ::chmod(path.c_str(), 0600) == 0 ? absl::OkStatus() : ErrnoStatus("chmod " + path, errno);
 }
@@ -29,7 +30,7 @@ Status RemoveIfPresent(const std::string& path) {
                                                            : ErrnoStatus("remove " + path, errno);
 }
 
-// Replaces the file by path.gz. If this is interrupted, the next call starts over.
+// Replaces the file with a compressed `path`.gz. If this is interrupted, the next call starts over.
 Status GzipIfPresent(const std::string& path) {
   std::ifstream in(path, std::ios::binary);
   if (!in) {
@@ -81,7 +82,8 @@ StatusOr<Rotation> ParseRotation(const std::string& json) {
 
 Status RotatingLog::Open() {
   std::error_code error;
-  std::filesystem::create_directories(path_.parent_path(), error);  // If this fails, so does open.
+  // A failure here is reported when the file is opened below.
+  std::filesystem::create_directories(path_.parent_path(), error);
   const bool is_new = !std::filesystem::exists(path_, error);
   file_ = std::ofstream(path_, std::ios::app);
   if (!file_) {
@@ -92,7 +94,7 @@ Status RotatingLog::Open() {
     file_.close();
     return ErrnoStatus("rotate log output " + path_.string(), error.value());
   }
-  cleaning_ = {};  // waits for the previous round
+  cleaning_ = {};  // Waits for the previous cleanup to finish.
   cleaning_ = std::async(std::launch::async, [this, now = clock_.WallNow()] {
     if (const Status status = CleanUp(now); !status.ok()) {
       std::fprintf(stderr, "log rotation: %s\n", std::string(Message(status)).c_str());
@@ -137,7 +139,8 @@ std::string RotatingLog::BackupPath(WallTime time) const {
 }
 
 Status RotatingLog::CleanUp(WallTime now) const {
-  // The names of old files differ only in the digits of their time, and sort by it.
+  // The names of rotated files differ only in their timestamp digits, so sorting by name sorts by
+  // time.
   const bool by_age =
       rotation_.age_days_max > 0 && rotation_.age_days_max < now / std::chrono::days(1);
   const std::string oldest =
@@ -145,7 +148,8 @@ Status RotatingLog::CleanUp(WallTime now) const {
   const auto same_shape = [](unsigned char a, unsigned char b) {
     return a == b || (absl::ascii_isdigit(a) && absl::ascii_isdigit(b));
   };
-  std::set<std::string, std::greater<>> backups;  // newest first, without ".gz"
+  // Rotated files, newest first, without the ".gz" suffix.
+  std::set<std::string, std::greater<>> backups;
   std::error_code error;
   for (std::filesystem::directory_iterator at(path_.parent_path(), error), end; at != end;
        at.increment(error)) {

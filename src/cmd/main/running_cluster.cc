@@ -43,12 +43,12 @@ StatusOr<RunningCluster> MembersFrom(const std::string& url,
   RunningCluster out{got.cluster, {}};
   MS_ASSIGN_OR_RETURN(out.members, membership::MembersFromJson(got.response.body));
   if (out.id == ClusterId(0)) {
-    return FailedPrecondition("the answer names no cluster id");
+    return FailedPrecondition("the response has no cluster ID");
   }
   return out;
 }
 
-// The first answer counts.
+// Returns the cluster as described by the first of `urls` that responds.
 StatusOr<RunningCluster> FetchCluster(const std::vector<std::string>& urls,
                                       const Ask& ask,
                                       std::chrono::nanoseconds timeout) {
@@ -68,7 +68,7 @@ StatusOr<RunningCluster> FetchCluster(const std::vector<std::string>& urls,
   return Unavailable("could not retrieve cluster information from the given URLs");
 }
 
-// As etcd prints it in an error.
+// Formats the cluster as etcd prints it in an error message.
 std::string Describe(const RunningCluster& cluster) {
   std::vector<std::string> members;
   for (const membership::Member& m : cluster.members) {
@@ -82,7 +82,8 @@ std::string Describe(const RunningCluster& cluster) {
                      fmt::join(members, " "));
 }
 
-// Which name of --initial-cluster each running member goes by.
+// Matches the running members to the names in --initial-cluster by their peer URLs, and returns the
+// member ID for each name.
 StatusOr<std::map<std::string, MemberId>> MatchMembers(const RunningCluster& running,
                                                        const server::UrlsByName& cluster,
                                                        NameService& names) {
@@ -108,7 +109,8 @@ StatusOr<std::map<std::string, MemberId>> MatchMembers(const RunningCluster& run
 
 constexpr Version kLowest{3, 0}, kOwn{3, 7};
 
-// The answer of the first of the member's URLs that gives one.
+// Requests `path` from each of the member's peer URLs in turn, and returns the body of the first
+// successful response.
 StatusOr<std::string> AskMember(const membership::Member& member,
                                 const std::string& path,
                                 const Ask& ask,
@@ -157,7 +159,8 @@ bool IsDowngrading(const std::vector<membership::Member>& others,
   return false;
 }
 
-// At least one of the others answers with a version that this one can join, and none with another.
+// Returns true if at least one other member reports a cluster version that this member can join,
+// and none reports an incompatible version.
 bool IsCompatible(const std::vector<membership::Member>& others,
                   const Ask& ask,
                   std::chrono::nanoseconds timeout) {
@@ -167,7 +170,7 @@ bool IsCompatible(const std::vector<membership::Member>& others,
       versions.emplace_back(member.id, *version);
     }
   }
-  // A cluster on its way down is one minor version above the members that may join it.
+  // During a downgrade, the cluster version must be exactly one minor version above this member's.
   const bool downgrading = IsDowngrading(others, ask, timeout);
   const Version highest = downgrading ? Version{kOwn.major, kOwn.minor + 1} : kOwn;
   const Version lowest = downgrading ? highest : kLowest;
@@ -240,7 +243,8 @@ Status CheckMayBootstrap(MemberId id,
         return FailedPrecondition(
             fmt::format("member {:x} has already been bootstrapped", id.value()));
       }
-      // Initial members have a name from the beginning. An added one has none until it starts.
+      // An initial member has a name from the start, so a member without a name was added with
+      // `member add`.
       if (member.id != id && !member.IsStarted() &&
           std::ranges::is_permutation(member.peer_urls, cluster.at(name))) {
         return FailedPrecondition(fmt::format(

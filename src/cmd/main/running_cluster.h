@@ -1,8 +1,9 @@
-// What a new member asks a running cluster: whether it belongs to it, and under which id.
+// The requests that a member without a WAL sends to a running cluster, to learn whether it belongs
+// to that cluster and under which member ID.
 //
-// Threads  The caller's; blocks.
-// Errors   FailedPrecondition and Unavailable, in etcd's words.
-// Sources  etcd: server/etcdserver/cluster_util.go.
+// Threads     The functions block the caller's thread.
+// Errors      Errors are FailedPrecondition or Unavailable, with etcd's wording.
+// Sources     etcd, server/etcdserver/cluster_util.go.
 #pragma once
 
 #include <chrono>
@@ -18,26 +19,28 @@
 
 namespace mainstay::main {
 
-// transport::CallUrl() with the TLS settings for the server that is asked.
+// A function that sends an HTTP request to a URL. In production it is transport::CallUrl() with
+// suitable TLS options.
 using Ask = std::function<StatusOr<transport::UrlResponse>(
     const std::string& url, const transport::Call& call, std::chrono::nanoseconds timeout)>;
 
 struct JoinParams {
-  const std::string& name;              // of this member
-  const server::UrlsByName& cluster;    // as --initial-cluster says
-  std::chrono::nanoseconds timeout{0};  // of one question for a version
+  const std::string& name;  // The name of this member.
+  const server::UrlsByName& cluster;  // The parsed --initial-cluster.
+  std::chrono::nanoseconds timeout{0};  // The timeout of each version request.
   size_t learners_max = 1;
 };
-// --initial-cluster-state=existing: the cluster must have exactly the named members, this one among
-// them, and run a version that this one can work with.
+// Implements --initial-cluster-state=existing. Returns the IDs of the running cluster and its
+// members. Fails unless the cluster has exactly the members in `params.cluster`, including this
+// one, and runs a compatible version.
 StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
                                                    const Ask& ask,
                                                    NameService& names);
 
-// Asks the other members of `cluster` whether they know the member `name`, whose ID in a new
-// cluster would be `id`. Returns FailedPrecondition if it must join instead of bootstrapping:
-// because it has served clients and lost its data directory, or because `member add` has added its
-// peer URLs. Returns OK if no other member responds.
+// Checks with the other members of `cluster` that the member `name` may bootstrap a new cluster, in
+// which its ID would be `id`. Returns FailedPrecondition if it must join instead, because it has
+// run before and lost its data directory, or because `member add` has added its peer URLs. Returns
+// OK if no other member responds.
 Status CheckMayBootstrap(MemberId id,
                          const std::string& name,
                          const server::UrlsByName& cluster,

@@ -23,10 +23,10 @@ namespace mainstay::main {
 namespace {
 
 struct KnownCause {
-  std::string_view words;  // in the error, in lower case
+  std::string_view words;  // A lowercase substring of the error message.
   std::string_view advice;
 };
-// The first match counts.
+// Advice for well-known startup errors. The first matching entry is used.
 constexpr KnownCause kKnownCauses[] = {
     {"address already in use",
      "stop the process that listens on this address, or choose another port; each --listen-*-urls "
@@ -117,7 +117,7 @@ void StartCleanup::Run() const {
   if (files.Exists(lock_file) && !(lock = files.Lock(lock_file)).ok()) {
     return;
   }
-  // remove() fails for a directory with content, which then stays, as it should.
+  // Errors are ignored on purpose: remove() fails for a non-empty directory, which must be kept.
   std::error_code stays;
   for (const std::string& path : absent_) {
     if (const auto names = files.List(member_dir_);
@@ -130,7 +130,8 @@ void StartCleanup::Run() const {
 
 StartStep ExplainFailure(StartStep step, const Status& error) {
   const std::string text = absl::AsciiStrToLower(error.message());
-  // The peer port loads its TLS files and binds in one step.
+  // The peer port loads its TLS files and binds its address in one step, so recognize a bind
+  // failure by its text.
   if (text.starts_with("listen ")) {
     step = {"failed to listen", "check the --listen-*-urls flags"};
   }
@@ -170,7 +171,8 @@ void WarnOfContradictingFlags(const Config& config,
     urls.insert(urls.end(), member.peer_urls.begin(), member.peer_urls.end());
     stored_urls.insert(member.peer_urls.begin(), member.peer_urls.end());
   }
-  // A list that cannot be parsed counts as empty, and so as different.
+  // An --initial-cluster that cannot be parsed is treated as empty, so it differs from the stored
+  // members.
   for (const auto& [name, urls] :
        membership::ParseInitialCluster(config.initial_cluster).value_or(server::UrlsByName())) {
     given_urls.insert(urls.begin(), urls.end());
@@ -183,7 +185,8 @@ void WarnOfContradictingFlags(const Config& config,
                       "this member should belong to the cluster that the flag names, stop it and "
                       "empty its data directory, which deletes its data");
   }
-  // The ID of an initial member is a hash of its peer URLs and the token.
+  // The token is not stored. Check it through the member ID, which for an initial member is a hash
+  // of its peer URLs and the token.
   if (config.was_set("initial-cluster-token") && config.initial_cluster_state == "new" &&
       membership::ComputeMemberId(own->peer_urls, config.initial_cluster_token) != self) {
     WarnOfIgnoredFlag(

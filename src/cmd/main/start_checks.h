@@ -1,6 +1,7 @@
-// What keeps a start with a wrong configuration harmless, and explains it to the operator.
+// Helpers that keep a startup with a wrong configuration from leaving anything behind, and that
+// explain the failure to the operator.
 //
-// Threads  The main thread. The functions touch the disk.
+// Threads     These functions run on the main thread and may block on the disk.
 #pragma once
 
 #include <string>
@@ -13,36 +14,38 @@
 
 namespace mainstay::main {
 
-// Returns FailedPrecondition, with the owner of the directory, unless this process may write to
-// `path` or create it. `flag` names the path in the error. Creates nothing.
+// Returns FailedPrecondition unless this process can write to or create the directory `path`. The
+// error names `flag` and the directory's owner. Does not create anything.
 Status CheckDirectoryAccess(std::string_view flag, const std::string& path);
 
-// Removes what a failed start has created before it created a member: empty directories, the lock
-// file, and the certificates of --auto-tls and --peer-auto-tls. It never removes a member's data.
+// Removes what a failed startup created before it got as far as creating a member: empty
+// directories, the lock file, and the certificates of --auto-tls and --peer-auto-tls. It never
+// removes a member's data.
 class StartCleanup {
  public:
-  // Notes which of those paths do not exist yet.
+  // Records which of those paths do not exist yet. Construct it before startup begins.
   explicit StartCleanup(const Config& config);
-  // Does nothing while a process, this one included, holds the lock of the data directory.
+  // Removes the recorded paths. Does nothing while any process, including this one, holds the lock
+  // on the data directory.
   void Run() const;
 
  private:
   void NoteIfAbsent(const std::string& path);
 
   const std::string member_dir_;
-  std::vector<std::string> absent_;  // each path comes before its parent
+  std::vector<std::string> absent_;  // The recorded paths. Each comes before its parent directory.
 };
 
-// A step of the start, as the last log line describes it if the step fails.
+// A step of startup, with the message and the advice to log if that step fails.
 struct StartStep {
   std::string_view message;
   std::string_view advice;
 };
-// Returns `step`, with a more specific message or advice where `error` has a well-known cause.
+// Returns `step`, with a more specific message or advice if `error` has a well-known cause.
 StartStep ExplainFailure(StartStep step, const Status& error);
 
 // Logs a warning for each bootstrap flag that was set and disagrees with `cluster`, the membership
-// in the data directory. `self` is this member's ID.
+// that is stored in the data directory. `self` is this member's ID.
 void WarnOfContradictingFlags(const Config& config, const membership::View& cluster, MemberId self);
 
 }  // namespace mainstay::main

@@ -21,7 +21,7 @@ constexpr std::chrono::nanoseconds kPoll = seconds(1);
 
 struct Registered {
   std::string key;
-  std::string urls;  // "name=url"
+  std::string urls;  // The member's "name=url" items.
   int64_t create_revision = 0;
 };
 
@@ -54,7 +54,7 @@ class Discovery {
   }
 
  private:
-  // FailedPrecondition is final; every other error is retried.
+  // Calls `attempt` with exponential backoff until it succeeds or returns FailedPrecondition.
   Status Retry(std::string_view step, const std::function<Status()>& attempt) {
     for (int tries = 1;; ++tries) {
       const Status status = attempt();
@@ -71,7 +71,8 @@ class Discovery {
     }
   }
 
-  // Size and members; refuses when others fill the cluster.
+  // Reads the cluster size and the registered members. Fails if other members already fill the
+  // cluster.
   Status Check() {
     MS_RETURN_IF_ERROR(ReadSize());
     MS_RETURN_IF_ERROR(ReadMembers());
@@ -99,7 +100,8 @@ class Discovery {
   Status ReadMembers() {
     etcdserverpb::RangeRequest request;
     request.set_key(prefix_ + "/members/");
-    request.set_range_end(prefix_ + "/members0");  // '0' comes after '/'
+    // '0' follows '/' in ASCII, so this ends the prefix.
+    request.set_range_end(prefix_ + "/members0");
     etcdserverpb::RangeResponse response;
     MS_RETURN_IF_ERROR(Call("/v3/kv/range", request, &response));
     members_.clear();
@@ -112,7 +114,7 @@ class Discovery {
       }
       members_.push_back({kv.key(), kv.value(), kv.create_revision()});
     }
-    // If too many register at once, the earliest ones form the cluster.
+    // Sort by registration order. If too many members register, the earliest ones form the cluster.
     std::sort(members_.begin(), members_.end(), [](const Registered& a, const Registered& b) {
       return a.create_revision < b.create_revision;
     });
@@ -127,7 +129,8 @@ class Discovery {
     return Call("/v3/kv/put", request, &response);
   }
 
-  // A token lives for minutes, these calls for seconds: a new one each time.
+  // Logs in if a user is configured. Every call logs in again, so that an expired token never needs
+  // handling.
   Status Login(std::string* token) {
     if (params_.user.empty()) {
       return absl::OkStatus();
@@ -148,7 +151,7 @@ class Discovery {
     return Exchange(path, request, token, response);
   }
 
-  // The first endpoint that answers.
+  // Sends `request` as JSON to each endpoint in turn, and parses the first successful response.
   template <class Request, class Answer>
   Status Exchange(const std::string& path,
                   const Request& request,
@@ -176,7 +179,7 @@ class Discovery {
       MS_ASSIGN_OR_RETURN(const std::string bytes,
                           http::JsonToBytes(Answer::descriptor()->full_name(), got->response.body));
       return response->ParseFromString(bytes) ? absl::OkStatus()
-                                            : Unavailable(endpoint + path + ": no such answer");
+                                            : Unavailable(endpoint + path + ": invalid response");
     }
     return last;
   }
@@ -186,7 +189,7 @@ class Discovery {
   const std::string prefix_;
   const std::string own_key_;
   size_t size_ = 0;
-  std::vector<Registered> members_;  // by the order in which they registered
+  std::vector<Registered> members_;  // In the order in which they registered.
 };
 
 }  // namespace

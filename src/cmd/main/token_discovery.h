@@ -1,11 +1,12 @@
-// etcd's v3 discovery: members that share a token find each other through keys of another cluster,
-// etcd's or Mainstay's.
+// Implements etcd's v3 discovery. The members of a new cluster share a token, and find each other
+// by registering keys under that token in an existing etcd or Mainstay cluster.
 //
-// Role        Uses the discovery cluster's JSON gateway, because the server has no gRPC client.
-// Threads     The caller's; blocks until all members have registered, as etcd does.
-// Errors      FailedPrecondition with etcd's text if the token's size key is missing or bad, or
-//             the cluster is full. Other errors are retried with back-off.
-// Sources     etcd: server/etcdserver/api/v3discovery/discovery.go.
+// Role        It talks to the discovery cluster's JSON gateway, because the server binary has no
+//             gRPC client.
+// Threads     As in etcd, DiscoverCluster() blocks the caller until all members have registered.
+// Errors      It returns FailedPrecondition, with etcd's text, if the token's size key is missing
+//             or invalid or the cluster is full. Other errors are retried with backoff.
+// Sources     etcd, server/etcdserver/api/v3discovery/discovery.go.
 #pragma once
 
 #include <chrono>
@@ -20,14 +21,15 @@
 namespace mainstay::main {
 
 struct DiscoveryParams {
-  std::vector<std::string> endpoints;  // URLs
+  std::vector<std::string> endpoints;  // URLs of the discovery cluster.
   std::string token;
-  std::string user, password;  // both may be empty
+  std::string user, password;  // Empty if the discovery cluster needs no login.
   std::chrono::nanoseconds request_timeout = std::chrono::seconds(5);
   std::function<void(std::chrono::nanoseconds)> sleep;
 };
 
-// Registers `member` ("name=url,name=url") under `id` and returns the --initial-cluster of all.
+// Registers this member under `id`, with `member` ("name=url,name=url") as its value. Waits for the
+// other members, and returns them all in the format of --initial-cluster.
 StatusOr<std::string> DiscoverCluster(const DiscoveryParams& params,
                                       MemberId id,
                                       const std::string& member,

@@ -1,4 +1,5 @@
-// What must hold among the settings, in etcd's words and order.
+// Checks that the settings are valid and consistent, and fills in derived defaults. The checks
+// follow etcd's order and use its error messages.
 #include <arpa/inet.h>
 
 #include <algorithm>
@@ -102,7 +103,8 @@ std::string CheckTls(Config* c) {
     }
     return {};
   };
-  // Like etcd, check only what is used. The peer files are used for dialling in any case.
+  // Like etcd, check only the TLS files that are used. Peer files that are set are always used, for
+  // outgoing connections.
   for (const TlsConfig* tls : {&c->client_tls, &c->peer_tls}) {
     const bool used = tls == &c->peer_tls ? !tls->empty() : c->serves_client_tls();
     if (std::string error = pair(*tls); used && !error.empty()) {
@@ -215,7 +217,8 @@ std::string SetAutoCompaction(Config* c) {
     return fmt::format("unknown auto-compaction-mode \"{}\"; expected periodic or revision",
                        c->auto_compaction_mode);
   }
-  // A plain number counts hours or revisions. As revisions, a duration counts its nanoseconds.
+  // A plain number means hours in periodic mode and revisions in revision mode. As in etcd, a
+  // duration in revision mode is taken as its number of nanoseconds.
   const bool periodic = c->auto_compaction_mode == "periodic";
   std::string text = c->auto_compaction_retention.empty() ? "0" : c->auto_compaction_retention;
   if (const Parsed<int64_t> number = GoParseInt(text, 10); number.ok() && number.value >= 0) {
@@ -237,7 +240,8 @@ std::string SetAutoCompaction(Config* c) {
   return {};
 }
 
-// A member that listens on all addresses advertises this machine's address, not the default URL.
+// If the member listens on 0.0.0.0 and the advertise URL is still the localhost default, advertises
+// this machine's IP address instead.
 void AdvertiseThisHost(Config* c, Notes* notes) {
   const auto is_default = [](const std::vector<std::string>& advertised,
                              const std::vector<std::string>& listened, std::string_view url) {
@@ -316,7 +320,7 @@ void FillDefaults(Config* c, Notes* notes) {
   if (c->member.compaction_batch_limit <= 0) {
     c->member.compaction_batch_limit = server::Options().compaction_batch_limit;
   }
-  // The bound keeps the end of a pause within the clock's range.
+  // Cap the interval, so that adding it to the current time cannot overflow.
   c->member.compaction_sleep_interval =
       std::min<Config::Ns>(c->member.compaction_sleep_interval, std::chrono::years(1));
   if (c->member.snapshot_count == 0) {

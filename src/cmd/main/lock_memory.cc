@@ -1,0 +1,32 @@
+#include "cmd/main/lock_memory.h"
+
+#include <sys/mman.h>
+#include <sys/resource.h>
+
+#include <cerrno>
+#include <string_view>
+
+namespace mainstay::main {
+
+Status LockMemory() {
+  constexpr std::string_view kAdvice = "--memory-mlock needs CAP_IPC_LOCK or 'ulimit -l unlimited'";
+  rlimit limit{};
+  if (::mlockall(MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT) != 0 ||
+      ::getrlimit(RLIMIT_MEMLOCK, &limit) != 0) {
+    return ErrnoStatus(kAdvice, errno);
+  }
+  if (limit.rlim_cur == RLIM_INFINITY) {
+    return absl::OkStatus();
+  }
+  // Test whether the kernel enforces the limit, by mapping more memory than it allows. If so, fail
+  // now, because a later allocation would otherwise fail and crash the member.
+  const size_t size = limit.rlim_cur + 1;
+  void* const probe = ::mmap(nullptr, size, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+  if (probe == MAP_FAILED) {
+    return errno == EAGAIN ? FailedPrecondition(kAdvice) : absl::OkStatus();
+  }
+  ::munmap(probe, size);
+  return absl::OkStatus();
+}
+
+}  // namespace mainstay::main

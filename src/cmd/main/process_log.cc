@@ -1,0 +1,64 @@
+#include "cmd/main/process_log.h"
+
+#include <string>
+#include <thread>
+
+#include "base/common/log.h"
+#include "base/env/file_system.h"
+#include "base/release/release.h"
+#include "cmd/main/component_options.h"
+#include "cmd/main/first_boot.h"
+#include "cmd/main/flag_table.h"
+#include "member/datadir/data_dir.h"
+#include "member/server/server.h"
+#include "member/state/version.h"
+
+namespace mainstay::main {
+
+void LogStart(const Config& config) {
+  if (!LogEnabled(LogLevel::kInfo)) {
+    return;
+  }
+  LogLine line(LogLevel::kInfo, __FILE__, __LINE__, "starting an etcd server");
+  line.Str("etcd-version", server::kServerVersion)
+      .Str("mainstay-version", release::kVersion)
+      .Str("git-sha", release::kCommit);
+  line.Unsigned("max-cpu-available", std::thread::hardware_concurrency())
+      .Bool("member-initialized", server::HasMember(PosixFileSystem(), ServerOptions(config)));
+  AddSettings(config, line);
+}
+
+int LogFatalError(std::string_view message, const Status& status) {
+  MS_LOG(kFatal, message).Error(Message(status));
+  FlushLog();
+  return 1;
+}
+
+int LogRemoval(const Status& status, bool served) {
+  MS_LOG(kWarn, "server error").Error(Message(status));
+  LogLine(served ? LogLevel::kWarn : LogLevel::kFatal, __FILE__, __LINE__,
+          "data-dir used by this member must be removed")
+      .Error(Message(status))
+      .Str("advice",
+           "to rejoin, run `mainstayctl member add`, empty the data directory, and start with "
+           "--initial-cluster-state existing");
+  FlushLog();
+  return served ? 0 : 1;
+}
+
+int LogStartFailure(const Config& config, const StartStep& step, const Status& status) {
+  if (server::WasRemoved(status)) {
+    return LogRemoval(status, false);
+  }
+  if (DiscoveryFailed(status) && Message(status).find("cluster is full") != std::string::npos) {
+    MS_LOG(kWarn, "failed to bootstrap; discovery token was already used")
+        .Str("discovery-token", config.discovery_token)
+        .Error(Message(status));
+  }
+  const StartStep explained = ExplainFailure(step, status);
+  MS_LOG(kFatal, explained.message).Error(Message(status)).Str("advice", explained.advice);
+  FlushLog();
+  return 1;
+}
+
+}  // namespace mainstay::main

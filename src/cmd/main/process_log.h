@@ -1,0 +1,25 @@
+// The first and last lines of the server log: the settings at startup, and the reason for an exit.
+#pragma once
+
+#include <string_view>
+
+#include "base/common/status.h"
+#include "cmd/main/config.h"
+#include "cmd/main/start_checks.h"
+
+namespace mainstay::main {
+
+// Logs the versions and the effective value of every flag.
+void LogStart(const Config& config);
+
+// The following functions log why the process exits, flush the log, and return the exit code.
+
+// Logs a fatal error and returns 1.
+int LogFatalError(std::string_view message, const Status& status);
+// Logs, in etcd's wording, that the member was removed from the cluster. Returns 0 if the member
+// has `served` clients in this run, and 1 if it was started again after its removal.
+int LogRemoval(const Status& status, bool served);
+// Logs that startup failed in `step`, with advice for the operator, and returns 1.
+int LogStartFailure(const Config& config, const StartStep& step, const Status& status);
+
+}  // namespace mainstay::main
