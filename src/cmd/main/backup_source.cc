@@ -51,15 +51,15 @@ class ServerAsSource : public backup::MemberSource {
       return Behind(Error::kNoLeader);
     }
     std::promise<Error> promise;
-    std::future<Error> answer = promise.get_future();
+    std::future<Error> result = promise.get_future();
     server_.ReadBarrier(server::Responder::Calling(
         [promise = std::move(promise)](const server::Reply& reply) mutable {
           promise.set_value(reply.error);
         }));
-    while (answer.wait_for(backup::kControlCheckPeriod) != std::future_status::ready) {
+    while (result.wait_for(backup::kControlCheckPeriod) != std::future_status::ready) {
       MS_RETURN_IF_ERROR(control.Check());
     }
-    const Error error = answer.get();
+    const Error error = result.get();
     return error == Error::kOk ? absl::OkStatus() : Behind(error);
   }
 

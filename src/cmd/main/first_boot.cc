@@ -123,7 +123,7 @@ Status Discover(const Config& config,
     params.user.resize(colon);
   }
   const StatusOr<std::string> text =
-      DiscoverCluster(params, self, server::InitialClusterText(*cluster), tools.ask_discovery);
+      DiscoverCluster(params, self, server::InitialClusterText(*cluster), tools.call_discovery);
   if (!text.ok()) {
     return FailedPrecondition(fmt::format("{}{})", kJoinFailed, Message(text.status())));
   }
@@ -179,13 +179,13 @@ Status SetFirstBoot(const Config& config, const FirstBootTools& tools, server::O
                             .cluster = cluster,
                             .timeout = options->request_timeout(),
                             .learners_max = static_cast<size_t>(config.member.learners_max)},
-                           tools.ask_peer, tools.names));
+                           tools.call_peer, tools.names));
     return absl::OkStatus();
   }
   MS_RETURN_IF_ERROR(server::CheckNewCluster(config.name, config.initial_advertise_peer_urls,
                                              cluster, tools.names));
   const MemberId self = membership::ComputeMemberId(cluster.at(config.name), source->token);
-  MS_RETURN_IF_ERROR(CheckMayBootstrap(self, config.name, cluster, tools.ask_peer));
+  MS_RETURN_IF_ERROR(CheckMayBootstrap(self, config.name, cluster, tools.call_peer));
   if (!config.discovery_endpoints.empty()) {
     MS_RETURN_IF_ERROR(Discover(config, tools, self, &cluster));
   }

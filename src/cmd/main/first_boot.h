@@ -21,8 +21,8 @@ namespace mainstay::main {
 // The network and clock dependencies of the first boot, which tests replace.
 struct FirstBootTools {
   NameService& names;
-  Ask ask_peer;
-  Ask ask_discovery;
+  UrlCaller call_peer;
+  UrlCaller call_discovery;
   std::function<void(std::chrono::nanoseconds)> sleep;
 };
 

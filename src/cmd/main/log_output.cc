@@ -53,7 +53,7 @@ class JournalSink : public spdlog::sinks::base_sink<std::mutex> {
 };
 
 // Counts log lines. It is placed after all other sinks, so a counted line has been written by them.
-class Tally : public spdlog::sinks::sink {
+class LineCounter : public spdlog::sinks::sink {
  public:
   size_t lines() const { return lines_.load(); }
   void log(const spdlog::details::log_msg& /*msg*/) override { lines_.fetch_add(1); }
@@ -84,8 +84,8 @@ class SpdlogSink : public LogSink {
  public:
   explicit SpdlogSink(std::vector<spdlog::sink_ptr> sinks)
       : pool_(std::make_shared<spdlog::details::thread_pool>(kQueueLines, 1)),
-        tally_(std::make_shared<Tally>()),
-        sinks_(WithTally(std::move(sinks))),
+        line_counter_(std::make_shared<LineCounter>()),
+        sinks_(WithLineCounter(std::move(sinks))),
         logger_(
             std::make_shared<spdlog::async_logger>("mainstay",
                                                    sinks_.begin(),
@@ -106,7 +106,7 @@ class SpdlogSink : public LogSink {
   void Flush() override {
     const size_t taken = taken_.load();
     const auto end = std::chrono::steady_clock::now() + kFlushMax;
-    while (tally_->lines() + pool_->overrun_counter() < taken) {
+    while (line_counter_->lines() + pool_->overrun_counter() < taken) {
       if (std::chrono::steady_clock::now() > end) {
         return;
       }
@@ -118,14 +118,14 @@ class SpdlogSink : public LogSink {
   }
 
  private:
-  std::vector<spdlog::sink_ptr> WithTally(std::vector<spdlog::sink_ptr> sinks) const {
-    sinks.push_back(tally_);
+  std::vector<spdlog::sink_ptr> WithLineCounter(std::vector<spdlog::sink_ptr> sinks) const {
+    sinks.push_back(line_counter_);
     return sinks;
   }
 
   std::atomic<size_t> taken_{0};
   std::shared_ptr<spdlog::details::thread_pool> pool_;
-  std::shared_ptr<Tally> tally_;
+  std::shared_ptr<LineCounter> line_counter_;
   std::vector<spdlog::sink_ptr> sinks_;
   std::shared_ptr<spdlog::async_logger> logger_;
 };

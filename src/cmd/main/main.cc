@@ -34,7 +34,7 @@ void LogNotes(const ParseOutcome& outcome) {
 
 // Replaces this process with the mainstay-proxy binary from the same directory, which implements
 // the `gateway` and `grpc-proxy` subcommands. Returns only if that fails.
-int RunProxyProgram(char** argv) {
+int ExecProxy(char** argv) {
   std::string path(PATH_MAX, '\0');
   const ssize_t length = ::readlink("/proc/self/exe", path.data(), path.size());
   // If /proc is not mounted, `path` has no directory and execvp() searches $PATH.
@@ -53,7 +53,7 @@ int Main(int argc, char** argv) {
   }
   ::unsetenv("ETCD_VERSION");
   if (!args.empty() && (args[0] == "gateway" || args[0] == "grpc-proxy")) {
-    return RunProxyProgram(argv);
+    return ExecProxy(argv);
   }
   const ParseOutcome outcome = ParseCommandLine(args, environment);
   std::fputs(outcome.to_stdout.c_str(), stdout);

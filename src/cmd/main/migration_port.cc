@@ -22,16 +22,16 @@ Error ProposeAwait(server::Server& server) {
   step.set_action(migrationpb::StepRequest::AWAIT);
   step.set_tag(static_cast<uint32_t>(SystemRandom().Next64()));
   const auto done = std::make_shared<std::promise<Error>>();
-  std::future<Error> answer = done->get_future();
+  std::future<Error> result = done->get_future();
   server::Proposal proposal{
       .kind = server::RequestKind::kMigrate,
       .request = Buffer::Copy(step.SerializeAsString()),
       .responder = server::Responder::Calling(
           [done](const server::Reply& reply) { done->set_value(reply.error); })};
   server.Propose({&proposal, 1});
-  const bool answered =
-      answer.wait_for(server.options().request_timeout()) == std::future_status::ready;
-  return answered ? answer.get() : Error::kTimeout;
+  const bool responded =
+      result.wait_for(server.options().request_timeout()) == std::future_status::ready;
+  return responded ? result.get() : Error::kTimeout;
 }
 
 Status BeginToWait(server::Server& server) {

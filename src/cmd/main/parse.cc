@@ -58,7 +58,7 @@ class Parser {
       : args_(args), environment_(environment) {}
 
   ParseOutcome Run() {
-    if (!Flags()) {
+    if (!ParseFlags()) {
       return std::move(out_);
     }
     if (version_) {
@@ -77,7 +77,7 @@ class Parser {
     if (!file.empty()) {
       return RunFile(file);
     }
-    if (std::string error = Environment(); !error.empty()) {
+    if (std::string error = ParseEnvironment(); !error.empty()) {
       return Fail(std::move(error));
     }
     if (std::string error = Validate(&out_.config, &out_.notes); !error.empty()) {
@@ -106,7 +106,7 @@ class Parser {
   }
 
   // Parses the flags in `args_`. Returns false if the process must exit, after an error or --help.
-  bool Flags() {
+  bool ParseFlags() {
     for (size_t i = 0; i < args_.size(); ++i) {
       std::string_view word = args_[i];
       if (word.size() < 2 || word[0] != '-') {
@@ -130,7 +130,7 @@ class Parser {
       if (equals != std::string_view::npos) {
         value = word.substr(equals + 1);
       }
-      if (!One(name, std::move(value), &i)) {
+      if (!ParseFlag(name, std::move(value), &i)) {
         return false;
       }
     }
@@ -139,7 +139,7 @@ class Parser {
 
   // Parses one flag. If it needs a value and has none, takes the next argument and advances `*at`.
   // Returns false if the process must exit, after an error or --help.
-  bool One(const std::string& name, std::optional<std::string> value, size_t* at) {
+  bool ParseFlag(const std::string& name, std::optional<std::string> value, size_t* at) {
     if (name == "h" || name == "help") {
       out_.to_stderr = kUsage;
       out_.to_stdout = AllFlags();
@@ -217,7 +217,7 @@ class Parser {
 
   // Applies the ETCD_* environment variables. Returns an error message, or an empty string on
   // success.
-  std::string Environment() {
+  std::string ParseEnvironment() {
     std::set<std::string> known = {"ETCD_VERSION", "ETCD_HELP", "ETCD_CONFIG_FILE",
                                    "ETCD_UNSUPPORTED_ARCH"};
     const Config from_flags = out_.config;
@@ -249,12 +249,12 @@ class Parser {
            "recognized and used environment variable",
            {{"variable-name", name}, {"variable-value", row.value.get(out_.config)}}});
     }
-    return OtherVariables(known);
+    return ParseOtherVariables(known);
   }
 
   // Handles the ETCD_* variables that match no current flag. A removed ETCD_EXPERIMENTAL_* variable
   // sets its replacement, and any other variable causes a warning.
-  std::string OtherVariables(const std::set<std::string>& known) {
+  std::string ParseOtherVariables(const std::set<std::string>& known) {
     for (const std::string& entry : environment_) {
       const size_t equals = entry.find('=');
       const std::string name = entry.substr(0, equals);

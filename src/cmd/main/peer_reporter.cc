@@ -19,8 +19,8 @@ constexpr std::chrono::seconds kProbeTimeout(1);
 PeerReporter::PeerReporter(const Clock& clock,
                            const server::Server& server,
                            server::UrlsByName flags,
-                           Ask ask)
-    : clock_(clock), server_(server), flags_(std::move(flags)), ask_(std::move(ask)) {
+                           UrlCaller call_url)
+    : clock_(clock), server_(server), flags_(std::move(flags)), call_url_(std::move(call_url)) {
   NamePeers();
 }
 
@@ -58,7 +58,7 @@ void PeerReporter::Probe(const membership::Member& peer) const {
   const ClusterId own = server_.Header().cluster_id;
   Status failure;
   for (const std::string& url : peer.peer_urls) {
-    const StatusOr<transport::UrlResponse> got = ask_(url, {.path = "/members"}, kProbeTimeout);
+    const StatusOr<transport::UrlResponse> got = call_url_(url, {.path = "/members"}, kProbeTimeout);
     failure = got.status();
     if (!got.ok()) {
       continue;

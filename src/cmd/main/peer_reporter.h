@@ -21,7 +21,7 @@ class PeerReporter : public Task {
  public:
   // `flags` is the parsed --initial-cluster. It supplies the names of members that have not
   // published a name yet.
-  PeerReporter(const Clock& clock, const server::Server& server, server::UrlsByName flags, Ask ask);
+  PeerReporter(const Clock& clock, const server::Server& server, server::UrlsByName flags, UrlCaller call_url);
 
   bool RunOnce() override;
   MonoTime NextWake() const override { return next_round_; }
@@ -35,7 +35,7 @@ class PeerReporter : public Task {
   const Clock& clock_;
   const server::Server& server_;
   const server::UrlsByName flags_;
-  const Ask ask_;
+  const UrlCaller call_url_;
   MonoTime next_round_{0};
   // When to probe the peers next. It is kNever while there is a leader.
   MonoTime next_report_ = kNever;

@@ -72,8 +72,8 @@ namespace {
 constexpr int kReadThreads = 3;  // One thread may be busy preparing the next WAL segment.
 // Large responses use a small low-priority pool. Otherwise clients that repeatedly list all keys
 // could take all cores of a small machine.
-constexpr int kLongAnswerThreads = 2;
-constexpr int kLongAnswerNice = 10;
+constexpr int kLongResponseThreads = 2;
+constexpr int kLongResponseNice = 10;
 constexpr int kMaintenanceThreads = 4;
 constexpr int kMaintenanceNice = 5;
 // A store up to this size is checked for damage before the member starts. A larger store is checked
@@ -143,7 +143,7 @@ server::BackendFactory StoreOpener(const backend::RocksOptions& options) {
 }
 
 // Returns a function that calls transport::CallUrl() with the TLS options `tls`.
-Ask AskWith(net::ClientTlsOptions tls) {
+UrlCaller UrlCallerWith(net::ClientTlsOptions tls) {
   tls.watch = {};  // Each call reloads the files, so they need no monitoring.
   return [tls = std::move(tls)](const std::string& url, const transport::Call& call,
                                 std::chrono::nanoseconds timeout) {
@@ -189,11 +189,11 @@ class Process {
     AddProcessMetrics(*metrics_);
     AddBuildMetrics(*metrics_, config_);
     read_pool_ = NewThreadPool("read", kReadThreads, kPoolPendingMax);
-    long_response_pool_ = NewThreadPool("list", kLongAnswerThreads, kPoolPendingMax, kLongAnswerNice);
+    long_response_pool_ = NewThreadPool("list", kLongResponseThreads, kPoolPendingMax, kLongResponseNice);
     maintenance_pool_ = NewThreadPool("bg", kMaintenanceThreads, kPoolPendingMax, kMaintenanceNice);
     // Snapshot transfers get their own thread. If they queued behind hashes and defragmentations,
     // the receiver would time out.
-    image_pool_ = NewThreadPool("image", 1, kPoolPendingMax, kMaintenanceNice);
+    snapshot_pool_ = NewThreadPool("image", 1, kPoolPendingMax, kMaintenanceNice);
     executor_ = NewThreadExecutor(SystemClock());
     tls_monitor_ = std::make_unique<net::TlsMonitor>(SystemClock(), *metrics_);
     server::Options options = ServerOptions(config_);
@@ -356,7 +356,7 @@ class Process {
     read_pool_.reset();
     long_response_pool_.reset();
     maintenance_pool_.reset();
-    image_pool_.reset();
+    snapshot_pool_.reset();
     migration_.reset();
     net_.reset();
     metrics_net_.reset();
@@ -451,7 +451,7 @@ class Process {
     peer_reporter_ = std::make_unique<PeerReporter>(
         SystemClock(), *server_,
         membership::ParseInitialCluster(config_.initial_cluster).value_or(server::UrlsByName()),
-        ask_peer_);
+        call_peer_);
     observers_.push_back(executor_->Start("peer-report", *peer_reporter_));
     if (!tls_monitor_->empty()) {
       observers_.push_back(executor_->Start("tls", *tls_monitor_));
@@ -476,12 +476,12 @@ class Process {
   std::unique_ptr<WorkPool> read_pool_;
   std::unique_ptr<WorkPool> long_response_pool_;
   std::unique_ptr<WorkPool> maintenance_pool_;
-  std::unique_ptr<WorkPool> image_pool_;
+  std::unique_ptr<WorkPool> snapshot_pool_;
   std::unique_ptr<Executor> executor_;
   std::unique_ptr<net::TlsMonitor> tls_monitor_;
   std::unique_ptr<net::TlsContext> tls_;
   StartStep step_ = kClaimOpenFiles;
-  Ask ask_peer_;
+  UrlCaller call_peer_;
   bool flags_unchecked_ = false;
 
   Status BindPeerPort() {
@@ -498,10 +498,10 @@ class Process {
     if (network.server_tls) {
       network.server_tls->watch = {tls_monitor_.get(), kPeerRole, verified};
     }
-    ask_peer_ = AskWith(network.client_tls);
+    call_peer_ = UrlCallerWith(network.client_tls);
     MS_ASSIGN_OR_RETURN(
         peers_, transport::NewNetwork(std::move(network),
-                                      {SystemClock(), *image_pool_, *metrics_, PosixFileSystem()}));
+                                      {SystemClock(), *snapshot_pool_, *metrics_, PosixFileSystem()}));
     return absl::OkStatus();
   }
 
@@ -513,8 +513,8 @@ class Process {
       step_ = discovers ? kDiscover : kBootstrap;
       const FirstBootTools tools{
           .names = SystemNames(),
-          .ask_peer = ask_peer_,
-          .ask_discovery = AskWith(DiscoveryTls(config_)),
+          .call_peer = call_peer_,
+          .call_discovery = UrlCallerWith(DiscoveryTls(config_)),
           .sleep = [](std::chrono::nanoseconds pause) { std::this_thread::sleep_for(pause); }};
       return SetFirstBoot(config_, tools, options);
     }

@@ -37,9 +37,9 @@ std::vector<std::string> UrlsOfOthers(const server::UrlsByName& cluster, const s
 }
 
 StatusOr<RunningCluster> MembersFrom(const std::string& url,
-                                     const Ask& ask,
+                                     const UrlCaller& call_url,
                                      std::chrono::nanoseconds timeout) {
-  MS_ASSIGN_OR_RETURN(const transport::UrlResponse got, ask(url, {.path = "/members"}, timeout));
+  MS_ASSIGN_OR_RETURN(const transport::UrlResponse got, call_url(url, {.path = "/members"}, timeout));
   RunningCluster out{got.cluster, {}};
   MS_ASSIGN_OR_RETURN(out.members, membership::MembersFromJson(got.response.body));
   if (out.id == ClusterId(0)) {
@@ -50,10 +50,10 @@ StatusOr<RunningCluster> MembersFrom(const std::string& url,
 
 // Returns the cluster as described by the first of `urls` that responds.
 StatusOr<RunningCluster> FetchCluster(const std::vector<std::string>& urls,
-                                      const Ask& ask,
+                                      const UrlCaller& call_url,
                                       std::chrono::nanoseconds timeout) {
   for (const std::string& url : urls) {
-    StatusOr<RunningCluster> cluster = MembersFrom(url, ask, timeout);
+    StatusOr<RunningCluster> cluster = MembersFrom(url, call_url, timeout);
     if (!cluster.ok()) {
       MS_LOG(kWarn, "failed to get cluster response")
           .Str("address", url + "/members")
@@ -111,13 +111,13 @@ constexpr Version kLowest{3, 0}, kOwn{3, 7};
 
 // Requests `path` from each of the member's peer URLs in turn, and returns the body of the first
 // successful response.
-StatusOr<std::string> AskMember(const membership::Member& member,
+StatusOr<std::string> GetFromMember(const membership::Member& member,
                                 const std::string& path,
-                                const Ask& ask,
+                                const UrlCaller& call_url,
                                 std::chrono::nanoseconds timeout) {
   Status last = Unavailable("the member has no URL");
   for (const std::string& url : member.peer_urls) {
-    StatusOr<transport::UrlResponse> got = ask(url, {.path = path}, timeout);
+    StatusOr<transport::UrlResponse> got = call_url(url, {.path = path}, timeout);
     if (got.ok() && got->response.status == kHttpOk) {
       return std::move(got->response.body);
     }
@@ -131,9 +131,9 @@ StatusOr<std::string> AskMember(const membership::Member& member,
 }
 
 std::optional<Version> ClusterVersionOf(const membership::Member& member,
-                                        const Ask& ask,
+                                        const UrlCaller& call_url,
                                         std::chrono::nanoseconds timeout) {
-  const StatusOr<std::string> json = AskMember(member, "/version", ask, timeout);
+  const StatusOr<std::string> json = GetFromMember(member, "/version", call_url, timeout);
   if (!json.ok()) {
     return std::nullopt;
   }
@@ -148,10 +148,10 @@ std::optional<Version> ClusterVersionOf(const membership::Member& member,
 }
 
 bool IsDowngrading(const std::vector<membership::Member>& others,
-                   const Ask& ask,
+                   const UrlCaller& call_url,
                    std::chrono::nanoseconds timeout) {
   for (const membership::Member& member : others) {
-    const StatusOr<std::string> text = AskMember(member, "/downgrade/enabled", ask, timeout);
+    const StatusOr<std::string> text = GetFromMember(member, "/downgrade/enabled", call_url, timeout);
     if (text.ok()) {
       return *text == "true";
     }
@@ -162,16 +162,16 @@ bool IsDowngrading(const std::vector<membership::Member>& others,
 // Returns true if at least one other member reports a cluster version that this member can join,
 // and none reports an incompatible version.
 bool IsCompatible(const std::vector<membership::Member>& others,
-                  const Ask& ask,
+                  const UrlCaller& call_url,
                   std::chrono::nanoseconds timeout) {
   std::vector<std::pair<MemberId, Version>> versions;
   for (const membership::Member& member : others) {
-    if (const auto version = ClusterVersionOf(member, ask, timeout)) {
+    if (const auto version = ClusterVersionOf(member, call_url, timeout)) {
       versions.emplace_back(member.id, *version);
     }
   }
   // During a downgrade, the cluster version must be exactly one minor version above this member's.
-  const bool downgrading = IsDowngrading(others, ask, timeout);
+  const bool downgrading = IsDowngrading(others, call_url, timeout);
   const Version highest = downgrading ? Version{kOwn.major, kOwn.minor + 1} : kOwn;
   const Version lowest = downgrading ? highest : kLowest;
   for (const auto& [id, version] : versions) {
@@ -190,10 +190,10 @@ bool IsCompatible(const std::vector<membership::Member>& others,
 }  // namespace
 
 StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
-                                                   const Ask& ask,
+                                                   const UrlCaller& call_url,
                                                    NameService& names) {
   const StatusOr<RunningCluster> running =
-      FetchCluster(UrlsOfOthers(params.cluster, params.name), ask, kMembersTimeout);
+      FetchCluster(UrlsOfOthers(params.cluster, params.name), call_url, kMembersTimeout);
   if (!running.ok()) {
     return FailedPrecondition(
         fmt::format("cannot fetch cluster info from peer urls: {}", Message(running.status())));
@@ -220,7 +220,7 @@ StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
       out.served_before = !member.client_urls.empty();
     }
   }
-  if (!IsCompatible(others, ask, params.timeout)) {
+  if (!IsCompatible(others, call_url, params.timeout)) {
     return FailedPrecondition("incompatible with current running cluster");
   }
   if (learners > params.learners_max) {
@@ -232,9 +232,9 @@ StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
 Status CheckMayBootstrap(MemberId id,
                          const std::string& name,
                          const server::UrlsByName& cluster,
-                         const Ask& ask) {
+                         const UrlCaller& call_url) {
   for (const std::string& url : UrlsOfOthers(cluster, name)) {
-    const StatusOr<RunningCluster> running = MembersFrom(url, ask, kBootstrappedTimeout);
+    const StatusOr<RunningCluster> running = MembersFrom(url, call_url, kBootstrappedTimeout);
     if (!running.ok()) {
       continue;
     }

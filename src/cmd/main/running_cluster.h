@@ -21,7 +21,7 @@ namespace mainstay::main {
 
 // A function that sends an HTTP request to a URL. In production it is transport::CallUrl() with
 // suitable TLS options.
-using Ask = std::function<StatusOr<transport::UrlResponse>(
+using UrlCaller = std::function<StatusOr<transport::UrlResponse>(
     const std::string& url, const transport::Call& call, std::chrono::nanoseconds timeout)>;
 
 struct JoinParams {
@@ -34,7 +34,7 @@ struct JoinParams {
 // members. Fails unless the cluster has exactly the members in `params.cluster`, including this
 // one, and runs a compatible version.
 StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
-                                                   const Ask& ask,
+                                                   const UrlCaller& call_url,
                                                    NameService& names);
 
 // Checks with the other members of `cluster` that the member `name` may bootstrap a new cluster, in
@@ -44,6 +44,6 @@ StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
 Status CheckMayBootstrap(MemberId id,
                          const std::string& name,
                          const server::UrlsByName& cluster,
-                         const Ask& ask);
+                         const UrlCaller& call_url);
 
 }  // namespace mainstay::main

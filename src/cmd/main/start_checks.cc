@@ -94,13 +94,13 @@ Status CheckDirectoryAccess(std::string_view flag, const std::string& path) {
 StartCleanup::StartCleanup(const Config& config) : member_dir_(config.data_dir + "/member") {
   for (const char* name : {"/fixtures/client/cert.pem", "/fixtures/client/key.pem",
                            "/fixtures/peer/cert.pem", "/fixtures/peer/key.pem", "/member/spool"}) {
-    NoteIfAbsent(config.data_dir + name);
+    RecordIfAbsent(config.data_dir + name);
   }
-  NoteIfAbsent(config.wal_dir.empty() ? member_dir_ + "/wal" : config.wal_dir);
+  RecordIfAbsent(config.wal_dir.empty() ? member_dir_ + "/wal" : config.wal_dir);
   std::ranges::sort(absent_, std::ranges::greater(), &std::string::size);
 }
 
-void StartCleanup::NoteIfAbsent(const std::string& path) {
+void StartCleanup::RecordIfAbsent(const std::string& path) {
   std::error_code error;
   for (std::filesystem::path at = path;
        !at.empty() &&

@@ -30,7 +30,7 @@ class StartCleanup {
   void Run() const;
 
  private:
-  void NoteIfAbsent(const std::string& path);
+  void RecordIfAbsent(const std::string& path);
 
   const std::string member_dir_;
   std::vector<std::string> absent_;  // The recorded paths. Each comes before its parent directory.

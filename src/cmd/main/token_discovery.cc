@@ -27,9 +27,9 @@ struct Registered {
 
 class Discovery {
  public:
-  Discovery(const DiscoveryParams& params, MemberId id, const Ask& ask)
+  Discovery(const DiscoveryParams& params, MemberId id, const UrlCaller& call_url)
       : params_(params),
-        ask_(ask),
+        call_url_(call_url),
         prefix_("/_etcd/registry/" + params.token),
         own_key_(fmt::format("{}/members/{:x}", prefix_, id.value())) {}
 
@@ -144,19 +144,19 @@ class Discovery {
     return absl::OkStatus();
   }
 
-  template <class Request, class Answer>
-  Status Call(const std::string& path, const Request& request, Answer* response) {
+  template <class Request, class Response>
+  Status Call(const std::string& path, const Request& request, Response* response) {
     std::string token;
     MS_RETURN_IF_ERROR(Login(&token));
     return Exchange(path, request, token, response);
   }
 
   // Sends `request` as JSON to each endpoint in turn, and parses the first successful response.
-  template <class Request, class Answer>
+  template <class Request, class Response>
   Status Exchange(const std::string& path,
                   const Request& request,
                   const std::string& token,
-                  Answer* response) {
+                  Response* response) {
     MS_ASSIGN_OR_RETURN(std::string json, http::BytesToJson(Request::descriptor()->full_name(),
                                                             request.SerializeAsString()));
     transport::Call call{.method = "POST",
@@ -166,7 +166,7 @@ class Discovery {
                          .authorization = token};
     Status last = Unavailable("no discovery endpoint");
     for (const std::string& endpoint : params_.endpoints) {
-      const StatusOr<transport::UrlResponse> got = ask_(endpoint, call, params_.request_timeout);
+      const StatusOr<transport::UrlResponse> got = call_url_(endpoint, call, params_.request_timeout);
       if (!got.ok()) {
         last = got.status();
         continue;
@@ -177,7 +177,7 @@ class Discovery {
         continue;
       }
       MS_ASSIGN_OR_RETURN(const std::string bytes,
-                          http::JsonToBytes(Answer::descriptor()->full_name(), got->response.body));
+                          http::JsonToBytes(Response::descriptor()->full_name(), got->response.body));
       return response->ParseFromString(bytes) ? absl::OkStatus()
                                             : Unavailable(endpoint + path + ": invalid response");
     }
@@ -185,7 +185,7 @@ class Discovery {
   }
 
   const DiscoveryParams& params_;
-  const Ask& ask_;
+  const UrlCaller& call_url_;
   const std::string prefix_;
   const std::string own_key_;
   size_t size_ = 0;
@@ -197,8 +197,8 @@ class Discovery {
 StatusOr<std::string> DiscoverCluster(const DiscoveryParams& params,
                                       MemberId id,
                                       const std::string& member,
-                                      const Ask& ask) {
-  return Discovery(params, id, ask).Join(member);
+                                      const UrlCaller& call_url) {
+  return Discovery(params, id, call_url).Join(member);
 }
 
 }  // namespace mainstay::main

@@ -33,6 +33,6 @@ struct DiscoveryParams {
 StatusOr<std::string> DiscoverCluster(const DiscoveryParams& params,
                                       MemberId id,
                                       const std::string& member,
-                                      const Ask& ask);
+                                      const UrlCaller& call_url);
 
 }  // namespace mainstay::main

@@ -359,8 +359,8 @@ void WarnOfSettingsWithoutEffect(const Config& c, Notes* notes) {
                       {{kind, std::string(name)}, {"reason", std::string(reason)}}});
   };
   for (const FlagRow& row : FlagTable()) {
-    const bool honoured = row.name == "v2-deprecation" && c.skips_v2_check();
-    if (!row.deprecation.empty() && c.was_set(std::string(row.name)) && !honoured) {
+    const bool honored = row.name == "v2-deprecation" && c.skips_v2_check();
+    if (!row.deprecation.empty() && c.was_set(std::string(row.name)) && !honored) {
       notes->push_back({true, std::string(row.deprecation), {}});
     }
     if (!row.no_effect.empty() && c.was_set(std::string(row.name))) {

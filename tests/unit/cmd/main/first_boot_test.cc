@@ -40,7 +40,7 @@ class FirstBootTest : public ::testing::Test {
   void Answer(const std::string& url, std::string body) { answers_[url] = std::move(body); }
   Status Boot() {
     options_ = {};
-    const Ask ask = [this](const std::string& url, const transport::Call& call,
+    const UrlCaller ask = [this](const std::string& url, const transport::Call& call,
                            std::chrono::nanoseconds) -> StatusOr<transport::UrlResponse> {
       const auto at = answers_.find(url + call.path);
       if (at == answers_.end()) {
@@ -48,7 +48,7 @@ class FirstBootTest : public ::testing::Test {
       }
       return transport::UrlResponse{{200, "application/json", at->second}, cluster_};
     };
-    const Ask discovery = [this](const std::string& url, const transport::Call& call,
+    const UrlCaller discovery = [this](const std::string& url, const transport::Call& call,
                                  std::chrono::nanoseconds) { return Registry(url, call); };
     return SetFirstBoot(config_,
                         {names_, ask, discovery,
