@@ -11,7 +11,8 @@
 namespace mainstay::cli {
 namespace {
 
-// All flags the last command of `path` accepts, in the order declared; its own last.
+// Returns the flags that the last command in `path` inherits from its ancestors, starting with
+// those of the root.
 std::vector<FlagSpec> InheritedFlags(const std::vector<const Command*>& path) {
   std::vector<FlagSpec> out;
   for (size_t i = 0; i + 1 < path.size(); ++i) {
@@ -34,6 +35,8 @@ std::string PathText(const std::string& program, const std::vector<const Command
   return out;
 }
 
+// Returns the subcommand that is called `name`, or else the only one whose name starts with `name`.
+// Returns null if there is no match or the prefix is ambiguous.
 const Command* Match(const Command& parent, std::string_view name) {
   const Command* by_prefix = nullptr;
   int matches = 0;
@@ -49,7 +52,8 @@ const Command* Match(const Command& parent, std::string_view name) {
   return matches == 1 ? by_prefix : nullptr;
 }
 
-// The place of the first argument that is no flag and no flag's value.
+// Returns the index of the first argument that is neither a flag nor the value of a flag. The
+// search stops at "--".
 std::optional<size_t> FirstPositional(const FlagSet& flags, const std::vector<std::string>& args) {
   for (size_t i = 0; i < args.size(); ++i) {
     const std::string& arg = args[i];
@@ -65,6 +69,7 @@ std::optional<size_t> FirstPositional(const FlagSet& flags, const std::vector<st
   return std::nullopt;
 }
 
+// Returns the Levenshtein distance between `a` and `b`.
 size_t EditDistance(std::string_view a, std::string_view b) {
   std::vector<size_t> row(b.size() + 1);
   for (size_t j = 0; j <= b.size(); ++j) {
@@ -82,6 +87,8 @@ size_t EditDistance(std::string_view a, std::string_view b) {
   return row[b.size()];
 }
 
+// Returns the "Did you mean this?" text for a mistyped command, or an empty string if no command
+// has a similar name.
 std::string Suggestions(const Command& root, std::string_view typed) {
   std::string names;
   for (const Command& command : root.subcommands) {
@@ -274,7 +281,8 @@ void Out(std::string_view text) {
   const bool written =
       std::fwrite(text.data(), 1, text.size(), stdout) == text.size() && std::fflush(stdout) == 0;
   if (!written && errno == EPIPE) {
-    // SIGPIPE is ignored for the sake of sockets, but `watch | head` must end, as in Go.
+    // The tools ignore SIGPIPE so that a closed socket does not kill them. A closed stdout must
+    // still end the process, as it does in etcdctl, or `watch | head` would never exit.
     std::signal(SIGPIPE, SIG_DFL);
     std::raise(SIGPIPE);
   }

@@ -7,10 +7,10 @@
 namespace mainstay::cli {
 namespace {
 
-// What may follow after some words: subcommands and flags.
+// The completions that the shell offers after one command.
 struct Choice {
-  std::string path;  // "lease grant"; empty for the root
-  std::string words;
+  std::string path;  // Command names, such as "lease grant". It is empty for the root.
+  std::string words;  // The command's subcommands and flags, separated by spaces.
 };
 
 void Collect(const Command& command,
@@ -34,7 +34,8 @@ void Collect(const Command& command,
   }
 }
 
-// The shell's function finds the longest known path among the words typed and offers its list.
+// Returns the bash script. The script finds the deepest command among the words typed so far, and
+// offers that command's subcommands and flags.
 std::string Bash(const std::string& program, const std::vector<Choice>& choices) {
   std::string cases;
   for (const Choice& choice : choices) {

@@ -1,4 +1,5 @@
-// Completion scripts made from the command tree: names of commands and flags.
+// Generates shell completion scripts from the command tree. The scripts complete the names of
+// commands and flags, but not their arguments.
 #pragma once
 
 #include <string>
@@ -8,7 +9,8 @@
 
 namespace mainstay::cli {
 
-// `shell` is bash, zsh, fish or powershell; empty for any other.
+// Returns the completion script for `shell`, which is "bash", "zsh", "fish" or "powershell".
+// Returns an empty string for any other shell.
 std::string CompletionScript(const std::string& program,
                              const Command& root,
                              std::string_view shell);

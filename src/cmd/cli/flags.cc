@@ -43,7 +43,7 @@ std::string DefaultNote(const FlagSpec& flag) {
   return fmt::format(" (default {})", flag.default_value);
 }
 
-// Go's error for a value that does not parse, or empty.
+// Returns Go's error text if `value` does not parse as `type`, and an empty string if it does.
 std::string CheckValue(FlagType type, std::string_view value) {
   switch (type) {
     case FlagType::kBool:

@@ -1,6 +1,7 @@
-// ProgressBar draws one line on standard error for as long as it exists, if that is a terminal.
+// ProgressBar shows the progress of a long-running command on stderr, from its construction until
+// its destruction. It draws nothing if stderr is not a terminal.
 //
-// Threads  It calls `done` on a thread of its own, five times a second.
+// Threads     A background thread redraws the bar five times per second.
 #pragma once
 
 #include <cstdint>
@@ -11,7 +12,8 @@ namespace mainstay::cli {
 
 class ProgressBar {
  public:
-  // REQUIRES: total > 0.
+  // `total` is the amount of work and must be positive. `done` returns the amount completed so far,
+  // and is called on the background thread.
   ProgressBar(int64_t total, std::function<int64_t()> done);
 
  private:

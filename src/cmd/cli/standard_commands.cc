@@ -14,7 +14,7 @@ constexpr std::string_view kUtilityGroup = "Utility commands";
 int RunVersion(Invocation& in) {
   Out(fmt::format("{} version: {}\nAPI version: {}\n", in.program, kEtcdVersion,
                   ParseServerVersion(kEtcdVersion)->Short()));
-  // Under etcd's names the output stays exactly what scripts expect.
+  // When invoked as etcdctl or etcdutl, omit the Mainstay lines, because scripts parse this output.
   if (!in.program.starts_with("etcd")) {
     Out(fmt::format("Mainstay version: {}\nGit SHA: {}\n", release::kVersion, release::kCommit));
   }
@@ -48,14 +48,14 @@ int RunCompletion(Invocation& in) {
 
 Command VersionCommand() {
   return {.name = "version",
-          .summary = "Prints the version",
+          .summary = "Prints the version of this tool and of the etcd API that it supports",
           .group = std::string(kUtilityGroup),
           .run = RunVersion};
 }
 
 Command OptionsCommand() {
   return {.name = "options",
-          .summary = "Lists the flags that every command takes",
+          .summary = "Lists the global flags, which every command accepts",
           .group = std::string(kUtilityGroup),
           .run = RunOptions};
 }
@@ -66,8 +66,9 @@ Command CompletionCommand() {
       .arguments = "[bash|zsh|fish|powershell]",
       .summary = "Prints a completion script for a shell",
       .description =
-          "Prints a completion script for a shell. To load it in bash:\n\n  source <(mainstayctl "
-          "completion bash)",
+              "Prints a script that completes command and flag names in the given shell. For\n"
+              "example, to load the script for mainstayctl into bash:\n\n"
+              "  source <(mainstayctl completion bash)",
       .group = std::string(kUtilityGroup),
       .run = RunCompletion,
       .plain_usage_line = true};
@@ -76,9 +77,10 @@ Command CompletionCommand() {
 Command HelpCommand() {
   return {.name = "help",
           .arguments = "[command]",
-          .summary = "Explains a command",
+          .summary = "Prints the help for a command",
           .group = std::string(kUtilityGroup),
-          .run = [](Invocation&) { return kExitOk; }};  // RunCommandLine() does it
+          // RunCommandLine() prints the help itself and never calls this function.
+          .run = [](Invocation&) { return kExitOk; }};
 }
 
 }  // namespace mainstay::cli

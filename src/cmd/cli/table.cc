@@ -12,13 +12,14 @@ namespace {
 
 struct Border {
   std::string_view line, bar;
-  std::string_view top[3], middle[3], bottom[3];  // left, between, right
+  // The left, inner and right junctions of each horizontal border.
+  std::string_view top[3], middle[3], bottom[3];
 };
 
 constexpr Border kUnicodeBorder{"─", "│", {"┌", "┬", "┐"}, {"├", "┼", "┤"}, {"└", "┴", "┘"}};
 constexpr Border kAsciiBorder{"-", "|", {"+", "+", "+"}, {"+", "+", "+"}, {"+", "+", "+"}};
 
-// Columns a text takes: its code points.
+// Returns the display width of UTF-8 `text`, counting one column for each code point.
 size_t Width(std::string_view text) {
   return static_cast<size_t>(std::count_if(text.begin(), text.end(), [](char c) {
     return (static_cast<unsigned char>(c) & 0xc0) != 0x80;

@@ -1,6 +1,7 @@
-// Tables with borders: heads centred and upper-cased, cells aligned right.
+// Renders the bordered tables of `-w table`. Column headings are centered and in upper case, and
+// cells are right-aligned, as in etcdctl.
 //
-// Threads  Any.
+// Threads     RenderTable() is thread-safe.
 #pragma once
 
 #include <string>
@@ -9,13 +10,15 @@
 namespace mainstay::cli {
 
 enum class TableStyle {
-  kUnicode,  // light boxes, as etcdctl 3.7
-  kAscii,    // +---+ and |, as etcdctl before 3.7; what scripts that split on '|' were written for
+  kUnicode,  // Unicode box-drawing characters, as in etcdctl 3.7.
+  kAscii,  // '+', '-' and '|', as in etcdctl 3.6, for scripts that split lines at '|'.
 };
 
-// kAscii if ETCDCTL_TABLE_STYLE=ascii.
+// Returns kAscii if the environment has ETCDCTL_TABLE_STYLE=ascii, and kUnicode otherwise.
 TableStyle TableStyleFromEnvironment();
 
+// Returns the table as text. `head` has the column headings, and every row must have one cell for
+// each heading.
 std::string RenderTable(const std::vector<std::string>& head,
                         const std::vector<std::vector<std::string>>& rows,
                         TableStyle style);

@@ -1,3 +1,4 @@
+// Implements the `auth`, `user` and `role` commands of mainstayctl.
 #include <fmt/format.h>
 
 #include <cctype>
@@ -15,7 +16,8 @@ namespace {
 constexpr std::string_view kAuthGroup = "Authentication commands";
 constexpr std::string_view kExclusive = "--from-key and --prefix flags are mutually exclusive";
 
-// Opens, asks and prints; most commands here are no more than that.
+// Connects to the cluster, sends one request by calling `call`, and prints the response as
+// formatted by `print`. Returns the exit code.
 template <class Response>
 int CallAndPrint(Invocation& in,
         const std::function<absl::StatusOr<Response>(client::Client&)>& call,
@@ -27,7 +29,8 @@ int CallAndPrint(Invocation& in,
                        : Fail(kExitError, ErrorText(response.status()));
 }
 
-// Runs a command whose fields form is the header and whose simple form is one line.
+// Like CallAndPrint(), for a command that prints the fixed text `simple` on success. With `-w
+// fields` it prints only the response header.
 template <class Response>
 int CallAndConfirm(Invocation& in,
               const std::function<absl::StatusOr<Response>(client::Client&)>& call,
@@ -45,6 +48,7 @@ int RunEnable(Invocation& in) {
   MS_RETURN_IF_FAILED(to.Open(in));
   const client::CallOptions timed = to.session.Timed();
   absl::Status status = to.client->AuthEnable(timed).status();
+  // Like etcdctl, create the root role and grant it to the root user if it is missing.
   if (Message(status) == "etcdserver: root user does not have root role") {
     status = to.client->RoleAdd("root", timed).status();
     if (status.ok()) {
@@ -89,7 +93,8 @@ int RunAuthStatus(Invocation& in) {
 
 int ReadNewPassword(const Invocation& in, const std::string& user, std::string& password) {
   if (!in.flags.Bool("interactive")) {
-    // Like Go's Scanf("%s"), this takes the first word of the first line, which may have none.
+    // Read only the first word of the first line, as etcdctl does with Scanf("%s"). An empty line
+    // gives an empty password.
     while (std::isblank(std::cin.peek()) != 0) {
       std::cin.ignore();
     }
@@ -261,7 +266,8 @@ int RunRoleList(Invocation& in) {
       });
 }
 
-// Key and range end of a permission, from `args[first]` on.
+// Computes the `key` and range `end` of a permission from --prefix, --from-key and the arguments
+// starting at index `first`. Returns an exit code.
 int PermissionRange(const Invocation& in, size_t first, std::string& key, std::string& end) {
   const bool prefix = in.flags.Bool("prefix");
   const bool from_key = in.flags.Bool("from-key");
@@ -332,29 +338,29 @@ int RunRevokePermission(Invocation& in) {
 
 Command AuthCommand() {
   return {.name = "auth",
-          .summary = "Switches authentication on and off",
+          .summary = "Commands that enable, disable and report on authentication",
           .group = std::string(kAuthGroup),
           .subcommands = {
-              {.name = "enable", .summary = "Switches authentication on", .run = RunEnable},
-              {.name = "disable", .summary = "Switches authentication off", .run = RunDisable},
-              {.name = "status", .summary = "Shows whether it is on", .run = RunAuthStatus}}};
+              {.name = "enable", .summary = "Enables authentication; the user root must already exist", .run = RunEnable},
+              {.name = "disable", .summary = "Disables authentication", .run = RunDisable},
+              {.name = "status", .summary = "Shows whether authentication is enabled", .run = RunAuthStatus}}};
 }
 
 Command UserCommand() {
   const FlagSpec interactive{"interactive", 0, FlagType::kBool, "true",
-                             "ask for the password (false: read it from stdin)"};
+                             "prompt for the password; with --interactive=false, read it from stdin instead"};
   Command add{.name = "add",
               .arguments = "<user name or user:password> [options]",
               .summary = "Creates a user",
               .flags = {interactive,
-                        {"new-user-password", 0, FlagType::kString, "", "the new user's password"},
+                        {"new-user-password", 0, FlagType::kString, "", "password of the new user; the user name may then contain a colon"},
                         {"no-password", 0, FlagType::kBool, "false",
-                         "a user that only certificates can log in"}},
+                         "create a user without a password, who can authenticate only with a client certificate"}},
               .run = RunUserAdd};
   Command get{.name = "get",
               .arguments = "<user name> [options]",
               .summary = "Shows a user's roles",
-              .flags = {{"detail", 0, FlagType::kBool, "false", "also show what the roles permit"}},
+              .flags = {{"detail", 0, FlagType::kBool, "false", "also show the permissions of each role"}},
               .run = RunUserGet};
   Command passwd{.name = "passwd",
                  .arguments = "<user name> [options]",
@@ -362,7 +368,7 @@ Command UserCommand() {
                  .flags = {interactive},
                  .run = RunPasswd};
   return {.name = "user",
-          .summary = "User related commands",
+          .summary = "Commands that manage users and their roles",
           .group = std::string(kAuthGroup),
           .subcommands = {add,
                           {.name = "delete",
@@ -374,30 +380,33 @@ Command UserCommand() {
                           passwd,
                           {.name = "grant-role",
                            .arguments = "<user name> <role name>",
-                           .summary = "Gives a user a role",
+                           .summary = "Grants a role to a user",
                            .run = RunGrantRole},
                           {.name = "revoke-role",
                            .arguments = "<user name> <role name>",
-                           .summary = "Takes a role from a user",
+                           .summary = "Revokes a role from a user",
                            .run = RunRevokeRole}}};
 }
 
 Command RoleCommand() {
   const std::vector<FlagSpec> range{
-      {"prefix", 0, FlagType::kBool, "false", "all keys that start with the key"},
-      {"from-key", 0, FlagType::kBool, "false", "all keys from the key on, in byte order"}};
+      {"prefix", 0, FlagType::kBool, "false", "cover all keys that start with <key>"},
+      {"from-key", 0, FlagType::kBool, "false", "cover all keys that are greater than or equal to <key> in byte order"}};
   Command grant{.name = "grant-permission",
                 .arguments = "[options] <role name> <permission type> <key> [endkey]",
-                .summary = "Permits a role to read or write keys",
+                .summary = "Grants a role access to a key or a range of keys",
+                .description =
+              "Grants a role access to <key>, or to the range [key, endkey). The permission\n"
+              "type is read, write or readwrite.",
                 .flags = range,
                 .run = RunGrantPermission};
   Command revoke{.name = "revoke-permission",
                  .arguments = "<role name> <key> [endkey]",
-                 .summary = "Takes a permission from a role",
+                 .summary = "Revokes a role's access to a key or a range of keys",
                  .flags = range,
                  .run = RunRevokePermission};
   return {.name = "role",
-          .summary = "Role related commands",
+          .summary = "Commands that manage roles and their permissions",
           .group = std::string(kAuthGroup),
           .subcommands = {{.name = "add",
                            .arguments = "<role name>",
@@ -409,7 +418,7 @@ Command RoleCommand() {
                            .run = RunRoleDelete},
                           {.name = "get",
                            .arguments = "<role name>",
-                           .summary = "Shows what a role permits",
+                           .summary = "Shows a role's permissions",
                            .run = RunRoleGet},
                           {.name = "list", .summary = "Lists all roles", .run = RunRoleList},
                           grant,

@@ -1,4 +1,5 @@
-// check perf and check datascale.
+// Implements `check perf` and `check datascale`, which put a write load on the cluster and measure
+// its performance or memory use.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -24,10 +25,11 @@ namespace {
 
 using SteadyClock = std::chrono::steady_clock;
 
+// The workload that a value of --load selects.
 struct Load {
-  int writes_per_s;
-  int clients;
-  int keys;  // of datascale
+  int writes_per_s;  // Target write rate of `check perf`.
+  int clients;  // Number of concurrent clients.
+  int keys;  // Number of keys that `check datascale` writes.
 };
 
 std::optional<Load> FindLoad(const std::string& name) {
@@ -42,20 +44,22 @@ std::optional<Load> FindLoad(const std::string& name) {
   return it == loads.end() ? std::nullopt : std::optional(it->second);
 }
 
-// What all writers found.
+// The latencies and error counts that all writer threads have collected.
 struct Results {
   Mutex mu;
   std::vector<double> latencies_s ABSL_GUARDED_BY(mu);
   std::map<std::string, int> errors ABSL_GUARDED_BY(mu);
 };
 
-// Hands out the numbers of writes, at a pace if there is one, until time or count is used up.
+// Schedules the writes of all writer threads, until the time `end` or until `count_max` writes have
+// started. It limits the total rate to `per_s` writes per second, unless `per_s` is 0. This class
+// is thread-safe.
 class WriteSchedule {
  public:
   WriteSchedule(double per_s, SteadyClock::time_point end, int64_t count_max)
       : start_(SteadyClock::now()), per_s_(per_s), end_(end), count_max_(count_max) {}
 
-  // False: no more. Otherwise returns when the write is due.
+  // Blocks until the next write is due and returns true. Returns false if the run is over.
   bool Next() {
     const int64_t n = next_.fetch_add(1, std::memory_order_relaxed);
     if (n >= count_max_) {
@@ -67,7 +71,7 @@ class WriteSchedule {
       if (due >= end_) {
         return false;
       }
-      std::this_thread::sleep_until(due);  // a load generator's pace, not a wait for an event
+      std::this_thread::sleep_until(due);  // Sleep to hold the target write rate.
     }
     return SteadyClock::now() < end_;
   }
@@ -78,9 +82,10 @@ class WriteSchedule {
   const double per_s_;
   const SteadyClock::time_point end_;
   const int64_t count_max_;
-  std::atomic<int64_t> next_{0};  // one counter for all writers; order does not matter
+  std::atomic<int64_t> next_{0};  // Sequence number of the next write, shared by all writers.
 };
 
+// The body of a writer thread. It puts random keys under `prefix` until `pace` ends the run.
 void Write(client::Client& client,
            const std::string& prefix,
            size_t key_bytes,
@@ -110,7 +115,8 @@ void Write(client::Client& client,
   }
 }
 
-// Compacts and defragments after the test, as asked for.
+// Deletes the keys that the check wrote. It then compacts if --auto-compact is set, and defragments
+// if --auto-defrag is set.
 int CleanUp(const Invocation& in,
             Session& session,
             client::Client& client,
@@ -150,6 +156,7 @@ int CleanUp(const Invocation& in,
   return kExitOk;
 }
 
+// Fails if any key exists under `prefix`, because the cleanup after the check would delete it.
 int RefuseExistingKeys(client::Client& client, const std::string& prefix) {
   pb::RangeRequest request;
   request.set_key(prefix);
@@ -167,6 +174,8 @@ int RefuseExistingKeys(client::Client& client, const std::string& prefix) {
   return kExitOk;
 }
 
+// Prints each distinct error with its count, and returns true if there were no errors. The writer
+// threads must have exited.
 bool PrintErrors(const Results& results) ABSL_NO_THREAD_SAFETY_ANALYSIS {
   if (results.errors.empty()) {
     return true;
@@ -178,7 +187,9 @@ bool PrintErrors(const Results& results) ABSL_NO_THREAD_SAFETY_ANALYSIS {
   return false;
 }
 
-// The verdict on a finished run. All writers have ended.
+// Prints a verdict on the throughput, the slowest request and the standard deviation of the
+// latency, and returns true if all checks pass. The writer threads must have exited, because
+// `results` is read without its lock.
 bool EvaluateResults(const Results& results,
            const Load& load,
            double seconds) ABSL_NO_THREAD_SAFETY_ANALYSIS {
@@ -261,8 +272,8 @@ int RunPerf(Invocation& in) {
   return ok ? kExitOk : kExitError;
 }
 
-// The server's resident memory in bytes, from its /metrics page; 0 after printing why there is
-// none.
+// Returns the server's resident memory in bytes, read from its /metrics page. On failure, prints
+// the reason and returns 0.
 double ResidentBytes(std::string_view endpoint) {
   static constexpr std::string_view kName = "process_resident_memory_bytes";
   const UrlParts url = SplitUrlOrAddress(endpoint);
@@ -339,25 +350,25 @@ Command CheckCommand() {
   Command perf{
       .name = "perf",
       .arguments = "[options]",
-      .summary = "Writes for a minute at a set rate and judges rate and latency",
-      .flags = {{"load", 0, FlagType::kString, "s", "s(mall), m(edium), l(arge) or xl(arge)"},
+      .summary = "Writes at a fixed rate for one minute, and checks throughput and latency",
+      .flags = {{"load", 0, FlagType::kString, "s", "workload: s (150 writes/s), m (1,000), l (8,000) or xl (15,000)"},
                 {"prefix", 0, FlagType::kString, "/etcdctl-check-perf/",
-                 "prefix of the keys that are written, and deleted afterwards"},
-                {"auto-compact", 0, FlagType::kBool, "false", "compact afterwards"},
-                {"auto-defrag", 0, FlagType::kBool, "false", "defragment afterwards"}},
+                 "prefix for the test keys, which are deleted afterward; it must contain no keys"},
+                {"auto-compact", 0, FlagType::kBool, "false", "compact all history up to the current revision after the check"},
+                {"auto-defrag", 0, FlagType::kBool, "false", "defragment the endpoints after the check"}},
       .run = RunPerf};
   Command datascale{
       .name = "datascale",
       .arguments = "[options]",
-      .summary = "Writes many keys and tells how much memory the first endpoint took for them",
-      .flags = {{"load", 0, FlagType::kString, "s", "s(mall), m(edium), l(arge) or xl(arge)"},
+      .summary = "Writes many keys, and reports how much the first endpoint's memory use grew",
+      .flags = {{"load", 0, FlagType::kString, "s", "workload: s (10,000 keys), m (100,000), l (1,000,000) or xl (3,000,000)"},
                 {"prefix", 0, FlagType::kString, "/etcdctl-check-datascale/",
-                 "prefix of the keys that are written, and deleted afterwards"},
-                {"auto-compact", 0, FlagType::kBool, "false", "compact afterwards"},
-                {"auto-defrag", 0, FlagType::kBool, "false", "defragment afterwards"}},
+                 "prefix for the test keys, which are deleted afterward; it must contain no keys"},
+                {"auto-compact", 0, FlagType::kBool, "false", "compact all history up to the current revision after the check"},
+                {"auto-defrag", 0, FlagType::kBool, "false", "defragment the endpoints after the check"}},
       .run = RunDatascale};
   return {.name = "check",
-          .summary = "Checks properties of the cluster",
+          .summary = "Commands that test the cluster's performance and memory use",
           .group = "Utility commands",
           .subcommands = {datascale, perf}};
 }

@@ -1,4 +1,5 @@
-// endpoint, defrag, alarm, move-leader, downgrade: what is asked of members one by one.
+// Implements the cluster maintenance commands `endpoint`, `defrag`, `alarm`, `move-leader` and
+// `downgrade`.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -19,7 +20,8 @@ constexpr std::string_view kClusterGroup = "Cluster maintenance commands";
 constexpr int kHashRoundsMax = 5;
 constexpr std::chrono::milliseconds kHashRetryPause(100);
 
-// --endpoints, or with --cluster the client URLs of all members.
+// Sets `into` to the endpoints that the command addresses. With --cluster these are the client URLs
+// of all members, and otherwise they are the --endpoints.
 int TargetEndpoints(const Invocation& in, const Session& session, std::vector<std::string>& into) {
   if (!in.flags.Bool("cluster")) {
     into = session.endpoints();
@@ -60,7 +62,8 @@ EndpointHealth CheckHealth(const Session& session, const std::string& endpoint) 
   }
   const auto start = std::chrono::steady_clock::now();
   pb::RangeRequest request;
-  request.set_key("health");  // any key will do: a read goes through consensus
+  // The key need not exist. Any linearizable read proves that the member can reach a quorum.
+  request.set_key("health");
   const auto read = (*client)->Range(request, session.Timed());
   health.took = GoDuration(std::chrono::steady_clock::now() - start);
   const bool denied = Message(read.status()) == "etcdserver: permission denied";
@@ -98,7 +101,8 @@ int RunHealth(Invocation& in) {
   return unhealthy ? Fail(kExitError, "unhealthy cluster") : kExitOk;
 }
 
-// Calls `ask` with a client of each endpoint in turn.
+// Opens `session`, and calls `visit` for each target endpoint in turn, with a client for that
+// endpoint.
 int ForEachEndpoint(Invocation& in,
                     Session& session,
                     const std::function<void(const std::string&, client::Client&)>& visit) {
@@ -135,14 +139,16 @@ int RunEndpointStatus(Invocation& in) {
   return printed == kExitOk && failed ? kExitError : printed;
 }
 
+// The state of `endpoint hashkv` for one endpoint.
 struct HashedMember {
   std::string endpoint;
   std::unique_ptr<client::Client> client{};
   absl::StatusOr<pb::HashKVResponse> hash{};
-  int64_t revision = 0;  // up to which `hash` goes
+  int64_t revision = 0;  // The revision at which `hash` was computed.
 };
 
-// Runs `work` for all members at once, so that a compaction rarely comes between them.
+// Runs `work` for all members in parallel and waits for it. Running in parallel makes it unlikely
+// that a compaction happens between two members' hashes.
 void ForEachInParallel(std::vector<HashedMember>& members,
                   const std::function<void(HashedMember&)>& work) {
   std::vector<std::jthread> threads;
@@ -153,7 +159,8 @@ void ForEachInParallel(std::vector<HashedMember>& members,
 
 void HashAt(const Session& session, int64_t revision, HashedMember& member) {
   member.hash = member.client->HashKv(revision, session.Timed());
-  // etcd 3.5 does not report the revision that it has hashed.
+  // Prefer the response's hash_revision. etcd 3.5 does not set it, so fall back to the requested
+  // revision, or to the header's revision if 0 was requested.
   member.revision =
       revision != 0 || !member.hash.ok() ? revision : member.hash->header().revision();
   if (member.hash.ok() && member.hash->hash_revision() != 0) {
@@ -161,8 +168,9 @@ void HashAt(const Session& session, int64_t revision, HashedMember& member) {
   }
 }
 
-// Hashes all members at the newest revision that any of them has. A member that does not reach it
-// within --command-timeout, or has compacted it, is hashed at its own newest revision.
+// Hashes all members at the highest current revision among them. If a member does not reach that
+// revision within --command-timeout, or has already compacted it, the member is hashed at its own
+// current revision instead.
 void HashAtCommonRevision(const Session& session, std::vector<HashedMember>& members) {
   ForEachInParallel(members, [&](HashedMember& member) {
     const auto status = member.client->Status(session.Timed());
@@ -188,8 +196,8 @@ void HashAtCommonRevision(const Session& session, std::vector<HashedMember>& mem
   });
 }
 
-// Compares the members that responded. Returns DataLoss if their hashes differ, and Aborted if the
-// hashes cover different revisions.
+// Compares the hashes of the members that responded. Returns DataLoss if the hashes differ, and
+// Aborted if they cannot be compared because they cover different revisions.
 Status CompareHashes(const std::vector<HashedMember>& members) {
   const HashedMember* first = nullptr;
   Status verdict;
@@ -241,7 +249,8 @@ int RunHashKv(Invocation& in) {
   const int64_t revision = in.flags.Int("rev");
   const bool compare = in.flags.Bool("compare");
   const bool one_cluster = members.size() > 1 && (compare || in.flags.Bool("cluster"));
-  // A compaction that is under way can make hashes incomparable, and those of etcd even unequal.
+  // Retry on a mismatch, because it can be temporary. During a compaction, members hash different
+  // revision ranges, and etcd members can even report different hashes for the same range.
   for (int attempt = 1;; ++attempt) {
     if (one_cluster && revision == 0) {
       HashAtCommonRevision(session, members);
@@ -382,51 +391,54 @@ int RunDowngrade(Invocation& in,
 
 Command EndpointCommand() {
   Command health{
-      .name = "health", .summary = "Checks that each endpoint commits", .run = RunHealth};
+      .name = "health", .summary = "Checks that each endpoint can serve a linearizable read and has no alarms", .run = RunHealth};
   Command status{
       .name = "status",
-      .summary = "Shows the state of each endpoint",
+      .summary = "Shows the status of each endpoint",
       .description =
-          "Shows the state of each endpoint. In the simple format: endpoint, id, version, storage "
-          "version, size, size in use, part not in use, quota, is leader, is learner, term, index, "
-          "applied index, errors, downgrade target, downgrade enabled.",
+              "Shows the status of each endpoint. The simple output format prints these\n"
+              "comma-separated fields: endpoint, member ID, version, storage version, database\n"
+              "size, size in use, percentage not in use, quota, is leader, is learner, Raft\n"
+              "term, Raft index, Raft applied index, errors, downgrade target version, and\n"
+              "downgrade enabled.",
       .run = RunEndpointStatus};
   Command hashkv{
       .name = "hashkv",
-      .summary = "Shows the hash of each endpoint's history",
+      .summary = "Prints the hash of each endpoint's key-value history",
       .description =
-          "Shows the hash of each endpoint's history. With --cluster or --compare, all members are "
-          "hashed at the same revision, so that the hashes can be compared while clients write.",
-      .flags = {{"rev", 0, FlagType::kInt, "0", "highest revision to hash (0: the newest)"},
+              "Prints the hash of each endpoint's key-value history. With --cluster or\n"
+              "--compare, all members are hashed at the same revision, so that the hashes can\n"
+              "be compared even while clients are writing.",
+      .flags = {{"rev", 0, FlagType::kInt, "0", "hash the history up to this revision (0 means the current revision)"},
                 {"compare", 0, FlagType::kBool, "false",
-                 "exit with 1 unless all endpoints have the same hash at the same revision"}},
+                 "exit with code 1 unless all endpoints have the same hash at the same revision"}},
       .run = RunHashKv};
   return {.name = "endpoint",
-          .summary = "Endpoint related commands",
+          .summary = "Commands that report the health, status and hash of each endpoint",
           .group = std::string(kClusterGroup),
           .inherited_flags = {{"cluster", 0, FlagType::kBool, "false",
-                               "ask all members of the cluster's member list"}},
+                               "use the client URLs of all cluster members, instead of only --endpoints"}},
           .subcommands = {health, status, hashkv}};
 }
 
 Command DefragCommand() {
   return {.name = "defrag",
-          .summary = "Gives free space of the endpoints' files back",
+          .summary = "Defragments the storage of each endpoint to free disk space",
           .group = std::string(kClusterGroup),
           .flags = {{"cluster", 0, FlagType::kBool, "false",
-                     "all members of the cluster's member list"}},
+                     "use the client URLs of all cluster members, instead of only --endpoints"}},
           .run = RunDefrag};
 }
 
 Command AlarmCommand() {
-  Command disarm{.name = "disarm", .summary = "Clears all alarms", .run = [](Invocation& in) {
+  Command disarm{.name = "disarm", .summary = "Clears all active alarms", .run = [](Invocation& in) {
                    return RunAlarm(in, true);
                  }};
-  Command list{.name = "list", .summary = "Lists all alarms", .run = [](Invocation& in) {
+  Command list{.name = "list", .summary = "Lists all active alarms", .run = [](Invocation& in) {
                  return RunAlarm(in, false);
                }};
   return {.name = "alarm",
-          .summary = "Alarm related commands",
+          .summary = "Commands that list and clear alarms",
           .group = std::string(kClusterGroup),
           .subcommands = {disarm, list}};
 }
@@ -434,7 +446,10 @@ Command AlarmCommand() {
 Command MoveLeaderCommand() {
   return {.name = "move-leader",
           .arguments = "<transferee-member-id>",
-          .summary = "Hands leadership to another member",
+          .summary = "Transfers leadership to another member",
+          .description =
+              "Transfers leadership to the member with the given hexadecimal ID. --endpoints\n"
+              "must include the current leader.",
           .group = std::string(kClusterGroup),
           .run = RunMoveLeader};
 }
@@ -444,17 +459,17 @@ Command DowngradeCommand() {
   Command validate{
       .name = "validate",
       .arguments = "<TARGET_VERSION>",
-      .summary = "Checks whether a downgrade could start",
+      .summary = "Checks whether the cluster can be downgraded to a version",
       .run = [](Invocation& in) { return RunDowngrade(in, Request::VALIDATE, "validate"); }};
   Command enable{.name = "enable",
                  .arguments = "<TARGET_VERSION>",
-                 .summary = "Starts a downgrade",
+                 .summary = "Starts downgrading the cluster to a version",
                  .run = [](Invocation& in) { return RunDowngrade(in, Request::ENABLE, "enable"); }};
   Command cancel{.name = "cancel",
-                 .summary = "Stops the downgrade that is under way",
+                 .summary = "Cancels the downgrade that is in progress",
                  .run = [](Invocation& in) { return RunDowngrade(in, Request::CANCEL, "cancel"); }};
   return {.name = "downgrade",
-          .summary = "Downgrade related commands",
+          .summary = "Commands that downgrade the cluster version",
           .group = std::string(kClusterGroup),
           .subcommands = {validate, enable, cancel}};
 }

@@ -1,4 +1,5 @@
-// The commands of mainstayctl, by subject. Each function makes one command with all below it.
+// Declares the commands of mainstayctl, the counterpart of etcdctl. Each function returns the
+// top-level command that it is named after, with its subcommands.
 #pragma once
 
 #include "cmd/cli/command.h"
@@ -28,7 +29,7 @@ Command CheckCommand();
 Command MakeMirrorCommand();
 Command LiveMigrateCommand();
 
-// The whole tree of mainstayctl.
+// Returns the whole command tree of mainstayctl.
 Command MainstayctlRoot();
 
 }  // namespace mainstay::cli

@@ -1,4 +1,4 @@
-// lock and elect.
+// Implements the `lock` and `elect` commands on top of DistributedLock.
 #include <fmt/format.h>
 #include <spawn.h>
 #include <sys/wait.h>
@@ -10,7 +10,7 @@
 #include "cmd/ctl/distributed_lock.h"
 #include "cmd/session/session.h"
 
-extern char** environ;  // NOLINT(readability-redundant-declaration): POSIX wants it declared
+extern char** environ;  // NOLINT(readability-redundant-declaration): POSIX requires declaring it
 
 namespace mainstay::cli {
 namespace {
@@ -18,8 +18,9 @@ namespace {
 constexpr std::string_view kConcurrencyGroup = "Concurrency commands";
 constexpr int64_t kElectionTtl = 60;
 
-// Runs `on_signal` once at SIGINT or SIGTERM. Must be made before any thread starts, since they
-// inherit the mask.
+// Blocks SIGINT and SIGTERM and, after Start(), calls `on_signal` on a background thread when the
+// first of them arrives. Construct it before starting any other thread, so that all threads inherit
+// the signal mask.
 class SignalWait {
  public:
   SignalWait() {
@@ -39,6 +40,7 @@ class SignalWait {
       }
     });
   }
+  // Returns the signal mask from before the construction, for use in child processes.
   const sigset_t& before() const { return before_; }
 
  private:
@@ -47,7 +49,9 @@ class SignalWait {
   std::jthread thread_;
 };
 
-// Runs a command with the lock's variables; its exit code.
+// Runs `command` with ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment and `mask` as its signal
+// mask, and waits for it. Stores its exit code in `code`. Returns 0, or an errno value if the
+// command could not be started.
 int RunWithLock(const std::vector<std::string>& command,
                const DistributedLock& lock,
                const sigset_t& mask,
@@ -60,7 +64,7 @@ int RunWithLock(const std::vector<std::string>& command,
   const auto pointers = [](const std::vector<std::string>& strings) {
     std::vector<char*> out;
     for (const std::string& s : strings) {
-      out.push_back(const_cast<char*>(s.c_str()));  // posix_spawn does not write to them
+      out.push_back(const_cast<char*>(s.c_str()));  // posix_spawnp() does not modify the strings.
     }
     out.push_back(nullptr);
     return out;
@@ -153,7 +157,8 @@ int Campaign(Invocation& in) {
   return released.ok() ? kExitOk : Fail(kExitError, ErrorText(released));
 }
 
-// The oldest key is the leader. It is printed whenever it or its value changes.
+// Implements `elect --listen`. The leader is the oldest key under the election's prefix. It is
+// printed at the start and whenever the leader or its value changes.
 int Observe(Invocation& in) {
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
@@ -209,21 +214,27 @@ int RunElect(Invocation& in) {
 Command LockCommand() {
   return {.name = "lock",
           .arguments = "<lockname> [exec-command arg1 arg2 ...]",
-          .summary = "Holds a named lock",
+          .summary = "Acquires a named lock, and optionally runs a command while holding it",
           .description =
-              "Holds a named lock until stopped, or while the command runs. The command sees "
-              "ETCD_LOCK_KEY and ETCD_LOCK_REV; its exit code becomes ours.",
+              "Waits for the named lock, and holds it until you interrupt this command.\n\n"
+              "If you give a command, it runs while the lock is held, and the lock is released\n"
+              "when it exits. The command's environment contains ETCD_LOCK_KEY and\n"
+              "ETCD_LOCK_REV, and its exit code becomes the exit code of `lock`.",
           .group = std::string(kConcurrencyGroup),
-          .flags = {{"ttl", 0, FlagType::kInt, "10", "seconds until a dead holder loses the lock"}},
+          .flags = {{"ttl", 0, FlagType::kInt, "10", "TTL of the lock's lease in seconds; the lock of a crashed holder is released after this time"}},
           .run = RunLock};
 }
 
 Command ElectCommand() {
   return {.name = "elect",
           .arguments = "<election-name> [proposal]",
-          .summary = "Takes part in an election, or watches one",
+          .summary = "Campaigns in a leader election, or observes one",
+          .description =
+              "Campaigns in the named election with [proposal] as its value. When it wins, it\n"
+              "prints its key and stays leader until you interrupt it. With --listen, it takes\n"
+              "no proposal and prints each new leader instead.",
           .group = std::string(kConcurrencyGroup),
-          .flags = {{"listen", 'l', FlagType::kBool, "false", "only watch"}},
+          .flags = {{"listen", 'l', FlagType::kBool, "false", "observe the election without campaigning"}},
           .run = RunElect};
 }
 

@@ -7,7 +7,7 @@ namespace {
 
 namespace pb = ::etcdserverpb;
 
-// How often a wait looks whether it was interrupted.
+// How often a waiting method checks whether Interrupt() was called.
 constexpr std::chrono::milliseconds kInterruptPollInterval{100};
 
 }  // namespace

@@ -34,7 +34,8 @@ absl::StatusOr<std::string> FetchPlaintext(const std::string& host_port, const s
   if (::connect(fd, found[0].get(), found[0].length) != 0) {
     return ErrnoStatus("connect " + host_port, errno);
   }
-  // HTTP/1.0, so that the answer ends where the connection does.
+  // Use HTTP/1.0, so that the response is not chunked and ends when the server closes the
+  // connection.
   const std::string request = fmt::format("GET {} HTTP/1.0\r\nHost: {}\r\n\r\n", path, host_port);
   if (::send(fd, request.data(), request.size(), MSG_NOSIGNAL) !=
       static_cast<ssize_t>(request.size())) {
@@ -46,7 +47,7 @@ absl::StatusOr<std::string> FetchPlaintext(const std::string& host_port, const s
   while ((n = ::recv(fd, part, sizeof part, 0)) > 0) {
     response.append(part, static_cast<size_t>(n));
     if (response.size() > kBodyMax) {
-      return ResourceExhausted("answer is too large");
+      return ResourceExhausted("the response is larger than 16 MiB");
     }
   }
   const size_t body = response.find("\r\n\r\n");

@@ -1,3 +1,4 @@
+// Implements the `get`, `put`, `del`, `txn` and `compaction` commands of mainstayctl.
 #include <fmt/format.h>
 
 #include <iostream>
@@ -82,9 +83,10 @@ int RunCompaction(Invocation& in) {
   return kExitOk;
 }
 
-// ---- txn
+// ---- The txn command
 
-// The next line, blanks around it cut; empty ends a section. Every line must end with a newline.
+// Reads the next line of a transaction from stdin and trims its whitespace. An empty `line` ends a
+// section of the transaction. Fails at the end of input, even if only the final newline is missing.
 int ReadLine(std::string& line) {
   std::getline(std::cin, line);
   if (std::cin.eof() || !std::cin) {
@@ -97,7 +99,7 @@ int ReadLine(std::string& line) {
   return kExitOk;
 }
 
-// One "get …", "put …" or "del …" of a transaction.
+// Parses one get, put or del line of a transaction into `op`. Returns an exit code.
 int ParseOperation(const std::string& line, pb::RequestOp& op) {
   const absl::StatusOr<std::vector<std::string>> words = SplitWords(line);
   if (!words.ok()) {
@@ -184,7 +186,7 @@ int RunTxn(Invocation& in) {
 Command GetCommand() {
   return {.name = "get",
           .arguments = "[options] <key> [range_end]",
-          .summary = "Reads a key or a range of keys",
+          .summary = "Reads a key, or the range of keys [key, range_end)",
           .group = std::string(kKvGroup),
           .flags = GetFlags(),
           .run = RunGet};
@@ -193,11 +195,14 @@ Command GetCommand() {
 Command PutCommand() {
   return {.name = "put",
           .arguments = "[options] <key> <value> (<value> can also be given from stdin)",
-          .summary = "Writes a key",
+          .summary = "Sets the value of a key",
           .description =
-              "Writes a key.\n\nA value that starts with '-' would be taken for a flag; put \"--\" "
-              "before it:\n\n  put <key> -- <value>\n\nWithout a value (and without "
-              "--ignore-value) standard input is read to its end:\n\n  cat file | put <key>",
+              "Sets the value of a key, and creates the key if it does not exist.\n\n"
+              "If the value starts with '-', write \"--\" before it so that it is not parsed as a\n"
+              "flag:\n\n"
+              "  put <key> -- <value>\n\n"
+              "If you give neither a value nor --ignore-value, the value is read from stdin:\n\n"
+              "  cat file | put <key>",
           .group = std::string(kKvGroup),
           .flags = PutFlags(),
           .run = RunPut};
@@ -206,7 +211,7 @@ Command PutCommand() {
 Command DeleteCommand() {
   return {.name = "del",
           .arguments = "[options] <key> [range_end]",
-          .summary = "Removes a key or a range of keys [key, range_end)",
+          .summary = "Deletes a key, or the range of keys [key, range_end)",
           .group = std::string(kKvGroup),
           .flags = DeleteFlags(),
           .run = RunDelete};
@@ -218,27 +223,28 @@ Command TxnCommand() {
       .arguments = "[options]",
       .summary = "Runs several requests as one transaction",
       .description =
-          "Reads a transaction from standard input and runs it at once. It has three parts, each "
-          "ended by "
-          "an empty line: comparisons, requests for when all of them hold, requests for when one "
-          "does "
-          "not.\n\n  mod(\"key1\") > \"0\"\n\n  put key1 \"changed\"\n\n  put key1 \"created\"\n  "
-          "get key2"
-          "\n\nA comparison is target(\"key\") OP \"value\" with target version, create, mod, "
-          "value or lease "
-          "(in hexadecimal) and OP =, !=, < or >.",
+              "Reads a transaction from stdin and runs it atomically. The input has three\n"
+              "sections, and each ends with an empty line: the comparisons, the requests to run\n"
+              "if all comparisons are true, and the requests to run otherwise. For example:\n\n"
+              "  mod(\"key1\") > \"0\"\n\n"
+              "  put key1 \"changed\"\n\n"
+              "  put key1 \"created\"\n"
+              "  get key2\n\n"
+              "A comparison has the form TARGET(\"key\") OP \"value\". TARGET is version, create,\n"
+              "mod, value or lease, and OP is =, !=, < or >. Lease IDs are hexadecimal. A\n"
+              "request is a get, put or del command with its flags.",
       .group = std::string(kKvGroup),
-      .flags = {{"interactive", 'i', FlagType::kBool, "false", "print what is to be typed next"}},
+      .flags = {{"interactive", 'i', FlagType::kBool, "false", "print a prompt before each section of the transaction"}},
       .run = RunTxn};
 }
 
 Command CompactionCommand() {
   return {.name = "compaction",
           .arguments = "[options] <revision>",
-          .summary = "Forgets the history before a revision",
+          .summary = "Discards the key-value history before a revision",
           .group = std::string(kKvGroup),
           .flags = {{"physical", 0, FlagType::kBool, "false",
-                     "wait until the old versions are really gone"}},
+                     "wait until the old revisions have been removed from storage"}},
           .run = RunCompaction};
 }
 

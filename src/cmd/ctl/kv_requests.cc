@@ -23,7 +23,8 @@ constexpr std::string_view kTooManyForRange =
     "too many arguments, only accept one argument when `--prefix` or `--from-key` is set";
 const std::string kOpenEnd(1, '\0');
 
-// Key and range end for --prefix and --from-key; an empty key is then the whole key space.
+// Sets the key and range end of `request` from the arguments, --prefix and --from-key. With either
+// flag, an empty key selects all keys.
 template <class Request>
 void SetRange(const FlagSet& flags, const std::vector<std::string>& args, Request& request) {
   const bool prefix = flags.Bool("prefix");
@@ -63,8 +64,8 @@ int SetSort(const FlagSet& flags, pb::RangeRequest& request) {
   } else if (!target.empty() && target != "KEY") {
     return Fail(kExitBadFeature, fmt::format("bad sort target {}", flags.String("sort-by")));
   }
-  // Ascending by key is the server's own order; Go's client does not ask for it, which keeps the
-  // cheap path.
+  // The server returns keys in ascending order anyway. Like etcd's Go client, do not request that
+  // order, so that the server does not sort.
   if (request.sort_target() == pb::RangeRequest::KEY &&
       request.sort_order() == pb::RangeRequest::ASCEND) {
     request.set_sort_order(pb::RangeRequest::NONE);
@@ -99,41 +100,41 @@ int SetRevisionFilters(const FlagSet& flags, pb::RangeRequest& request) {
 const std::vector<FlagSpec>& GetFlags() {
   using enum FlagType;
   static const auto& flags = *new std::vector<FlagSpec>{
-      {"consistency", 0, kString, "l", "l: linearizable, s: serializable (may be stale)"},
-      {"order", 0, kString, "", "ASCEND or DESCEND"},
-      {"sort-by", 0, kString, "", "CREATE, KEY, MODIFY, VALUE or VERSION"},
-      {"limit", 0, kInt, "0", "at most so many results"},
-      {"prefix", 0, kBool, "false", "all keys that start with the key"},
-      {"from-key", 0, kBool, "false", "all keys from the key on, in byte order"},
-      {"rev", 0, kInt, "0", "read as of this revision"},
-      {"keys-only", 0, kBool, "false", "leave the values out"},
-      {"count-only", 0, kBool, "false", "only count the keys"},
-      {"print-value-only", 0, kBool, "false", "print values without keys (simple format)"},
-      {"min-create-rev", 0, kInt, "0", "lowest create revision"},
-      {"max-create-rev", 0, kInt, "0", "highest create revision"},
-      {"min-mod-rev", 0, kInt, "0", "lowest modification revision"},
-      {"max-mod-rev", 0, kInt, "0", "highest modification revision"},
-      {"stream", 0, kBool, "false", "receive the answer in chunks (RangeStream)"}};
+      {"consistency", 0, kString, "l", "l for a linearizable read, or s for a serializable read, which may be stale"},
+      {"order", 0, kString, "", "sort order of the results: ASCEND or DESCEND"},
+      {"sort-by", 0, kString, "", "field to sort the results by: CREATE, KEY, MODIFY, VALUE or VERSION"},
+      {"limit", 0, kInt, "0", "maximum number of keys to return (0 means no limit)"},
+      {"prefix", 0, kBool, "false", "read all keys that start with <key>"},
+      {"from-key", 0, kBool, "false", "read all keys that are greater than or equal to <key> in byte order"},
+      {"rev", 0, kInt, "0", "read the keys as they were at this revision (0 means the current revision)"},
+      {"keys-only", 0, kBool, "false", "return the keys without their values"},
+      {"count-only", 0, kBool, "false", "return only the number of keys (requires -w fields)"},
+      {"print-value-only", 0, kBool, "false", "print values without their keys (requires -w simple)"},
+      {"min-create-rev", 0, kInt, "0", "return only keys that were created at or after this revision"},
+      {"max-create-rev", 0, kInt, "0", "return only keys that were created at or before this revision"},
+      {"min-mod-rev", 0, kInt, "0", "return only keys that were last modified at or after this revision"},
+      {"max-mod-rev", 0, kInt, "0", "return only keys that were last modified at or before this revision"},
+      {"stream", 0, kBool, "false", "receive the response in chunks, using the RangeStream RPC"}};
   return flags;
 }
 
 const std::vector<FlagSpec>& PutFlags() {
   using enum FlagType;
   static const auto& flags = *new std::vector<FlagSpec>{
-      {"lease", 0, kString, "0", "lease to attach the key to, in hexadecimal"},
-      {"prev-kv", 0, kBool, "false", "also print the key as it was before"},
-      {"ignore-value", 0, kBool, "false", "keep the key's value"},
-      {"ignore-lease", 0, kBool, "false", "keep the key's lease"}};
+      {"lease", 0, kString, "0", "hexadecimal ID of the lease to attach the key to"},
+      {"prev-kv", 0, kBool, "false", "also print the previous key-value, if the key existed"},
+      {"ignore-value", 0, kBool, "false", "keep the key's current value; the key must exist"},
+      {"ignore-lease", 0, kBool, "false", "keep the key's current lease; the key must exist"}};
   return flags;
 }
 
 const std::vector<FlagSpec>& DeleteFlags() {
   using enum FlagType;
   static const auto& flags = *new std::vector<FlagSpec>{
-      {"prefix", 0, kBool, "false", "all keys that start with the key"},
-      {"prev-kv", 0, kBool, "false", "also print what was deleted"},
-      {"from-key", 0, kBool, "false", "all keys from the key on, in byte order"},
-      {"range", 0, kBool, "false", "delete a range without waiting"}};
+      {"prefix", 0, kBool, "false", "delete all keys that start with <key>"},
+      {"prev-kv", 0, kBool, "false", "also print the deleted keys and values"},
+      {"from-key", 0, kBool, "false", "delete all keys that are greater than or equal to <key> in byte order"},
+      {"range", 0, kBool, "false", "confirm the deletion of [key, range_end), which skips the warning and its two-second delay"}};
   return flags;
 }
 
@@ -230,7 +231,7 @@ int MakeDelete(const FlagSet& flags,
           "within next 2 seconds to cancel. You can provide `--range` flag to avoid the "
           "delay.\n",
           GoQuote(args[0]), GoQuote(args[1])));
-      std::this_thread::sleep_for(std::chrono::seconds(2));  // the promised pause
+      std::this_thread::sleep_for(std::chrono::seconds(2));  // Give the user time to cancel.
     }
   }
   SetRange(flags, args, request);

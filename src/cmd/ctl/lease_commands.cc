@@ -1,3 +1,4 @@
+// Implements the `lease` commands of mainstayctl.
 #include <fmt/format.h>
 
 #include "base/common/go_text.h"
@@ -101,24 +102,24 @@ int RunKeepAlive(Invocation& in) {
 
 Command LeaseCommand() {
   Command grant{
-      .name = "grant", .arguments = "<ttl>", .summary = "Creates a lease", .run = RunGrant};
+      .name = "grant", .arguments = "<ttl>", .summary = "Creates a lease with a TTL in seconds", .run = RunGrant};
   Command revoke{.name = "revoke",
                  .arguments = "<leaseID>",
-                 .summary = "Ends a lease and deletes its keys",
+                 .summary = "Revokes a lease and deletes the keys attached to it",
                  .run = RunRevoke};
   Command ttl{.name = "timetolive",
               .arguments = "<leaseID> [options]",
-              .summary = "Shows how long a lease still lives",
-              .flags = {{"keys", 0, FlagType::kBool, "false", "also list the lease's keys"}},
+              .summary = "Shows the granted and remaining TTL of a lease",
+              .flags = {{"keys", 0, FlagType::kBool, "false", "also list the keys attached to the lease"}},
               .run = RunTimeToLive};
   Command list{.name = "list", .summary = "Lists all leases", .run = RunLeaseList};
   Command keep{.name = "keep-alive",
                .arguments = "[options] <leaseID>",
-               .summary = "Renews a lease until stopped",
-               .flags = {{"once", 0, FlagType::kBool, "false", "renew once and end"}},
+               .summary = "Keeps renewing a lease until interrupted",
+               .flags = {{"once", 0, FlagType::kBool, "false", "renew the lease once and exit"}},
                .run = RunKeepAlive};
   return {.name = "lease",
-          .summary = "Lease related commands",
+          .summary = "Commands that manage leases",
           .group = "Key-value commands",
           .subcommands = {grant, revoke, ttl, list, keep}};
 }

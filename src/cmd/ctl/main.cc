@@ -1,4 +1,5 @@
-// mainstayctl. Under the name etcdctl (a link) it calls itself that.
+// The entry point of mainstayctl. When the binary is invoked through a link named etcdctl, it uses
+// that name in its output.
 #include <openssl/crypto.h>
 
 #include <csignal>
@@ -10,9 +11,11 @@
 #include "cmd/session/diagnosis.h"
 
 int main(int argc, char** argv) {
-  // A server that goes away is an error to report, not a silent death.
+  // Ignore SIGPIPE, so that a connection closed by the server is reported as an error instead of
+  // killing the process.
   std::signal(SIGPIPE, SIG_IGN);
-  // gRPC's threads may still be in a handshake when main() returns.
+  // Disable OpenSSL's cleanup at exit, because gRPC's threads may still be in a TLS handshake when
+  // main() returns.
   OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr);
   std::string_view name = argc > 0 ? argv[0] : "mainstayctl";
   name = name.substr(name.rfind('/') + 1);

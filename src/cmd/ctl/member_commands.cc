@@ -1,3 +1,4 @@
+// Implements the `member` commands of mainstayctl.
 #include <fmt/format.h>
 
 #include "absl/strings/match.h"
@@ -21,7 +22,8 @@ int RunMemberList(Invocation& in) {
                        : Fail(kExitError, ErrorText(response.status()));
 }
 
-// The variables the new member is to be started with.
+// Returns the ETCD_* environment variables with which the added member must be started, as `member
+// add` prints them.
 std::string StartVariables(const std::string& name,
                            const std::string& peer_urls,
                            const pb::MemberAddResponse& response) {
@@ -84,6 +86,8 @@ int ParseMember(const Invocation& in, uint64_t& id) {
                     fmt::format("bad member ID arg ({}), expecting ID in Hex", parsed.error));
 }
 
+// Prints the response to a change of member `id`, or its error, and returns the exit code. `done`
+// describes the change, such as "removed from".
 template <class Response>
 int PrintMemberChange(const Session& session,
            uint64_t id,
@@ -130,11 +134,11 @@ int RunPromote(Invocation& in) {
 
 Command MemberCommand() {
   const FlagSpec urls{"peer-urls", 0, FlagType::kString, "",
-                      "the member's peer URLs, separated by commas"};
+                      "comma-separated peer URLs of the member (required)"};
   Command add{.name = "add",
               .arguments = "<memberName> [options]",
               .summary = "Adds a member to the cluster",
-              .flags = {urls, {"learner", 0, FlagType::kBool, "false", "add it without a vote"}},
+              .flags = {urls, {"learner", 0, FlagType::kBool, "false", "add the member as a learner, which does not vote until it is promoted"}},
               .run = RunAdd};
   Command remove{.name = "remove",
                  .arguments = "<memberID>",
@@ -146,19 +150,20 @@ Command MemberCommand() {
                  .flags = {urls},
                  .run = RunUpdate};
   Command list{.name = "list",
-               .summary = "Lists the members",
+               .summary = "Lists the members of the cluster",
                .description =
-                   "Lists the members. In the simple format: id, status, name, peer URLs, client "
-                   "URLs, is learner.",
+              "Lists the members of the cluster. The simple output format prints these\n"
+              "comma-separated fields: member ID, status, name, peer URLs, client URLs, and is\n"
+              "learner.",
                .flags = {{"consistency", 0, FlagType::kString, "l",
-                          "l: linearizable, s: serializable (may be stale)"}},
+                          "l for a linearizable read, or s for a serializable read, which may be stale"}},
                .run = RunMemberList};
   Command promote{.name = "promote",
                   .arguments = "<memberID>",
-                  .summary = "Gives a learner its vote",
+                  .summary = "Promotes a learner to a voting member",
                   .run = RunPromote};
   return {.name = "member",
-          .summary = "Membership related commands",
+          .summary = "Commands that manage the cluster's membership",
           .group = "Cluster maintenance commands",
           .subcommands = {add, remove, update, list, promote}};
 }

@@ -1,13 +1,22 @@
-// migrate moves a running cluster into a new Mainstay cluster (docs/migration.md).
+// Implements `mainstayctl migrate`, which copies a running cluster (the source) into a new Mainstay
+// cluster and then hands over to the new cluster. See docs/migration/live.md.
 //
-// The two never take writes at the same time, because of this order:
-//   1. Session n raises an alarm at the source, whose member id is the new cluster's tag and n.
-//   2. Under that alarm it copies the rest and seals the copy. Only a sealed copy can be opened.
-//   3. The alarm of session n is taken back only if n has certainly not sealed, or after a later
-//      session has begun. The new cluster then refuses every step of n.
+// The command changes the new cluster by sending it steps (migrationpb::StepRequest). Each attempt
+// starts a numbered session there, and the new cluster rejects the steps of earlier sessions. The
+// source is "closed" while a CORRUPT alarm blocks its writes. The copy is "sealed" when it is
+// complete and accepts no more changes. The new cluster is "opened" when it starts to serve
+// clients.
 //
-// Until the users are copied, any client that can connect may send steps to the new cluster. So a
-// run trusts only what it wrote under its own session key, and verifies or replaces all else.
+// The two clusters never accept writes at the same time, because the handover follows these rules:
+// 1. Session n closes the source. The alarm's member ID encodes the new cluster's tag and n.
+// 2. While the source is closed, session n copies the remaining changes and seals the copy. Only a
+//    sealed copy can be opened.
+// 3. The alarm of session n is cleared only if n certainly has not sealed the copy, or after a
+//    later session has begun. In the second case the new cluster rejects every step of n.
+//
+// Until the users have been copied, any client that can connect may send steps to the new cluster.
+// Each run of the command therefore trusts only the data that it wrote with its own random session
+// key, and verifies or replaces all other data.
 #include <openssl/rand.h>
 #include <spawn.h>
 #include <sys/wait.h>
@@ -49,6 +58,8 @@ constexpr int kRehearsalsMax = 20;
 constexpr int kPausesMax = 3;
 constexpr int kSessionBits = 32;
 
+// Returns the member ID under which the current session raises its alarm on the source. The high 32
+// bits are the tag that identifies the new cluster, and the low 32 bits are the session number.
 uint64_t AlarmIdOf(const migrationpb::State& state) {
   return uint64_t{state.tag()} << kSessionBits | state.session();
 }
@@ -74,12 +85,14 @@ Status WithContext(std::string_view context, const Status& status) {
   return {status.code(), fmt::format("{}: {}", context, Message(status))};
 }
 
-// While it exists, Ctrl-C or a lost terminal does not end the process and leave the source closed.
+// Ignores SIGINT, SIGTERM and SIGHUP during its lifetime, so that Ctrl-C or a lost terminal cannot
+// kill the process while writes to the source are blocked.
 class IgnoredSignals {
  public:
   IgnoredSignals() {
     for (auto& [number, before] : handlers_) {
-      before = std::signal(number, [](int) {});  // A child would inherit SIG_IGN.
+      // Use an empty handler, because a child process would inherit SIG_IGN.
+      before = std::signal(number, [](int) {});
     }
   }
   ~IgnoredSignals() {
@@ -95,13 +108,16 @@ class IgnoredSignals {
       {SIGINT, nullptr}, {SIGTERM, nullptr}, {SIGHUP, nullptr}};
 };
 
-// ResourceExhausted if it took too long; what it has begun elsewhere may then still happen.
+// Runs the --stop-source shell command and waits for it. Returns FailedPrecondition if the command
+// fails. Returns ResourceExhausted if it times out, in which case the source may still be stopped
+// later by work that the command has started.
 Status RunStopCommand(std::string command) {
   std::string shell = "/bin/sh";
   std::string flag = "-c";
   char* const argv[] = {shell.data(), flag.data(), command.data(), nullptr};
   pid_t child = 0;
-  // In a group of its own, Ctrl-C does not reach it, and the timeout reaches all its parts.
+  // Run the command in its own process group, so that Ctrl-C does not reach it and a timeout can
+  // kill all of its processes.
   posix_spawnattr_t attributes;
   ::posix_spawnattr_init(&attributes);
   ::posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETPGROUP);
@@ -116,21 +132,23 @@ Status RunStopCommand(std::string command) {
   while ((ended = ::waitpid(child, &how, WNOHANG)) == 0) {
     if (SystemClock().Now() > end) {
       ::kill(-child, SIGKILL);
-      return ResourceExhausted("--stop-source did not end within a minute");
+      return ResourceExhausted("the --stop-source command did not finish within a minute");
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
   }
   if (ended < 0) {
     return ErrnoStatus("--stop-source", errno);
   }
-  return how == 0 ? absl::OkStatus() : FailedPrecondition("--stop-source has failed");
+  return how == 0 ? absl::OkStatus() : FailedPrecondition("the --stop-source command failed");
 }
 
+// One run of the `migrate` command.
 class LiveMigration {
  public:
   LiveMigration(const FlagSet& flags, client::Options from, client::Options to, CallBudget budget)
       : flags_(flags), from_(std::move(from)), to_(std::move(to)), budget_(budget) {}
 
+  // Attempts the migration, retries after temporary failures, and returns the exit code.
   int Run() {
     Status status = Attempt();
     while (IsWorthRetrying(status) && failures_++ < flags_.Uint("retries")) {
@@ -139,7 +157,7 @@ class LiveMigration {
       }
       display_.PrintLine(fmt::format("trying again: {}", Message(status)));
       std::this_thread::sleep_for(kMigrateRetryPause);
-      // The member that was in use may be the one that has failed.
+      // Switch to the next endpoint of each cluster, in case the current member has failed.
       for (std::vector<std::string>* endpoints : {&from_.endpoints, &to_.endpoints}) {
         std::rotate(endpoints->begin(), endpoints->begin() + 1, endpoints->end());
       }
@@ -155,12 +173,12 @@ class LiveMigration {
     return Fail(kExitError,
                 fmt::format("{}{}", Message(status),
                             may_be_closed_
-                                ? "\nThe source may be closed for writes. Run this command again "
-                                  "to finish the hand-over, or with --abort to take it back."
+                                ? "\nThe source may be closed for writes. Run this command again to finish the handover, or add --abort to reopen the source."
                                 : ""));
   }
 
  private:
+  // Makes one attempt at the migration, continuing from the phase that the new cluster is in.
   Status Attempt() {
     MS_RETURN_IF_ERROR(ConnectTarget());
     if (own_session_ != 0 && state_.session() > own_session_) {
@@ -180,7 +198,7 @@ class LiveMigration {
     if (flags_.Bool("abort")) {
       MS_RETURN_IF_ERROR(BeginSession(StepRequest::UNSEAL));
       display_.PrintLine(
-          "the source has no alarm of this migration, and the new cluster serves no client");
+          "the migration is aborted: the source has no alarm of this migration, and the new cluster serves no clients");
       return absl::OkStatus();
     }
     MS_RETURN_IF_ERROR(BeginSession(StepRequest::BEGIN));
@@ -197,9 +215,10 @@ class LiveMigration {
     return flags_.Bool("follow") ? Follow(copy) : HandOver(copy, hash_is_quick);
   }
 
-  // ---- connections
+  // ---- Connections
 
-  // When it returns, that member has applied all steps so far.
+  // Connects to one member of the new cluster and reads its migration state into `state`. When this
+  // returns, the member has applied all previous steps.
   StatusOr<client::MigrationClient> ConnectMember(const std::string& endpoint,
                                                   migrationpb::State* state) {
     client::Options one = to_;
@@ -230,7 +249,8 @@ class LiveMigration {
     return absl::OkStatus();
   }
 
-  // Takes the first member that answers.
+  // Connects to the first member of the source that responds, and moves its endpoint to the front
+  // of `from_`.
   Status ConnectSource() {
     for (size_t tried = 1;; ++tried) {
       const client::Options one = WithFirstEndpoint(from_);
@@ -246,13 +266,15 @@ class LiveMigration {
     }
   }
 
-  // ---- sessions and alarms
+  // ---- Sessions and alarms
 
+  // Sends a step of the current session to the new cluster, and updates `state_` from the response.
   Status Step(StepRequest::Action action, StepRequest step = {}) {
     step.set_action(action);
     step.set_session(state_.session());
     step.set_session_key(session_key_);
-    // While the source is closed, a member that hangs is soon given up for the next.
+    // SEAL and OPEN are sent while writes to the source are blocked. Use a short timeout for them,
+    // so that a hung member is quickly replaced by the next one.
     const bool urgent = action == StepRequest::SEAL || action == StepRequest::OPEN;
     const client::CallOptions call =
         urgent ? client::CallOptions{flags_.Duration("max-pause")} : budget_.Next();
@@ -264,10 +286,11 @@ class LiveMigration {
     return state.session_key_hash() == Hex(Sha256Of(session_key_));
   }
 
-  // An older member ignores session keys, and would apply the steps of other clients.
+  // Fails if the member runs an older Mainstay version that ignores session keys. Such a member
+  // would apply steps from other clients.
   Status CheckKnowsSessionKey(const std::string& endpoint, const migrationpb::State& state) const {
     if (state.session() != own_session_ || HasOwnKey(state)) {
-      return absl::OkStatus();  // If another command has taken over, the next step shows that.
+      return absl::OkStatus();  // If another `migrate` has taken over, the next step will fail.
     }
     return FailedPrecondition(endpoint +
                               " runs an older version of Mainstay than this command; upgrade all "
@@ -278,13 +301,16 @@ class LiveMigration {
     return alarm.alarm() == pb::CORRUPT && alarm.memberid() >> kSessionBits == state_.tag();
   }
 
+  // Starts a new session with a BEGIN or UNSEAL step, and then clears the alarms that earlier
+  // sessions have left on the source.
   Status BeginSession(StepRequest::Action action) {
     StepRequest step;
     step.set_source_cluster_id(source_->cluster_id());
     own_session_ = state_.session() + 1;
     const std::pair before(state_.session(), state_.phase());
     if (const Status begun = Step(action, step); !begun.ok()) {
-      // A step of an interrupted attempt may have arrived after the state was read.
+      // A delayed step from an interrupted attempt may have changed the state after we read it. In
+      // that case, return Aborted so that the attempt is retried.
       const bool overtaken = absl::IsFailedPrecondition(begun) && Step(StepRequest::GET).ok() &&
                              std::pair(state_.session(), state_.phase()) != before;
       return overtaken ? absl::AbortedError(begun.message()) : begun;
@@ -294,7 +320,7 @@ class LiveMigration {
       if (IsOwnAlarm(alarm) && alarm.memberid() < AlarmIdOf(state_)) {
         may_be_closed_ = true;
         MS_RETURN_IF_ERROR(source_->Disarm(alarm.memberid()));
-        display_.PrintLine("took back the alarm of an unfinished hand-over");
+        display_.PrintLine("cleared the alarm of an unfinished handover");
       }
     }
     may_be_closed_ = source_stopped_ = false;
@@ -303,8 +329,9 @@ class LiveMigration {
     return absl::OkStatus();
   }
 
-  // Another CORRUPT alarm may be that of a migration to a third cluster. In etcd 3.4 and 3.5, the
-  // end of a NOSPACE alarm also ends the effect of ours.
+  // Fails if the source has an alarm that this migration did not raise. Another CORRUPT alarm may
+  // belong to a migration to a third cluster. A NOSPACE alarm is unsafe too, because in etcd 3.4
+  // and 3.5, clearing it also stops our CORRUPT alarm from blocking writes.
   Status CheckNoOtherAlarm() {
     MS_ASSIGN_OR_RETURN(const std::vector<pb::AlarmMember> alarms, source_->Alarms());
     for (const pb::AlarmMember& alarm : alarms) {
@@ -317,13 +344,14 @@ class LiveMigration {
     return absl::OkStatus();
   }
 
-  // ---- hashes
+  // ---- Hash comparison
 
-  // Returns the source's hash, once the copy has its revision and its compaction.
+  // Returns the source's current hash, after bringing the copy up to the revision and compaction
+  // that the hash covers.
   StatusOr<pb::HashKVResponse> HashSource(ClusterCopy& copy) {
     MS_ASSIGN_OR_RETURN(pb::HashKVResponse hash,
                         source_->client().HashKv(0, budget_.Next(source_->hash_time())));
-    if (hash.hash_revision() == 0) {  // before etcd 3.6
+    if (hash.hash_revision() == 0) {  // etcd before 3.6 does not set hash_revision.
       hash.set_hash_revision(hash.header().revision());
     }
     MS_RETURN_IF_ERROR(copy.CatchUpTo(hash.hash_revision()));
@@ -350,8 +378,9 @@ class LiveMigration {
                     found.hash()));
   }
 
-  // Returns the revision. While no key is alive, etcd's hash depends on how far its compaction has
-  // come, so a difference counts only if it lasts.
+  // Compares the source's hash with that of every member of the new cluster, and returns the
+  // revision that was compared. A mismatch is retried a few times, because the hash of an etcd with
+  // no live keys depends on the progress of its compaction.
   StatusOr<int64_t> CompareAllMembers(ClusterCopy& copy) {
     for (int attempt = 1;; ++attempt) {
       MS_ASSIGN_OR_RETURN(const pb::HashKVResponse expected, HashSource(copy));
@@ -370,8 +399,9 @@ class LiveMigration {
     }
   }
 
-  // ---- following and the hand-over
+  // ---- Following the source, and the handover
 
+  // Implements --follow. It keeps copying the source's changes, and returns only on an error.
   Status Follow(ClusterCopy& copy) {
     while (true) {
       MS_RETURN_IF_ERROR(copy.SyncAll());
@@ -385,7 +415,8 @@ class LiveMigration {
     }
   }
 
-  // Does the work of the pause while the source is open, until that is quick.
+  // Repeats the final synchronization while the source still accepts writes, until one round takes
+  // less than a third of --max-pause. This keeps the write pause of the handover short.
   Status Rehearse(ClusterCopy& copy) {
     for (int round = 0; round < kRehearsalsMax; ++round) {
       const MonoTime began = SystemClock().Now();
@@ -396,9 +427,11 @@ class LiveMigration {
       }
     }
     return FailedPrecondition(
-        "the copy does not come close enough for a hand-over within --max-pause");
+        "the copy does not come close enough to the source for a handover within --max-pause; reduce the load, or raise --max-pause");
   }
 
+  // Blocks writes to the source and copies the remaining changes. If `with_hash` is true, it also
+  // compares the hashes once more.
   Status CloseAndCopyRest(ClusterCopy& copy, bool with_hash) {
     MS_RETURN_IF_ERROR(source_->Close(AlarmIdOf(state_)));
     MS_RETURN_IF_ERROR(CheckNoOtherAlarm());
@@ -408,20 +441,25 @@ class LiveMigration {
     }
     MS_ASSIGN_OR_RETURN(const pb::HashKVResponse expected, HashSource(copy));
     const Status compared = CompareMember(*target_, to_.endpoints.front(), expected);
-    // The next attempt looks into a difference while the source is open.
+    // Treat a mismatch as retryable. The next attempt compares the hashes again while the source
+    // accepts writes.
     return absl::IsDataLoss(compared) ? absl::AbortedError(compared.message()) : compared;
   }
 
-  // If this fails, the next session does it, or the last error says that the source may be closed.
+  // Clears this session's alarm, so that the source accepts writes again. The session must not have
+  // sealed the copy. If this fails, the next session clears the alarm, or the final error message
+  // warns that the source may still be closed.
   void DisarmUnsealed() {
     const auto disarm = [this] { return source_->Disarm(AlarmIdOf(state_)).ok(); };
     may_be_closed_ = !disarm() && !(ConnectSource().ok() && disarm());
   }
 
+  // Performs the handover: blocks writes to the source, copies the rest, seals the copy, and opens
+  // the new cluster to clients.
   Status HandOver(ClusterCopy& copy, bool with_hash) {
     if (pauses_ == kPausesMax) {
       return FailedPrecondition(
-          "three hand-overs were taken back; try it with less load, or a longer --max-pause");
+          "the handover was canceled three times; reduce the load, or raise --max-pause");
     }
     MS_RETURN_IF_ERROR(Rehearse(copy));
     display_.PrintLine("closing the source for writes");
@@ -434,25 +472,28 @@ class LiveMigration {
     budget_.end = kNever;
     if (!copied.ok()) {
       DisarmUnsealed();
-      return WithContext("the hand-over failed", copied);
+      return WithContext("the handover failed", copied);
     }
     StepRequest seal;
     seal.set_revision(copy.state().revision());
     const Status sealed = Step(StepRequest::SEAL, seal);
-    if (absl::IsFailedPrecondition(sealed)) {  // It was refused, so it can never take effect.
+    // A rejected seal can never take effect, so it is safe to reopen the source.
+    if (absl::IsFailedPrecondition(sealed)) {
       DisarmUnsealed();
     }
     MS_RETURN_IF_ERROR(sealed);
     MS_RETURN_IF_ERROR(StopSourceAndOpen());
     if (copy.leases_unchecked() > 0) {
       display_.PrintLine(
-          fmt::format("the pause was too short to look at {} leases without keys again; one that "
-                      "was just granted again under its id keeps its earlier TTL",
+          fmt::format("the pause was too short to recheck {} leases without keys; a lease that was just revoked and granted again with the same ID keeps its earlier TTL",
                       copy.leases_unchecked()));
     }
     return absl::OkStatus();
   }
 
+  // Runs --stop-source, if given, and then opens the sealed new cluster to clients. If that command
+  // fails, the copy is unsealed and the source is reopened. If it times out, the source stays
+  // closed.
   Status StopSourceAndOpen() {
     if (!ignored_) {
       ignored_.emplace();
@@ -474,6 +515,7 @@ class LiveMigration {
     return ReportDone();
   }
 
+  // Returns true if the source is still at the copy's revision and has only this session's alarm.
   StatusOr<bool> SourceIsStillClosed() {
     MS_ASSIGN_OR_RETURN(const std::vector<pb::AlarmMember> alarms, source_->Alarms());
     MS_ASSIGN_OR_RETURN(const int64_t head, source_->Head());
@@ -481,7 +523,8 @@ class LiveMigration {
            alarms[0].memberid() == AlarmIdOf(state_);
   }
 
-  // Compares the sealed copy with the closed source: keys, history, users, roles and leases.
+  // Returns true if the sealed copy has the same keys, history, users, roles and leases as the
+  // source. The comparison is skipped if this run has itself written or verified the copy.
   StatusOr<bool> SealedCopyEqualsSource() {
     if (copy_is_trusted_) {
       return true;
@@ -495,6 +538,8 @@ class LiveMigration {
     return found == expected;
   }
 
+  // Continues a handover that was interrupted after the copy was sealed. It opens the new cluster
+  // if the copy still matches the source. Otherwise it unseals the copy and returns Aborted.
   Status ResumeSealed() {
     if (source_stopped_) {
       return StopSourceAndOpen();
@@ -504,8 +549,7 @@ class LiveMigration {
       return flags_.Bool("source-is-gone")
                  ? StopSourceAndOpen()
                  : FailedPrecondition(
-                       "the copy is sealed, but the source does not answer; if it is stopped for "
-                       "good and its alarm was never disarmed, add --source-is-gone");
+                       "the copy is sealed, but the source does not respond; if the source is permanently stopped and its alarm was never disarmed, add --source-is-gone");
     }
     MS_RETURN_IF_ERROR(reached);
     MS_ASSIGN_OR_RETURN(const bool closed, SourceIsStillClosed());
@@ -513,7 +557,8 @@ class LiveMigration {
                         source_->HasAuthState(state_.auth_revision(), state_.auth_enabled()));
     MS_ASSIGN_OR_RETURN(const bool equal,
                         closed&& same_users ? SealedCopyEqualsSource() : StatusOr<bool>(false));
-    // The comparison may take minutes, in which somebody may have disarmed the alarm.
+    // Check the alarm again, because someone may have disarmed it during the comparison, which can
+    // take minutes.
     MS_ASSIGN_OR_RETURN(const bool still_closed, SourceIsStillClosed());
     if (equal && still_closed) {
       return StopSourceAndOpen();
@@ -522,13 +567,13 @@ class LiveMigration {
     return absl::AbortedError("the sealed copy differs from the source");
   }
 
-  // The new cluster may be left from a rehearsal, so its word alone does not count.
+  // Handles a new cluster that reports a finished handover. That handover may have been a trial
+  // run, so this also checks that the source is still closed, if it can be reached.
   Status ResumeDone() {
     may_be_closed_ = false;
     if (flags_.Bool("abort") || flags_.Bool("follow")) {
       return FailedPrecondition(
-          "the hand-over is done, and the source is out of date; docs/migration.md has the way "
-          "back");
+          "the handover is done, and the source is out of date; to return to etcd, see docs/migration/rollback.md");
     }
     if (source_stopped_) {
       return ReportDone();
@@ -536,8 +581,7 @@ class LiveMigration {
     const Status reached = ConnectSource();
     if (IsWorthRetrying(reached)) {
       display_.PrintLine(
-          fmt::format("cluster {:x} was handed over at revision {} before; --from does not answer, "
-                      "and was not checked",
+          fmt::format("cluster {:x} was already handed over at revision {}; --from does not respond, and was not checked",
                       state_.source_cluster_id(), state_.revision()));
       return absl::OkStatus();
     }
@@ -545,8 +589,7 @@ class LiveMigration {
     MS_ASSIGN_OR_RETURN(const bool closed, SourceIsStillClosed());
     if (!closed) {
       return FailedPrecondition(
-          "the new cluster serves since an earlier hand-over, but this source is not closed by it; "
-          "stop one of them");
+          "the new cluster has been serving clients since an earlier handover, but this source is not closed by it; stop one of the two clusters");
     }
     if (!flags_.String("stop-source").empty()) {
       MS_RETURN_IF_ERROR(RunStopCommand(flags_.String("stop-source")));
@@ -564,29 +607,32 @@ class LiveMigration {
     display_.PrintLine(line);
     if (flags_.String("stop-source").empty()) {
       display_.PrintLine(
-          "stop the old cluster now: until then its clients get old data and failed writes. Never "
-          "disarm its alarm");
+          "stop the old cluster now; until then, its clients read stale data and their writes fail. Never disarm its alarm");
     }
     return absl::OkStatus();
   }
 
   const FlagSet& flags_;
-  client::Options from_, to_;  // The first endpoint of each is in use.
+  // Options for the source and the new cluster. The first endpoint of each is the one in use.
+  client::Options from_, to_;
   CallBudget budget_;
   MigrationDisplay display_;
   std::optional<MigrationSource> source_;
   std::optional<client::MigrationClient> target_;
-  migrationpb::State state_;  // without the steps of a ClusterCopy
-  uint32_t own_session_ = 0;  // the last one that this run has asked for
+  // The new cluster's migration state as last read by this class. It does not reflect later steps
+  // that ClusterCopy has sent.
+  migrationpb::State state_;
+  uint32_t own_session_ = 0;  // Number of the last session that this run has requested.
   const std::string session_key_ = NewSessionKey();
-  // This run has written or verified all that the new cluster holds.
+  // True if this run has written or verified all data in the new cluster.
   bool copy_is_trusted_ = false;
-  uint64_t failures_ = 0;
-  int pauses_ = 0;
-  std::optional<MonoTime> closed_at_;
+  uint64_t failures_ = 0;  // Failed attempts since the copy last made progress.
+  int pauses_ = 0;  // Number of times that this run has closed the source.
+  std::optional<MonoTime> closed_at_;  // When this run closed the source.
   std::optional<IgnoredSignals> ignored_;
+  // True if an alarm of this migration may be blocking writes to the source.
   bool may_be_closed_ = false;
-  bool source_stopped_ = false;
+  bool source_stopped_ = false;  // True once --stop-source has succeeded.
 };
 
 int RunLiveMigrate(Invocation& in) {
@@ -610,8 +656,10 @@ int RunLiveMigrate(Invocation& in) {
   client::Options to = session.options();
   from.endpoints = flags.Strings("from");
   to.endpoints = flags.Strings("to");
-  to.on_no_response = nullptr;    // The diagnosis needs calls that a migration URL does not serve.
-  to.send_bytes_max = INT32_MAX;  // The member has the limit.
+  // Print no hints for the new cluster, because its migration URLs do not serve the calls that the
+  // diagnosis makes.
+  to.on_no_response = nullptr;
+  to.send_bytes_max = INT32_MAX;  // Leave it to the server to enforce its request size limit.
   for (const auto& [name, file] :
        {std::pair("dest-cert", &to.tls.cert_file), std::pair("dest-key", &to.tls.key_file),
         std::pair("dest-cacert", &to.tls.ca_file)}) {
@@ -631,30 +679,33 @@ Command LiveMigrateCommand() {
   return {
       .name = "migrate",
       .arguments = "--from <endpoints> --to <endpoints>",
-      .summary = "Moves a running cluster into a new Mainstay cluster",
+      .summary = "Migrates a running cluster into a new Mainstay cluster",
       .description =
-          "Copies a running etcd or Mainstay cluster with every revision, its leases and its "
-          "users, follows it, compares hashes and hands over. "
-          "The new cluster must run with --listen-migration-urls. After an interruption, run the "
-          "same command again. "
-          "The global flags for TLS and login count for both clusters.",
+              "Copies a running etcd or Mainstay cluster (the source) into a new Mainstay\n"
+              "cluster, including its history, leases, users and roles. The command follows the\n"
+              "source's changes and compares the hashes of both clusters. It then performs the\n"
+              "handover: it blocks writes to the source, copies the last changes, and opens the\n"
+              "new cluster to clients.\n\n"
+              "The new members must run with --listen-migration-urls. The global TLS and\n"
+              "authentication flags apply to both clusters. If the command is interrupted, run\n"
+              "it again with the same flags.",
       .group = "Cluster maintenance commands",
       .flags =
-          {{"from", 0, kStrings, "", "client URLs of the old cluster's members"},
-           {"to", 0, kStrings, "", "migration URLs of the new cluster's members"},
-           {"follow", 0, kBool, "false", "copy, compare and keep following, without a hand-over"},
+          {{"from", 0, kStrings, "", "comma-separated client URLs of the source's members (required)"},
+           {"to", 0, kStrings, "", "comma-separated --listen-migration-urls of the new members (required)"},
+           {"follow", 0, kBool, "false", "copy the source and keep following its changes, but never hand over"},
            {"stop-source", 0, kString, "",
-            "shell command that stops the old cluster, run just before the new one opens"},
+            "shell command that stops the source; it runs just before the new cluster opens, and may take up to a minute"},
            {"source-is-gone", 0, kBool, "false",
-            "finish an interrupted hand-over although the source does not answer"},
-           {"abort", 0, kBool, "false", "take back an unfinished hand-over"},
+            "finish an interrupted handover without verifying the copy if the source does not respond"},
+           {"abort", 0, kBool, "false", "cancel an unfinished handover, so that the source accepts writes again"},
            {"max-pause", 0, kDuration, "750ms",
-            "open the source again if copying the rest takes longer"},
-           {"retries", 0, kUint, "20", "failures without progress after which to give up"},
-           {"spool-dir", 0, kString, "/var/tmp", "folder with room for a snapshot of the source"},
-           {"dest-cert", 0, kString, "", "certificate for the new cluster, instead of --cert"},
-           {"dest-key", 0, kString, "", "key file of that certificate"},
-           {"dest-cacert", 0, kString, "", "CA bundle for the new cluster, instead of --cacert"}},
+            "time limit for copying the last changes while writes are blocked; if it is exceeded, the source is reopened and the handover is retried, up to three attempts in all"},
+           {"retries", 0, kUint, "20", "number of retries without progress after which the command fails"},
+           {"spool-dir", 0, kString, "/var/tmp", "directory with free space for one snapshot of the source"},
+           {"dest-cert", 0, kString, "", "file with the client certificate for the new cluster (default: --cert)"},
+           {"dest-key", 0, kString, "", "file with the private key for --dest-cert"},
+           {"dest-cacert", 0, kString, "", "file with the CA certificates that verify the new cluster (default: --cacert)"}},
       .run = RunLiveMigrate};
 }
 

@@ -20,7 +20,8 @@ namespace {
 
 using migrationpb::StepRequest;
 
-// A member takes 512 KiB beyond --max-request-bytes, so any put fits on top of this.
+// A batch of changes is sent once it reaches this size. The last change can exceed the size by one
+// put, which still fits because a member accepts steps of --max-request-bytes plus 512 KiB.
 constexpr size_t kStepBytes = 256 << 10;
 constexpr size_t kChangeFrameBytes = 4;
 constexpr int kStepLeasesMax = 256;
@@ -28,7 +29,8 @@ constexpr size_t kWatchResponsesMax = 256;
 constexpr int64_t kListedKeysMax = 1000;
 constexpr std::chrono::nanoseconds kNoWait(1);
 
-// etcd's key of a row: main, '_' and sub, and a 't' for a tombstone.
+// Parses a key of etcd's "key" bucket into `change`. The key is an 8-byte main revision, '_', and
+// an 8-byte sub-revision, followed by 't' for a tombstone.
 Status ReadRevisionKey(std::string_view key, migrationpb::Change* change) {
   constexpr size_t kBytes = 17;
   if (key.size() < kBytes || key[8] != '_' || (key.size() > kBytes && key.substr(kBytes) != "t")) {
@@ -40,6 +42,7 @@ Status ReadRevisionKey(std::string_view key, migrationpb::Change* change) {
   return absl::OkStatus();
 }
 
+// Calls `visit` for each entry of the snapshot `file`, except those in the bucket `skipped`.
 Status WalkSnapshot(const File& file,
                  const snapshot::BoltReader::PairVisitor& visit,
                  std::optional<std::string_view> skipped) {
@@ -56,14 +59,15 @@ Status ForEachChange(const File& file, const std::function<Status(migrationpb::C
     MS_RETURN_IF_ERROR(ReadRevisionKey(key, &change));
     if (!change.mutable_kv()->ParseFromArray(value.data(), static_cast<int>(value.size()))) {
       return DataLoss(
-          fmt::format("the source's record of revision {} does not decode", change.revision()));
+          fmt::format("the source's key-value at revision {} cannot be decoded", change.revision()));
     }
     return visit(change);
   };
   return WalkSnapshot(file, on_entry, std::nullopt);
 }
 
-// Fills `users`, and returns the compacted revision or -1.
+// Reads all buckets of the snapshot except "key". Adds the auth entries and the cluster version to
+// `users`. Returns the compacted revision, or -1 if there was no compaction.
 StatusOr<int64_t> ReadSideBuckets(const File& file, StepRequest* users) {
   int64_t compacted = -1;
   const auto on_entry = [&](std::string_view bucket, std::string_view key, std::string_view value) {
@@ -89,14 +93,16 @@ StatusOr<int64_t> ReadSideBuckets(const File& file, StepRequest* users) {
   return compacted;
 }
 
-// Adds the length too, so that no two lists of fields give the same bytes.
+// Adds `field` to the hash with a length prefix, so that different sequences of fields never
+// produce the same input.
 void AddField(RunningSha256& sha, std::string_view field) {
   sha.Add(fmt::format("{}:", field.size()));
   sha.Add(field);
 }
 
-// Two snapshots of one history differ in the old versions that compaction has not removed yet. So of
-// the versions up to the compacted revision, only the newest of each live key counts.
+// Returns the SHA-256 of the key-value history in a snapshot. Two snapshots of the same history can
+// differ in old versions that compaction has not removed yet. So up to the compacted revision, only
+// the newest version of each live key is hashed.
 StatusOr<std::string> HashHistory(const File& file) {
   StepRequest unused;
   MS_ASSIGN_OR_RETURN(const int64_t compacted, ReadSideBuckets(file, &unused));
@@ -180,7 +186,8 @@ Status ClusterCopy::Send(StepRequest::Action action, StepRequest step) {
 
 Status ClusterCopy::Append(migrationpb::Change change) {
   if (batch_bytes_ >= kStepBytes) {
-    // A snapshot's rows are no state of the source until the last one is in.
+    // The batch completes a revision only if `change` starts a new one and comes from the watch. A
+    // partly copied snapshot does not match any state of the source.
     MS_RETURN_IF_ERROR(Flush(following_ && change.sub() == 0));
   }
   batch_bytes_ += change.ByteSizeLong() + kChangeFrameBytes;
@@ -213,8 +220,10 @@ Status ClusterCopy::Start(bool trusted) {
                       p_.source.HasAuthState(state_.auth_revision(), state_.auth_enabled()));
   const bool resumes = trusted && state_.phase() == migrationpb::State::FOLLOWING &&
                        compacted <= state_.revision() && same_users;
-  // The watch starts one revision early, because an old etcd loses the deletes of exactly the
-  // compacted revision. It starts before the snapshot, to get ahead of compactions.
+  // Start the watch at the last revision that we already have, not at the next one. Old etcd
+  // versions drop the delete events of exactly the compacted revision. Starting one revision early
+  // turns that loss into a compaction error. Also start the watch before fetching the snapshot, so
+  // that a compaction during the download cannot remove the start revision.
   watch_ = p_.source.client().StartWatch({.key = std::string(1, '\0'),
                                           .range_end = std::string(1, '\0'),
                                           .start_revision = resumes ? state_.revision() : head,
@@ -240,7 +249,7 @@ Status ClusterCopy::CopySnapshotAndVerify(int64_t head, bool verify) {
   }
   p_.display.PrintLine("verifying the keys that the new cluster held before this run");
   MS_ASSIGN_OR_RETURN(const std::string expected, HashHistory(*file));
-  file.reset();  // makes space for the second snapshot
+  file.reset();  // Free the disk space for the second snapshot.
   MS_ASSIGN_OR_RETURN(const SnapshotContent found,
                       FetchContent(p_.source, p_.target_options, p_.budget, p_.spool_dir));
   if (found.history != expected) {
@@ -254,7 +263,7 @@ Status ClusterCopy::CopySnapshotAndVerify(int64_t head, bool verify) {
 }
 
 Status ClusterCopy::CopySnapshot(const File& file, int64_t head) {
-  // Users go first, so that they protect the keys.
+  // Copy the users first, so that authentication protects the keys as they arrive.
   StepRequest users;
   users.set_source_cluster_version(p_.source.version());
   MS_ASSIGN_OR_RETURN(const int64_t compacted, ReadSideBuckets(file, &users));
@@ -272,8 +281,9 @@ Status ClusterCopy::CopySnapshot(const File& file, int64_t head) {
     }
     return Append(std::move(change));
   };
-  // A compaction may have taken deletes that the copy never saw. They are made up at the first
-  // revision that still takes changes, and go again with the compaction below.
+  // If the source has compacted past the copy, it may have discarded deletions that the copy never
+  // received. Recreate those deletions at `open`, the first revision to which changes can still be
+  // added. The compaction at the end of this function removes their tombstones again.
   const int64_t open = std::max(state_.revision(), state_.compact_revision() + 1);
   if (state_.revision() > 1 && open <= compacted) {
     std::set<std::string> live;
@@ -319,7 +329,8 @@ Status ClusterCopy::DeleteAllBut(const std::set<std::string>& live, int64_t revi
   }
 }
 
-// An answer holds whole revisions, and an event's place in its revision is its sub.
+// Adds the events of one watch response to the batch. A response always contains complete
+// revisions, so an event's position within its revision is its sub-revision.
 Status ClusterCopy::AppendEvents(client::WatchResult& result) {
   if (result.canceled) {
     return absl::AbortedError(
@@ -336,7 +347,7 @@ Status ClusterCopy::AppendEvents(client::WatchResult& result) {
     }
     if (at != revision && at != revision + 1) {
       return absl::AbortedError(
-          fmt::format("the source's watch left out revision {}", revision + 1));
+          fmt::format("the source's watch skipped revision {}", revision + 1));
     }
     sub = std::exchange(revision, at) == at ? sub + 1 : 0;
     if (const auto witness = witnesses_.extract(event.kv().key());
@@ -374,7 +385,8 @@ Status ClusterCopy::CopyEvents(std::chrono::nanoseconds wait) {
 Status ClusterCopy::CatchUpTo(int64_t revision) {
   while (true) {
     const int64_t before = state_.revision();
-    // During the hand-over a terminal that blocks must not keep the source closed.
+    // Print no progress during the handover, because a blocked terminal would prolong the write
+    // pause.
     if (p_.budget.end == kNever) {
       p_.display.Progress(fmt::format("following: revision {}, lag {} revisions", before,
                                       std::max<int64_t>(revision - before, 0)));
@@ -387,7 +399,7 @@ Status ClusterCopy::CatchUpTo(int64_t revision) {
     MS_RETURN_IF_ERROR(CopyEvents(wait));
     if (state_.revision() == before && (SystemClock().Now() >= end || watch_->done())) {
       return absl::AbortedError(
-          fmt::format("the source's watch stands still at revision {}", before));
+          fmt::format("the source's watch is stalled at revision {}", before));
     }
   }
 }
@@ -397,9 +409,11 @@ Status ClusterCopy::CatchUp() {
   return CatchUpTo(head);
 }
 
-// 0 if the lease is gone.
+// Returns the granted TTL of lease `id` on the source, or 0 if the lease no longer exists. Also
+// picks one of the lease's keys as its witness (see LeaseProof).
 StatusOr<int64_t> ClusterCopy::ReadLeaseTtl(int64_t id) {
-  // In the pause no witness is needed any more, and a long list of keys would prolong it.
+  // Do not request the keys during the handover. No witness is needed after it, and a long key list
+  // would prolong the write pause.
   const bool with_keys = p_.budget.end == kNever;
   MS_ASSIGN_OR_RETURN(const auto found,
                       p_.source.client().LeaseTimeToLive(id, with_keys, p_.budget.Next()));
@@ -411,6 +425,8 @@ StatusOr<int64_t> ClusterCopy::ReadLeaseTtl(int64_t id) {
   return found.grantedttl();
 }
 
+// Sends the new cluster the TTL of each lease that is new or may have changed, and a TTL of 0 for
+// each lease that no longer exists on the source.
 Status ClusterCopy::SyncLeases() {
   MS_ASSIGN_OR_RETURN(const etcdserverpb::LeaseLeasesResponse list,
                       p_.source.client().LeaseList(p_.budget.Next()));
@@ -420,6 +436,8 @@ Status ClusterCopy::SyncLeases() {
     leases_.try_emplace(lease.id(), LeaseProof::kNone);
   }
   const MonoTime now = SystemClock().Now();
+  // Leases without keys are reread only during the handover, using at most a third of the remaining
+  // time.
   const MonoTime spare_until = p_.budget.end == kNever ? now : now + (p_.budget.end - now) / 3;
   leases_unchecked_ = 0;
   StepRequest step;
@@ -441,7 +459,7 @@ Status ClusterCopy::SyncLeases() {
     }
   }
   std::erase_if(leases_, [&](const auto& lease) { return !listed.contains(lease.first); });
-  // Even an empty step shows whether another command has taken over.
+  // Send the step even if it is empty, because it fails if another `migrate` has taken over.
   return Send(StepRequest::LEASES, std::move(step));
 }
 

@@ -16,7 +16,7 @@
 namespace mainstay::cli {
 namespace {
 
-// The slowest rates that are waited for.
+// The timeouts for snapshots and hashes assume that a member achieves at least these rates.
 constexpr int64_t kSnapshotBytesPerSecond = 1 << 20;
 constexpr int64_t kHashBytesPerSecond = 10 << 20;
 
@@ -49,8 +49,9 @@ StatusOr<int64_t> MigrationSource::Head() {
   return response.header().revision();
 }
 
-// Only HashKV tells it, and that reads the whole database. So this searches for the first revision
-// that can be read. A compaction during the search gives a result that is too low, never too high.
+// Only HashKV reports the compacted revision, and it reads the whole database. So this does a
+// binary search for the oldest readable revision instead. If a compaction happens during the
+// search, the result can be too low, but never too high.
 StatusOr<int64_t> MigrationSource::CompactRevision(int64_t known) {
   int64_t gone = std::max<int64_t>(known, 1);
   if (const Status read = ReadAt(gone).status(); !absl::IsOutOfRange(read)) {
@@ -101,11 +102,14 @@ StatusOr<bool> MigrationSource::HasAuthState(uint64_t revision, bool enabled) {
     MS_RETURN_IF_ERROR(status.status());
     return status->authrevision() == revision && status->enabled() == enabled;
   }
-  // etcd 3.4 lacks that call. Its revision counts every change except `auth enable`.
+  // etcd 3.4 has no AuthStatus call, so read the auth revision from its metrics. Every auth change
+  // except `auth enable` increments that revision.
   MS_ASSIGN_OR_RETURN(const uint64_t found, AuthRevisionFromMetrics());
   if (found != revision || enabled || revision == 1) {
     return found == revision;
   }
+  // To find out whether authentication was enabled meanwhile, authenticate as a user that does not
+  // exist. Creating the client succeeds only if authentication is disabled.
   client::Options unknown_user = options_;
   unknown_user.user = "mainstayctl migrate asks whether authentication is on";
   unknown_user.password = unknown_user.token = "";
@@ -120,7 +124,8 @@ StatusOr<std::unique_ptr<File>> MigrationSource::Snapshot(client::Client& member
                                                           const std::string& dir) {
   const std::string path = fmt::format("{}/mainstay-migrate-{:x}", dir, SystemRandom().Next64());
   MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, PosixFileSystem().Open(path, OpenMode::kCreate));
-  // The file holds all secrets, and must not outlast a kill.
+  // Unlink the file immediately. It contains all of the cluster's secrets, and must not remain on
+  // disk if the process is killed.
   if (::unlink(path.c_str()) != 0) {
     return ErrnoStatus("unlink " + path, errno);
   }
@@ -150,7 +155,8 @@ Status MigrationSource::ChangeAlarm(uint64_t id, etcdserverpb::AlarmRequest::Ala
 
 Status MigrationSource::Close(uint64_t id) {
   MS_RETURN_IF_ERROR(ChangeAlarm(id, etcdserverpb::AlarmRequest::ACTIVATE));
-  // No lease has the id 0, so this write is harmless.
+  // Check that writes are rejected by revoking lease 0. No lease has that ID, so the request
+  // changes nothing even if it is accepted.
   const Status write = client_->LeaseRevoke(0, budget_->Next()).status();
   if (write.ok() || absl::IsNotFound(write)) {
     return FailedPrecondition("the source takes writes in spite of its CORRUPT alarm");

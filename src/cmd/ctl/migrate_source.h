@@ -1,9 +1,11 @@
-// MigrationSource: one member of the cluster that `mainstayctl migrate` copies, etcd 3.4 or later.
+// MigrationSource is the client for one member of the cluster that `mainstayctl migrate` copies.
+// The member runs Mainstay, or etcd 3.4 or later.
 //
-// Invariants  I1 all calls go to one member, so after Head() its snapshot and its list of leases
-//                show everything that the cluster had acknowledged.
-// Threads     One.
-// Errors      The client library's.
+// Invariants  I1 All calls go to the same member. After the linearizable read in Head(), that
+//                member's snapshot and lease list therefore include every write that the cluster
+//                had acknowledged.
+// Threads     MigrationSource is not thread-safe.
+// Errors      Errors from the client library are passed on.
 #pragma once
 
 #include <algorithm>
@@ -21,11 +23,13 @@
 
 namespace mainstay::cli {
 
-// Limits each call, and during the hand-over all calls together.
+// The time limits for the calls of a migration.
 struct CallBudget {
-  std::chrono::nanoseconds each{};
-  MonoTime end = kNever;
+  std::chrono::nanoseconds each{};  // Timeout of each call.
+  MonoTime end = kNever;  // Deadline for all calls. It is set only during the handover.
 
+  // Returns options for the next call. Its timeout is `each` plus `extra`, but does not extend past
+  // `end`.
   client::CallOptions Next(std::chrono::nanoseconds extra = {}) const {
     return {.timeout = std::clamp<std::chrono::nanoseconds>(
                 end - SystemClock().Now(), std::chrono::nanoseconds(1), each + extra)};
@@ -34,27 +38,35 @@ struct CallBudget {
 
 class MigrationSource {
  public:
-  // REQUIRES: `options` has one endpoint; `budget` outlives this.
+  // Connects to the single endpoint in `options`, and checks that it can serve a linearizable read.
+  // `budget` must outlive the result.
   static StatusOr<MigrationSource> Connect(client::Options options, const CallBudget& budget);
 
   client::Client& client() { return *client_; }
   uint64_t cluster_id() const { return status_.header().cluster_id(); }
   const std::string& version() const { return status_.version(); }
-  // What a member may take to hash a database of this size.
+  // Returns the extra time to allow for a HashKV call, based on the source's database size.
   std::chrono::seconds hash_time() const;
 
-  // The cluster's revision, read linearizably.
+  // Returns the cluster's current revision, using a linearizable read.
   StatusOr<int64_t> Head();
-  // The compacted revision if that is above both `known` and 1, else `known`.
+  // Returns the source's compacted revision if it is greater than both `known` and 1. Otherwise
+  // returns `known`.
   StatusOr<int64_t> CompactRevision(int64_t known);
+  // Returns true if the source's auth revision is `revision` and its authentication status is
+  // `enabled`.
   StatusOr<bool> HasAuthState(uint64_t revision, bool enabled);
-  // Fetches a snapshot from `member` into a file in `dir` that has no name, and checks its digest.
-  // `member` is client(), or a member of the new cluster. The timeout follows the source's size.
+  // Downloads a snapshot from `member` into an unlinked temporary file in `dir`, and verifies its
+  // digest. `member` is client() or a member of the new cluster. The timeout grows with the
+  // source's database size.
   StatusOr<std::unique_ptr<File>> Snapshot(client::Client& member, const std::string& dir);
 
+  // Returns the active alarms of the source cluster.
   StatusOr<std::vector<etcdserverpb::AlarmMember>> Alarms();
-  // Raises the CORRUPT alarm in the name of `id`, and sees that a write is refused.
+  // Blocks writes to the source by raising a CORRUPT alarm for the member ID `id`, and verifies
+  // that a write is rejected.
   Status Close(uint64_t id);
+  // Clears the CORRUPT alarm that Close() raised for `id`.
   Status Disarm(uint64_t id);
 
  private:

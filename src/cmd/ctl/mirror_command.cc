@@ -1,4 +1,5 @@
-// make-mirror copies a prefix to another cluster and then follows its changes.
+// Implements `make-mirror`, which copies the keys under a prefix to another cluster and then keeps
+// copying their changes.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -28,7 +29,9 @@ class PrefixMirror {
                         : prefix_),
         txn_ops_max_(flags.Uint("max-txn-ops")) {}
 
-  // Runs until something fails. As in etcdctl, a revision above 1 skips the first copy.
+  // Copies the existing keys and then follows their changes. It returns only on an error. As in
+  // etcdctl, a `revision` greater than 1 skips the initial copy and starts watching at that
+  // revision.
   Status Run(int64_t revision) {
     if (revision <= 1) {
       MS_ASSIGN_OR_RETURN(const int64_t copied, CopyKeys());
@@ -56,7 +59,8 @@ class PrefixMirror {
     return new_prefix_ + key.substr(std::min(prefix_.size(), key.size()));
   }
 
-  // Returns the revision at which all pages were read.
+  // Copies the existing keys page by page, reading all pages at the same revision. Returns that
+  // revision.
   StatusOr<int64_t> CopyKeys() {
     pb::RangeRequest request;
     request.set_key(first_key());
@@ -78,7 +82,8 @@ class PrefixMirror {
     }
   }
 
-  // Each revision becomes one txn, or several if it has too many changes.
+  // Writes the events to the destination, using one transaction for each source revision. A
+  // revision with more than --max-txn-ops events is split into several transactions.
   Status CopyEvents(const client::WatchResult& result) {
     pb::TxnRequest txn;
     for (auto event = result.events.begin(); event != result.events.end(); ++event) {
@@ -100,7 +105,7 @@ class PrefixMirror {
     return absl::OkStatus();
   }
 
-  // Prints the total twice a minute.
+  // Adds `count` to the number of copied changes, and prints the total every 30 seconds.
   void CountCopied(int count) {
     copied_ += count;
     if (const auto now = std::chrono::steady_clock::now();
@@ -143,21 +148,25 @@ Command MakeMirrorCommand() {
       .name = "make-mirror",
       .arguments = "[options] <destination>",
       .summary = "Copies keys to another cluster and keeps them up to date",
+      .description =
+              "Copies keys to the cluster at the endpoint <destination>, and then keeps copying\n"
+              "their changes until interrupted. Leases are not copied. Every 30 seconds, the\n"
+              "command prints the number of changes copied so far.",
       .group = "Utility commands",
-      .flags = {{"prefix", 0, kString, "", "prefix of the keys to copy"},
-                {"rev", 0, kInt, "0", "copy only the changes from this revision on"},
-                {"max-txn-ops", 0, kUint, "128", "most changes to write in one transaction"},
+      .flags = {{"prefix", 0, kString, "", "copy only keys that start with this prefix"},
+                {"rev", 0, kInt, "0", "skip the initial copy, and copy only the changes from this revision on (must be above 1)"},
+                {"max-txn-ops", 0, kUint, "128", "maximum number of changes to write in one transaction"},
                 {"dest-prefix", 0, kString, "", "prefix that replaces --prefix at the destination"},
-                {"no-dest-prefix", 0, kBool, "false", "remove --prefix at the destination"},
-                {"dest-cert", 0, kString, "", "TLS certificate file to present to the destination"},
-                {"dest-key", 0, kString, "", "key file of that certificate"},
-                {"dest-cacert", 0, kString, "", "CA bundle for the destination's certificate"},
+                {"no-dest-prefix", 0, kBool, "false", "remove --prefix from the keys at the destination"},
+                {"dest-cert", 0, kString, "", "file with the client certificate for the destination"},
+                {"dest-key", 0, kString, "", "file with the private key for --dest-cert"},
+                {"dest-cacert", 0, kString, "", "file with the CA certificates that verify the destination"},
                 {"dest-insecure-transport", 0, kBool, "true",
-                 "talk plaintext to the destination unless TLS is asked for"},
+                 "connect to the destination without TLS, unless an https:// endpoint or a TLS flag selects it"},
                 {"dest-user", 0, kString, "",
-                 "name[:password] at the destination; a missing password is asked for"},
+                 "user for the destination, in the form name[:password]; prompts if no password is given"},
                 {"dest-password", 0, kString, "",
-                 "password at the destination; --dest-user is then the name alone"}},
+                 "password for --dest-user, which must then contain only the user name"}},
       .run = RunMakeMirror};
 }
 

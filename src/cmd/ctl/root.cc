@@ -1,4 +1,4 @@
-// The command tree of mainstayctl.
+// Builds the command tree of mainstayctl.
 #include "cmd/cli/standard_commands.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/session/session.h"
@@ -7,7 +7,7 @@ namespace mainstay::cli {
 
 Command MainstayctlRoot() {
   return {.name = "mainstayctl",
-          .summary = "Command line client of Mainstay and etcd",
+          .summary = "Command-line client for Mainstay and etcd",
           .inherited_flags = GlobalFlags(),
           .subcommands = {
               GetCommand(),        PutCommand(),       DeleteCommand(),     TxnCommand(),

@@ -1,3 +1,5 @@
+// Implements `mainstayctl snapshot save`. The `snapshot status` and `snapshot restore` commands
+// come from mainstayutl.
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/stat.h>
@@ -17,7 +19,8 @@
 namespace mainstay::cli {
 namespace {
 
-// A file that appears under its name only when it is complete and on disk.
+// Writes a file atomically. The data goes to PATH.part, and Commit() syncs that file and renames it
+// to PATH. The destructor deletes an uncommitted file.
 class AtomicFile {
  public:
   explicit AtomicFile(std::string path) : path_(std::move(path)), part_(path_ + ".part") {}
@@ -60,7 +63,7 @@ class AtomicFile {
     const std::string parent = slash == std::string::npos ? "." : path_.substr(0, slash + 1);
     const int dir = ::open(parent.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (dir >= 0) {
-      ::fsync(dir);  // so that the name survives a power loss too
+      ::fsync(dir);  // Sync the directory, so that the rename survives a power loss.
       ::close(dir);
     }
     return absl::OkStatus();
@@ -71,24 +74,28 @@ class AtomicFile {
  private:
   static constexpr off_t kWriteBackBytes = 4 << 20;
 
-  // The disk writes one stretch while the next one arrives. What it has written leaves the page
-  // cache, where a member on this machine keeps its values.
+  // Starts writing the next kWriteBackBytes to disk without waiting, so that disk writes overlap
+  // with the download. It also drops older, already written data from the page cache, so that the
+  // snapshot does not evict the cached data of a member on the same machine.
   absl::Status WriteBack() {
     const off_t at = std::exchange(written_back_, written_back_ + kWriteBackBytes);
     const off_t old = at - 2 * kWriteBackBytes;
     if (::sync_file_range(fd_, at, kWriteBackBytes, SYNC_FILE_RANGE_WRITE) != 0 ||
         (old >= 0 &&
          ::sync_file_range(fd_, old, kWriteBackBytes, SYNC_FILE_RANGE_WAIT_BEFORE) != 0)) {
-      // Where the call is missing or forbidden, Commit() does all the work.
+      // It is not an error if sync_file_range() is unsupported or forbidden, because Commit() syncs
+      // the whole file anyway.
       const bool missing = errno == ENOSYS || errno == EPERM || errno == EINVAL;
       return missing ? absl::OkStatus() : Failed("write", part_);
     }
     if (old >= 0) {
-      ::posix_fadvise(fd_, old, kWriteBackBytes, POSIX_FADV_DONTNEED);  // only a hint
+      // Advisory, so errors are ignored.
+      ::posix_fadvise(fd_, old, kWriteBackBytes, POSIX_FADV_DONTNEED);
     }
     return absl::OkStatus();
   }
 
+  // Returns an error for the current errno in Go's format, such as "open x: permission denied".
   static absl::Status Failed(std::string_view what, const std::string& path) {
     std::string text = ErrnoStatus("", errno).ToString();
     text = text.substr(text.rfind(": ") + 2);
@@ -134,7 +141,8 @@ int RunSave(Invocation& in) {
   if (!info.ok()) {
     return Fail(kExitInterrupted, ErrorText(info.status()));
   }
-  // A database is whole pages; the digest is the 32 bytes beyond.
+  // A snapshot consists of whole database pages, whose size is a multiple of 512 bytes, followed by
+  // a 32-byte SHA-256 digest.
   if (info->bytes % 512 != 32) {
     return Fail(kExitInterrupted,
                 fmt::format("sha256 checksum not found [bytes: {}]", info->bytes));
@@ -161,13 +169,15 @@ Command SnapshotCommand() {
   Command save{
       .name = "save",
       .arguments = "<filename>",
-      .summary = "Stores a snapshot of one endpoint in a file",
+      .summary = "Saves a snapshot of one member to a file",
       .description =
-          "Stores a snapshot of one endpoint in a file. The file appears under its name only when "
-          "it is complete. There is no time limit unless --command-timeout is given.",
+              "Downloads a snapshot from one member and saves it to a file. --endpoints must\n"
+              "name exactly one endpoint. The data is written to <filename>.part, which is\n"
+              "renamed when it is complete. There is no time limit unless you set\n"
+              "--command-timeout.",
       .run = RunSave};
   return {.name = "snapshot",
-          .summary = "Saves, inspects and restores snapshots",
+          .summary = "Commands that save, inspect and restore snapshots",
           .group = "Cluster maintenance commands",
           .subcommands = {save, SnapshotStatusCommand(), SnapshotRestoreCommand()}};
 }

@@ -14,7 +14,8 @@ bool IsSpace(char c) {
   return c == ' ' || c == '\t' || c == '\n' || c == '\r' || c == '\f';
 }
 
-// The length of the quoted text at the start of `s`, both quotes included; 0 if it is not closed.
+// Returns the length of the quoted string at the start of `s`, including both quotes, or 0 if the
+// closing quote is missing.
 size_t QuotedLength(std::string_view s) {
   const char quote = s[0];
   for (size_t i = 1; i < s.size(); ++i) {
@@ -28,10 +29,11 @@ size_t QuotedLength(std::string_view s) {
   return 0;
 }
 
-// Reads a comparison from left to right. What was read until it failed is in the fields.
+// Parses the key, operator and value of a comparison. If parsing fails, the parts read so far are
+// kept for the error message.
 struct ComparisonText {
   std::string key, op, value;
-  int fields = 0;
+  int fields = 0;  // Number of parts that were parsed, which is 3 on success.
 
   void Read(std::string_view s) {
     if (!Quoted(s, key)) {
@@ -43,7 +45,7 @@ struct ComparisonText {
     }
     s.remove_prefix(1);
     if (s.empty() || !IsSpace(s[0])) {
-      return;  // the blank before the operator is not optional
+      return;  // Whitespace is required before the operator.
     }
     SkipBlanks(s);
     const size_t end = std::min(s.find_first_of(" \t\r\n"), s.size());
@@ -81,7 +83,8 @@ struct ComparisonText {
   }
 };
 
-// Puts the value where the target keeps it; false if it is no number.
+// Sets the target of `compare`, and stores `value` in the matching field. Returns false if the
+// target needs a number and `value` is not one.
 bool SetTarget(std::string_view target, const std::string& value, etcdserverpb::Compare& compare) {
   using Compare = etcdserverpb::Compare;
   if (target == "val" || target == "value") {

@@ -1,6 +1,6 @@
-// The lines of `txn` and of interactive `watch`: words with quotes, and comparisons.
+// Parses the input lines of `txn` and `watch --interactive`, with the same syntax as etcdctl.
 //
-// Threads  Any; all functions are pure.
+// Threads     All functions are thread-safe.
 #pragma once
 
 #include <string>
@@ -13,13 +13,14 @@
 
 namespace mainstay::cli {
 
-// Splits a line into words. "double quotes" take Go's escapes, 'single quotes' take none; a quote
-// that is not closed is skipped. InvalidArgument "invalid syntax" for a bad escape.
+// Splits `line` into words at whitespace. A word in double quotes may contain Go's escape
+// sequences, and a word in single quotes is taken literally. A quote character without a closing
+// quote is ignored. Returns InvalidArgument for an invalid escape sequence.
 absl::StatusOr<std::vector<std::string>> SplitWords(std::string_view line);
 
-// One comparison: target("key") OP "value", where target is ver|version, c|create, m|mod, val|value
-// or lease, OP is =, !=, < or >, and a lease is hexadecimal. InvalidArgument with the text to show
-// otherwise.
+// Parses a comparison of the form TARGET("key") OP "value". TARGET is version (or ver), create (c),
+// mod (m), value (val) or lease, and OP is =, !=, < or >. A lease ID is hexadecimal. If the line is
+// malformed, returns InvalidArgument with a message for the user.
 absl::StatusOr<etcdserverpb::Compare> ParseComparison(std::string_view line);
 
 }  // namespace mainstay::cli

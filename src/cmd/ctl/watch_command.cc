@@ -1,3 +1,4 @@
+// Implements the `watch` command of mainstayctl, including its interactive mode.
 #include <fmt/format.h>
 #include <spawn.h>
 #include <sys/wait.h>
@@ -13,7 +14,7 @@
 #include "cmd/ctl/txn_language.h"
 #include "cmd/session/session.h"
 
-extern char** environ;  // NOLINT(readability-redundant-declaration): POSIX wants it declared
+extern char** environ;  // NOLINT(readability-redundant-declaration): POSIX requires declaring it
 
 namespace mainstay::cli {
 namespace {
@@ -27,11 +28,11 @@ constexpr std::string_view kNoCommand =
 const std::vector<FlagSpec>& WatchFlags() {
   using enum FlagType;
   static const auto& flags = *new std::vector<FlagSpec>{
-      {"interactive", 'i', kBool, "false", "read \"watch …\" and \"progress\" lines from stdin"},
-      {"prefix", 0, kBool, "false", "watch all keys that start with the key"},
-      {"rev", 0, kInt, "0", "start at this revision"},
-      {"prev-kv", 0, kBool, "false", "also print the key as it was before"},
-      {"progress-notify", 0, kBool, "false", "print the server's progress now and then"}};
+      {"interactive", 'i', kBool, "false", "read commands from stdin: \"watch ...\" starts a watch, and \"progress\" requests a progress notification"},
+      {"prefix", 0, kBool, "false", "watch all keys that start with the given key"},
+      {"rev", 0, kInt, "0", "start watching at this revision (0 means only future changes)"},
+      {"prev-kv", 0, kBool, "false", "also print the previous key-value of each event"},
+      {"progress-notify", 0, kBool, "false", "request periodic progress notifications from the server, and print them"}};
   return flags;
 }
 
@@ -40,14 +41,15 @@ std::string Variable(const char* name) {
   return value == nullptr ? "" : value;
 }
 
-// What to watch and what to run for each event.
+// The positional arguments of `watch`, split at "--".
 struct WatchPlan {
-  std::vector<std::string> keys;  // key and range end
-  std::vector<std::string> exec;
+  std::vector<std::string> keys;  // The key, optionally followed by the range end.
+  std::vector<std::string> exec;  // The command to run for each event, or empty.
 };
 
-// `args` with `dash` of them before "--"; the environment's key, if any, replaces those. Returns an
-// error text.
+// Splits `args` into `plan`. The first `dash` arguments are the key and range end, and the rest are
+// the command. If `env_key` (ETCDCTL_WATCH_KEY) is set, it and `env_end` are used, and `args` must
+// not contain a key. Returns an error text, or an empty string on success.
 std::string MakePlan(const std::vector<std::string>& args,
                      std::optional<size_t> dash,
                      const std::string& env_key,
@@ -71,6 +73,7 @@ std::string MakePlan(const std::vector<std::string>& args,
   return plan.keys.empty() ? std::string(kBadCount) : "";
 }
 
+// Fills `options` from `plan` and `flags`. Returns an error text, or an empty string on success.
 std::string MakeOptions(const WatchPlan& plan,
                         const FlagSet& flags,
                         client::WatchOptions& options) {
@@ -83,7 +86,7 @@ std::string MakeOptions(const WatchPlan& plan,
     options.range_end = plan.keys[1];
   }
   if (prefix) {
-    // Go's client turns an empty prefix into the whole key space.
+    // As in etcd's Go client, an empty prefix selects all keys.
     options.range_end = client::PrefixEnd(options.key);
     if (options.key.empty()) {
       options.key = std::string(1, '\0');
@@ -104,7 +107,8 @@ std::string GoList(const std::vector<std::string>& words) {
   return "[" + out + "]";
 }
 
-// Runs the command for one event. Empty, or how it failed in Go's words.
+// Runs `command` with the event in ETCD_WATCH_* environment variables, and waits for it. Returns an
+// empty string on success, or an error text in the style of Go's os/exec.
 std::string RunForEvent(const std::vector<std::string>& command,
                         int64_t revision,
                         const mvccpb::Event& event) {
@@ -120,7 +124,7 @@ std::string RunForEvent(const std::vector<std::string>& command,
   const auto pointers = [](const std::vector<std::string>& strings) {
     std::vector<char*> out;
     for (const std::string& s : strings) {
-      out.push_back(const_cast<char*>(s.c_str()));  // posix_spawn does not write to them
+      out.push_back(const_cast<char*>(s.c_str()));  // posix_spawnp() does not modify the strings.
     }
     out.push_back(nullptr);
     return out;
@@ -139,8 +143,9 @@ std::string RunForEvent(const std::vector<std::string>& command,
                            : fmt::format("signal: {}", WTERMSIG(status));
 }
 
-// Prints until the watch ends. Returns an exit code other than 0 only if the process is to end with
-// it at once.
+// Prints the responses of `watch` until it ends, and runs `exec`, if it is not empty, for each
+// event. Returns kExitOk when the watch ends. If printing or `exec` fails, returns the code with
+// which the process must exit.
 int PrintWatchResponses(client::Watch& watch,
                  const Printer& printer,
                  const std::vector<std::string>& exec,
@@ -171,12 +176,13 @@ int PrintWatchResponses(client::Watch& watch,
   return kExitOk;
 }
 
-// One watch of the interactive mode with the thread that prints it.
+// A watch that was started in interactive mode, and the thread that prints its responses.
 struct RunningWatch {
   std::unique_ptr<client::Watch> watch;
   std::jthread thread;
 };
 
+// Implements `watch --interactive`, which reads "watch" and "progress" commands from stdin.
 class Interactive {
  public:
   Interactive(client::Client& client,
@@ -249,7 +255,7 @@ class Interactive {
     each.thread = std::jthread([this, watch = each.watch.get(), exec = plan.exec] {
       const int code = PrintWatchResponses(*watch, printer_, exec, output_);
       if (code != kExitOk) {
-        std::_Exit(code);  // as etcdctl: a failed command ends all watches
+        std::_Exit(code);  // As in etcdctl, a failure in one watch ends the whole process.
       }
     });
     return kExitOk;
@@ -258,8 +264,9 @@ class Interactive {
   client::Client& client_;
   const Printer& printer_;
   const std::string env_key_, env_end_;
-  Mutex output_;                    // one answer is printed at a time
-  std::vector<RunningWatch> watches_;  // last: its threads use all of the above
+  Mutex output_;  // Keeps the output of different watches from interleaving.
+  // Declared last, so that its threads are joined before the other members are destroyed.
+  std::vector<RunningWatch> watches_;
 };
 
 int RunWatch(Invocation& in) {
@@ -296,14 +303,14 @@ int RunWatch(Invocation& in) {
 Command WatchCommand() {
   return {.name = "watch",
           .arguments = "[options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]",
-          .summary = "Prints changes of keys as they happen",
+          .summary = "Prints changes to keys as they happen",
           .description =
-              "Prints changes of a key, a range or (--prefix) all keys with a prefix, until "
-              "stopped. With a "
-              "command after \"--\" that command runs for each event, with ETCD_WATCH_REVISION, "
-              "ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and ETCD_WATCH_VALUE set. The key may also "
-              "come from "
-              "ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END.",
+              "Prints the changes to a key, a range of keys, or all keys with a prefix, until\n"
+              "interrupted. Instead of passing the key and range end as arguments, you can set\n"
+              "ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END.\n\n"
+              "If you give a command after \"--\", it runs once for each event. Its environment\n"
+              "contains ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and\n"
+              "ETCD_WATCH_VALUE.",
           .group = "Key-value commands",
           .flags = WatchFlags(),
           .run = RunWatch};

@@ -23,10 +23,11 @@ namespace mainstay::cli {
 namespace {
 
 constexpr std::chrono::seconds kProbeTimeout(2);
-// Each endpoint that is probed takes a thread.
+// Limits the number of endpoints that are probed, because each probe uses a thread.
 constexpr size_t kProbedEndpointsMax = 16;
 
-// The next step after errors that name their cause themselves.
+// Maps server errors to the advice that is printed after them. These errors need no probe, because
+// their text already names the cause.
 constexpr std::pair<std::string_view, std::string_view> kAdviceByError[] = {
     {"etcdserver: user name is empty",
      "if authentication is on, log in with --user, or give a client certificate with --cert and "
@@ -41,9 +42,11 @@ constexpr std::pair<std::string_view, std::string_view> kAdviceByError[] = {
      "`alarm list` and `endpoint hashkv --cluster --compare` before you disarm it"},
 };
 
+// The failures that were recorded while the command ran. There is one instance in the process.
 struct Failures {
   static Failures& Instance() {
-    static Failures& failures = *new Failures;  // The client's threads may outlive main().
+    // Never destroyed, because the client's threads may outlive main().
+    static Failures& failures = *new Failures;
     return failures;
   }
   Mutex mu;
@@ -52,8 +55,9 @@ struct Failures {
   Status last_shown ABSL_GUARDED_BY(mu);
 };
 
+// The result of probing one endpoint.
 struct Finding {
-  // In the order in which they are printed.
+  // Findings are printed in the order of these enumerators.
   enum class Kind { kUnreachable, kHealthy, kCannotServe } kind;
   std::string text;
 };
@@ -66,23 +70,24 @@ bool MemberResponded(const Status& probe) {
   return probe.ok() || Message(probe).starts_with("etcdserver: ");
 }
 
-// Returns a sentence that names the other members that do not respond, or an empty string.
+// Gets the member list from `endpoint` and probes the other members. Returns a sentence that names
+// the members that do not respond, or an empty string if there are none.
 std::string DescribeUnresponsiveMembers(client::Options options, const std::string& endpoint) {
   options.endpoints = {endpoint};
-  options.user.clear();  // A login needs a quorum.
+  options.user.clear();  // Skip authentication, which cannot succeed without a quorum.
   options.on_unreachable = nullptr;
   options.on_no_response = nullptr;
   const auto member = client::Client::Create(options, kProbeTimeout);
   const auto list = member.ok() ? (*member)->MemberList(false, {kProbeTimeout}) : member.status();
   if (!list.ok()) {
-    return "";  // The hint is still true without the names.
+    return "";  // The hint is still useful without the member names.
   }
   std::vector<std::pair<std::string, std::future<bool>>> others;
   for (const client::pb::Member& other : list->members()) {
     if (other.id() == list->header().member_id() || others.size() == kProbedEndpointsMax) {
       continue;
     }
-    // A member that has never been ready has no client URL.
+    // A member that has never joined the cluster has no client URL, so show its peer URL instead.
     const std::string url = other.clienturls().empty() ? "" : other.clienturls(0);
     const std::string shown = url.empty() && !other.peerurls().empty() ? other.peerurls(0) : url;
     others.emplace_back(
@@ -102,19 +107,20 @@ std::string DescribeUnresponsiveMembers(client::Options options, const std::stri
   return silent.empty() ? "" : fmt::format(" No response from {}.", Join(silent, ", "));
 }
 
-// The path exists only on a peer port.
+// Requests /members from `url` over HTTP/1.1. Only a peer port serves this path, so the response
+// reveals whether the user gave a peer URL by mistake.
 StatusOr<transport::UrlResponse> GetMembersPage(const std::string& url,
                                               const client::TlsOptions& tls) {
   return transport::CallUrl(url, {.path = "/members"},
                             {.cert_file = tls.cert_file,
                              .key_file = tls.key_file,
                              .ca_file = tls.ca_file,
-                             .skip_verify = true},  // gRPC has already reported a bad certificate.
+                             .skip_verify = true},  // gRPC has already checked the certificate.
                             kProbeTimeout);
 }
 
-// gRPC does not say why a handshake failed, so this tries the port with HTTP/1.1, with and without
-// TLS.
+// Returns the hint for an endpoint with which gRPC could not complete a handshake. gRPC does not
+// report the reason, so this function tries the port with HTTP/1.1, with and without TLS.
 std::string ExplainFailedHandshake(const std::string& url, const client::TlsOptions& tls) {
   const size_t colon = url.find(':');
   const bool secure = url[colon - 1] == 's';
@@ -131,7 +137,8 @@ std::string ExplainFailedHandshake(const std::string& url, const client::TlsOpti
   if (page.ok() && page->cluster != ClusterId(0)) {
     return "is a peer port; use the member's client URL, usually on port 2379";
   }
-  // A TLS port of a Go server answers plaintext with status 400.
+  // A Go server responds with status 400 to a plaintext request on a TLS port, so that status does
+  // not indicate a plain HTTP service.
   if (page.ok() && (secure || page->response.status != kHttpBadRequest)) {
     return "serves HTTP but not etcd's gRPC API; use one of the member's --listen-client-urls";
   }
@@ -158,6 +165,8 @@ std::string ExplainFailedHandshake(const std::string& url, const client::TlsOpti
                      page.ok() ? "HTTP status 400" : Message(page.status()));
 }
 
+// Returns the hint for an endpoint whose probe failed with `probe`. The text continues a sentence
+// that begins with the endpoint.
 std::string ExplainNoConnection(const client::Options& options,
                                 const std::string& endpoint,
                                 const Status& probe) {
@@ -203,7 +212,7 @@ Finding Diagnose(const client::Options& options, const std::string& endpoint) {
         kCannotServe,
         fmt::format("{} responds but has no leader, because it cannot reach a quorum of the "
                     "members.{} Start the members that are down, or repair the network between "
-                    "them; if they are lost, see \"The majority is lost\" in docs/operations.md",
+                    "them; if they are permanently lost, see docs/operations/quorum-loss.md",
                     endpoint, DescribeUnresponsiveMembers(options, endpoint))};
   }
   if (probe.ok() && !probe->errors().empty()) {
@@ -270,7 +279,8 @@ int ExplainFailure(int exit_code) {
     Finding found = probe.get();
     findings.emplace(found.kind, std::move(found.text));
   }
-  // That a member is healthy explains only a timeout, and only if no other member is in trouble.
+  // The hint that an endpoint is healthy is useful only after a timeout, and only if no other
+  // endpoint has reported that it cannot serve requests.
   if (!absl::IsDeadlineExceeded(shown) || findings.contains(Finding::Kind::kCannotServe)) {
     findings.erase(Finding::Kind::kHealthy);
   }

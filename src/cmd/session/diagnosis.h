@@ -1,9 +1,11 @@
-// Explains why a command failed. etcdctl's errors, such as "context deadline exceeded", stay as they
-// are. After them come lines that begin with "Hint: " and name the cause and the next step.
+// Explains why a command failed. Errors such as "context deadline exceeded" keep etcdctl's wording,
+// which often hides the cause. This module prints additional lines that begin with "Hint: " and
+// name the cause and the next step.
 //
-// Role     A call that fails is only recorded. The endpoints are probed when the command has ended,
-//          so that a diagnosis never delays a command that goes on.
-// Threads  Any.
+// Role        When a request gets no response, its endpoint is recorded. The recorded endpoints are
+//             probed after the command has failed, so that probing does not delay a command that
+//             recovers.
+// Threads     All functions are thread-safe.
 #pragma once
 
 #include <string>
@@ -13,18 +15,22 @@
 
 namespace mainstay::cli {
 
-// The callback for client::Options::on_no_response. If the call still waits, this probes the
-// endpoint and prints the hint at once, because the command may never end.
+// Records that `endpoint` did not respond. This is the callback for
+// client::Options::on_no_response. If `still_waits` is true, the call is still retrying and may
+// never return, so the endpoint is probed and the hint is printed immediately, once for each
+// endpoint.
 void NoteNoResponse(const client::Options& options, const std::string& endpoint, bool still_waits);
 
-// Records an error that the user is shown.
+// Records the latest error that was shown to the user, so that ExplainFailure() can add advice for
+// it.
 void NoteShownError(const Status& status);
 
-// Forgets the recorded endpoints. For a command whose own last line says what to do.
+// Forgets the recorded endpoints, so that ExplainFailure() does not probe them. Commands call this
+// when their own error message already names the next step.
 void SuppressHints();
 
-// If `exit_code` is not 0, probes the recorded endpoints for a few seconds at most and prints the
-// hints to stderr, the most important one last. Returns `exit_code`.
+// If `exit_code` is not 0, probes the recorded endpoints for at most a few seconds and prints hints
+// to stderr, with the most important hint last. Returns `exit_code` unchanged.
 int ExplainFailure(int exit_code);
 
 }  // namespace mainstay::cli

@@ -1,4 +1,4 @@
-// How Go's etcd client words an error.
+// Implements ErrorText(), which formats errors in the same way as etcd's Go client.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -12,7 +12,8 @@
 namespace mainstay::cli {
 namespace {
 
-// The texts that Go's client knows as errors of their own; it prints them without code. Sorted.
+// The server errors that etcd's Go client recognizes (see etcd's api/v3rpc/rpctypes). It prints
+// them without the "rpc error: code = ..." prefix. The list must stay sorted for binary search.
 constexpr auto kKnownTexts = std::to_array<std::string_view>({
     "etcdserver: Peer URLs already exists",
     "etcdserver: authentication failed, invalid user ID or password",
@@ -73,7 +74,8 @@ constexpr auto kKnownTexts = std::to_array<std::string_view>({
     "etcdserver: wrong downgrade target version format",
 });
 
-// Returns ": " and the server's explanation of the error, or nothing if it sent none.
+// Returns ": " followed by the detail that the server attached to the error, or an empty string if
+// there is no detail.
 std::string DetailOf(const absl::Status& status) {
   const auto detail = status.GetPayload(kErrorDetailKey);
   return detail ? ": " + std::string(*detail) : "";
@@ -88,7 +90,7 @@ std::string ErrorText(const absl::Status& status) {
     return text + DetailOf(status);
   }
   if (text.starts_with("etcdclient: ")) {
-    return text;  // our own side refused; there is no server's code
+    return text;  // The error comes from the client library, so it has no gRPC status code.
   }
   if (status.code() == absl::StatusCode::kDeadlineExceeded) {
     return "context deadline exceeded";

@@ -20,7 +20,7 @@ bool IsId(const FieldDescriptor& field) {
          field.full_name() == "etcdserverpb.Member.ID";
 }
 
-// The element `i` of a repeated field, or the value of another field for an `i` of -1.
+// Returns the JSON for element `i` of a repeated field. For a singular field, `i` must be -1.
 std::string GoValue(const google::protobuf::Message& message,
                     const FieldDescriptor* field,
                     int i,
@@ -43,7 +43,7 @@ std::string GoValue(const google::protobuf::Message& message,
     case FieldDescriptor::CPPTYPE_ENUM:
       return std::to_string(i < 0 ? r.GetEnumValue(message, field)
                                   : r.GetRepeatedEnumValue(message, field, i));
-    default:  // Integers and booleans look the same in protobuf's text format.
+    default:  // Protobuf's text format for integers and booleans is also valid JSON.
       google::protobuf::TextFormat::PrintFieldValueToString(message, field, i, &text);
       return text;
   }
@@ -67,7 +67,8 @@ std::string GoFields(const google::protobuf::Message& message, bool hex_ids) {
       fields.push_back(JsonString(field->name()) + ":" + GoValue(message, field, -1, hex_ids));
     }
   }
-  // The one oneof that clients see is printed as Go's wrapper struct has it.
+  // ResponseOp is a oneof. Go stores its value in a struct field named Response, so etcdctl's JSON
+  // has one more level of nesting here.
   const bool wrapped = type.full_name() == "etcdserverpb.ResponseOp";
   return wrapped ? "\"Response\":{" + Join(fields, ",") + "}" : Join(fields, ",");
 }

@@ -1,8 +1,8 @@
-// API messages as JSON, the way Go's encoding/json prints etcd's structs: field names of the .proto
-// files, zero and empty fields left out, 64-bit integers as numbers, bytes in base64, enums as
-// numbers, one line.
+// Formats API messages for `-w json`, in the way that Go's encoding/json formats etcd's structs.
+// The output is one line and uses the field names of the .proto files. Zero and empty fields are
+// omitted, 64-bit integers and enums are numbers, and bytes are base64 strings.
 //
-// Threads  Any.
+// Threads     All functions are thread-safe.
 #pragma once
 
 #include <google/protobuf/message.h>
@@ -11,11 +11,13 @@
 
 namespace mainstay::cli {
 
+// Returns `message` as a JSON object.
 std::string ToJson(const google::protobuf::Message& message);
-// JSON with member and cluster ids as hexadecimal strings, as member commands print with --hex.
-// The term stays decimal.
+// Like ToJson(), but member and cluster IDs are hexadecimal strings. The `member` commands use this
+// form with --hex.
 std::string ToJsonWithHexIds(const google::protobuf::Message& message);
-// The fields of `message` without the braces around them; for structs that embed a header.
+// Like ToJson(), but without the enclosing braces, so that the fields can be embedded in another
+// object.
 std::string JsonFields(const google::protobuf::Message& message);
 
 }  // namespace mainstay::cli

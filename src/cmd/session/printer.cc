@@ -354,7 +354,7 @@ Printed Printer::Alarm(const pb::AlarmResponse& response) const {
   const auto simple = [&] {
     std::string out;
     for (const pb::AlarmMember& alarm : response.alarms()) {
-      // Protobuf's text form, empty fields left out.
+      // Imitate protobuf's text format, which omits fields that have their default value.
       out += alarm.memberid() != 0 ? fmt::format("memberID:{} ", alarm.memberid()) : "";
       out += alarm.alarm() != pb::NONE ? fmt::format("alarm:{}", pb::AlarmType_Name(alarm.alarm()))
                                        : "";

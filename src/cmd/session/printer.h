@@ -1,8 +1,11 @@
-// Printer: answers as text in the format that -w asks for.
+// Printer formats server responses in the output format selected with -w (--write-out). Its output
+// matches etcdctl's.
 //
-// Role        Every command hands its response here and prints what comes back.
-// Errors      A format that a response has no form in is Printed.code 4 with the text to show.
-// Threads     Any; a Printer does not change.
+// Role        A command passes its response to a Printer method, and passes the result to Print()
+//             (session.h). Printer itself writes nothing.
+// Errors      If a response does not support the selected format, the result has the exit code
+//             kExitBadFeature and an error text.
+// Threads     A Printer is immutable and therefore thread-safe.
 #pragma once
 
 #include <functional>
@@ -20,19 +23,22 @@ namespace mainstay::cli {
 namespace pb = ::etcdserverpb;
 
 enum class Format { kSimple, kFields, kJson, kProtobuf, kTable };
+// Returns the format for a value of -w, or nullopt if the name is unknown.
 std::optional<Format> ParseFormat(std::string_view name);
 
+// The formatted output of a command, ready for Print().
 struct Printed {
-  std::string out{};
-  std::string err{};  // printed as it is
-  int code = 0;
-  std::string error{};  // with a code: what follows "Error: "
+  std::string out{};  // Text for stdout.
+  std::string err{};  // Text for stderr.
+  int code = 0;  // Exit code.
+  std::string error{};  // Error message, printed after "Error: " if `code` is not 0.
 };
 
+// The result of `endpoint health` for one endpoint.
 struct EndpointHealth {
   std::string endpoint;
   bool healthy = false;
-  std::string took;
+  std::string took;  // Duration of the health check, formatted as in Go.
   std::string error;
 };
 struct EndpointStatus {
@@ -44,8 +50,10 @@ struct EndpointHash {
   pb::HashKVResponse hash;
 };
 
+// Formats responses. Each public method formats the response of the command that it is named after.
 class Printer {
  public:
+  // `hex` is the value of --hex. If `values_only` is true, the simple format omits keys.
   Printer(Format format, bool hex, bool values_only = false)
       : format_(format), hex_(hex), values_only_(values_only) {}
   Format format() const { return format_; }
@@ -63,10 +71,13 @@ class Printer {
   Printed LeaseList(const pb::LeaseLeasesResponse& response) const;
 
   Printed MemberList(const pb::MemberListResponse& response) const;
-  // `simple` is the line of the simple format; for responses that have no fields form.
+  // Formats the response to a membership change. It is like Plain(), but with --hex the JSON format
+  // has hexadecimal IDs.
   Printed Member(const google::protobuf::Message& response, std::string simple) const;
+  // Formats a response that does not support `-w fields`. `simple` is the text for `-w simple`.
   Printed Plain(const google::protobuf::Message& response, std::string simple) const;
-  // For responses whose fields form is just the header.
+  // Formats a response for which `-w fields` prints only the header. `simple` is the text for `-w
+  // simple`.
   Printed HeaderOnly(const google::protobuf::Message& response,
                      const pb::ResponseHeader& header,
                      std::string simple) const;
@@ -79,7 +90,8 @@ class Printer {
 
  private:
   using Text = std::function<std::string()>;
-  // `fields` null: there is no such form.
+  // Formats `message` in the selected format. `simple` and `fields` produce the text for those two
+  // formats. `fields` is null if the response does not support `-w fields`.
   Printed Render(const google::protobuf::Message& message,
                  const Text& simple,
                  const Text& fields) const;
@@ -98,7 +110,7 @@ class Printer {
   std::string GetFields(const pb::RangeResponse& response) const;
   std::string TxnFields(const pb::TxnResponse& response) const;
   std::string StatusFields(const EndpointStatus& endpoint) const;
-  // The answers of several endpoints, in each form that can be printed.
+  // The responses of several endpoints, prepared for every supported output format.
   struct EndpointResponses {
     std::vector<std::string> head;
     std::vector<std::vector<std::string>> rows{};

@@ -1,4 +1,5 @@
-// The answers that come one from each endpoint.
+// Implements the Printer methods for `endpoint health`, `endpoint status` and `endpoint hashkv`,
+// which print one result for each endpoint.
 #include <fmt/format.h>
 
 #include "base/common/go_text.h"
@@ -67,7 +68,7 @@ std::string Printer::StatusFields(const EndpointStatus& endpoint) const {
   add("Leader", std::to_string(s.leader()));
   add("IsLearner", fmt::format("{}", s.islearner()));
   add("RaftIndex", std::to_string(s.raftindex()));
-  // RaftTerm stands in the header's lines already; etcdctl 3.7.1 prints it twice, 3.7.2 no more.
+  // RaftTerm is omitted here because Header() has printed it. etcdctl does the same since 3.7.2.
   add("RaftAppliedIndex", std::to_string(s.raftappliedindex()));
   add("Errors", fmt::format("[{}]", fmt::join(s.errors().begin(), s.errors().end(), " ")));
   add("Endpoint", GoQuote(endpoint.endpoint));

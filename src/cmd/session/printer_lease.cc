@@ -1,5 +1,7 @@
-// The lease answers. The Go client has structs of its own for them that embed the header, which
-// shows in their JSON (flat) and protobuf (the header only) forms.
+// Implements the Printer methods for the `lease` commands. etcd's Go client converts most lease
+// responses into its own structs, which embed the response header. As a result, etcdctl's JSON has
+// the header fields at the top level, and its protobuf output contains only the header. This file
+// reproduces both effects.
 #include <fmt/format.h>
 
 #include "base/common/go_text.h"
@@ -13,7 +15,7 @@ uint64_t AsUnsigned(int64_t id) {
   return static_cast<uint64_t>(id);
 }
 
-// `rest` follows the header's fields in one flat object.
+// Returns one JSON object that contains the fields of `header`, followed by the fields in `rest`.
 Printed FlatJson(const pb::ResponseHeader& header, const std::string& rest) {
   const std::string fields = JsonFields(header);
   return {.out = "{" + fields + (fields.empty() ? "" : ",") + rest + "}\n"};
@@ -40,7 +42,8 @@ Printed Printer::LeaseGrant(const pb::LeaseGrantResponse& response) const {
 
 Printed Printer::LeaseRevoke(int64_t id, const pb::LeaseRevokeResponse& response) const {
   if (format_ == Format::kProtobuf) {
-    // The one lease answer without an embedded header, which Go then has no protobuf form of.
+    // etcdctl cannot print this response as protobuf, so report the same error. Unlike the other
+    // lease responses, its Go struct does not embed the header.
     return {.code = 4, .error = "marshal unsupported for type *clientv3.LeaseRevokeResponse"};
   }
   return HeaderOnly(response, response.header(), fmt::format("lease {:016x} revoked\n", AsUnsigned(id)));

@@ -19,7 +19,7 @@
 #include "cmd/cli/discovery.h"
 #include "cmd/session/diagnosis.h"
 
-extern char** environ;  // NOLINT(readability-redundant-declaration): POSIX wants it declared
+extern char** environ;  // NOLINT(readability-redundant-declaration): POSIX requires declaring it
 
 namespace mainstay::cli {
 namespace {
@@ -34,7 +34,8 @@ std::string EnvironmentName(std::string_view flag) {
   return name;
 }
 
-// `field` is a further "name":value, or empty.
+// Prints a JSON log line to stderr, in the format of etcdctl's logger. `field` holds additional
+// JSON members in the form "name":value, and may be empty.
 void PrintLogLine(std::string_view level,
                   std::string_view caller,
                   std::string_view message,
@@ -54,8 +55,9 @@ std::string VariableField(std::string_view variable) {
   return "\"environment-variable\":" + JsonString(variable);
 }
 
-// Prints once for each endpoint why it cannot be reached. gRPC's own log is not printed, because it
-// also reports harmless things as errors; but only that log has the TLS alert that a server sent.
+// Logs why an endpoint cannot be reached, once for each endpoint. This class also intercepts gRPC's
+// own log, which reports harmless events as errors. It discards that log except for the latest TLS
+// error, which gRPC reports nowhere else.
 class ConnectionLog {
  public:
   static void OnGrpcLog(gpr_log_func_args* args) {
@@ -80,7 +82,8 @@ class ConnectionLog {
 
  private:
   static ConnectionLog& Instance() {
-    static ConnectionLog& log = *new ConnectionLog;  // gRPC's threads outlive main().
+    // Never destroyed, because gRPC's threads outlive main().
+    static ConnectionLog& log = *new ConnectionLog;
     return log;
   }
   Mutex mu_;
@@ -106,35 +109,35 @@ const char* Environment(const std::string& name) {
 const std::vector<FlagSpec>& GlobalFlags() {
   using enum FlagType;
   static const auto& flags = *new std::vector<FlagSpec>{
-      {"endpoints", 0, kStrings, "127.0.0.1:2379", "servers to talk to, separated by commas", true},
-      {"debug", 0, kBool, "false", "print settings and connection details to stderr", true},
+      {"endpoints", 0, kStrings, "127.0.0.1:2379", "comma-separated client URLs or HOST:PORT addresses of the members", true},
+      {"debug", 0, kBool, "false", "print the settings and gRPC's own log to stderr", true},
       {"write-out", 'w', kString, "simple",
        "output format: fields, json, protobuf, simple or table", true},
-      {"hex", 0, kBool, "false", "print keys, values and ids in hexadecimal", true},
+      {"hex", 0, kBool, "false", "print keys, values and IDs in hexadecimal", true},
       {"fail-if-missing", 0, kBool, "false",
-       "exit with 7 if a lease or key is not found (get, del, lease) or a txn fails", true},
-      {"dial-timeout", 0, kDuration, "2s", "longest wait for the login of --user", true},
+       "exit with code 7 if get, del or lease finds no key or lease, or if a txn's comparison fails", true},
+      {"dial-timeout", 0, kDuration, "2s", "timeout for connecting and authenticating with --user", true},
       {"command-timeout", 0, kDuration, "5s",
-       "longest wait for the answer of a short command, connecting included", true},
+       "timeout for the request of a short-running command, including the time to connect", true},
       {"keepalive-time", 0, kDuration, "2s",
-       "idle time after which a connection is probed (at least 10s)", true},
-      {"keepalive-timeout", 0, kDuration, "6s", "longest wait for a probe's answer", true},
-      {"max-request-bytes", 0, kInt, "0", "largest request to send (0 = 2 MiB)", true},
-      {"max-recv-bytes", 0, kInt, "0", "largest answer to accept (0 = 2147483647)", true},
-      {"insecure-transport", 0, kBool, "true", "talk plaintext unless TLS is asked for", true},
-      {"insecure-discovery", 0, kBool, "true", "accept plaintext endpoints found by DNS", true},
+       "idle time after which the client pings the server; values below 10s count as 10s", true},
+      {"keepalive-timeout", 0, kDuration, "6s", "how long to wait for the response to a ping before closing the connection", true},
+      {"max-request-bytes", 0, kInt, "0", "maximum size of a request in bytes (0 means 2 MiB)", true},
+      {"max-recv-bytes", 0, kInt, "0", "maximum size of a response in bytes (0 means 2147483647)", true},
+      {"insecure-transport", 0, kBool, "true", "connect without TLS, unless an https:// endpoint or a TLS flag selects it", true},
+      {"insecure-discovery", 0, kBool, "true", "accept endpoints without TLS from --discovery-srv", true},
       {"insecure-skip-tls-verify", 0, kBool, "false",
-       "do not check the server's certificate (for tests only)", true},
-      {"cert", 0, kString, "", "TLS certificate file to present", true},
-      {"key", 0, kString, "", "key file of that certificate", true},
-      {"cacert", 0, kString, "", "CA bundle that the server's certificate must come from", true},
-      {"auth-jwt-token", 0, kString, "", "ready JWT to present; excludes --user and --password",
+       "do not verify the server's certificate (insecure; for tests only)", true},
+      {"cert", 0, kString, "", "file with the client's TLS certificate", true},
+      {"key", 0, kString, "", "file with the private key for --cert", true},
+      {"cacert", 0, kString, "", "file with the CA certificates that verify the server's certificate", true},
+      {"auth-jwt-token", 0, kString, "", "JWT to authenticate with; --user and --password are then ignored",
        true},
-      {"user", 0, kString, "", "name[:password] to log in with; a missing password is asked for",
+      {"user", 0, kString, "", "user to authenticate as, in the form name[:password]; prompts if no password is given",
        true},
-      {"password", 0, kString, "", "password to log in with; --user is then the name alone", true},
-      {"discovery-srv", 'd', kString, "", "domain whose SRV records name the endpoints", true},
-      {"discovery-srv-name", 0, kString, "", "suffix of the SRV service name", true},
+      {"password", 0, kString, "", "password for --user, which must then contain only the user name", true},
+      {"discovery-srv", 'd', kString, "", "domain whose DNS SRV records list the endpoints; overrides --endpoints", true},
+      {"discovery-srv-name", 0, kString, "", "suffix of the service name in the SRV lookup of --discovery-srv", true},
   };
   return flags;
 }
@@ -151,7 +154,7 @@ int ApplyEnvironment(Invocation& invocation, const std::vector<std::string_view>
     const char* value = Environment(name);
     if (value != nullptr && *value != '\0') {
       used.push_back(name);
-      // A value that does not parse is left out without a word, as etcdctl does.
+      // Like etcdctl, silently ignore a value that does not parse.
       static_cast<void>(invocation.flags.Set(flag.name, value));
     }
   }
@@ -245,7 +248,8 @@ int Session::Open(Invocation& invocation) {
     options_.endpoints = *found;
   }
   dial_timeout_ = flags.Duration("dial-timeout");
-  // A timeout of zero expires at once, but the client library takes zero for "no limit".
+  // In etcdctl a timeout of zero expires immediately, but our client library treats zero as no
+  // limit. Use the smallest positive timeout instead.
   command_timeout_ = std::max(flags.Duration("command-timeout"), std::chrono::nanoseconds(1));
   options_.keepalive_time = flags.Duration("keepalive-time");
   options_.keepalive_timeout = flags.Duration("keepalive-timeout");

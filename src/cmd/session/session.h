@@ -1,8 +1,10 @@
-// Session: what the global flags and ETCDCTL_* variables say, and clients made from it.
+// Session holds the settings from the global flags and the ETCDCTL_* environment variables, and
+// creates clients with those settings.
 //
-// Role        Opened by each command that talks to a server.
-// Errors      Functions that return int return an exit code after printing; 0 = go on.
-// Threads     One.
+// Role        Every command that contacts a server opens a Session first.
+// Errors      Functions that return int return an exit code. If the code is not kExitOk, the
+//             function has already printed the error.
+// Threads     Session is not thread-safe.
 #pragma once
 
 #include <memory>
@@ -18,25 +20,29 @@
 
 namespace mainstay::cli {
 
-// The flags every command takes.
+// Returns the flags that every mainstayctl command accepts.
 const std::vector<FlagSpec>& GlobalFlags();
 
-// An error as Go's client prints it: known server texts as they are, deadlines as "context deadline
-// exceeded", all else as "rpc error: code = … desc = …". The error is also recorded for the hints
-// of ExplainFailure().
+// Formats an error as etcd's Go client does. Known server errors keep their text, a timeout becomes
+// "context deadline exceeded", and most other errors become "rpc error: code = ... desc = ...". The
+// error is also recorded for ExplainFailure().
 std::string ErrorText(const absl::Status& status);
 
-// Prints an answer; returns its exit code.
+// Writes the output of a Printer to stdout and stderr, and returns its exit code.
 int Print(const Printed& printed);
 
+// The connection and output settings of one command. Call Open() before any other method.
 class Session {
  public:
-  // Reads environment and flags. Does not connect.
+  // Reads the global flags and the environment, and prompts for a password if one is needed. It
+  // does not connect to a server.
   int Open(Invocation& invocation);
-  // A client of all endpoints, or of one.
+  // Creates a client for all configured endpoints, and authenticates if --user is set.
   int Connect(std::unique_ptr<client::Client>& into) const;
+  // Like the overload above, but the client uses only `endpoint`.
   int Connect(const std::string& endpoint, std::unique_ptr<client::Client>& into) const;
-  // Connects to another cluster with the --dest-* flags. It gets none of this session's credentials.
+  // Creates a client for `endpoint` in another cluster. The TLS settings and credentials come from
+  // the --dest-* flags, never from this session.
   int ConnectDestination(const FlagSet& flags,
                          const std::string& endpoint,
                          std::unique_ptr<client::Client>& into) const;
@@ -45,14 +51,18 @@ class Session {
   const std::vector<std::string>& endpoints() const { return options_.endpoints; }
   const client::Options& options() const { return options_; }
   std::chrono::nanoseconds dial_timeout() const { return dial_timeout_; }
-  // Call options with --command-timeout.
+  // Returns call options whose timeout is --command-timeout.
   client::CallOptions Timed() const { return {.timeout = command_timeout_}; }
-  // `code`, or kExitMissing if it is kExitOk, `missing` is true and --fail-if-missing is set.
+  // Applies --fail-if-missing. Returns kExitMissing if that flag is set, `code` is kExitOk and
+  // `missing` is true. Otherwise returns `code`.
   int ExitCode(int code, bool missing) const;
+  // Makes the printer omit keys, for --print-value-only.
   void set_values_only() { printer_.emplace(printer_->format(), hex_, true); }
 
  private:
   int ReadTls(const FlagSet& flags);
+  // Sets the credentials. If `password` is empty, it is taken from a `user` of the form
+  // "name:password", or else read from stdin after showing `prompt`.
   void SetUser(const std::string& user, const std::string& password, std::string_view prompt);
 
   client::Options options_;
@@ -63,22 +73,24 @@ class Session {
   std::optional<Printer> printer_;
 };
 
-// Sets flags from ETCDCTL_* and warns of unknown ones, as JSON lines on stderr. `extra_names` are
-// variables (without prefix) that the command reads itself.
+// Sets the global flags from their ETCDCTL_* variables, and warns on stderr about unknown ETCDCTL_*
+// variables. Fails if both a flag and its variable are set. `extra_names` lists the variables that
+// the command reads itself, without the ETCDCTL_ prefix.
 int ApplyEnvironment(Invocation& invocation, const std::vector<std::string_view>& extra_names);
 
-// Opens a session and a client in one go.
+// A session together with a client for all of its endpoints.
 struct ConnectedSession {
   Session session;
   std::unique_ptr<client::Client> client;
+  // Opens the session and creates the client. Returns an exit code.
   int Open(Invocation& invocation) {
     const int code = session.Open(invocation);
     return code != kExitOk ? code : session.Connect(client);
   }
 };
 
-// Asks on the terminal without echo (or reads a line of stdin if it is none). Empty at end of
-// input.
+// Prints `prompt` to stderr and returns one line from stdin. If stdin is a terminal, the input is
+// not echoed. Returns an empty string at the end of input.
 std::string PromptForPassword(std::string_view prompt);
 
 }  // namespace mainstay::cli

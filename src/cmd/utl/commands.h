@@ -1,16 +1,20 @@
-// The commands of mainstayutl. Each function returns one command with its subcommands.
+// Declares the commands of mainstayutl, the counterpart of etcdutl. They work on snapshot files,
+// backups and the data directories of stopped members.
 #pragma once
 
 #include "cmd/cli/command.h"
 
 namespace mainstay::cli {
 
+// Each of these functions returns the `snapshot` subcommand that it is named after.
 Command SnapshotStatusCommand();
 Command SnapshotRestoreCommand();
 Command SnapshotLsCommand();
 Command SnapshotGetCommand();
 Command SnapshotDiffCommand();
 Command SnapshotUnpackCommand();
+// Each of these functions returns the top-level command that it is named after, with its
+// subcommands.
 Command UtilityRestoreCommand();
 Command UtilityDrillCommand();
 Command UtilityLogCommand();

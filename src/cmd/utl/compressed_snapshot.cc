@@ -22,7 +22,7 @@ namespace {
 constexpr std::string_view kGzipMagic = "\x1f\x8b";
 constexpr std::string_view kZipFileMagic = "PK\x03\x04";
 constexpr size_t kUnpackChunkBytes = 1 << 20;
-// bbolt grows its file ahead of the pages in use.
+// Allowance for unused space at the end of a snapshot, because bbolt grows its file in advance.
 constexpr uint64_t kDatabaseSlackBytes = 64 << 20;
 constexpr uint64_t kZipDirectoryBytesMax = 64 << 10;
 
@@ -30,6 +30,7 @@ Status DamagedArchive(std::string_view why) {
   return DataLoss(fmt::format("the file is damaged or incomplete ({}); copy it again", why));
 }
 
+// Reads `length` bytes at `offset`. Returns DataLoss if the file is too short.
 StatusOr<std::string> ReadExactly(const File& file, uint64_t offset, size_t length) {
   MS_ASSIGN_OR_RETURN(const uint64_t size, file.Size());
   std::string bytes;
@@ -39,14 +40,17 @@ StatusOr<std::string> ReadExactly(const File& file, uint64_t offset, size_t leng
   return bytes.size() == length ? StatusOr<std::string>(bytes) : DamagedArchive("it ends early");
 }
 
-// One packed file within the archive.
+// The location and encoding of one file inside a gzip or zip archive.
 struct ArchiveEntry {
   enum class Encoding { kStored, kDeflate, kGzip } encoding = Encoding::kGzip;
   uint64_t offset = 0;
   uint64_t compressed_bytes = 0;
-  std::optional<uint32_t> crc = std::nullopt;  // of the content; zlib checks that of gzip itself
+  // CRC-32 of the uncompressed content of a zip entry. It is unset for gzip, whose CRC zlib checks
+  // itself.
+  std::optional<uint32_t> crc = std::nullopt;
 };
 
+// Decompresses one archive entry in chunks.
 class Unpacker {
  public:
   Unpacker(const File& file, const ArchiveEntry& packed)
@@ -61,7 +65,8 @@ class Unpacker {
   Unpacker(const Unpacker&) = delete;
   Unpacker& operator=(const Unpacker&) = delete;
 
-  // Returns the next kUnpackChunkBytes of the content. It is shorter only at the end.
+  // Returns the next kUnpackChunkBytes of uncompressed content. The last chunk may be shorter, and
+  // an empty chunk means that the content has ended.
   StatusOr<std::string> Next() {
     if (encoding_ == ArchiveEntry::Encoding::kStored) {
       return ReadInput();
@@ -107,11 +112,12 @@ class Unpacker {
   bool stream_ended_ = false;
 };
 
-// Returns the size of the pages in use by the two meta pages of a bbolt database, or nullopt if
-// `head` is not the start of one.
+// Returns the database size in bytes that the two bbolt meta pages at the start of `head` declare,
+// or the larger size if they differ. Returns nullopt if `head` is not the start of a bbolt
+// database.
 std::optional<uint64_t> DeclaredDatabaseBytes(std::string_view head) {
   constexpr size_t kPageSizeAt = 8, kPageCountAt = 40;
-  constexpr uint64_t kPagesMax = uint64_t{1} << 30;  // keeps the product from overflowing
+  constexpr uint64_t kPagesMax = uint64_t{1} << 30;  // Prevents overflow in pages * page_bytes.
   std::optional<uint64_t> bytes;
   uint64_t page_bytes = 0;
   for (int page = 0; page < 2; ++page) {
@@ -131,7 +137,8 @@ std::optional<uint64_t> DeclaredDatabaseBytes(std::string_view head) {
 StatusOr<std::string> ReadZipDirectory(const File& file) {
   constexpr size_t kEndBytes = 22, kLocatorBytes = 20, kEnd64Bytes = 56;
   MS_ASSIGN_OR_RETURN(const uint64_t size, file.Size());
-  // The end record may be followed by a comment of up to 64 KiB.
+  // Search backward for the "end of central directory" record, because a comment of up to 64 KiB
+  // may follow it.
   const size_t tail_bytes = std::min<uint64_t>(size, kLocatorBytes + kEndBytes + UINT16_MAX);
   MS_ASSIGN_OR_RETURN(const std::string tail, ReadExactly(file, size - tail_bytes, tail_bytes));
   const size_t end =
@@ -153,8 +160,9 @@ StatusOr<std::string> ReadZipDirectory(const File& file) {
   return ReadExactly(file, offset, length);
 }
 
-// A size or offset that does not fit into 32 bits is in the zip64 block of the `extra` field.
-// `fields` are in the order of that block.
+// Replaces each of `fields` that equals UINT32_MAX with its 64-bit value from the zip64 block in
+// `extra`. Zip stores sizes and offsets in that block if they do not fit into 32 bits. `fields`
+// must be in the order in which the block stores them.
 void ReadZip64Fields(std::string_view extra, std::initializer_list<uint64_t*> fields) {
   constexpr uint16_t kZip64Block = 1;
   while (extra.size() >= 4) {
@@ -170,7 +178,7 @@ void ReadZip64Fields(std::string_view extra, std::initializer_list<uint64_t*> fi
   }
 }
 
-// Reads the first entry of `directory` and removes it.
+// Parses the first entry of the zip central directory, and advances `directory` past that entry.
 StatusOr<ArchiveEntry> TakeZipEntry(const File& file, std::string_view* directory) {
   constexpr size_t kEntryBytes = 46, kLocalHeaderBytes = 30;
   constexpr uint16_t kEncryptedFlag = 1, kStoredMethod = 0;
@@ -256,7 +264,8 @@ Status WriteUnpacked(const File& file,
 bool IsCompressedSnapshot(const std::string& path) {
   const auto file = PosixFileSystem().Open(path, OpenMode::kRead);
   std::string magic;
-  // A file that cannot be read is reported when it is opened as a plain snapshot.
+  // The caller treats an unreadable file as an uncompressed snapshot, and reports the error when it
+  // opens the file.
   return file.ok() && (*file)->ReadAt(0, kZipFileMagic.size(), &magic).ok() &&
          (magic.starts_with(kGzipMagic) || magic == kZipFileMagic);
 }
@@ -267,7 +276,7 @@ Status UnpackSnapshot(const std::string& path, const std::string& output) {
   std::vector<std::pair<ArchiveEntry, uint64_t>> databases;
   for (const ArchiveEntry& packed : files) {
     if (packed.compressed_bytes == 0) {
-      continue;  // a directory
+      continue;  // Skip directories and empty files.
     }
     MS_ASSIGN_OR_RETURN(const std::string head, Unpacker(*file, packed).Next());
     if (const std::optional<uint64_t> bytes = DeclaredDatabaseBytes(head)) {

@@ -1,9 +1,10 @@
-// Unpacks snapshots in gzip and zip files, such as those that k3s, RKE2 and RKE write.
+// Extracts a snapshot from a gzip or zip file, such as those that k3s, RKE2 and RKE write.
 //
-// Threads  The caller's.
-// Limits   Memory: a few MiB. The output may be at most twice the size that the header of the
-//          database in it declares, plus 64 MiB, and never takes the last free space of the disk.
-// Sources  RFC 1952; PKWARE's APPNOTE.TXT, sections 4.3 and 4.5.3.
+// Threads     The functions block the calling thread and share no state.
+// Limits      Extraction uses a few MiB of memory. To stop decompression bombs, the output is
+//             limited to twice the size that the snapshot's bbolt header declares, plus 64 MiB.
+//             Extraction also fails before it would fill the disk.
+// Sources     RFC 1952 defines gzip. PKWARE's APPNOTE.TXT, sections 4.3 and 4.5.3, defines zip.
 #pragma once
 
 #include <string>
@@ -12,13 +13,15 @@
 
 namespace mainstay::cli {
 
-// Returns true if the file begins as a gzip or zip file does. Its name does not count.
+// Returns true if the file starts with the magic number of gzip or zip. The file name is ignored.
 bool IsCompressedSnapshot(const std::string& path);
 
-// Writes the snapshot that the file `path` holds to the new file `output`. A zip file may hold other
-// files too, but only one snapshot.
-// Errors: DataLoss if the file is damaged or cut short. InvalidArgument if it holds no snapshot or
-// several. ResourceExhausted beyond the limits above. The caller removes `output` after an error.
+// Extracts the snapshot from the gzip or zip file `path` into the new file `output`. A zip file
+// must contain exactly one snapshot, but may contain other files too.
+//
+// Returns DataLoss if the file is damaged or truncated, InvalidArgument if it contains no snapshot
+// or several, and ResourceExhausted if the output is too large or the disk is too full. After an
+// error, the caller must remove `output`.
 Status UnpackSnapshot(const std::string& path, const std::string& output);
 
 }  // namespace mainstay::cli

@@ -1,4 +1,6 @@
-// mainstayutl drill: restores the newest backup, serves it, and checks the answers.
+// Implements `mainstayutl drill`, which tests that a backup can be restored. It restores the backup
+// into a scratch directory, starts a private server on the result, and checks that server's
+// revision, hash and key count. See docs/backups/verify.md.
 #include <fcntl.h>
 #include <limits.h>
 #include <stdlib.h>
@@ -31,12 +33,14 @@
 namespace mainstay::cli {
 namespace {
 
-constexpr char kDrillPeerUrl[] = "http://127.0.0.1:1";  // it is only advertised
+// The restore requires a peer URL, but nothing connects to it.
+constexpr char kDrillPeerUrl[] = "http://127.0.0.1:1";
 constexpr int kExecFailed = 127;
 constexpr size_t kLogTailBytes = 2000;
 
-// A server on Unix sockets in the scratch directory, where no other user can reach it. It gets no
-// ETCD_* variable, so it neither joins the real cluster nor writes backups.
+// Runs the server process for a drill, and kills it on destruction. The server listens only on Unix
+// sockets in the scratch directory, so other users cannot reach it. Its environment is empty, so no
+// ETCD_* variable can make it join the real cluster or write backups.
 class DrillServer {
  public:
   explicit DrillServer(std::string dir) : dir_(std::move(dir)) {}
@@ -75,8 +79,10 @@ class DrillServer {
     return pid_ > 0 ? absl::OkStatus() : ErrnoStatus("start " + program, errno);
   }
 
+  // Waits up to `timeout` for the server to respond, and returns a client for it.
   StatusOr<std::unique_ptr<client::Client>> Connect(std::chrono::nanoseconds timeout) {
-    // The address of a socket is too short for a long path.
+    // A Unix socket path is limited to about 100 bytes, so reach the socket through the directory's
+    // file descriptor instead of its full path.
     const std::string socket = fmt::format("/proc/self/fd/{}/client:0", dir_fd_);
     client::Options options;
     options.endpoints = {"unix://" + socket};
@@ -94,10 +100,11 @@ class DrillServer {
       }
       std::this_thread::sleep_for(backup::kControlCheckPeriod);
     }
-    return Unavailable("the server did not answer within --server-timeout");
+    return Unavailable("the drill's server did not respond within --server-timeout");
   }
 
  private:
+  // Returns the error for a server that has exited, including the end of its server log.
   Status ExitError() const {
     MS_ASSIGN_OR_RETURN(const auto log,
                         PosixFileSystem().Open(dir_ + "/server.log", OpenMode::kRead));
@@ -105,7 +112,7 @@ class DrillServer {
     std::string tail;
     MS_RETURN_IF_ERROR(
         log->ReadAt(size - std::min<uint64_t>(size, kLogTailBytes), kLogTailBytes, &tail));
-    return Unavailable(fmt::format("the server ended before it served: {}", Trim(tail)));
+    return Unavailable(fmt::format("the drill's server exited during startup: {}", Trim(tail)));
   }
 
   const std::string dir_;
@@ -113,6 +120,8 @@ class DrillServer {
   pid_t pid_ = 0;
 };
 
+// Returns the absolute path of the server binary. If `program` is empty, it uses the `mainstay` in
+// the directory of this binary.
 StatusOr<std::string> FindServer(std::string program) {
   char path[PATH_MAX] = {};
   if (program.empty() && ::realpath("/proc/self/exe", path) != nullptr) {
@@ -125,6 +134,7 @@ StatusOr<std::string> FindServer(std::string program) {
   return std::string(path);
 }
 
+// Runs one drill and prints a table with the result of each check.
 class Drill {
  public:
   Drill(const FlagSet& flags, std::string dir) : flags_(flags), dir_(std::move(dir)) {}
@@ -182,7 +192,8 @@ class Drill {
     DrillServer server(dir_);
     MS_RETURN_IF_ERROR(server.Start(program));
     MS_ASSIGN_OR_RETURN(const auto client, server.Connect(flags_.Duration("server-timeout")));
-    // Leases begin to expire in the copy, so both requests name the revision.
+    // Both requests specify the restored revision, because expiring leases can delete keys as soon
+    // as the server runs.
     MS_ASSIGN_OR_RETURN(const auto hash, client->HashKv(rebuilt.revision));
     Compare("revision", rebuilt.revision, hash.hash_revision());
     Compare("hash", rebuilt.hash, hash.hash());
@@ -227,20 +238,20 @@ Status RunDrills(const Invocation& in) {
 Command UtilityDrillCommand() {
   using enum FlagType;
   return {.name = "drill",
-          .summary = "Proves that the newest backup can be restored",
+          .summary = "Tests that the newest backup can be restored",
           .description =
-              "Restores the newest backup and the log after it into a scratch directory, starts a "
-              "private server "
-              "on it, and compares its hash and its number of keys. Exits with 0 if all is right "
-              "and with 1 if not. "
-              "It only reads the target and leaves nothing behind.",
+              "Restores the newest backup and the archived WAL after it into a scratch\n"
+              "directory, and starts a private server on the result. It then checks the\n"
+              "server's revision, hash and number of keys. The exit code is 0 if all checks\n"
+              "pass, and 1 otherwise. The drill only reads the backup target, and removes its\n"
+              "scratch directory at the end.",
           .flags = WithPointInTimeFlags(
-              {{"from", 0, kString, "", "required: the URL that --backup-to has"},
-               {"max-age", 0, kDuration, "0s", "fail if the backup is older than this"},
-               {"every", 0, kDuration, "0s", "repeat at this interval until a drill fails"},
-               {"server", 0, kString, "", "the server program (default: mainstay beside this one)"},
+              {{"from", 0, kString, "", "URL of the backup target, as in the members' --backup-to (required)"},
+               {"max-age", 0, kDuration, "0s", "fail if the backup is older than this duration (0s accepts any age)"},
+               {"every", 0, kDuration, "0s", "repeat the drill at this interval until it fails (0s runs it once)"},
+               {"server", 0, kString, "", "path of the server binary (default: the mainstay in the directory of this binary)"},
                {"server-timeout", 0, kDuration, "30m0s",
-                "longest wait for the server's start or answer"}}),
+                "how long to wait for the server to start, and for each of its responses"}}),
           .run = [](Invocation& in) { return ExitWith(RunDrills(in)); }};
 }
 

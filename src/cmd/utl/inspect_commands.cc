@@ -1,4 +1,5 @@
-// mainstayutl snapshot ls, get, diff and unpack. They keep the keys that they look at in memory.
+// Implements `mainstayutl snapshot ls`, `get`, `diff` and `unpack`, which inspect a snapshot or
+// backup without restoring it. `ls`, `get` and `diff` keep all matching keys in memory.
 #include <algorithm>
 #include <array>
 #include <cstdint>
@@ -30,22 +31,27 @@ namespace {
 using TableRows = std::vector<std::vector<std::string>>;
 
 constexpr std::string_view kSourceHelp =
-    " The source is a snapshot file, a stopped member's data directory, or the directory or URL of "
-    "backups. Without --at, --revision or --backup its newest state is used.";
+              "\n\n"
+              "A source is a snapshot file, the data directory of a stopped member, or the URL\n"
+              "or directory of a backup target. The command reads the newest state of the\n"
+              "source, unless --at, --revision or --backup selects an earlier one.";
 
+// One put or deletion from the MVCC history in a snapshot file.
 struct StoredChange {
   int64_t revision;
   bool deleted;
-  std::string_view bytes;  // an mvccpb.KeyValue
-  mvcc::Record record;
+  std::string_view bytes;  // The serialized mvccpb.KeyValue.
+  mvcc::Record record;  // The decoded fields of `bytes`.
 };
 
-// Visits the file's changes up to revision `at` (0: all) in order, and returns that revision.
-// OutOfRange if the file does not have it.
+// Calls `visit` for each change in the snapshot file up to revision `at`, in revision order. An
+// `at` of 0 means the newest revision. Returns the revision that was used, or OutOfRange if `at` is
+// compacted or newer than the snapshot.
 StatusOr<int64_t> ForEachChange(const std::string& path,
                                 int64_t at,
                                 const std::function<void(const StoredChange&)>& visit) {
-  constexpr size_t kRevisionBytes = 17;  // a deletion has one more
+  // Size of etcd's encoded revision. A tombstone's revision has one more byte.
+  constexpr size_t kRevisionBytes = 17;
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
                       PosixFileSystem().Open(path, OpenMode::kRead));
   MS_ASSIGN_OR_RETURN(snapshot::BoltReader reader, snapshot::BoltReader::Open(*file));
@@ -58,10 +64,11 @@ StatusOr<int64_t> ForEachChange(const std::string& path,
     } else if (bucket == "key") {
       mvcc::Record record;
       if (key.size() < kRevisionBytes || !mvcc::DecodeRecord(value, &record)) {
-        return DataLoss("snapshot: a record does not decode");
+        return DataLoss("snapshot: a key-value cannot be decoded; the file is damaged");
       }
       newest = static_cast<int64_t>(LoadBE64(key.data()));
-      // The record without a key is the mark of --bump-revision.
+      // Skip the entry with an empty key, which a restore with --bump-revision writes only to raise
+      // the revision.
       if ((at == 0 || newest <= at) && !record.key.empty()) {
         visit({newest, key.size() > kRevisionBytes, value, record});
       }
@@ -72,19 +79,22 @@ StatusOr<int64_t> ForEachChange(const std::string& path,
   newest = std::max(newest, oldest);
   if (at != 0 && (at < oldest || at > newest)) {
     return absl::OutOfRangeError(
-        fmt::format("the snapshot has the revisions {} to {}, not {}", oldest, newest, at));
+        fmt::format("the snapshot contains revisions {} to {}, but revision {} was requested", oldest, newest, at));
   }
   return at != 0 ? at : newest;
 }
 
-// Keys are any bytes, and must not control the terminal.
+// Returns `key` with Go's string escapes, so that control characters in it cannot affect the
+// terminal.
 std::string PrintableKey(std::string_view key) {
   const std::string quoted = GoQuote(key);
   return quoted.substr(1, quoted.size() - 2);
 }
 
-// ---- ls
+// ---- snapshot ls
 
+// Appends a table row for each backup of `history`. The row includes the last revision that the
+// archived WAL reaches from that backup without a gap.
 Status AddBackupRows(backup::Archive archive,
                      const backup::StoredHistory& history,
                      TableRows* rows) {
@@ -130,7 +140,8 @@ Status ListBackups(const Invocation& in) {
       in.flags, {"name", "revision", "keys", "size", "hash", "log to revision", "history"}, rows);
 }
 
-// The key up to the slash that ends `depth` more names after the first `from` bytes.
+// Returns the prefix under which `snapshot ls` counts `key`. It consists of the first `from` bytes
+// and the next `depth` slash-separated path components.
 std::string_view GroupOf(std::string_view key, size_t from, uint64_t depth) {
   for (; depth > 0 && from < key.size(); --depth) {
     from = std::min(key.find('/', from + 1), key.size() - 1) + 1;
@@ -140,7 +151,7 @@ std::string_view GroupOf(std::string_view key, size_t from, uint64_t depth) {
 
 Status RunLs(const Invocation& in) {
   if (in.args.empty() || in.args.size() > 2) {
-    return InvalidArgument("snapshot ls requires a source, and takes a prefix");
+    return InvalidArgument("snapshot ls requires a source, optionally followed by a prefix");
   }
   if (in.flags.Bool("backups")) {
     return ListBackups(in);
@@ -149,7 +160,8 @@ Status RunLs(const Invocation& in) {
   MS_ASSIGN_OR_RETURN(const std::string path,
                       FindSnapshot(in.flags, in.args[0], scratch->path() + "/db"));
   struct Space {
-    std::map<std::string, uint64_t> live;  // by the rest of the key
+    // Size of each existing key and its value, indexed by the part of the key after the prefix.
+    std::map<std::string, uint64_t> live;
     uint64_t live_bytes = 0, versions = 0, bytes = 0;
   };
   std::map<std::string, Space> groups;
@@ -186,8 +198,10 @@ Status RunLs(const Invocation& in) {
   return PrintRows(in.flags, {"prefix", "keys", "bytes", "versions", "bytes with history"}, rows);
 }
 
-// ---- get
+// ---- snapshot get
 
+// Returns the requested key or prefix as it was at revision `at`. Sets `last_change` to the
+// revision of the last put or deletion of a matching key up to `at`.
 StatusOr<pb::RangeResponse> ReadKeys(const Invocation& in,
                                      const std::string& path,
                                      int64_t at,
@@ -211,22 +225,25 @@ StatusOr<pb::RangeResponse> ReadKeys(const Invocation& in,
   out.mutable_header()->set_revision(revision);
   for (; !live.empty(); live.erase(live.begin())) {
     if (!out.add_kvs()->ParseFromString(live.begin()->second)) {
-      return DataLoss("snapshot: a record does not decode");
+      return DataLoss("snapshot: a key-value cannot be decoded; the file is damaged");
     }
   }
   out.set_count(out.kvs_size());
   return out;
 }
 
+// Returns the keys that `snapshot get` prints or restores. With --deleted, a single key that is
+// deleted in the selected state is returned with its last value.
 StatusOr<pb::RangeResponse> FindKeys(const Invocation& in) {
   if (in.args.size() != 2) {
     return InvalidArgument("snapshot get requires a source and a key");
   }
-  // Only the operator knows which of a prefix's deletions were mistakes.
+  // Require an explicit point in time for a prefix. Only the operator knows which of the deletions
+  // under it were mistakes.
   if (in.flags.Bool("deleted") && in.flags.Bool("prefix") && HoldsBackups(in.args[0]) &&
       !in.flags.Changed("at") && !in.flags.Changed("revision") && !in.flags.Changed("backup")) {
     return InvalidArgument(
-        "--deleted --prefix needs a moment before the deletion: --at, --revision or --backup");
+        "--deleted --prefix requires a point in time before the deletion; add --at, --revision or --backup");
   }
   MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(in.flags.String("scratch-dir")));
   MS_ASSIGN_OR_RETURN(const std::string path,
@@ -241,7 +258,7 @@ StatusOr<pb::RangeResponse> FindKeys(const Invocation& in) {
   }
   if (keys.ok() ? keys->count() == 0 : absl::IsOutOfRange(keys.status())) {
     return NotFound(
-        "that state has no such key; name a moment before the deletion with --at or --revision");
+        "there is no such key in the selected state; select a point in time before the deletion with --at or --revision");
   }
   return keys;
 }
@@ -249,7 +266,8 @@ StatusOr<pb::RangeResponse> FindKeys(const Invocation& in) {
 int RunSnapshotGet(Invocation& in) {
   const StatusOr<pb::RangeResponse> keys = FindKeys(in);
   MS_RETURN_IF_FAILED(ExitWith(keys.status()));
-  in.inherited = GlobalFlags();  // the session reads their ETCDCTL_* variables
+  // Makes the session read the ETCDCTL_* variables of mainstayctl's flags.
+  in.inherited = GlobalFlags();
   ConnectedSession to;
   if (in.flags.Bool("deleted")) {
     MS_RETURN_IF_FAILED(to.Open(in));
@@ -262,7 +280,7 @@ int RunSnapshotGet(Invocation& in) {
   return to.session.ExitCode(cli::Print(to.session.printer().Get(*keys)), keys->count() == 0);
 }
 
-// ---- diff
+// ---- snapshot diff
 
 Status RunDiff(const Invocation& in) {
   if (in.args.empty() || in.args.size() > 2) {
@@ -270,8 +288,8 @@ Status RunDiff(const Invocation& in) {
   }
   MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(in.flags.String("scratch-dir")));
   struct Side {
-    int64_t revision = 0;  // 0: the key is absent
-    std::string digest{};
+    int64_t revision = 0;  // The key's mod revision, or 0 if the key does not exist.
+    std::string digest{};  // SHA-256 of the value.
   };
   std::map<std::string, std::array<Side, 2>> keys;
   const std::string& prefix = in.flags.String("prefix");
@@ -305,7 +323,7 @@ Status RunDiff(const Invocation& in) {
   return PrintRows(in.flags, {"change", "key", "old revision", "new revision"}, rows);
 }
 
-// ---- unpack
+// ---- snapshot unpack
 
 Status RunUnpack(const Invocation& in) {
   if (in.args.size() != 2) {
@@ -334,13 +352,15 @@ Status RunUnpack(const Invocation& in) {
 Command SnapshotLsCommand() {
   return {.name = "ls",
           .arguments = "<source> [prefix]",
-          .summary = "Shows the space that each prefix takes, or lists backups",
+          .summary = "Shows how much space each key prefix uses, or lists backups",
           .description = fmt::format(
-              "Shows the keys and bytes of each prefix, the largest first.{}", kSourceHelp),
+              "Groups the keys by prefix and shows the number of keys and bytes in each group,\n"
+              "with the largest group first. With --backups, it lists the backups on a backup\n"
+              "target instead.{}", kSourceHelp),
           .flags = WithPointInTimeFlags(
               {kSourceWalDirFlag,
-               {"depth", 0, FlagType::kUint, "2", "how many names between slashes make a prefix"},
-               {"backups", 0, FlagType::kBool, "false", "list the backups instead"}}),
+               {"depth", 0, FlagType::kUint, "2", "number of slash-separated components after [prefix] by which keys are grouped"},
+               {"backups", 0, FlagType::kBool, "false", "list the backups on the target instead of key prefixes"}}),
           .run = [](Invocation& in) { return ExitWith(RunLs(in)); }};
 }
 
@@ -348,11 +368,11 @@ Command SnapshotGetCommand() {
   using enum FlagType;
   std::vector<FlagSpec> flags = WithPointInTimeFlags(
       {kSourceWalDirFlag,
-       {"prefix", 0, kBool, "false", "all keys that begin with the key"},
-       {"print-value-only", 0, kBool, "false", "leave the keys out of the simple format"},
-       {"deleted", 0, kBool, "false", "put the keys that --endpoints lacks back into it"},
+       {"prefix", 0, kBool, "false", "select all keys that start with <key>"},
+       {"print-value-only", 0, kBool, "false", "print values without their keys (simple output format only)"},
+       {"deleted", 0, kBool, "false", "write the selected keys into the cluster at --endpoints, unless they exist there"},
        {"drop-leases", 0, kBool, "false",
-        "with --deleted: also keys whose lease ended, without it"}});
+        "with --deleted, also restore keys whose lease has ended, and attach no lease to them"}});
   for (const FlagSpec& flag : GlobalFlags()) {
     if (flag.name != "write-out") {
       flags.push_back(flag);
@@ -360,11 +380,13 @@ Command SnapshotGetCommand() {
   }
   return {.name = "get",
           .arguments = "<source> <key>",
-          .summary = "Prints a key as it was, or brings a deleted one back",
+          .summary = "Prints keys from a snapshot or backup, or restores deleted keys",
           .description = fmt::format(
-              "Prints a key or a prefix.{} With --deleted it puts those keys that a running "
-              "cluster lacks back into it, with the connection flags of mainstayctl. A single key "
-              "that is deleted in that state gets its last value.",
+              "Prints a key, or all keys with a prefix, from the source.\n\n"
+              "With --deleted, it writes those keys into a running cluster instead, and never\n"
+              "overwrites a key that exists there. If a single key is already deleted in the\n"
+              "selected state, its last value is used. The connection flags and ETCDCTL_*\n"
+              "variables of mainstayctl select the cluster.{}",
               kSourceHelp),
           .flags = std::move(flags),
           .run = RunSnapshotGet};
@@ -375,28 +397,35 @@ Command SnapshotDiffCommand() {
   return {
       .name = "diff",
       .arguments = "<source> [second source]",
-      .summary = "Lists the keys that differ between two states",
+      .summary = "Lists the keys that differ between two snapshots or points in time",
       .description = fmt::format(
-          "Lists the keys that were added, deleted, changed, or rewritten with the same value.{}",
+              "Compares two states and lists the keys that were added, deleted, changed, or\n"
+              "rewritten with the same value. The --to-* flags select the second state. If\n"
+              "there is no second source, both states come from the first source.{}",
           kSourceHelp),
       .flags = WithPointInTimeFlags(
-          {{"prefix", 0, kString, "", "only keys that begin with this"},
+          {{"prefix", 0, kString, "", "compare only keys that start with this prefix"},
            kSourceWalDirFlag,
-           {"to-source-wal-dir", 0, kString, "", "--source-wal-dir of the second state"},
-           {"to-at", 0, kString, "", "--at of the second state"},
-           {"to-revision", 0, kInt, "0", "--revision of the second state"},
-           {"to-history", 0, kString, "", "--history of the second state"},
-           {"to-backup", 0, kString, "", "--backup of the second state"}}),
+           {"to-source-wal-dir", 0, kString, "", "like --source-wal-dir, for the second state"},
+           {"to-at", 0, kString, "", "like --at, for the second state"},
+           {"to-revision", 0, kInt, "0", "like --revision, for the second state"},
+           {"to-history", 0, kString, "", "like --history, for the second state"},
+           {"to-backup", 0, kString, "", "like --backup, for the second state"}}),
       .run = [](Invocation& in) { return ExitWith(RunDiff(in)); }};
 }
 
 Command SnapshotUnpackCommand() {
   std::vector<FlagSpec> flags = WithPointInTimeFlags({});
-  // It works beside the file, so that it can rename the result.
+  // `unpack` has no --scratch-dir. Its temporary file must be in the directory of the output file,
+  // so that it can be renamed into place.
   std::erase_if(flags, [](const FlagSpec& flag) { return flag.name == "scratch-dir"; });
   return {.name = "unpack",
           .arguments = "<URL> <filename>",
-          .summary = "Writes any moment in the backups as an ordinary etcd snapshot",
+          .summary = "Converts backups into an etcd snapshot file",
+          .description =
+              "Reads the backup target at <URL> and writes its newest state to the new file\n"
+              "<filename>. Use --at, --revision or --backup for an earlier state. Both etcdutl\n"
+              "and mainstayutl can restore the file.",
           .flags = std::move(flags),
           .run = [](Invocation& in) { return ExitWith(RunUnpack(in)); }};
 }

@@ -26,7 +26,8 @@ Status ConvertToSnapshot(const std::string& source,
   if (status.ok()) {
     return status;
   }
-  // Not the original code: callers take NotFound to mean that `source` does not exist.
+  // Replace the original status code, because callers take NotFound to mean that `source` itself
+  // does not exist.
   return FailedPrecondition(fmt::format(
       "cannot {} {}: {}{}", member ? "read" : "unpack", source, Message(status),
       member && member->of_etcd && !absl::IsUnavailable(status)

@@ -1,4 +1,5 @@
-// mainstayutl. Under the name etcdutl (a link) it calls itself that.
+// The entry point of mainstayutl. When the binary is invoked through a link named etcdutl, it uses
+// that name in its output.
 #include <string>
 #include <string_view>
 #include <vector>

@@ -1,4 +1,5 @@
-// Commands that make or change a data directory while no server runs on it.
+// Implements the mainstayutl commands that create or modify a data directory while no server is
+// using it: `snapshot restore`, `restore`, `log repair`, `defrag` and `export`.
 #include <fmt/format.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -54,8 +55,9 @@ StatusOr<server::RestoreOptions> ReadRestoreFlags(const Invocation& in) {
   return options;
 }
 
-// Returns true if the runbook's `DIR/member/snap/db --skip-hash-check` names a member of etcd whose
-// WAL can be replayed. etcdutl ignores the WAL, and so loses the newest writes.
+// Returns true if the command is `snapshot restore DIR/member/snap/db --skip-hash-check`, as in
+// many etcd runbooks, and the member's WAL is available. We then replay the WAL. etcdutl ignores
+// it, and so loses the newest writes.
 bool NamesEtcdMemberWithWal(const Invocation& in) {
   const std::optional<MemberDirectory> member = FindMemberDirectory(in.args[0]);
   if (!member || !in.flags.Bool("skip-hash-check")) {
@@ -96,7 +98,7 @@ Status RestoreFromBackups(const Invocation& in) {
     return InvalidArgument("restore requires --from URL and takes no arguments");
   }
   if ((in.flags.Uint("bump-revision") > 0) != in.flags.Bool("mark-compacted")) {
-    return InvalidArgument("--bump-revision and --mark-compacted go together");
+    return InvalidArgument("--bump-revision and --mark-compacted must be used together");
   }
   MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(in.flags.String("scratch-dir")));
   MS_ASSIGN_OR_RETURN(server::RestoreOptions options, ReadRestoreFlags(in));
@@ -104,7 +106,8 @@ Status RestoreFromBackups(const Invocation& in) {
   RebuiltState rebuilt;
   options.make_snapshot = [&]() -> Status {
     MS_ASSIGN_OR_RETURN(rebuilt, RebuildFrom(in.flags, in.flags.String("from"), options.snapshot));
-    // RestoreMember() reads these two options only after this function has run.
+    // It is safe to change `options` here, because RestoreMember() reads parent_history and
+    // bump_revision only after this callback has returned.
     options.parent_history = rebuilt.history;
     if (options.bump_revision > 0) {
       MS_ASSIGN_OR_RETURN(const int64_t highest, rebuilt.highest_revision);
@@ -139,21 +142,23 @@ int RunRestore(Invocation& in) {
 }
 
 Status CheckOwner(const std::string& member_dir) {
-  // Opening the store writes files, which the server could then not read.
+  // Refuse to run as root on another user's data. Opening the store would create root-owned files
+  // that the server could not read.
   struct stat info{};
   if (::geteuid() == 0 && ::stat((member_dir + server::kLockFile).c_str(), &info) == 0 &&
       info.st_uid != 0) {
-    return FailedPrecondition(fmt::format("run this as user {}, who owns the data", info.st_uid));
+    return FailedPrecondition(fmt::format("run this as user {}, who owns the data directory", info.st_uid));
   }
   return absl::OkStatus();
 }
 
-// The directory of a member that does not run and has a store that may be opened.
+// Opens and locks the data directory of a stopped member. Fails if the member is running, or if its
+// store is missing or marked as faulty.
 StatusOr<server::DataDir> OpenStopped(const server::Options& options) {
   FileSystem& files = PosixFileSystem();
   if (!files.Exists(options.data_dir + "/member/store") &&
       !files.Exists(options.data_dir + "/member/store.current")) {
-    return NotFound("there is no store of Mainstay in it");
+    return NotFound("the directory contains no Mainstay store; check --data-dir");
   }
   MS_RETURN_IF_ERROR(CheckOwner(options.data_dir + "/member"));
   MS_ASSIGN_OR_RETURN(server::DataDir dir, server::OpenDataDir(files, options));
@@ -163,12 +168,13 @@ StatusOr<server::DataDir> OpenStopped(const server::Options& options) {
   return dir;
 }
 
+// Prints where the WAL is damaged, and which entries a repair keeps and loses.
 void PrintSalvage(const server::LogSalvage& plan) {
   const uint64_t kept = plan.last_kept.value();
-  fmt::print("Damage: {}\nKept:   entries up to {} ({} in the store, {} in the log)\n", plan.damage,
+  fmt::print("Damage: {}\nKept:   entries up to {} ({} in the store, {} in the WAL)\n", plan.damage,
              kept, plan.kept.snapshot.index.value(), plan.kept.entries.size());
   if (!plan.last_synced) {
-    fmt::print("Lost:   all entries behind {}; no sync mark says how many there were\n", kept);
+    fmt::print("Lost:   all entries after {}; their number is unknown, because the WAL has no sync mark\n", kept);
   } else if (const uint64_t last = plan.last_synced->value(); last > kept) {
     fmt::print("Lost:   entries {} to {} ({} requests that may have been acknowledged)\n", kept + 1,
                last, last - kept);
@@ -182,16 +188,17 @@ Status RepairLog(const server::Options& options, bool dry_run) {
   MS_ASSIGN_OR_RETURN(const server::DataDir dir, OpenStopped(options));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, OpenStore(dir.store));
   MS_ASSIGN_OR_RETURN(server::LogSalvage plan, server::PlanLogSalvage(files, dir, *store));
-  if (!plan.damage.empty()) {  // one bad read must not cost entries
+  // Read the WAL again, so that a transient read error loses no entries.
+  if (!plan.damage.empty()) {
     MS_ASSIGN_OR_RETURN(plan, server::PlanLogSalvage(files, dir, *store));
   }
   if (plan.damage.empty()) {
-    fmt::print("The log in {} is whole; there is nothing to repair.\n", dir.wal);
+    fmt::print("The WAL in {} is intact; there is nothing to repair.\n", dir.wal);
     return absl::OkStatus();
   }
   PrintSalvage(plan);
   if (dry_run) {
-    fmt::print("The log was not changed (--dry-run).\n");
+    fmt::print("The WAL was not changed (--dry-run).\n");
     return absl::OkStatus();
   }
   MS_RETURN_IF_ERROR(server::RebuildLog(files, options, plan));
@@ -214,7 +221,7 @@ int RunLogRepair(Invocation& in) {
   }
   const Status status = RepairLog(options, in.flags.Bool("dry-run"));
   return status.ok() ? kExitOk
-                     : Fail(kExitError, fmt::format("failed to repair the log of {}: {}",
+                     : Fail(kExitError, fmt::format("failed to repair the WAL of {}: {}",
                                                     options.data_dir, Message(status)));
 }
 
@@ -243,6 +250,8 @@ int RunOfflineDefrag(Invocation& in) {
                                                     data_dir, Message(status)));
 }
 
+// Exports a stopped member as an etcd data directory. If an interrupted in-place export has already
+// written etcd's files, only the final step is repeated.
 Status ExportMember(const server::Options& member, const takeover::ExportOptions& options) {
   FileSystem& files = PosixFileSystem();
   const std::string member_dir = member.data_dir + "/member";
@@ -284,7 +293,7 @@ int RunExport(Invocation& in) {
     return kExitOk;
   }
   fmt::print(
-      "{0} is a data directory for etcd {1}. Its log is in {0}/member/wal.\n"
+      "{0} is a data directory for etcd {1}. Its WAL is in {0}/member/wal.\n"
       "Both directories are the same member: once one has run, never start the other.\n",
       options.output_dir, version->Short());
   return kExitOk;
@@ -296,31 +305,33 @@ Command SnapshotRestoreCommand() {
   return {
       .name = "restore",
       .arguments = "<filename> --data-dir {output dir} [options]",
-      .summary = "Makes a member's data directory of a snapshot file",
+      .summary = "Creates a member's data directory from a snapshot file",
       .description =
-          "Makes a data directory of a snapshot file, for one member of a new cluster. Run it for "
-          "each member with the same file, --initial-cluster and --initial-cluster-token, then "
-          "start them all. The file may be compressed with gzip or zip. It may also be the data "
-          "directory of a stopped member, whose WAL is then replayed; that directory is only read.",
+              "Creates the data directory for one member of a new cluster from a snapshot file.\n"
+              "Run the command for each member with the same file, --initial-cluster and\n"
+              "--initial-cluster-token, and then start all members.\n\n"
+              "The file may be compressed with gzip or zip. You can also give the data\n"
+              "directory of a stopped member instead of a file. The command then includes the\n"
+              "writes in that member's WAL, and does not modify its directory.",
       .flags = {{"data-dir", 0, FlagType::kString, "",
-                 "directory to make ('<name>.etcd' if empty)"},
+                 "data directory to create (default: <name>.etcd)"},
                 {"wal-dir", 0, FlagType::kString, "",
-                 "directory of the log, when it is to live apart from the data"},
-                {"name", 0, FlagType::kString, "default", "name of this member"},
+                 "directory for the new member's WAL (default: inside the data directory)"},
+                {"name", 0, FlagType::kString, "default", "name of the member that is restored"},
                 {"initial-cluster", 0, FlagType::kString, "default=http://localhost:2380",
-                 "members of the new cluster: name=url,name=url"},
+                 "all members of the new cluster, as comma-separated name=peer-URL pairs"},
                 {"initial-cluster-token", 0, FlagType::kString, "etcd-cluster",
-                 "tells clusters with equal URLs apart"},
+                 "token that gives the new cluster a different ID from other clusters with the same URLs"},
                 {"initial-advertise-peer-urls", 0, FlagType::kString, "http://localhost:2380",
-                 "peer URLs of this member"},
+                 "comma-separated peer URLs of the member that is restored"},
                 {"skip-hash-check", 0, FlagType::kBool, "false",
-                 "take a file without a digest, as copied from a data directory"},
+                 "do not verify the file's SHA-256 digest; required for a database file copied from etcd's data directory"},
                 {"initial-memory-map-size", 0, FlagType::kUint, "10737418240",
-                 "accepted for etcdutl's sake"},
+                 "has no effect; accepted for compatibility with etcdutl"},
                 {"bump-revision", 0, FlagType::kUint, "0",
-                 "how much greater than the file's the new revision is"},
+                 "number to add to the snapshot's revision (requires --mark-compacted)"},
                 {"mark-compacted", 0, FlagType::kBool, "false",
-                 "mark everything up to the new revision as compacted (goes with --bump-revision)"},
+                 "mark all revisions before the new one as compacted (requires --bump-revision)"},
                 kSourceWalDirFlag,
                 kScratchDirFlag},
       .run = RunRestore};
@@ -334,17 +345,17 @@ Command UtilityRestoreCommand() {
   });
   for (FlagSpec& flag : flags) {
     if (flag.name == "bump-revision") {
-      flag.usage = "added to the revision as often as needed to pass every revision on the target";
+      flag.usage = "number to add to the restored revision, repeatedly if needed to exceed every revision on the target (requires --mark-compacted)";
     }
   }
-  flags.push_back({"from", 0, FlagType::kString, "", "required: the URL that --backup-to had"});
+  flags.push_back({"from", 0, FlagType::kString, "", "URL of the backup target, as in the members' --backup-to (required)"});
   return {.name = "restore",
-          .summary = "Makes a member's data directory of any moment in the backups",
+          .summary = "Creates a member's data directory from backups, at any point in time",
           .description =
-              "Makes a data directory of the newest saved state, or of the moment that --at or "
-              "--revision "
-              "names, for one member of a new cluster. Every member must be restored to the same "
-              "index.",
+              "Creates the data directory for one member of a new cluster from the backups at\n"
+              "--from. It restores the newest state, unless --at, --revision or --backup\n"
+              "selects an earlier one. Run the command for each member, and check that it\n"
+              "prints the same index every time.",
           .flags = WithPointInTimeFlags(std::move(flags)),
           .run = [](Invocation& in) { return ExitWith(RestoreFromBackups(in)); }};
 }
@@ -352,47 +363,49 @@ Command UtilityRestoreCommand() {
 Command UtilityLogCommand() {
   const Command repair{
       .name = "repair",
-      .summary = "Lets a member with a damaged log start without what is lost",
+      .summary = "Repairs a stopped member's damaged WAL by discarding the lost entries",
       .description =
-          "Shows where the log of a stopped member is damaged and which entries are lost, then "
-          "writes a new log of the rest. The old segments are kept as *.damaged. Run it as the "
-          "user "
-          "that runs the server. A member of a healthy cluster needs no repair: just start it.",
-      .flags = {{"data-dir", 0, FlagType::kString, "", "required: the member's data directory"},
+              "Shows where the WAL of a stopped member is damaged and which entries are lost,\n"
+              "and then writes a new WAL with the remaining entries. The old segments are kept\n"
+              "as *.damaged. Run the command as the user that runs the server.\n\n"
+              "A member of a healthy cluster of three or more does not need this command. Start\n"
+              "the member, and it fetches the lost entries from the leader.",
+      .flags = {{"data-dir", 0, FlagType::kString, "", "data directory of the stopped member (required)"},
                 {"wal-dir", 0, FlagType::kString, "", "the member's --wal-dir, if it has one"},
-                {"dry-run", 0, FlagType::kBool, "false", "only show what would be lost"}},
+                {"dry-run", 0, FlagType::kBool, "false", "show what would be lost, without changing the WAL"}},
       .run = RunLogRepair};
-  return {.name = "log", .summary = "Works on a member's Raft log", .subcommands = {repair}};
+  return {.name = "log", .summary = "Commands for a stopped member's write-ahead log (WAL)", .subcommands = {repair}};
 }
 
 Command UtilityExportCommand() {
   return {
       .name = "export",
-      .summary = "Writes a stopped member's data as a data directory of etcd",
+      .summary = "Converts a stopped member's data into an etcd data directory",
       .description =
-          "Writes a data directory on which etcd starts as the same member, with the same ids, "
-          "revisions, leases, users and Raft state. The other members may keep running. Run it "
-          "as the user that runs the server.",
-      .flags = {{"data-dir", 0, FlagType::kString, "", "required: the member's data directory"},
+              "Writes a data directory on which etcd can start as the same member, with the\n"
+              "same IDs, revisions, leases, users and Raft state. The other members may keep\n"
+              "running. Run the command as the user that runs the server.",
+      .flags = {{"data-dir", 0, FlagType::kString, "", "data directory of the stopped member (required)"},
                 {"wal-dir", 0, FlagType::kString, "", "the member's --wal-dir, if it has one"},
-                {"output-dir", 0, FlagType::kString, "", "a new or empty directory to write to"},
+                {"output-dir", 0, FlagType::kString, "", "new or empty directory to write etcd's data directory to"},
                 {"in-place", 0, FlagType::kBool, "false",
-                 "instead of --output-dir: convert the member's own directory"},
+                 "convert the member's own data directory, instead of writing to --output-dir"},
                 {"storage-version", 0, FlagType::kString, "",
-                 "required: the version of etcd that will run on it (3.5, 3.6 or 3.7)"},
+                 "version of etcd that will use the directory: 3.5, 3.6 or 3.7 (required)"},
                 {"whole-cluster", 0, FlagType::kBool, "false",
-                 "all members are stopped and exported: the cluster version may be lowered"}},
+                 "confirm that all members are stopped and will be exported, which allows lowering the cluster version"}},
       .run = RunExport};
 }
 
 Command UtilityDefragCommand() {
   return {
       .name = "defrag",
-      .summary = "Gives back the space that deleted data takes in a data directory",
+      .summary = "Frees the disk space of deleted data in a stopped member's data directory",
       .description =
-          "Gives back the space that deleted data takes in the data directory of a member that "
-          "does not run. A running one does so by itself.",
-      .flags = {{"data-dir", 0, FlagType::kString, "", "required: the member's data directory"}},
+              "Runs garbage collection on the data directory of a stopped member, which frees\n"
+              "the disk space of deleted data. This is rarely needed, because a running member\n"
+              "collects garbage automatically.",
+      .flags = {{"data-dir", 0, FlagType::kString, "", "data directory of the stopped member (required)"}},
       .run = RunOfflineDefrag};
 }
 

@@ -16,6 +16,7 @@
 namespace mainstay::cli {
 namespace {
 
+// The body of the cleaner process. It waits for end-of-file on `pipe`, removes `path`, and exits.
 [[noreturn]] void CleanUpAfter(int pipe, const std::string& path) {
   ::setsid();
   for (const int signal : {SIGINT, SIGTERM, SIGHUP, SIGQUIT}) {
@@ -33,7 +34,7 @@ namespace {
 StatusOr<std::unique_ptr<ScratchDir>> ScratchDir::Make(std::string parent) {
   if (parent.empty()) {
     const char* const chosen = std::getenv("TMPDIR");  // NOLINT(concurrency-mt-unsafe)
-    // /tmp is often in memory.
+    // Prefer /var/tmp, because /tmp is often in memory and snapshots can be large.
     parent = chosen != nullptr && *chosen != '\0' ? chosen
              : ::access("/var/tmp", W_OK) == 0    ? "/var/tmp"
                                                   : "/tmp";

@@ -1,8 +1,10 @@
-// ScratchDir: a private temporary directory that is removed however the program ends.
+// ScratchDir is a private temporary directory that is removed even if the process is killed. This
+// matters because the directory holds unencrypted cluster data.
 //
-// Role     A child process removes it once the program and all its other children are gone. That
-//          covers SIGKILL too, which matters because the directory holds unencrypted data.
-// Threads  Make() forks, so it must run before any thread is started.
+// Role        A child process, the cleaner, removes the directory when the ScratchDir is destroyed,
+//             or when this process and all its other children have exited. This also works after
+//             SIGKILL.
+// Threads     Make() forks, so it must be called before any thread is started.
 #pragma once
 
 #include <sys/types.h>
@@ -17,10 +19,12 @@ namespace mainstay::cli {
 
 class ScratchDir {
  public:
-  // An empty `parent` means $TMPDIR, /var/tmp or /tmp.
+  // Creates a directory inside `parent` and starts the cleaner process. If `parent` is empty, it
+  // uses $TMPDIR if that is set, or else /var/tmp if that is writable, or else /tmp.
   static StatusOr<std::unique_ptr<ScratchDir>> Make(std::string parent);
   ScratchDir(const ScratchDir&) = delete;
   ScratchDir& operator=(const ScratchDir&) = delete;
+  // Waits until the cleaner process has removed the directory.
   ~ScratchDir();
 
   const std::string& path() const { return path_; }
@@ -31,7 +35,9 @@ class ScratchDir {
 
   const std::string path_;
   const pid_t cleaner_;
-  const int pipe_;  // the cleaner waits until every copy of it is closed
+  // Write end of a pipe. The cleaner process removes the directory when all copies of this
+  // descriptor are closed.
+  const int pipe_;
 };
 
 }  // namespace mainstay::cli

@@ -27,9 +27,12 @@ bool IsUrl(const std::string& source) {
   return source.find("://") != std::string::npos;
 }
 
+// Returns the point in time that --at, --revision and --backup select. `prefix` is prepended to
+// these flag names.
 StatusOr<backup::Moment> ReadPointInTime(const FlagSet& flags, const std::string& prefix) {
   backup::Moment out{.revision = flags.Int(prefix + "revision")};
-  // An empty value, as from an unset variable of a script, must not mean "the newest".
+  // Test whether the flag was given, not whether it is empty. An empty --at, for example from an
+  // unset shell variable, must fail instead of selecting the newest state.
   const bool has_time = flags.Changed(prefix + "at");
   if (flags.Changed(prefix + "revision") && (out.revision < 1 || has_time)) {
     return InvalidArgument(
@@ -61,10 +64,10 @@ std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags) {
   using enum FlagType;
   flags.insert(
       flags.end(),
-      {{"backup-key-file", 0, kString, "", "the key file with which the backups were encrypted"},
-       {"backup-credentials-file", 0, kString, "", "S3 credentials (default: the AWS_* variables)"},
-       {"history", 0, kString, "", "the ID of the history to use, if the URL has several"},
-       {"cluster-id", 0, kString, "", "use only histories with this cluster ID, in hex"},
+      {{"backup-key-file", 0, kString, "", "file with the key that the backups were encrypted with"},
+       {"backup-credentials-file", 0, kString, "", "file with the S3 credentials (default: the AWS_* environment variables)"},
+       {"history", 0, kString, "", "ID of the history to use if the backup target has several; see `snapshot ls --backups`"},
+       {"cluster-id", 0, kString, "", "consider only histories with this hexadecimal cluster ID"},
        kScratchDirFlag});
   return flags;
 }
@@ -73,9 +76,9 @@ std::vector<FlagSpec> WithPointInTimeFlags(std::vector<FlagSpec> flags) {
   using enum FlagType;
   flags.insert(
       flags.end(),
-      {{"at", 0, kString, "", "the state at this time (RFC 3339), or \"latest\""},
-       {"revision", 0, kInt, "0", "the state at this revision"},
-       {"backup", 0, kString, "", "this backup; with --at or --revision, the one to begin with"}});
+      {{"at", 0, kString, "", "use the state at this time (RFC 3339), or \"latest\" to accept the newest available state even if later writes may be missing"},
+       {"revision", 0, kInt, "0", "use the state at this revision"},
+       {"backup", 0, kString, "", "name of the backup to use; with --at or --revision, the backup from which WAL replay starts"}});
   return WithBackupFlags(std::move(flags));
 }
 

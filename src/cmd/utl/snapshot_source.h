@@ -1,6 +1,8 @@
-// What the commands on backups share: their flags, and the way from a URL to a snapshot file.
+// Provides the helpers that the mainstayutl commands for backups share. They declare the common
+// flags, open a backup target, rebuild a snapshot file from it, and print results. See
+// docs/backups/index.md.
 //
-// Threads  One.
+// Threads     The functions block, and are called from the main thread.
 #pragma once
 
 #include <memory>
@@ -14,62 +16,74 @@
 
 namespace mainstay::cli {
 
-// Adds the flags that OpenBackups() reads, and --scratch-dir.
+// Returns `flags` plus the flags that open a backup target and select a history on it, and
+// --scratch-dir.
 std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags);
-// Adds those, and --backup, --at and --revision.
+// Like WithBackupFlags(), but also adds --backup, --at and --revision, which select a point in
+// time.
 std::vector<FlagSpec> WithPointInTimeFlags(std::vector<FlagSpec> flags);
 
+// An open backup target, with the codec that decodes its files and the catalog of its histories.
 struct OpenedBackups {
   std::unique_ptr<backup::Target> target;
   backup::FrameCodec codec;
   backup::Catalog catalog;
-  // The result borrows this object.
+  // Returns the backups and archived WAL of `history`. The result must not outlive this object.
   backup::Archive archive(const backup::StoredHistory& history) const {
     return {*target, codec, history.dir};
   }
 };
-// `source` is a URL or the path of a directory.
+// Opens the backup target `source`, which is a URL or a directory path, and reads its catalog.
 StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& source);
-// Reads --history and --cluster-id. --to-history replaces both if `flag_prefix` is "to-".
+// Returns the filter that --history and --cluster-id specify. If `flag_prefix` is "to-" and
+// --to-history is set, that flag is used instead of both.
 StatusOr<backup::HistoryFilter> ReadHistoryFilter(const FlagSet& flags,
                                                   const std::string& flag_prefix = "");
 
+// Describes the state that was rebuilt from backups.
 struct RebuiltState : backup::Rebuilt {
-  uint64_t history = 0;
-  std::string reason;  // why that history was chosen
+  uint64_t history = 0;  // ID of the history that the state belongs to.
+  std::string reason;  // Why that history was chosen, as text for the user.
   // The highest revision that clients may have seen (backup::HighestRelatedRevision()).
   StatusOr<int64_t> highest_revision;
 };
-// Writes the moment that the flags name into the new file `path`. `flag_prefix` comes before
-// "history", "backup", "at" and "revision". The caller must report the result's doubt and reason.
+// Rebuilds the state that the flags select from the backup target `source`, and writes it to the
+// new snapshot file `path`. `flag_prefix` is prepended to the flag names "history", "backup", "at"
+// and "revision". Nothing is printed, so the caller must report the `doubt` and `reason` fields of
+// the result.
 StatusOr<RebuiltState> RebuildQuietly(const FlagSet& flags,
                                       const std::string& source,
                                       const std::string& path,
                                       const std::string& flag_prefix = "");
-// The same, but it prints the chosen history to standard error. If the state may not be the end of
-// that history, it fails, or with --at latest it warns.
+// Like RebuildQuietly(), but prints the chosen history to stderr. If the history may have later
+// writes that could not be restored, this function fails, or only warns if --at was given.
 StatusOr<RebuiltState> RebuildFrom(const FlagSet& flags,
                                    const std::string& source,
                                    const std::string& path,
                                    const std::string& flag_prefix = "");
+// Returns a one-line description of the state for the user, including its revision, time and hash.
 std::string Describe(const RebuiltState& rebuilt);
-// Prints a warning if clients have seen a higher revision than the rebuilt one.
+// Prints a warning if clients may have seen a higher revision than the rebuilt one.
 void WarnIfRevisionGoesBack(const RebuiltState& rebuilt);
 
-// True for a URL, and for a directory that is not a member's.
+// Returns true if `source` is a backup target, which means a URL or any directory other than a
+// member's data directory.
 bool HoldsBackups(const std::string& source);
 
-// Returns a snapshot file for a URL, a directory of backups, a stopped member's data directory, or
-// a snapshot file, which may be compressed. It writes `temp_path` if it has to make one.
+// Returns the path of an uncompressed snapshot file with the contents of `source`. If `source` is
+// such a file, it is returned itself. If it is a backup target, a stopped member's data directory
+// or a compressed snapshot, it is converted into the new file `temp_path`.
 StatusOr<std::string> FindSnapshot(const FlagSet& flags,
                                    const std::string& source,
                                    const std::string& temp_path,
                                    const std::string& flag_prefix = "");
 
-// Prints the error, if there is one, and returns the exit code.
+// Returns kExitOk if `status` is OK. Otherwise prints the error and returns kExitError.
 int ExitWith(const Status& status);
 
-// Prints a table, or with "-w json" a list of objects whose values are strings.
+// Prints `rows` as a table with the column headings `head`. With `-w json`, it prints an array with
+// one object for each row, whose values are all strings. Returns InvalidArgument for `-w fields`
+// and `-w protobuf`.
 Status PrintRows(const FlagSet& flags,
                  const std::vector<std::string>& head,
                  const std::vector<std::vector<std::string>>& rows);

@@ -33,7 +33,7 @@ namespace {
 
 constexpr size_t kCopyChunkBytes = 1 << 20;
 
-// A copy of the member's store that may be written, and the entries that follow it.
+// A writable copy of the member's store, and the WAL entries that have not been applied to it.
 struct StoreAndLog {
   std::unique_ptr<backend::Backend> store;
   wal::Contents log;
@@ -60,8 +60,9 @@ Status CopyMemberFile(const std::string& from, const std::string& to) {
   return absl::OkStatus();
 }
 
-// Copies the files in `from`, and those in its stores. Other directories, such as the WAL or etcd's
-// old files, are only created, because their names say in which state the member is.
+// Copies the files in the directory `from` to `to`. If `with_stores` is true, the store
+// subdirectories are copied too. Other subdirectories, such as the WAL, are created empty, because
+// only their presence matters when the copy is opened.
 Status CopyMemberFiles(const std::string& from, const std::string& to, bool with_stores) {
   FileSystem& files = PosixFileSystem();
   MS_RETURN_IF_ERROR(files.MakeDirs(to));
@@ -80,7 +81,8 @@ Status CopyMemberFiles(const std::string& from, const std::string& to, bool with
   return absl::OkStatus();
 }
 
-// Opening a store writes to it, so this opens a copy.
+// Reads the store and WAL of a Mainstay member. Opening a store modifies it, so the store is first
+// copied to `work_dir`.
 StatusOr<StoreAndLog> ReadMainstayMember(const std::string& member_dir,
                                          const std::string& wal_dir,
                                          const std::string& work_dir) {
@@ -95,7 +97,7 @@ StatusOr<StoreAndLog> ReadMainstayMember(const std::string& member_dir,
   StoreAndLog out;
   MS_ASSIGN_OR_RETURN(out.store, backend::OpenRocks(dir.store, {}));
   MS_RETURN_IF_ERROR(mvcc::CheckStoreFormat(*out.store));
-  dir.wal = wal_dir;  // It is only read from here on.
+  dir.wal = wal_dir;  // Use the member's original WAL, which PlanLogSalvage() only reads.
   MS_ASSIGN_OR_RETURN(server::LogSalvage plan, server::PlanLogSalvage(files, dir, *out.store));
   if (!plan.damage.empty()) {
     return DataLoss(plan.damage +
@@ -109,6 +111,7 @@ StatusOr<StoreAndLog> ReadMainstayMember(const std::string& member_dir,
   return out;
 }
 
+// Reads the WAL of an etcd member, and imports its database into a new store in `work_dir`.
 StatusOr<StoreAndLog> ReadEtcdMember(const std::string& member_dir,
                                      const std::string& wal_dir,
                                      const std::string& work_dir) {
@@ -117,7 +120,9 @@ StatusOr<StoreAndLog> ReadEtcdMember(const std::string& member_dir,
   dir.member = member_dir;
   dir.wal = wal_dir;
   server::Options options;
-  options.name = "(any member)";  // A name of this cluster would be compared with the WAL's owner.
+  // Use a name that no member has, so that ReadEtcdDir() does not check that the WAL belongs to the
+  // named member.
+  options.name = "(any member)";
   options.learners_max = std::numeric_limits<int>::max();
   MS_ASSIGN_OR_RETURN(takeover::EtcdMember etcd, takeover::ReadEtcdDir(files, dir, options));
   const raft::SnapshotMeta& at = etcd.log.snapshot;
@@ -154,9 +159,10 @@ Status ReplayAndExport(StoreAndLog member, const std::string& output) {
 
 std::optional<MemberDirectory> FindMemberDirectory(const std::string& path) {
   FileSystem& files = PosixFileSystem();
-  std::error_code unused;  // Without a working directory the path is empty, and matches nothing.
+  std::error_code unused;  // On error, `base` is empty and matches no member directory.
   std::string base = std::filesystem::absolute(path, unused).string();
-  // In a directory of Mainstay, snap is a file and db does not exist. Runbooks name it all the same.
+  // Strip a trailing /snap/db or /snap. etcd runbooks use these paths, so we accept them for
+  // Mainstay's data directories too, although there `snap` is a file and `db` does not exist.
   for (const std::string_view suffix : {"/", "/db", "/snap"}) {
     if (base.ends_with(suffix) && (suffix != "/db" || base.ends_with("/snap/db"))) {
       base.resize(base.size() - suffix.size());
@@ -180,8 +186,8 @@ Status SnapshotStoppedMember(const MemberDirectory& member,
                              const std::string& given_wal_dir,
                              const std::string& output) {
   FileSystem& files = PosixFileSystem();
-  // A shared lock needs no write access, and keeps the member from starting meanwhile. A restored
-  // copy of the directory may lack the lock file; no member can be running in it then.
+  // Take a shared lock, which needs no write access and prevents the member from starting while we
+  // read. A copied directory may lack the lock file, but then no member is running in it.
   const std::string lock_path =
       member.of_etcd ? EtcdDatabaseIn(member.path) : member.path + server::kLockFile;
   const int lock = ::open(lock_path.c_str(), O_RDONLY | O_CLOEXEC);

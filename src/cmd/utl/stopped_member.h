@@ -1,12 +1,14 @@
-// Makes a snapshot of a stopped member of Mainstay or etcd from its data directory.
+// Creates a snapshot file from the data directory of a stopped Mainstay or etcd member.
 //
-// Role        The store may lag behind the WAL, so the WAL is replayed on a copy of the store.
-// Invariants  I1 no file of the member is written, created or removed. Read access is enough.
-//             I2 the whole WAL is replayed, also beyond the commit index. That index is not synced
-//                before a write is acknowledged, and a follower learns it even later.
-// Threads     The caller's. It takes as long as the store is large.
-// Limits      Disk: a copy of the store and the snapshot. Memory: the key index, and the entries
-//             that the store lacks.
+// Role        The member's store may lag behind its WAL, so the WAL is replayed on a temporary copy
+//             of the store, and the snapshot is taken from that copy.
+// Invariants  I1 No file of the member is written, created or removed, so read access is enough.
+//             I2 The whole WAL is replayed, including entries after the stored commit index. Those
+//                entries may have been acknowledged, because the commit index is not synced before
+//                a write is acknowledged, and a follower learns it even later.
+// Threads     The functions block the calling thread. The time grows with the size of the store.
+// Limits      The disk must have space for a copy of the store and for the snapshot. The key index
+//             and the WAL entries to replay are held in memory.
 #pragma once
 
 #include <optional>
@@ -16,19 +18,22 @@
 
 namespace mainstay::cli {
 
+// The `member` directory inside a data directory.
 struct MemberDirectory {
-  std::string path;  // DATA_DIR/member
-  bool of_etcd = false;
+  std::string path;  // Path of the form DATA_DIR/member.
+  bool of_etcd = false;  // True if etcd wrote the directory, and false if Mainstay did.
 };
 
-// Returns the member directory that `path` names: DATA_DIR, DATA_DIR/member, or member/snap or
-// member/snap/db in it. Returns nullopt for any other path.
+// Returns the member directory that `path` refers to. `path` can be DATA_DIR, DATA_DIR/member,
+// DATA_DIR/member/snap or DATA_DIR/member/snap/db. Returns nullopt for any other path.
 std::optional<MemberDirectory> FindMemberDirectory(const std::string& path);
 
-// Writes the member's state as the new snapshot file `output`, with its digest. Temporary files go
-// beside it. An empty `wal_dir` means the directory "wal" in the member directory.
-// Errors: Unavailable if the member runs. FailedPrecondition if its WAL is not there. DataLoss if the store or
-// the WAL is damaged.
+// Writes the member's state to the new snapshot file `output`, including the SHA-256 digest.
+// Temporary files are created in the directory of `output`. If `wal_dir` is empty, the WAL is read
+// from DATA_DIR/member/wal.
+//
+// Returns Unavailable if the member is running, FailedPrecondition if its WAL is missing, and
+// DataLoss if the store or the WAL is damaged.
 Status SnapshotStoppedMember(const MemberDirectory& member,
                              const std::string& wal_dir,
                              const std::string& output);

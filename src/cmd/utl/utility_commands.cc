@@ -1,5 +1,6 @@
-// Commands that work on snapshot files, without a server: all of mainstayutl, and `mainstayctl
-// snapshot status`, which etcdctl had before 3.6 and many runbooks still call.
+// Builds the command tree of mainstayutl, and implements `snapshot status` and `hashkv`.
+// mainstayctl also offers `snapshot status`, because etcdctl had it before 3.6 and many runbooks
+// still use it.
 #include <fmt/format.h>
 
 #include "base/common/go_text.h"
@@ -18,20 +19,20 @@ namespace {
 const std::vector<FlagSpec>& UtilityFlags() {
   static const auto& flags = *new std::vector<FlagSpec>{
       {"write-out", 'w', FlagType::kString, "simple",
-       "set the output format (fields, json, protobuf, simple, table)"},
+       "output format: simple, table, json or fields; not every command supports all of them"},
       {"timeout", 0, FlagType::kDuration, "10s",
-       "accepted for etcdutl's sake: a snapshot file is read without a lock"},
+       "has no effect, because snapshot files are read without a lock; accepted for compatibility with etcdutl"},
   };
   return flags;
 }
 
-// One answer with a value for each column.
+// One value of a command's result, with its name and text in each output format.
 struct Column {
-  std::string head;    // of the table
-  std::string field;   // of -w fields
-  std::string json;    // name in JSON
-  std::string value;   // as simple and table print it
-  std::string number;  // as fields and JSON do
+  std::string head;  // Column heading for -w table.
+  std::string field;  // Field name for -w fields.
+  std::string json;  // Field name for -w json.
+  std::string value;  // Text for -w simple and -w table.
+  std::string number;  // Text for -w fields and -w json.
 };
 
 int Print(Invocation& in, const std::vector<Column>& columns) {
@@ -68,7 +69,8 @@ int Print(Invocation& in, const std::vector<Column>& columns) {
   return kExitOk;
 }
 
-// The file's absence in Go's words; everything else as it was found.
+// Returns the error text for a snapshot file that cannot be read. A missing file and an invalid
+// database are reported in etcdutl's words.
 std::string FileError(const std::string& path, const Status& status) {
   if (absl::IsNotFound(status)) {
     return fmt::format("stat {}: no such file or directory", path);
@@ -133,10 +135,14 @@ int RunMigrate(Invocation&) {
 
 Command MigrateCommand() {
   return {.name = "migrate",
-          .summary = "Not applicable to Mainstay's store; says why",
-          .flags = {{"data-dir", 0, FlagType::kString, "", "accepted for etcdutl's sake"},
-                    {"target-version", 0, FlagType::kString, "", "accepted for etcdutl's sake"},
-                    {"force", 0, FlagType::kBool, "false", "accepted for etcdutl's sake"}},
+          .summary = "Always fails, because etcdutl's migrate does not apply to Mainstay",
+          .description =
+              "Always fails. etcdutl's migrate changes the storage version of an etcd data\n"
+              "directory, which Mainstay does not need. To write a data directory for a\n"
+              "specific etcd version, use `export`.",
+          .flags = {{"data-dir", 0, FlagType::kString, "", "has no effect; accepted for compatibility with etcdutl"},
+                    {"target-version", 0, FlagType::kString, "", "has no effect; accepted for compatibility with etcdutl"},
+                    {"force", 0, FlagType::kBool, "false", "has no effect; accepted for compatibility with etcdutl"}},
           .run = RunMigrate};
 }
 
@@ -145,11 +151,12 @@ Command MigrateCommand() {
 Command SnapshotStatusCommand() {
   return {.name = "status",
           .arguments = "<filename>",
-          .summary = "Shows what a snapshot file holds",
+          .summary = "Verifies a snapshot file and prints a summary of it",
           .description =
-              "Shows hash, revision, number of keys, size and storage version of a snapshot file. "
-              "Every page is checked, and the digest at its end if there is one. The file may be "
-              "compressed with gzip or zip, or be the data directory of a stopped member.",
+              "Prints the hash, revision, number of keys, size and storage version of a\n"
+              "snapshot file. It checks every page of the file, and the SHA-256 digest at its\n"
+              "end if there is one. The file may be compressed with gzip or zip. You can also\n"
+              "give the data directory of a stopped member instead of a file.",
           .flags = {kSourceWalDirFlag, kScratchDirFlag},
           .run = RunSnapshotStatus};
 }
@@ -159,17 +166,17 @@ Command MainstayutlRoot() {
                  .arguments = "<filename>",
                  .summary = "Prints the hash of a snapshot file's key-value history",
                  .flags = {{"rev", 0, FlagType::kInt, "0",
-                            "maximum revision to hash (default: latest revision)"},
+                            "hash the history up to this revision (0 means the newest revision)"},
                            kSourceWalDirFlag,
                            kScratchDirFlag},
                  .run = RunOfflineHashKv};
   Command snapshot{
       .name = "snapshot",
-      .summary = "Inspects and restores snapshot files",
+      .summary = "Commands that inspect and restore snapshot files and backups",
       .subcommands = {SnapshotStatusCommand(), SnapshotRestoreCommand(), SnapshotLsCommand(),
                       SnapshotGetCommand(), SnapshotDiffCommand(), SnapshotUnpackCommand()}};
   return {.name = "mainstayutl",
-          .summary = "Works on snapshot files of Mainstay and etcd, without a server",
+          .summary = "Works on the snapshot files, backups and data directories of Mainstay and etcd",
           .inherited_flags = UtilityFlags(),
           .subcommands = {hashkv, snapshot, UtilityRestoreCommand(), UtilityDrillCommand(),
                           UtilityLogCommand(), UtilityDefragCommand(), UtilityExportCommand(),

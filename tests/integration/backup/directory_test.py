@@ -433,7 +433,7 @@ class OneMemberTest(TestCase):
         c = self.c
         self.start()
         self.assertRegex(c.attempt('drill', '--from', c.url, '--max-age=1ms').stdout, 'age.*FAILED')
-        self.assertIn('ended before it served', c.attempt('drill', '--from', c.url, '--server=/bin/false').stderr)
+        self.assertIn('exited during startup', c.attempt('drill', '--from', c.url, '--server=/bin/false').stderr)
         with subprocess.Popen(c.command('drill', '--from', c.url, '--every=1ms', '-w', 'json'), stdout=subprocess.PIPE) as drill:
             try:
                 for _ in range(2):
@@ -461,7 +461,7 @@ class OneMemberTest(TestCase):
             self.assertEqual(c.rows('snapshot', 'diff', source, c.work / 'db', '--revision', before), changes)
         self.assertEqual(c.rows('snapshot', 'diff', c.url, '--backup', c.backups()[0], '--to-revision=2'),
                          [['added', '/r/pods/a', '0', '2']])
-        self.assertIn('has the revisions 1 to 8', c.attempt('snapshot', 'ls', c.work / 'db', '--revision=9').stderr)
+        self.assertIn('contains revisions 1 to 8', c.attempt('snapshot', 'ls', c.work / 'db', '--revision=9').stderr)
 
     def test_undelete_restores_deleted_keys_and_overwrites_nothing(self):
         m, c = self.m, self.c
@@ -474,7 +474,7 @@ class OneMemberTest(TestCase):
         m.call('lease/revoke', {'ID': 7})
         newer = self.save({'p/0': 'newer'})[0]
         get = ('snapshot', 'get', '--deleted', f'--endpoints=127.0.0.1:{m.port}', '--command-timeout=60s', c.url)
-        self.assertIn('needs a moment', c.attempt(*get, 'p/', '--prefix').stderr)
+        self.assertIn('requires a point in time', c.attempt(*get, 'p/', '--prefix').stderr)
         self.assertIn(f'Restored 41 keys of revision {whole} in 1 txns', c.utl(*get, 'p/1', '--prefix', '--revision', whole))
         self.assertEqual(state(m)[0], newer + 1)
         self.assertIn('in 2 txns; 42 exist, 1 were left out', c.utl(*get, 'p/', '--prefix', '--revision', whole))

@@ -266,7 +266,7 @@ class MigrateTest(Fixture):
         self.restart(*self.targets, expect=READY)
         self.check_moved()
         self.assertIn('handed over', self.migrate())
-        self.assertIn('the hand-over is done', self.migrate('--abort', code=1))
+        self.assertIn('the handover is done', self.migrate('--abort', code=1))
         self.assertEqual(alarms(old), ['CORRUPT'])
 
     def test_large_values_txns_and_deletes(self):
@@ -314,7 +314,7 @@ class MigrateTest(Fixture):
     def test_an_interrupted_handover_can_be_aborted_or_completed(self):
         old, new = self.start_source(), self.start_target()
         writers = self.start_writers()
-        self.assertIn('--stop-source has failed', self.migrate('--stop-source=false', code=1))
+        self.assertIn('the --stop-source command failed', self.migrate('--stop-source=false', code=1))
         self.assertIn('--max-pause', self.migrate('--max-pause=1us', code=1))
         for take_back in (lambda: self.migrate('--abort'), lambda: disarm(old), None):
             writers[0].advance()
@@ -324,7 +324,7 @@ class MigrateTest(Fixture):
             if take_back:
                 take_back()
         old.kill()
-        self.assertIn('the source does not answer', self.migrate('--command-timeout=1s', '--stop-source=true', code=1))
+        self.assertIn('the source does not respond', self.migrate('--command-timeout=1s', '--stop-source=true', code=1))
         self.migrate('--command-timeout=1s', '--source-is-gone')
         old.start()
         self.check_writers(*writers)
@@ -442,7 +442,7 @@ class TargetTest(Fixture):
     def test_the_source_accepts_writes_again_if_the_target_hangs_during_the_handover(self):
         old, new = self.start_source(), self.start_target()
         self.before_the_alarm(lambda: new.pause())
-        self.assertIn('the hand-over failed', self.migrate('--max-pause=2s', '--retries=0', code=1))
+        self.assertIn('the handover failed', self.migrate('--max-pause=2s', '--retries=0', code=1))
         self.assertTrue(old.wait_for_log('alarm disarmed'))
         old.put({'a': '1'})
 
