@@ -85,7 +85,7 @@ class WriteSchedule {
   std::atomic<int64_t> next_{0};  // Sequence number of the next write, shared by all writers.
 };
 
-// The body of a writer thread. It puts random keys under `prefix` until `pace` ends the run.
+// The body of a writer thread. It puts random keys under `prefix` until `schedule` ends the run.
 void Write(client::Client& client,
            const std::string& prefix,
            size_t key_bytes,

@@ -123,7 +123,8 @@ Status AddBackupRows(backup::Archive archive,
   return absl::OkStatus();
 }
 
-// Lists the backups of all histories that pass the filter, the most recently written history last.
+// Lists the backups of the histories that match --history and --cluster-id. The most recently
+// written history comes last.
 Status ListBackups(const Invocation& in) {
   MS_ASSIGN_OR_RETURN(const backup::HistoryFilter filter, ReadHistoryFilter(in.flags));
   MS_ASSIGN_OR_RETURN(const OpenedBackups opened, OpenBackups(in.flags, in.args[0]));

@@ -44,7 +44,8 @@ StatusOr<backup::HistoryFilter> ReadHistoryFilter(const FlagSet& flags,
 struct RebuiltState : backup::Rebuilt {
   uint64_t history = 0;  // ID of the history that the state belongs to.
   std::string reason;  // Why that history was chosen, as text for the user.
-  // The highest revision that clients may have seen (backup::HighestRelatedRevision()).
+  // The highest revision that clients may have seen before the restore, according to
+  // backup::HighestRelatedRevision().
   StatusOr<int64_t> highest_revision;
 };
 // Rebuilds the state that the flags select from the backup target `source`, and writes it to the
