@@ -715,7 +715,8 @@ void AddSettings(const Config& config, LogLine& line) {
   for (const FlagRow& row : FlagTable()) {
     const std::string text = row.value.get(effective);
     if (row.name == "heartbeat-interval" || row.name == "election-timeout") {
-      line.Duration(row.name, std::chrono::milliseconds(GoParseInt(text, 10).value));  // as in etcd
+      // etcd logs these two flags as durations, although they are given in milliseconds.
+      line.Duration(row.name, std::chrono::milliseconds(GoParseInt(text, 10).value));
     } else if (row.is_switch() || row.value.type == FlagValue::Type::kNumber) {
       line.Raw(row.name, text);
     } else if (row.value.is_list) {

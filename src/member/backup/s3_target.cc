@@ -278,7 +278,7 @@ class S3Target : public Target {
     MS_ASSIGN_OR_RETURN(const S3Credentials credentials, LoadS3Credentials(credentials_file_));
     request.headers["host"] = host_;
     if (const std::string md5 = Md5Of(request.body); request.method == "PUT" && !md5.empty()) {
-      request.headers["content-md5"] = ToBase64(md5);  // buckets with Object Lock require it
+      request.headers["content-md5"] = ToBase64(md5);  // S3 Object Lock requires this header.
     }
     net::ClientRequest http{.method = request.method, .timeout = kCallTimeMax, .reuse = true};
     http.path = SignS3Request(credentials, url_.region, SystemClock().WallNow(), &request);

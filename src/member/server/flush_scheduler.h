@@ -28,6 +28,7 @@ class FlushScheduler {
     const Options& options;
     SharedState& shared;
     StoreRegistry& stores;
+    // Each of the following fields is supplied by, and documented at, the name next to it.
     std::function<std::optional<raft::SnapshotMeta>(Index)> meta_at;  // Applier::MetaAt()
     std::function<std::optional<Index>()> hold_from;                  // SnapshotSender::HoldFrom()
     std::function<void(Index)> compact_log;                           // RaftDriver::CompactLog()
