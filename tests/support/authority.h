@@ -1,4 +1,5 @@
-// Certificates, keys and revocation lists made by a test.
+// A certificate authority for TLS tests. It writes certificates, keys and revocation lists to
+// files.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -14,24 +15,28 @@
 
 namespace mainstay::testing {
 
+// A unique_ptr deleter for OpenSSL objects.
 struct FreeTls {
   void operator()(EVP_PKEY* p) const { EVP_PKEY_free(p); }
   void operator()(X509* p) const { X509_free(p); }
   void operator()(X509_CRL* p) const { X509_CRL_free(p); }
 };
 
+// Describes the contents of a certificate.
 struct CertificateSpec {
-  std::vector<std::string> common_names = {"name"};  // the bytes as they go into the certificate
+  std::vector<std::string> common_names = {"name"};  // Copied into the certificate byte for byte.
   int string_type = V_ASN1_UTF8STRING;
-  std::vector<std::pair<int, std::string>> extensions = {};  // NID and OpenSSL's text form
+  // Each X.509 extension is given as its OpenSSL NID and its value in OpenSSL's text syntax.
+  std::vector<std::pair<int, std::string>> extensions = {};
   long serial = 1;
-  long begin_s = -60, end_s = 3600;  // from now
+  long begin_s = -60, end_s = 3600;  // The validity period, in seconds from now.
 };
 
-// An authority that signs certificates and revokes them.
+// A certificate authority (CA) that issues and revokes certificates.
 class Authority {
  public:
-  // With a `parent` it is an intermediate, and appends itself to the certificates that it issues.
+  // Creates a CA and writes its certificate to `dir`/ca. If `parent` is given, the CA is an
+  // intermediate CA, and it appends its own certificate to each certificate file that it issues.
   explicit Authority(const std::string& dir,
                      const Authority* parent = nullptr,
                      CertificateSpec spec = {.common_names = {"test authority"}})
@@ -41,7 +46,8 @@ class Authority {
     WritePem(dir + "/ca", cert_.get(), nullptr);
   }
   std::string ca_file() const { return dir_ + "/ca"; }
-  // dir/name.cert and dir/name.key; `sans` as OpenSSL writes them, e.g. "DNS:a,IP:127.0.0.1".
+  // Issues a certificate and writes it to <dir>/<name>.cert, with its key in <dir>/<name>.key.
+  // `sans` lists the subject alternative names in OpenSSL's syntax, such as "DNS:a,IP:127.0.0.1".
   void Issue(const std::string& name,
              const std::string& common_name,
              const std::string& sans,
@@ -52,6 +58,7 @@ class Authority {
     }
     Issue(name, spec);
   }
+  // Issues a certificate as above, with the contents that `spec` describes.
   void Issue(const std::string& name, const CertificateSpec& spec) {
     const std::unique_ptr<EVP_PKEY, FreeTls> key(EVP_EC_gen("P-256"));
     WritePem(dir_ + "/" + name + ".cert", Sign(key.get(), spec).get(), nullptr);
@@ -60,7 +67,8 @@ class Authority {
     }
     WritePem(dir_ + "/" + name + ".key", nullptr, key.get());
   }
-  // dir/crl in DER, as etcd reads it.
+  // Writes a revocation list that contains only `serial` to <dir>/crl, and returns that path. The
+  // file is DER-encoded, as etcd expects.
   std::string Revoke(long serial) {
     const std::unique_ptr<X509_CRL, FreeTls> crl(X509_CRL_new());
     X509_CRL_set_version(crl.get(), 1);

@@ -1,4 +1,5 @@
-// Names that a test has put there; numeric addresses are their own.
+// A fake DNS resolver. It resolves the names that the test has added to `hosts` and `services`, and
+// returns numeric addresses unchanged.
 #pragma once
 
 #include <cctype>
@@ -13,7 +14,7 @@ namespace mainstay::testing {
 class FakeNames : public NameService {
  public:
   StatusOr<std::string> Address(const std::string& host_port, std::chrono::nanoseconds) override {
-    ++asked;
+    ++lookups;
     if (std::isdigit(static_cast<unsigned char>(host_port.front())) != 0) {
       return host_port;
     }
@@ -31,9 +32,9 @@ class FakeNames : public NameService {
     return at->second;
   }
 
-  std::map<std::string, std::string> hosts;  // "name:port" to "address:port"
-  std::map<std::string, std::vector<Service>> services;
-  int asked = 0;
+  std::map<std::string, std::string> hosts;  // Maps "name:port" to "address:port".
+  std::map<std::string, std::vector<Service>> services;  // SRV records by name.
+  int lookups = 0;  // Number of calls to Address().
 };
 
 }  // namespace mainstay::testing

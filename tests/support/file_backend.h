@@ -1,7 +1,8 @@
-// Stores in memory whose flushed content lies in a file of their directory, on any FileSystem: so
-// that members can run on a simulated disk, lose power, and keep several stores beside each other.
+// FileBackend is an in-memory backend that saves its whole content to one file at each flush.
+// Unlike RocksDB it works on any FileSystem, so a test can run members on a simulated disk, cut the
+// power, and keep several stores side by side.
 //
-// Errors  DataLoss for a file that is not as it was written.
+// Errors      Open() returns DataLoss if the file is truncated or fails its checksum.
 #pragma once
 
 #include <memory>
@@ -18,6 +19,7 @@ namespace mainstay::testing {
 
 class FileBackend : public backend::Backend {
  public:
+  // Creates `dir` if necessary, and loads the content that was last flushed there.
   static StatusOr<std::unique_ptr<backend::Backend>> Open(FileSystem& files,
                                                           const std::string& dir) {
     MS_RETURN_IF_ERROR(files.MakeDirs(dir));
@@ -27,23 +29,23 @@ class FileBackend : public backend::Backend {
   }
   FileBackend(FileSystem& files, std::string path) : files_(files), path_(std::move(path)) {}
 
-  Status Write(const backend::WriteBatch& batch, backend::AppliedPosition mark) override {
-    return memory_->Write(batch, mark);
+  Status Write(const backend::WriteBatch& batch, backend::AppliedPosition position) override {
+    return memory_->Write(batch, position);
   }
   backend::AppliedPosition applied() const override { return memory_->applied(); }
   Index flushed_applied_index() const override { return memory_->flushed_applied_index(); }
   void RequestFlush() override {
-    // What fails here is found by Flush(), or by the crash that made it fail.
+    // The error can be ignored: a later Flush() reports it, unless a simulated crash caused it.
     (void)Flush();
   }
   Status Flush() override {
     MutexLock lock(flush_mu_);
     std::string bytes;
-    const backend::AppliedPosition mark = applied();
-    AppendBE64(&bytes, mark.index.value());
-    AppendBE64(&bytes, mark.term.value());
-    for (const uint64_t note : mark.metadata) {
-      AppendBE64(&bytes, note);
+    const backend::AppliedPosition position = applied();
+    AppendBE64(&bytes, position.index.value());
+    AppendBE64(&bytes, position.term.value());
+    for (const uint64_t word : position.metadata) {
+      AppendBE64(&bytes, word);
     }
     const auto it = memory_->NewIterator(nullptr, "", "\xFF");
     for (; it->Valid(); it->Next()) {
@@ -96,24 +98,24 @@ class FileBackend : public backend::Backend {
       return DataLoss(path_ + ": checksum mismatch");
     }
     backend::WriteBatch batch;
-    backend::AppliedPosition mark{Index(LoadBE64(bytes->data())), Term(LoadBE64(bytes->data() + 8))};
-    for (size_t i = 0; i < mark.metadata.size(); ++i) {
-      mark.metadata[i] = LoadBE64(bytes->data() + 16 + 8 * i);
+    backend::AppliedPosition position{Index(LoadBE64(bytes->data())), Term(LoadBE64(bytes->data() + 8))};
+    for (size_t i = 0; i < position.metadata.size(); ++i) {
+      position.metadata[i] = LoadBE64(bytes->data() + 16 + 8 * i);
     }
-    const size_t head = 16 + 8 * mark.metadata.size();
-    auto take = [rest = std::string_view(*bytes).substr(head)]() mutable {
+    const size_t header_bytes = 16 + 8 * position.metadata.size();
+    auto take = [rest = std::string_view(*bytes).substr(header_bytes)]() mutable {
       const size_t size = LoadBE64(rest.data());
       const std::string_view part = rest.substr(8, size);
       rest.remove_prefix(8 + size);
       return std::pair(part, rest.empty());
     };
-    for (bool done = bytes->size() == head; !done;) {
+    for (bool done = bytes->size() == header_bytes; !done;) {
       const std::string_view key = take().first;
       const auto [value, end] = take();
       batch.Put(key, value);
       done = end;
     }
-    MS_RETURN_IF_ERROR(memory_->Write(batch, mark));
+    MS_RETURN_IF_ERROR(memory_->Write(batch, position));
     return memory_->Flush();
   }
 

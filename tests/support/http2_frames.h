@@ -1,4 +1,5 @@
-// HTTP/2 frames as a client that minds no rule would write them.
+// Helpers that build raw HTTP/2 frames. They validate nothing, so tests can use them to violate the
+// protocol.
 #pragma once
 
 #include <cstdint>
@@ -23,12 +24,14 @@ enum class Http2Type : uint8_t {
 };
 inline constexpr uint8_t kEndStream = 1, kAck = 1, kEndHeaders = 4;
 
+// Returns `value` as four big-endian bytes.
 inline std::string Be32(uint32_t value) {
   char bytes[4];
   StoreBE32(bytes, value);
   return {bytes, 4};
 }
 
+// Returns a frame for stream `id`, which consists of the 9-byte frame header and `payload`.
 inline std::string Http2Frame(Http2Type type,
                               uint8_t flags,
                               uint32_t id,
@@ -41,12 +44,13 @@ inline std::string Http2Frame(Http2Type type,
   return out;
 }
 
-// The client's first bytes: the preface and empty settings.
+// Returns the first bytes that a client sends: the connection preface and an empty SETTINGS frame.
 inline std::string Http2Preface() {
   return "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + Http2Frame(Http2Type::kSettings, 0, 0, "");
 }
 
-// One header field for HPACK, without compression and without the table. Up to 126 bytes each.
+// Encodes one header field as an HPACK literal, without Huffman coding or indexing. The name and
+// the value may each have at most 126 bytes.
 inline std::string HpackField(std::string_view name, std::string_view value) {
   std::string out(1, '\0');
   for (const std::string_view part : {name, value}) {
@@ -56,6 +60,7 @@ inline std::string HpackField(std::string_view name, std::string_view value) {
   return out;
 }
 
+// Encodes several header fields with HpackField().
 inline std::string HpackFields(
     std::initializer_list<std::pair<std::string_view, std::string_view>> fields) {
   std::string out;
@@ -65,6 +70,7 @@ inline std::string HpackFields(
   return out;
 }
 
+// Encodes the pseudo-header fields of a request.
 inline std::string HpackRequest(std::string_view method, std::string_view path) {
   return HpackFields(
       {{":method", method}, {":scheme", "http"}, {":path", path}, {":authority", "x"}});

@@ -1,5 +1,5 @@
-// An Executor without threads and a Clock that stands still: a test steps the tasks in its own
-// order.
+// Single-threaded replacements for Clock, Executor and WorkPool. With them, a test decides when
+// time passes and in which order tasks run.
 #pragma once
 
 #include <algorithm>
@@ -15,6 +15,7 @@
 
 namespace mainstay::testing {
 
+// A clock that moves only when the test calls Advance().
 class FakeClock : public Clock {
  public:
   MonoTime Now() const override { return now_; }
@@ -29,6 +30,7 @@ class FakeClock : public Clock {
   WallTime wall_ = std::chrono::seconds(1700000000);
 };
 
+// An executor that runs tasks on the test's thread, and only when the test asks it to.
 class ManualExecutor : public Executor {
  public:
   std::unique_ptr<TaskHandle> Start(std::string name, Task& task) override {
@@ -37,34 +39,37 @@ class ManualExecutor : public Executor {
     return handle;
   }
 
-  // One RunOnce() of the task called `name`; true if it did anything. REQUIRES: it is started.
+  // Calls RunOnce() on the task named `name`, and returns true if the task did any work. REQUIRES:
+  // the task has been started.
   bool Step(const std::string& name) { return Run(Find(name).handle); }
+  // Returns true if a task named `name` has been started and not yet stopped.
   bool Has(const std::string& name) const {
     return std::any_of(tasks_.begin(), tasks_.end(),
                        [&](const Entry& e) { return e.name == name; });
   }
-  // Every task in turn until none has anything to do at this time. Stops the test after `steps_max`
-  // rounds.
+  // Runs all tasks in rounds until none has work left, without advancing the clock. Aborts the test
+  // if that takes more than `steps_max` rounds.
   void RunUntilIdle(int steps_max = 100000) {
     for (int i = 0; i < steps_max; ++i) {
       if (!RunRound()) {
         return;
       }
     }
-    MS_CHECK_MSG(false, "tasks never came to rest");
+    MS_CHECK_MSG(false, "the tasks never became idle");
   }
-  // Every task once; true if any did anything.
+  // Runs every task once, and returns true if any task did work.
   bool RunRound() {
     bool any = false;
-    // By index: a step may start or stop tasks.
+    // The loop uses an index because a running task may start or stop other tasks.
     for (size_t t = 0; t < tasks_.size(); ++t) {
       any = (tasks_[t].name != hung_ && Run(tasks_[t].handle)) || any;
     }
     return any;
   }
-  // The task called `name` does nothing from here on, as if its disk did not answer; "" ends that.
+  // Makes RunRound() skip the task named `name`, as if the task were blocked on a hung disk.
+  // Hang("") lets the task run again.
   void Hang(std::string name) { hung_ = std::move(name); }
-  // The earliest time at which a task wants to run by itself.
+  // Returns the earliest time at which a timer of any task expires.
   MonoTime NextWake() const {
     MonoTime next = kNever;
     for (const Entry& e : tasks_) {
@@ -72,7 +77,8 @@ class ManualExecutor : public Executor {
     }
     return next;
   }
-  // Lets `span` pass: runs what is ready, jumps to the next wake-up, and so on.
+  // Advances `clock` by `span`, and runs the tasks at each time at which one of their timers
+  // expires.
   void RunFor(FakeClock& clock, std::chrono::nanoseconds span) {
     const MonoTime end = clock.Now() + span;
     RunUntilIdle();
@@ -86,7 +92,8 @@ class ManualExecutor : public Executor {
       }
       RunUntilIdle();
       if (NextWake() <= clock.Now()) {
-        clock.Advance(std::chrono::milliseconds(1));  // a task that asks for "now" but does nothing
+        // A task wants to run now but does no work. Advance the clock to avoid an endless loop.
+        clock.Advance(std::chrono::milliseconds(1));
       }
     }
     if (end > clock.Now()) {
@@ -104,7 +111,7 @@ class ManualExecutor : public Executor {
     }
     void Wake() override { woken = true; }
 
-    bool woken = false;  // since it ran last
+    bool woken = false;  // True if Wake() was called since the task last ran.
 
    private:
     ManualExecutor& owner_;
@@ -115,14 +122,15 @@ class ManualExecutor : public Executor {
     Task* task;
     Handle* handle;
   };
-  // Threads sleep after a RunOnce() that leaves nothing more to do: then nothing may be left.
+  // Runs a task once. A real thread goes to sleep if HasMore() is false and the task was not woken,
+  // so this method checks that the task has no work left in that case.
   bool Run(Handle* handle) {
     Entry* entry = Find(handle);
     handle->woken = false;
     const bool any = entry->task->RunOnce();
-    entry = Find(handle);  // it may have started or stopped tasks
+    entry = Find(handle);  // The task may have started or stopped other tasks.
     if (any && entry != nullptr && !entry->task->HasMore() && !handle->woken) {
-      MS_CHECK_MSG(!entry->task->RunOnce(), entry->name + " had more to do than it said");
+      MS_CHECK_MSG(!entry->task->RunOnce(), entry->name + " had work left although HasMore() was false");
     }
     return any;
   }
@@ -142,13 +150,14 @@ class ManualExecutor : public Executor {
   std::string hung_;
 };
 
-// Work is done at once, on the caller's stack, or kept until Run().
+// A work pool that queues its jobs until the test calls Run().
 class ManualPool : public WorkPool {
  public:
   bool TrySubmit(absl::AnyInvocable<void()> work) override {
     work_.push_back(std::move(work));
     return true;
   }
+  // Runs jobs on the calling thread until the queue is empty. Returns true if any job ran.
   bool Run() {
     const bool any = !work_.empty();
     while (!work_.empty()) {

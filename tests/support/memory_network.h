@@ -1,5 +1,5 @@
-// Links between members of one process: queues that a test empties by Step(). Nothing is lost but
-// by Cut(); a frozen member hears nothing until it thaws, and its peers do not notice.
+// An in-memory peer network for members that run in one process. Messages wait in a queue until the
+// test calls Step(). They are lost only if the test injects a fault, for example with Cut().
 #pragma once
 
 #include <algorithm>
@@ -20,43 +20,49 @@ namespace mainstay::testing {
 class MemoryNetwork {
  public:
   explicit MemoryNetwork(const Clock& clock) : clock_(clock) {}
-  // One member's end. Must not outlive the network.
-  std::unique_ptr<transport::Peers> NewPeers() { return std::make_unique<End>(*this); }
+  // Returns the transport for one member. The transport must not outlive the network.
+  std::unique_ptr<transport::Peers> NewPeers() { return std::make_unique<Endpoint>(*this); }
 
+  // Drops all traffic between `a` and `b` until Heal() is called.
   void Cut(MemberId a, MemberId b) {
     cut_.insert(Link(a, b));
     up_since_.erase(Link(a, b));
   }
+  // Cuts the links between `a` and all other members.
   void Isolate(MemberId a) {
-    for (const auto& [id, end] : ends_) {
+    for (const auto& [id, endpoint] : endpoints_) {
       if (id != a) {
         Cut(a, id);
       }
     }
   }
-  // The others hear at once that `a` is gone, and `a` hears nothing.
+  // Isolates `a` and immediately tells the other members that it has disconnected. `a` itself is
+  // not notified.
   void HangUp(MemberId a) {
     Isolate(a);
-    for (const auto& [id, end] : ends_) {
+    for (const auto& [id, endpoint] : endpoints_) {
       if (id != a) {
-        end->host_->OnDisconnected(a);
+        endpoint->host_->OnDisconnected(a);
       }
     }
   }
+  // Restores all links that were cut.
   void Heal() {
     cut_.clear();
-    for (const auto& [a, end] : ends_) {
+    for (const auto& [a, endpoint] : endpoints_) {
       Connect(a);
     }
   }
-  // The next `count` forwarded proposals vanish without notice.
+  // Silently drops the next `count` forwarded proposals.
   void LoseProposals(int count) { proposals_to_lose_ = count; }
-  // Delivers a message that no member sent.
+  // Queues a forged message for delivery.
   void Inject(raft::Message message) { messages_.push_back(std::move(message)); }
+  // Freeze() holds back all traffic to a member until Thaw(), as if its process had received
+  // SIGSTOP. Its peers are not notified.
   void Freeze(MemberId id) { frozen_.insert(id); }
   void Thaw(MemberId id) { frozen_.erase(id); }
 
-  // Delivers what was under way when it was called; true if there was anything.
+  // Delivers the messages and calls that are queued now. Returns true if it processed any.
   bool Step() {
     bool any = false;
     for (size_t left = messages_.size(); left > 0; --left) {
@@ -80,7 +86,7 @@ class MemoryNetwork {
     }
     return any;
   }
-  // When the next call is given up.
+  // Returns the earliest deadline of the pending calls.
   MonoTime NextWake() const {
     MonoTime next = kNever;
     for (const auto& call : calls_) {
@@ -88,10 +94,10 @@ class MemoryNetwork {
     }
     return next;
   }
-  int calls_answered() const { return calls_answered_; }
+  int calls_completed() const { return calls_completed_; }
 
  private:
-  class End;
+  class Endpoint;
   using Pair = std::pair<MemberId, MemberId>;
   static Pair Link(MemberId a, MemberId b) { return a < b ? Pair(a, b) : Pair(b, a); }
   struct OpenCall {
@@ -100,14 +106,14 @@ class MemoryNetwork {
     transport::Call call;
     MonoTime deadline{0};
     transport::CallDone done;
-    bool asked = false;
-    std::optional<transport::CallResponse> answer;
+    bool delivered = false;
+    std::optional<transport::CallResponse> response;
   };
 
-  class End : public transport::Peers {
+  class Endpoint : public transport::Peers {
    public:
-    explicit End(MemoryNetwork& network) : network_(network) {}
-    ~End() override { Stop(); }
+    explicit Endpoint(MemoryNetwork& network) : network_(network) {}
+    ~Endpoint() override { Stop(); }
     void Start(transport::Host& host,
                ClusterId,
                MemberId self,
@@ -115,14 +121,14 @@ class MemoryNetwork {
       host_ = &host;
       self_ = self;
       members_ = std::move(members);
-      network_.ends_[self] = this;
+      network_.endpoints_[self] = this;
       network_.Connect(self);
     }
     void Stop() override {
       if (host_ == nullptr) {
         return;
       }
-      network_.Leave(self_);
+      network_.Detach(self_);
       host_ = nullptr;
     }
     void SetMembers(transport::Members members) override { members_ = std::move(members); }
@@ -158,19 +164,19 @@ class MemoryNetwork {
   };
 
   bool Reaches(MemberId from, MemberId to) const {
-    return ends_.contains(from) && ends_.contains(to) && !cut_.contains(Link(from, to));
+    return endpoints_.contains(from) && endpoints_.contains(to) && !cut_.contains(Link(from, to));
   }
   void Connect(MemberId id) {
-    for (const auto& [other, end] : ends_) {
+    for (const auto& [other, endpoint] : endpoints_) {
       if (other != id && Reaches(id, other) &&
           up_since_.emplace(Link(id, other), clock_.Now()).second) {
-        ends_.at(id)->host_->OnConnected(other);
-        end->host_->OnConnected(id);
+        endpoints_.at(id)->host_->OnConnected(other);
+        endpoint->host_->OnConnected(id);
       }
     }
   }
-  void Leave(MemberId id) {
-    ends_.erase(id);
+  void Detach(MemberId id) {
+    endpoints_.erase(id);
     std::erase_if(up_since_, [&](const auto& link) {
       return link.first.first == id || link.first.second == id;
     });
@@ -188,25 +194,25 @@ class MemoryNetwork {
   }
   void Deliver(raft::Message message) {
     if (!Reaches(message.from, message.to)) {
-      if (const auto from = ends_.find(message.from); from != ends_.end()) {
+      if (const auto from = endpoints_.find(message.from); from != endpoints_.end()) {
         from->second->host_->OnUnreachable(message.to);
       }
       return;
     }
-    const std::vector<MemberId>& removed = ends_.at(message.to)->members_.removed;
+    const std::vector<MemberId>& removed = endpoints_.at(message.to)->members_.removed;
     if (std::find(removed.begin(), removed.end(), message.from) != removed.end()) {
-      return ends_.at(message.from)->host_->OnRemoved(message.to);
+      return endpoints_.at(message.from)->host_->OnRemoved(message.to);
     }
-    ends_.at(message.to)->host_->OnMessage(std::move(message));
+    endpoints_.at(message.to)->host_->OnMessage(std::move(message));
   }
   bool StepCall(const std::shared_ptr<OpenCall>& call) {
     if (frozen_.contains(call->from)) {
       calls_.push_back(call);
       return false;
     }
-    if (call->answer) {
-      ++calls_answered_;
-      call->done(*std::move(call->answer));
+    if (call->response) {
+      ++calls_completed_;
+      call->done(*std::move(call->response));
       return true;
     }
     if (!Reaches(call->from, call->to) || call->deadline <= clock_.Now()) {
@@ -214,25 +220,25 @@ class MemoryNetwork {
       return true;
     }
     calls_.push_back(call);
-    if (call->asked || frozen_.contains(call->to)) {
+    if (call->delivered || frozen_.contains(call->to)) {
       return false;
     }
-    call->asked = true;
-    ends_.at(call->to)->host_->OnCall(call->from, call->call, [call](transport::CallResponse answer) {
-      call->answer = std::move(answer);
+    call->delivered = true;
+    endpoints_.at(call->to)->host_->OnCall(call->from, call->call, [call](transport::CallResponse response) {
+      call->response = std::move(response);
     });
     return true;
   }
 
   const Clock& clock_;
-  std::map<MemberId, End*> ends_;
+  std::map<MemberId, Endpoint*> endpoints_;
   std::set<Pair> cut_;
   std::map<Pair, MonoTime> up_since_;
   std::set<MemberId> frozen_;
   std::deque<raft::Message> messages_;
   std::deque<std::shared_ptr<OpenCall>> calls_;
   int proposals_to_lose_ = 0;
-  int calls_answered_ = 0;
+  int calls_completed_ = 0;
 };
 
 }  // namespace mainstay::testing

@@ -1,4 +1,5 @@
-// Links to members that never answer; they remember what they were told.
+// A peer transport that delivers nothing. It records the membership that it was given and counts
+// the messages that it was asked to send.
 #pragma once
 
 #include <memory>

@@ -1,6 +1,6 @@
-// Goal: the client library's promises: what is retried and what is never, failover, resumed
-// watches, joined fragments, lease renewal, tokens. Method: a gRPC server in this process, on port
-// 0, whose services do as each test says.
+// Tests the client library: which requests it retries, endpoint failover, watch resumption,
+// fragment reassembly, lease renewal and auth tokens. The client talks to an in-process gRPC server
+// whose handlers each test supplies.
 #include "mainstay/client.h"
 
 #include <grpcpp/grpcpp.h>
@@ -83,7 +83,8 @@ class ClientTest : public testing::Test {
     }
   }
 
-  // Starts the server and a client of it; `before` are endpoints to try first.
+  // Starts the server and returns a client for it. `before` lists endpoints that the client tries
+  // before the server's.
   Client& Start(std::vector<std::string> before = {}, Options options = {}) {
     grpc::ServerBuilder builder;
     int port = 0;
@@ -102,7 +103,7 @@ class ClientTest : public testing::Test {
     return *client_;
   }
 
-  size_t extra_endpoints_ = 0;  // that lead to the same server
+  size_t extra_endpoints_ = 0;  // How many more times the server appears in the endpoint list.
   FakeKv kv_;
   FakeWatch watch_;
   FakeLease lease_;
@@ -111,7 +112,7 @@ class ClientTest : public testing::Test {
   std::unique_ptr<Client> client_;
 };
 
-TEST_F(ClientTest, AWriteIsRepeatedIfTheMemberWasNotReady) {
+TEST_F(ClientTest, WriteIsRetriedIfTheMemberWasNotReady) {
   int puts = 0;
   kv_.put = [&](ServerContext&) {
     return ++puts < 3
@@ -138,22 +139,22 @@ pb::WatchResponse Events(const std::vector<int64_t>& revisions) {
   return response;
 }
 
-std::vector<int64_t> Revisions(const std::optional<WatchResult>& answer) {
+std::vector<int64_t> Revisions(const std::optional<WatchResult>& result) {
   std::vector<int64_t> out;
-  for (const mvccpb::Event& event : answer->events) {
+  for (const mvccpb::Event& event : result->events) {
     out.push_back(event.kv().mod_revision());
   }
   return out;
 }
 
-// Keeps a stream open until the client leaves.
+// Keeps a stream open until the client closes it.
 void Hold(WatchStream& stream) {
   pb::WatchRequest request;
   while (stream.Read(&request)) {
   }
 }
 
-TEST_F(ClientTest, ReadsAreRepeatedWhenUnavailable) {
+TEST_F(ClientTest, ReadsAreRetriedWhenUnavailable) {
   std::atomic<int> calls{0};
   kv_.range = [&](ServerContext&, pb::RangeResponse& response) {
     response.add_kvs()->set_value("v");
@@ -164,7 +165,7 @@ TEST_F(ClientTest, ReadsAreRepeatedWhenUnavailable) {
   EXPECT_EQ(calls, 3);
 }
 
-TEST_F(ClientTest, WritesThatReachedAServerAreNot) {
+TEST_F(ClientTest, WritesThatReachedAServerAreNotRetried) {
   std::atomic<int> calls{0};
   kv_.put = [&](ServerContext&) {
     ++calls;
@@ -175,9 +176,9 @@ TEST_F(ClientTest, WritesThatReachedAServerAreNot) {
   EXPECT_EQ(calls, 1);
 }
 
-TEST_F(ClientTest, WritesThatReachedNoneGoToTheNextEndpoint) {
+TEST_F(ClientTest, UnsentWritesFailOverToTheNextEndpoint) {
   kv_.put = [](ServerContext&) { return grpc::Status::OK; };
-  // Port 1 refuses connections.
+  // Nothing listens on port 1, so connections to it are refused.
   Client& client = Start({"127.0.0.1:1", "http://127.0.0.1:1"});
   for (int i = 0; i < 4; ++i) {
     EXPECT_EQ(client.Put("k", "v"), absl::OkStatus());
@@ -203,7 +204,7 @@ TEST(ClientCreateTest, NoServerMeansATimeoutNotAHang) {
             absl::StatusCode::kDeadlineExceeded);
 }
 
-TEST(ClientCreateTest, MissingCertificateFilesAreNamed) {
+TEST(ClientCreateTest, ErrorNamesAMissingCertificateFile) {
   Options options;
   options.tls.enabled = true;
   options.tls.ca_file = "/no/such/file";
@@ -231,7 +232,7 @@ TEST_F(ClientTest, TokenIsSentAndRenewedOnce) {
   EXPECT_EQ(logins, 2);
 }
 
-TEST_F(ClientTest, M56RefusalsThatAppliedNothingAreRetried) {
+TEST_F(ClientTest, RejectionsWithoutSideEffectsAreRetried) {
   std::atomic<int> calls{0};
   kv_.put = [&](ServerContext&) {
     const char* const text = ++calls < 4 ? "etcdserver: revision of auth store is old"
@@ -257,11 +258,11 @@ TEST_F(ClientTest, M56CallsAndStreamsLogInAgain) {
                : grpc::Status::OK;
   };
   watch_.watch = [&](int, const pb::WatchRequest&, WatchStream& stream) {
-    pb::WatchResponse refusal = Created(4);
-    refusal.set_canceled(true);
-    refusal.set_cancel_reason(
+    pb::WatchResponse rejection = Created(4);
+    rejection.set_canceled(true);
+    rejection.set_cancel_reason(
         "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token");
-    stream.Write(logins < 3 ? refusal : Events({5}));
+    stream.Write(logins < 3 ? rejection : Events({5}));
     Hold(stream);
     return grpc::Status::OK;
   };
@@ -307,7 +308,7 @@ TEST_F(ClientTest, WatchResumesAfterTheLastRevisionSeen) {
       stream.Write(Events({5, 6}));
       return grpc::Status(grpc::StatusCode::UNAVAILABLE, "gone");
     }
-    // A server may send again what it is not sure of; the client must not deliver it again.
+    // The server repeats revision 6. The client must not deliver that event twice.
     stream.Write(Events({6, 7}));
     Hold(stream);
     return grpc::Status::OK;
@@ -350,7 +351,7 @@ TEST_F(ClientTest, FragmentsAreJoined) {
   EXPECT_EQ(Revisions(watch->Next()), (std::vector<int64_t>{5, 5, 5}));
 }
 
-TEST_F(ClientTest, CompactionEndsAWatchByName) {
+TEST_F(ClientTest, CompactionEndsAWatchWithOutOfRange) {
   watch_.watch = [](int, const pb::WatchRequest&, WatchStream& stream) {
     stream.Write(Created(4));
     pb::WatchResponse end;
@@ -361,16 +362,16 @@ TEST_F(ClientTest, CompactionEndsAWatchByName) {
     return grpc::Status::OK;
   };
   const auto watch = Start().StartWatch({.key = "k", .start_revision = 1});
-  const std::optional<WatchResult> answer = watch->Next();
-  ASSERT_TRUE(answer.has_value());
-  EXPECT_TRUE(answer->canceled);
-  EXPECT_EQ(answer->compact_revision, 3);
-  EXPECT_EQ(answer->status.code(), absl::StatusCode::kOutOfRange);
+  const std::optional<WatchResult> result = watch->Next();
+  ASSERT_TRUE(result.has_value());
+  EXPECT_TRUE(result->canceled);
+  EXPECT_EQ(result->compact_revision, 3);
+  EXPECT_EQ(result->status.code(), absl::StatusCode::kOutOfRange);
   EXPECT_FALSE(watch->Next().has_value());
   EXPECT_TRUE(watch->done());
 }
 
-TEST_F(ClientTest, AnErrorThatWillNotPassEndsAWatch) {
+TEST_F(ClientTest, PermanentErrorEndsAWatch) {
   watch_.watch = [](int, const pb::WatchRequest&, WatchStream&) {
     return grpc::Status(grpc::StatusCode::PERMISSION_DENIED, "etcdserver: permission denied");
   };
@@ -379,7 +380,7 @@ TEST_F(ClientTest, AnErrorThatWillNotPassEndsAWatch) {
   EXPECT_EQ(watch_.streams, 1);
 }
 
-TEST_F(ClientTest, ProgressIsAskedForAndDelivered) {
+TEST_F(ClientTest, ProgressIsRequestedAndDelivered) {
   watch_.watch = [](int, const pb::WatchRequest&, WatchStream& stream) {
     stream.Write(Created(4));
     pb::WatchRequest request;
@@ -428,7 +429,7 @@ TEST_F(ClientTest, KeeperRenewsUntilTheLeaseIsGone) {
   EXPECT_EQ(keeper->status(), absl::OkStatus());
 }
 
-TEST_F(ClientTest, KeepAliveOnceSaysWhenTheLeaseIsGone) {
+TEST_F(ClientTest, KeepAliveOnceReportsAMissingLease) {
   lease_.keep_alive = [](LeaseStream& stream) {
     pb::LeaseKeepAliveRequest request;
     stream.Read(&request);
@@ -439,7 +440,7 @@ TEST_F(ClientTest, KeepAliveOnceSaysWhenTheLeaseIsGone) {
             absl::NotFoundError("etcdserver: requested lease not found"));
 }
 
-TEST(PrefixEndTest, SkipsBytesThatCannotGrow) {
+TEST(PrefixEndTest, SkipsTrailingFfBytes) {
   EXPECT_EQ(PrefixEnd("a"), "b");
   EXPECT_EQ(PrefixEnd("a\xff"), "b");
   EXPECT_EQ(PrefixEnd("\xff"), std::string(1, '\0'));

@@ -1,4 +1,4 @@
-// The choice of an HTTP proxy follows Go's rules.
+// Tests that the client decides whether to use an HTTP proxy by the same rules as Go.
 #include "client/http_proxy.h"
 
 #include <gtest/gtest.h>

@@ -1,5 +1,6 @@
-// Members of one cluster stepped by hand on one clock, with links in memory: any of them can stop,
-// freeze, be cut off and start again.
+// ClusterTest is the fixture for tests of several members. The members run on the test's thread,
+// share a fake clock, and use in-memory WALs, backends and network links. A test can stop, freeze,
+// isolate and restart any member. Members are numbered from 1.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -20,6 +21,7 @@
 
 namespace mainstay::server {
 
+// One member of the cluster and the fakes that it runs on.
 struct Node {
   Options options;
   SeededRandom random{1};
@@ -31,7 +33,7 @@ struct Node {
   backend::MemoryBackend* backend = nullptr;
   std::unique_ptr<transport::Peers> peers;
   Status fatal;
-  int sent_away = 0;  // how often clients were told to go elsewhere
+  int sent_away = 0;  // Number of times the member told its clients to reconnect elsewhere.
   bool frozen = false;
   std::unique_ptr<Server> server;
   MemberId id;
@@ -58,7 +60,7 @@ class ClusterTest : public ::testing::Test {
   static std::string PeerUrl(int i) { return "http://127.0.0.1:" + std::to_string(2380 + i); }
   static std::string NameOf(int i) { return "m" + std::to_string(i); }
 
-  // Members 1 to `count`, started together.
+  // Starts a new cluster with the members 1 to `count`.
   void StartCluster(int count) {
     std::vector<InitialMember> initial;
     for (int i = 1; i <= count; ++i) {
@@ -69,6 +71,7 @@ class ClusterTest : public ::testing::Test {
       Open(i);
     }
   }
+  // Creates the options and fakes for member i without starting it.
   Node& NewNode(int i) {
     auto node = std::make_unique<Node>();
     node->options.name = NameOf(i);
@@ -78,7 +81,8 @@ class ClusterTest : public ::testing::Test {
     node->random = SeededRandom(static_cast<uint64_t>(i));
     return *(nodes_[i] = std::move(node));
   }
-  // One that was added to the running cluster: it has the beginning of the log and gets the rest.
+  // Starts member i, which was added to the running cluster with the ID `id`. Its WAL initially
+  // holds only the cluster's first entry, and the leader replicates the rest.
   void Join(int i, MemberId id) {
     Node& node = NewNode(i);
     const LogDisk::Content& other = nodes_.begin()->second->disk.written;
@@ -93,7 +97,7 @@ class ClusterTest : public ::testing::Test {
             .ok());
     Open(i);
   }
-  // Opens and starts member i; its status if that fails.
+  // Opens and starts member i. Returns the error if opening fails.
   Status TryOpen(int i) {
     Node& node = *nodes_.at(i);
     node.metrics = std::make_unique<MetricRegistry>();
@@ -138,11 +142,12 @@ class ClusterTest : public ::testing::Test {
     node.server->Start();
     return absl::OkStatus();
   }
+  // Opens and starts member i, and fails the test on an error.
   void Open(int i) {
     const Status status = TryOpen(i);
     ASSERT_TRUE(status.ok()) << status;
   }
-  // In order: nothing is lost.
+  // Shuts member i down gracefully, so that it loses no data.
   void Stop(int i) {
     Node& node = *nodes_.at(i);
     node.server->Stop();
@@ -151,7 +156,7 @@ class ClusterTest : public ::testing::Test {
     node.peers.reset();
   }
 
-  // SIGSTOP and SIGCONT.
+  // Freeze() and Thaw() pause and resume member i, like SIGSTOP and SIGCONT.
   void Freeze(int i) {
     nodes_.at(i)->frozen = true;
     network_.Freeze(nodes_.at(i)->id);
@@ -161,7 +166,7 @@ class ClusterTest : public ::testing::Test {
     network_.Thaw(nodes_.at(i)->id);
   }
 
-  // Everything that can happen at this moment.
+  // Runs all members and the network until they are idle, without advancing the clock.
   void Run() {
     for (int round = 0; round < 100000; ++round) {
       bool any = network_.Step();
@@ -175,8 +180,9 @@ class ClusterTest : public ::testing::Test {
         return;
       }
     }
-    FAIL() << "the cluster never came to rest";
+    FAIL() << "the cluster never became idle";
   }
+  // Advances the clock by `span`, and runs the members whenever one of their timers expires.
   void Pass(std::chrono::nanoseconds span) {
     const MonoTime end = clock_.Now() + span;
     Run();
@@ -192,7 +198,7 @@ class ClusterTest : public ::testing::Test {
       Run();
     }
   }
-  // Lets time pass until `done`, at most `span`; whether it came to that.
+  // Advances the clock until `done()` is true, but by at most `span`. Returns the final `done()`.
   template <class Done>
   bool PassUntil(std::chrono::nanoseconds span, Done done) {
     const MonoTime end = clock_.Now() + span;
@@ -205,7 +211,7 @@ class ClusterTest : public ::testing::Test {
 
   Server& At(int i) { return *nodes_.at(i)->server; }
   MemberId IdOf(int i) { return nodes_.at(i)->id; }
-  // The member that leads and is believed to by a majority; 0 if there is none.
+  // Returns the number of the leader that a majority recognizes, or 0 if there is no such leader.
   int Leader() {
     for (auto& [i, node] : nodes_) {
       if (node->server == nullptr || node->frozen || !node->server->GetHealth().is_leader) {
@@ -222,7 +228,7 @@ class ClusterTest : public ::testing::Test {
     }
     return 0;
   }
-  // Some member that does not lead.
+  // Returns the number of a running member that is not the leader, or 0 if there is none.
   int Follower() {
     for (auto& [i, node] : nodes_) {
       if (node->server != nullptr && !node->frozen && !node->server->GetHealth().is_leader) {
@@ -231,13 +237,14 @@ class ClusterTest : public ::testing::Test {
     }
     return 0;
   }
+  // Returns true if every member that is not stopped is ready to serve.
   bool AllReady() {
     return std::all_of(nodes_.begin(), nodes_.end(), [](const auto& node) {
       return node.second->server == nullptr || node.second->server->ready();
     });
   }
 
-  // ---- requests: begun at a member, answered later into sink_.
+  // ---- Requests. Each request gets a call number, under which its reply is later stored in sink_.
   uint64_t Propose(int i, RequestKind kind, const std::string& bytes) {
     const uint64_t call = next_call_++;
     Proposal proposal;
@@ -254,16 +261,18 @@ class ClusterTest : public ::testing::Test {
     put.set_lease(lease);
     return Propose(i, RequestKind::kPut, put.SerializeAsString());
   }
-  template <class Ask>
-  uint64_t Begin(Ask ask) {
+  // Calls `start` with a Responder for a new call, and returns the call number.
+  template <class StartRequest>
+  uint64_t Begin(StartRequest start) {
     const uint64_t call = next_call_++;
-    ask(Responder(&sink_, call));
+    start(Responder(&sink_, call));
     return call;
   }
   bool Answered(uint64_t call) { return sink_.replies.contains(call); }
-  // The answer, which comes within `span`.
+  // Advances the clock until `call` has a reply, and returns the reply. Fails the test if that
+  // takes longer than `span`.
   Reply Await(uint64_t call, std::chrono::nanoseconds span = std::chrono::seconds(10)) {
-    EXPECT_TRUE(PassUntil(span, [&] { return Answered(call); })) << "no answer to call " << call;
+    EXPECT_TRUE(PassUntil(span, [&] { return Answered(call); })) << "no reply to call " << call;
     Reply reply = std::move(sink_.replies[call]);
     sink_.replies.erase(call);
     return reply;
@@ -284,6 +293,7 @@ class ClusterTest : public ::testing::Test {
     return Await(
         Begin([&](Responder to) { At(i).ChangeMembers(std::move(change), std::move(to)); }));
   }
+  // Reads `key` directly from the store of member i. Returns "<none>" if the key does not exist.
   std::string Get(int i, const std::string& key) {
     const mvcc::ReadView view = At(i).View();
     StatusOr<Buffer> record = view.Get(key, view.revision());

@@ -1,5 +1,5 @@
-// One member stepped by hand: no threads, no time of its own, a log and a store in memory that can
-// crash.
+// MemberTest is the fixture for tests of a single member. The member runs on the test's thread with
+// a fake clock. Its WAL and backend are in memory and can simulate a crash.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -21,10 +21,11 @@
 
 namespace mainstay::server {
 
+// Stores replies by call number, and checks that no call gets two replies.
 class TestSink : public ReplySink {
  public:
   void Deliver(uint64_t a, Reply&& reply) override {
-    EXPECT_FALSE(replies.contains(a)) << "answered twice: " << a;
+    EXPECT_FALSE(replies.contains(a)) << "replied twice: " << a;
     replies[a] = std::move(reply);
     order.push_back(a);
   }
@@ -53,6 +54,7 @@ class MemberTest : public ::testing::Test {
     EXPECT_TRUE(PosixFileSystem().RemoveTree(root_).ok());
   }
 
+  // Opens the member on the WAL in disk_ and the backend in next_backend_, without starting it.
   StatusOr<std::unique_ptr<Server>> Open() {
     metrics_ = std::make_unique<MetricRegistry>();
     Environment env{clock_,
@@ -87,6 +89,7 @@ class MemberTest : public ::testing::Test {
           return out;
         });
   }
+  // Opens and starts the member, and runs it until it is idle.
   void Start() {
     StatusOr<std::unique_ptr<Server>> opened = Open();
     ASSERT_TRUE(opened.ok()) << opened.status();
@@ -95,22 +98,24 @@ class MemberTest : public ::testing::Test {
     server_->Start();
     Run();
   }
-  // Runs every task until nothing is to be done at this moment.
+  // Runs all tasks and pool jobs until they are idle, without advancing the clock.
   void Run() {
     do {
       executor_.RunUntilIdle();
     } while (pool_.Run());
   }
+  // Advances the clock by `span` while the member runs.
   void Pass(std::chrono::nanoseconds span) {
     executor_.RunFor(clock_, span);
     Run();
   }
+  // Shuts the member down gracefully.
   void Stop() {
     server_->Stop();
-    next_backend_ = backend_->AfterCrash();  // flushed by Stop(): nothing is lost
+    next_backend_ = backend_->AfterCrash();  // Stop() has flushed, so nothing is lost.
     server_.reset();
   }
-  // kill -9 and power loss: what was not synced or flushed is gone.
+  // Simulates a power loss. Unsynced WAL entries and unflushed backend writes are lost.
   void Crash() {
     next_backend_ = backend_->AfterCrash();
     LogDisk kept = disk_;
@@ -124,7 +129,9 @@ class MemberTest : public ::testing::Test {
     Start();
   }
 
-  uint64_t Propose(RequestKind kind, const std::string& bytes, Error* refused = nullptr) {
+  // Submits a request and returns its call number. If the member rejects the request immediately,
+  // the error is stored in `*rejected`, or the test fails if `rejected` is null.
+  uint64_t Propose(RequestKind kind, const std::string& bytes, Error* rejected = nullptr) {
     const uint64_t call = next_call_++;
     Proposal proposal;
     proposal.kind = kind;
@@ -132,19 +139,21 @@ class MemberTest : public ::testing::Test {
     proposal.responder = {&sink_, call};
     server_->Propose({&proposal, 1});
     const Error outcome = sink_.replies.contains(call) ? Take(call).error : Error::kOk;
-    if (refused != nullptr) {
-      *refused = outcome;
+    if (rejected != nullptr) {
+      *rejected = outcome;
     } else {
       EXPECT_EQ(outcome, Error::kOk);
     }
     return call;
   }
+  // Removes and returns the reply to `call`. Fails the test if there is no reply yet.
   Reply Take(uint64_t call) {
-    EXPECT_TRUE(sink_.replies.contains(call)) << "no answer to call " << call;
+    EXPECT_TRUE(sink_.replies.contains(call)) << "no reply to call " << call;
     Reply reply = std::move(sink_.replies[call]);
     sink_.replies.erase(call);
     return reply;
   }
+  // Submits a request, runs the member, and returns the reply.
   Reply Do(RequestKind kind, const std::string& bytes) {
     const uint64_t call = Propose(kind, bytes);
     Run();
@@ -201,7 +210,7 @@ class MemberTest : public ::testing::Test {
     request.set_alarm(type);
     return Do(RequestKind::kAlarm, request.SerializeAsString());
   }
-  // The value, or "<none>".
+  // Returns the value of `key` at revision `at` (0 for the current revision), or "<none>".
   std::string Get(const std::string& key, int64_t at = 0) {
     const mvcc::ReadView view = server_->View();
     StatusOr<Buffer> record = view.Get(key, at == 0 ? view.revision() : at);
@@ -214,6 +223,7 @@ class MemberTest : public ::testing::Test {
     return std::string(decoded.value);
   }
   int64_t Revision() { return server_->View().revision(); }
+  // Returns all keys in the store, in order.
   std::vector<std::string> Keys() {
     mvcc::RangeRequest all;
     all.key = std::string_view("\0", 1);

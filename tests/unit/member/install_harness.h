@@ -1,5 +1,7 @@
-// Members of one cluster in one process, stepped by hand: the production log and data directory on
-// simulated disks, stores that lie there too, and links that carry messages at once or not at all.
+// DiskClusterTest is the fixture for tests of snapshot transfer and store repair. It runs three
+// members on the test's thread. Each member uses the real WAL and data directory code on a
+// simulated disk. The network delivers a message without delay or drops it. Members are numbered
+// from 0.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -24,9 +26,11 @@
 
 namespace mainstay::server {
 
-// The links of all members. Run() delivers.
+// An in-memory network that carries Raft messages, peer calls and snapshots. Nothing is delivered
+// until the test calls Run().
 class TestNet {
  public:
+  // The transport of one member.
   class Links : public transport::Peers {
    public:
     explicit Links(TestNet& net) : net_(net) {}
@@ -54,10 +58,10 @@ class TestNet {
         net_.queue_.push_back({self_, std::move(message)});
       }
     }
-    void SendSnapshot(raft::Message message, transport::SnapshotSource image) override {
+    void SendSnapshot(raft::Message message, transport::SnapshotSource source) override {
       const bool entry_stream = net_.form == transport::SnapshotFormat::kEntryStream;
       net_.transfers_.push_back(
-          {self_, std::move(message), std::move(entry_stream ? image.entry_stream : image.database)});
+          {self_, std::move(message), std::move(entry_stream ? source.entry_stream : source.database)});
     }
     void SendCall(MemberId to,
              transport::Call call,
@@ -79,36 +83,40 @@ class TestNet {
     transport::Members members_;
   };
 
+  // Returns true if both members are running and neither is cut off.
   bool Up(MemberId a, MemberId b) const {
     return links_.contains(a) && links_.contains(b) && !cut_.contains(a) && !cut_.contains(b);
   }
+  // Cut() disconnects `member` from all other members until Heal() is called.
   void Cut(MemberId member) { cut_.insert(member); }
   void Heal() { cut_.clear(); }
-  // Members that answer calls; without them nobody does.
+  // The members that respond to peer calls. Calls to all other members fail.
   std::set<MemberId> answering;
-  // Images that arrived whole.
+  // Returns the number of snapshots that were transferred completely.
   int snapshots() const { return snapshots_; }
-  // Images stay on their way while it is set.
+  // While this is true, all snapshot transfers are paused.
   bool hold_images = false;
   transport::SnapshotFormat form = transport::SnapshotFormat::kEntryStream;
-  // Called with each image that is about to be handed over.
+  // Called at the start of each snapshot transfer.
   std::function<void(MemberId to)> on_snapshot;
-  // Called with each piece of an image, which it may change.
-  std::function<void(std::string* piece)> on_piece;
-  // Its images neither move nor break.
+  // Called with each chunk of a snapshot. The callback may modify the chunk.
+  std::function<void(std::string* chunk)> on_piece;
+  // Snapshot transfers from this member stall without failing.
   MemberId silent;
-  // Messages for which it says so are lost.
+  // A Raft message is dropped if this predicate returns true for it.
   std::function<bool(const raft::Message&)> lose;
 
+  // Delivers the queued calls and messages, and one chunk of each snapshot. Returns true if it did
+  // any work.
   bool Run() {
     bool any = RunCalls();
     for (; !queue_.empty(); any = true) {
-      Letter letter = std::move(queue_.front());
+      Envelope envelope = std::move(queue_.front());
       queue_.pop_front();
-      Deliver(std::move(letter));
+      Deliver(std::move(envelope));
     }
     transfers_.remove_if([&](Transfer& transfer) {
-      if (hold_images || transfer.from == silent || !transfer.answer->has_value()) {
+      if (hold_images || transfer.from == silent || !transfer.result->has_value()) {
         return false;
       }
       any = true;
@@ -123,11 +131,11 @@ class TestNet {
     MemberId to;
     transport::Call call;
     transport::CallDone done;
-    bool asked = false;
+    bool delivered = false;
   };
-  void Settle(uint64_t number, StatusOr<transport::CallResponse> answer) {
+  void Settle(uint64_t number, StatusOr<transport::CallResponse> result) {
     if (auto open = calls_.extract(number)) {
-      open.mapped().done(std::move(answer));
+      open.mapped().done(std::move(result));
     }
   }
   void DropCallsOf(MemberId from) {
@@ -144,59 +152,60 @@ class TestNet {
   bool RunCalls() {
     std::vector<uint64_t> numbers;
     for (const auto& [number, call] : calls_) {
-      if (!call.asked) {
+      if (!call.delivered) {
         numbers.push_back(number);
       }
     }
     for (const uint64_t number : numbers) {
       OpenCall& call = calls_.at(number);
-      call.asked = true;
+      call.delivered = true;
       if (answering.contains(call.to) && Up(call.from, call.to)) {
         links_[call.to]->host_->OnCall(
             call.from, call.call,
-            [this, number](transport::CallResponse answer) { Settle(number, std::move(answer)); });
+            [this, number](transport::CallResponse result) { Settle(number, std::move(result)); });
       } else {
-        Settle(number, Unavailable("nobody answers here"));
+        Settle(number, Unavailable("the peer does not respond"));
       }
     }
     return !numbers.empty();
   }
-  struct Letter {
+  struct Envelope {
     MemberId from;
     raft::Message message;
   };
-  void Deliver(Letter letter) {
-    const MemberId to = letter.message.to;
-    if (!Up(letter.from, to)) {
-      if (const auto from = links_.find(letter.from); from != links_.end()) {
+  void Deliver(Envelope envelope) {
+    const MemberId to = envelope.message.to;
+    if (!Up(envelope.from, to)) {
+      if (const auto from = links_.find(envelope.from); from != links_.end()) {
         from->second->host_->OnUnreachable(to);
       }
-    } else if (!lose || !lose(letter.message)) {
-      links_[to]->host_->OnMessage(std::move(letter.message));
+    } else if (!lose || !lose(envelope.message)) {
+      links_[to]->host_->OnMessage(std::move(envelope.message));
     }
   }
 
-  static constexpr size_t kPieceBytes = 5000;
+  static constexpr size_t kChunkBytes = 5000;
   struct Transfer {
     MemberId from;
     raft::Message message;
-    std::unique_ptr<ByteStream> image;
+    std::unique_ptr<ByteStream> source;
     std::unique_ptr<transport::SnapshotSink> sink = nullptr;
-    // Whether the last call of the sink went well; nothing while it runs.
-    std::shared_ptr<std::optional<bool>> answer = std::make_shared<std::optional<bool>>(true);
-    bool whole = false;
+    // True if the last call to the sink succeeded, false if it failed, and nullopt while it is
+    // pending.
+    std::shared_ptr<std::optional<bool>> result = std::make_shared<std::optional<bool>>(true);
+    bool complete = false;
   };
-  // False: it is over.
+  // Sends the next chunk of a snapshot. Returns false if the transfer has finished or failed.
   bool Advance(Transfer& transfer) {
-    const bool ok = **transfer.answer;
-    if (ok && !transfer.whole && Up(transfer.from, transfer.message.to) &&
-        SendPiece(transfer).ok()) {
+    const bool ok = **transfer.result;
+    if (ok && !transfer.complete && Up(transfer.from, transfer.message.to) &&
+        SendChunk(transfer).ok()) {
       return true;
     }
-    Report(transfer, ok && transfer.whole);
+    Report(transfer, ok && transfer.complete);
     return false;
   }
-  Status SendPiece(Transfer& transfer) {
+  Status SendChunk(Transfer& transfer) {
     if (transfer.sink == nullptr) {
       if (on_snapshot) {
         on_snapshot(transfer.message.to);
@@ -204,19 +213,19 @@ class TestNet {
       MS_ASSIGN_OR_RETURN(transfer.sink,
                           links_[transfer.message.to]->host_->OnSnapshot(transfer.message, form));
     }
-    std::string piece;
-    MS_RETURN_IF_ERROR(transfer.image->Read(kPieceBytes, &piece));
-    *transfer.answer = std::nullopt;
-    const auto done = [answer = transfer.answer](const Status& status) { *answer = status.ok(); };
-    transfer.whole = piece.empty();
-    if (transfer.whole) {
+    std::string chunk;
+    MS_RETURN_IF_ERROR(transfer.source->Read(kChunkBytes, &chunk));
+    *transfer.result = std::nullopt;
+    const auto done = [result = transfer.result](const Status& status) { *result = status.ok(); };
+    transfer.complete = chunk.empty();
+    if (transfer.complete) {
       ++snapshots_;
       transfer.sink->Finish(done);
     } else {
       if (on_piece) {
-        on_piece(&piece);
+        on_piece(&chunk);
       }
-      transfer.sink->Write({Buffer::Copy(piece)}, done);
+      transfer.sink->Write({Buffer::Copy(chunk)}, done);
     }
     return absl::OkStatus();
   }
@@ -237,14 +246,14 @@ class TestNet {
 
   std::map<MemberId, Links*> links_;
   std::set<MemberId> cut_;
-  std::deque<Letter> queue_;
+  std::deque<Envelope> queue_;
   std::list<Transfer> transfers_;
   std::map<uint64_t, OpenCall> calls_;
   uint64_t next_call_ = 1;
   int snapshots_ = 0;
 };
 
-// Takes what a watch stream is sent.
+// Records the responses that the server sends on a watch stream.
 class WatchSink : public watch::StreamSink {
  public:
   void Send(BufferChain body) override {
@@ -298,6 +307,7 @@ class DiskClusterTest : public ::testing::Test {
     }
   }
 
+  // Opens and starts member i. Returns the error if opening fails.
   Status TryStart(size_t i) {
     Node& node = *nodes_[i];
     Options options = options_;
@@ -327,6 +337,7 @@ class DiskClusterTest : public ::testing::Test {
     const Status status = TryStart(i);
     ASSERT_TRUE(status.ok()) << status;
   }
+  // Starts all members and waits for a leader.
   void StartAll() {
     for (size_t i = 0; i < nodes_.size(); ++i) {
       Start(i);
@@ -341,12 +352,13 @@ class DiskClusterTest : public ::testing::Test {
     }
     node.links.reset();
   }
-  // Everything until nothing is to be done at this moment.
+  // Runs all members and the network until they are idle, without advancing the clock.
   void Run() {
     do {
       executor_.RunUntilIdle();
     } while (pool_.Run() || net_.Run());
   }
+  // Advances the clock by `span`, and runs the members after each kStep.
   void Pass(std::chrono::nanoseconds span) {
     for (const MonoTime end = clock_.Now() + span; clock_.Now() < end; clock_.Advance(kStep)) {
       Run();
@@ -356,6 +368,7 @@ class DiskClusterTest : public ::testing::Test {
 
   Server& At(size_t i) { return *nodes_[i]->server; }
   MemberId Id(size_t i) { return At(i).Header().member_id; }
+  // Returns the number of a connected member that considers itself the leader, if there is one.
   std::optional<size_t> Leader() {
     for (size_t i = 0; i < nodes_.size(); ++i) {
       if (nodes_[i]->server != nullptr && net_.Up(Id(i), Id(i)) &&
@@ -366,6 +379,7 @@ class DiskClusterTest : public ::testing::Test {
     return std::nullopt;
   }
 
+  // Submits a request to member i and returns the reply.
   Reply Do(size_t i, RequestKind kind, const std::string& bytes) {
     const uint64_t call = next_call_++;
     Proposal proposal;
@@ -375,6 +389,7 @@ class DiskClusterTest : public ::testing::Test {
     At(i).Propose({&proposal, 1});
     return Await(i, call);
   }
+  // Returns the reply to `call` from member i. Fails the test if none arrives within 10 seconds.
   Reply Await(size_t i, uint64_t call) {
     for (int n = 0; n < 100 && !nodes_[i]->replies.contains(call); ++n) {
       Run();
@@ -382,7 +397,7 @@ class DiskClusterTest : public ::testing::Test {
         clock_.Advance(kStep);
       }
     }
-    EXPECT_TRUE(nodes_[i]->replies.contains(call)) << "no answer";
+    EXPECT_TRUE(nodes_[i]->replies.contains(call)) << "no reply";
     return std::move(nodes_[i]->replies[call]);
   }
   void Put(size_t i, const std::string& key, const std::string& value, int64_t lease = 0) {
@@ -399,7 +414,7 @@ class DiskClusterTest : public ::testing::Test {
     EXPECT_EQ(reply.error, Error::kOk);
     return std::get<HashKvResult>(reply.body);
   }
-  // All members that run hold the same state.
+  // Checks that all members have the same keys, leases, membership, alarms and Raft indexes.
   void ExpectEqual() {
     const HashKvResult first = HashKv(0);
     for (size_t i = 0; i < nodes_.size(); ++i) {

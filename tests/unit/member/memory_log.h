@@ -1,4 +1,5 @@
-// A log in memory that tells synced from written, and can crash.
+// An in-memory WAL for tests. It distinguishes written data from synced data, so it can simulate a
+// crash.
 #pragma once
 
 #include <optional>
@@ -9,23 +10,23 @@
 
 namespace mainstay::server {
 
-// What a log disk holds. `synced` survives a crash; `written` does not.
+// The contents of a MemoryLog. A crash keeps `synced` and discards the rest of `written`.
 struct LogDisk {
   struct Content {
     std::optional<LogIdentity> identity;
     raft::HardState state;
     raft::EntryId compacted;
     std::vector<raft::Entry> entries;
-    std::vector<raft::SnapshotMeta> marks;
+    std::vector<raft::SnapshotMeta> snapshot_records;
   };
   Content written;
   Content synced;
   int syncs = 0;
   bool fail_sync = false;
-  bool hang = false;  // the test does not step "wal" while it is set
   void Crash() { written = synced; }
 };
 
+// A DurableLog that keeps its data in a LogDisk, which must outlive it.
 class MemoryLog : public DurableLog {
  public:
   explicit MemoryLog(LogDisk& disk) : disk_(disk) {}
@@ -53,14 +54,14 @@ class MemoryLog : public DurableLog {
     return absl::OkStatus();
   }
   Status MarkSnapshot(const raft::SnapshotMeta& meta) override {
-    disk_.written.marks.push_back(meta);
+    disk_.written.snapshot_records.push_back(meta);
     return absl::OkStatus();
   }
   Status Restart(const raft::SnapshotMeta& meta, const raft::HardState& state) override {
     disk_.written.entries.clear();
     disk_.written.compacted = meta.id();
     disk_.written.state = {state.term, state.vote, meta.index};
-    disk_.written.marks = {meta};
+    disk_.written.snapshot_records = {meta};
     return Sync();
   }
   Status Release(Index index) override {

@@ -1,5 +1,6 @@
-// Goal: cached blocks are large enough and never shared, and a thread keeps only so many.
-// Method: a test that counts runs on a new thread, whose cache is empty.
+// Tests the per-thread cache of small memory blocks. Blocks must be large enough and must not
+// overlap, and each thread may cache only a limited number. Tests that count cached blocks run on a
+// new thread, so that they start with an empty cache.
 #include "net/io/block_cache.h"
 
 #include <cstdint>
@@ -17,7 +18,7 @@ namespace mainstay::net {
 namespace {
 
 TEST(BlockCacheTest, ReusedBlocksOfEverySizeDoNotOverlap) {
-  // The second round gets the blocks of each size in reverse order.
+  // The second round reuses the cached blocks of each size class, in reverse order.
   for (int round = 0; round < 2; ++round) {
     std::vector<char*> blocks(1200);
     for (size_t bytes = 0; bytes < blocks.size(); ++bytes) {
@@ -49,7 +50,7 @@ TEST(BlockCacheTest, AThreadKeepsALimitedNumberOfSmallBlocks) {
   }).join();
 }
 
-TEST(BlockCacheTest, AThreadThatEndsKeepsNothing) {
+TEST(BlockCacheTest, ExitingThreadCachesNothing) {
   struct ReturnsLast {
     ~ReturnsLast() {
       ReturnBlock(TakeBlock(100), 100);
@@ -62,7 +63,7 @@ TEST(BlockCacheTest, AThreadThatEndsKeepsNothing) {
   }).join();
 }
 
-TEST(BlockCacheTest, TheFunctionsForNghttp2ActLikeThoseOfC) {
+TEST(BlockCacheTest, Nghttp2AllocatorBehavesLikeMalloc) {
   const nghttp2_mem* const memory = Http2Memory::Functions();
   if (memory == nullptr) {
     GTEST_SKIP() << "under a sanitizer nghttp2 uses malloc()";

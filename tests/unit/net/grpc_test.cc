@@ -1,5 +1,5 @@
-// Goal: the gRPC layer frames, refuses and ends calls as grpc-go does.
-// Method: a Stream without a connection; request bytes cut at every place.
+// Tests that the gRPC layer frames messages, rejects bad requests and ends calls as grpc-go does.
+// The tests use a fake HTTP/2 stream instead of a connection.
 #include "net/grpc/grpc.h"
 
 #include <gtest/gtest.h>
@@ -66,8 +66,8 @@ class EchoRouter : public GrpcRouter {
    public:
     Sink(GrpcCall& call, EchoRouter& router) : call_(call), router_(router) {}
     void OnMessage(Buffer message) override {
-      router_.heard.emplace_back(message.view());
-      if (router_.heard.size() == router_.pause_after) {
+      router_.received.emplace_back(message.view());
+      if (router_.received.size() == router_.pause_after) {
         call_.SetInputPaused(true);
         router_.paused = &call_;
       }
@@ -90,10 +90,10 @@ class EchoRouter : public GrpcRouter {
   }
   bool HasService(std::string_view service) const override { return service == "pkg.Service"; }
 
-  size_t pause_after = 0;  // messages; 0: never
+  size_t pause_after = 0;  // Pause the input after this many messages. 0 means never.
   GrpcCall* last = nullptr;
   GrpcCall* paused = nullptr;
-  std::vector<std::string> heard;
+  std::vector<std::string> received;
   std::vector<GrpcCode> gone;
   std::optional<MonoTime> deadline;
 };
@@ -135,24 +135,24 @@ class GrpcTest : public ::testing::Test {
   FakeStream stream{loop, peer};
 };
 
-TEST_F(GrpcTest, MessagesComeOutWholeWhereverTheBytesAreCut) {
+TEST_F(GrpcTest, ReassemblesMessagesSplitAtAnyByte) {
   const std::string bytes = Framed("one") + Framed("") + Framed(std::string(300, 'x'));
   for (size_t cut = 0; cut <= bytes.size(); ++cut) {
-    router.heard.clear();
+    router.received.clear();
     FakeStream one(loop, peer);
     one.request().headers.Add("content-type", "application/grpc+proto");
     const auto sink = handler->OnRequest(one);
     sink->OnBody(Buffer::Copy(std::string_view(bytes).substr(0, cut)));
     sink->OnBody(Buffer::Copy(std::string_view(bytes).substr(cut)));
     sink->OnEnd();
-    ASSERT_EQ(router.heard, (std::vector<std::string>{"one", "", std::string(300, 'x')}))
+    ASSERT_EQ(router.received, (std::vector<std::string>{"one", "", std::string(300, 'x')}))
         << "cut at " << cut;
     EXPECT_EQ(one.body, bytes);
     EXPECT_EQ(one.fields["grpc-status"], "0");
   }
 }
 
-TEST_F(GrpcTest, AMessageBeyondTheLimitIsRefusedByItsPrefixAlone) {
+TEST_F(GrpcTest, OversizedMessageIsRejectedByItsLengthPrefix) {
   const auto sink = Start();
   sink->OnBody(Buffer::Copy(Framed(std::string(1001, 'x')).substr(0, 5)));
   EXPECT_EQ(Field("grpc-status"), "8");
@@ -161,16 +161,16 @@ TEST_F(GrpcTest, AMessageBeyondTheLimitIsRefusedByItsPrefixAlone) {
   EXPECT_TRUE(stream.head_only);
 }
 
-TEST_F(GrpcTest, CompressionIsRefusedWhereItWasNotNamed) {
+TEST_F(GrpcTest, CompressedMessageWithoutAnEncodingIsRejected) {
   const auto sink = Start();
   sink->OnBody(Buffer::Copy(Framed("x", 1)));
   EXPECT_EQ(Field("grpc-status"), "13");
 }
 
-TEST_F(GrpcTest, APausedCallHearsNothingAndLosesNothing) {
+TEST_F(GrpcTest, PausedCallQueuesItsMessages) {
   const std::string bytes = Framed("one") + Framed("two") + Framed("") + Framed("four");
   for (size_t cut = 0; cut <= bytes.size(); ++cut) {
-    router.heard.clear();
+    router.received.clear();
     router.pause_after = 1;
     FakeStream one(loop, peer);
     one.request().headers.Add("content-type", "application/grpc");
@@ -178,16 +178,16 @@ TEST_F(GrpcTest, APausedCallHearsNothingAndLosesNothing) {
     sink->OnBody(Buffer::Copy(std::string_view(bytes).substr(0, cut)));
     sink->OnBody(Buffer::Copy(std::string_view(bytes).substr(cut)));
     sink->OnEnd();
-    ASSERT_EQ(router.heard, std::vector<std::string>{"one"}) << "cut at " << cut;
+    ASSERT_EQ(router.received, std::vector<std::string>{"one"}) << "cut at " << cut;
     EXPECT_TRUE(one.paused);
     EXPECT_GE(sink->held_bytes(), bytes.size() - 8);
-    EXPECT_FALSE(one.ended);  // the half-close waits behind the messages
+    EXPECT_FALSE(one.ended);  // The half-close is delivered only after the queued messages.
     router.pause_after = 3;
     router.paused->SetInputPaused(false);
-    ASSERT_EQ(router.heard, (std::vector<std::string>{"one", "two", ""})) << "cut at " << cut;
+    ASSERT_EQ(router.received, (std::vector<std::string>{"one", "two", ""})) << "cut at " << cut;
     EXPECT_TRUE(one.paused);
     router.paused->SetInputPaused(false);
-    ASSERT_EQ(router.heard, (std::vector<std::string>{"one", "two", "", "four"}));
+    ASSERT_EQ(router.received, (std::vector<std::string>{"one", "two", "", "four"}));
     EXPECT_FALSE(one.paused);
     EXPECT_EQ(sink->held_bytes(), 0u);
     EXPECT_EQ(one.fields["grpc-status"], "0");
@@ -195,7 +195,7 @@ TEST_F(GrpcTest, APausedCallHearsNothingAndLosesNothing) {
   }
 }
 
-TEST_F(GrpcTest, BytesMissingBehindAPauseAreStillAnError) {
+TEST_F(GrpcTest, TruncatedMessageAfterAPauseIsStillAnError) {
   router.pause_after = 1;
   const auto sink = Start();
   sink->OnBody(Buffer::Copy(Framed("one") + "xyz"));
@@ -205,23 +205,24 @@ TEST_F(GrpcTest, BytesMissingBehindAPauseAreStillAnError) {
   EXPECT_EQ(Field("grpc-status"), "2");
 }
 
-TEST_F(GrpcTest, AClientThatReadsNothingIsNotHeardEither) {
+TEST_F(GrpcTest, InputPausesWhileTheClientDoesNotRead) {
   const auto sink = Start();
   stream.unsent = kUnsentPauseBytes + 1;
   sink->OnBody(Buffer::Copy(Framed("one") + Framed("two")));
-  EXPECT_EQ(router.heard, std::vector<std::string>{"one"});
+  EXPECT_EQ(router.received, std::vector<std::string>{"one"});
   EXPECT_TRUE(stream.paused);
   stream.unsent = kUnsentPauseBytes - 1;
   sink->OnWritten(2);
   EXPECT_TRUE(stream.paused);
   stream.unsent = kUnsentPauseBytes / 2;
   sink->OnWritten(1);
-  EXPECT_EQ(router.heard, (std::vector<std::string>{"one", "two"}));
+  EXPECT_EQ(router.received, (std::vector<std::string>{"one", "two"}));
   EXPECT_FALSE(stream.paused);
 }
 
-// A status behind bytes that nobody reads would keep them for ever.
-TEST_F(GrpcTest, ACallThatEndsUnreadIsReset) {
+// Trailers would queue behind data that the client does not read, and that data would never be
+// freed. The stream is therefore reset.
+TEST_F(GrpcTest, CallThatEndsWithUnreadDataIsReset) {
   using C = GrpcCode;
   for (const auto& [code, error] : {std::pair(C::kResourceExhausted, kHttp2EnhanceYourCalm),
                                     {C::kInternal, kHttp2InternalError},
@@ -229,7 +230,7 @@ TEST_F(GrpcTest, ACallThatEndsUnreadIsReset) {
     FakeStream unread(loop, peer);
     unread.request().headers.Add("content-type", "application/grpc");
     router.pause_after = 1;
-    router.heard.clear();
+    router.received.clear();
     const auto sink = handler->OnRequest(unread);
     sink->OnBody(Buffer::Copy(Framed("one")));
     unread.unsent = 8;
@@ -238,9 +239,9 @@ TEST_F(GrpcTest, ACallThatEndsUnreadIsReset) {
     EXPECT_FALSE(unread.ended);
     sink->OnClosed();
   }
-  EXPECT_TRUE(router.gone.empty()) << "who ends a call does not hear of it";
-  // With nothing unread the status is told.
-  router.heard.clear();
+  EXPECT_TRUE(router.gone.empty()) << "a handler that ends a call itself gets no OnGone()";
+  // If no data is pending, the status is sent normally.
+  router.received.clear();
   const auto sink = Start();
   sink->OnBody(Buffer::Copy(Framed("one")));
   router.paused->FinishUnread(C::kInternal, "text");
@@ -248,11 +249,11 @@ TEST_F(GrpcTest, ACallThatEndsUnreadIsReset) {
   EXPECT_EQ(stream.reset, std::nullopt);
 }
 
-TEST_F(GrpcTest, ABrokenRequestOnAnUnreadCallLeavesNothingBehind) {
+TEST_F(GrpcTest, MalformedRequestOnACallWithUnreadDataResetsIt) {
   const auto sink = Start();
   sink->OnBody(Buffer::Copy(Framed("one")));
   stream.unsent = 8;
-  sink->OnBody(Buffer::Copy(Framed("two", 7)));  // a payload format that there is not
+  sink->OnBody(Buffer::Copy(Framed("two", 7)));  // 7 is not a valid payload format.
   EXPECT_EQ(stream.reset, kHttp2InternalError);
   EXPECT_EQ(router.gone.size(), 1u);
 }
@@ -266,9 +267,9 @@ TEST_F(GrpcTest, AnUnknownEncodingIsUnimplemented) {
   EXPECT_EQ(Field("grpc-accept-encoding"), "identity,gzip");
 }
 
-// Texts and codes as etcd 3.7.1 gave them for the same bytes.
-TEST_F(GrpcTest, M22OneWakeUpInflatesLittle) {
-  // The budget is the thread's, and this loop never wakes up again.
+TEST_F(GrpcTest, DecompressionPerLoopIterationIsLimited) {
+  // The decompression budget is per thread and per event loop iteration, so the test runs on a new
+  // thread. This event loop is not running, so the budget is never refilled.
   std::thread([this] {
     stream.request().headers.Add("grpc-encoding", "gzip");
     auto sink = Start();
@@ -278,7 +279,7 @@ TEST_F(GrpcTest, M22OneWakeUpInflatesLittle) {
     }
     sink->OnBody(Buffer::Copy(bytes));
     sink->OnEnd();
-    EXPECT_EQ(router.heard.size(), 66u);
+    EXPECT_EQ(router.received.size(), 66u);
     EXPECT_TRUE(stream.paused && !stream.ended);
     EXPECT_EQ(loop.timer_count(), 1u);
     sink.reset();
@@ -286,12 +287,13 @@ TEST_F(GrpcTest, M22OneWakeUpInflatesLittle) {
   }).join();
 }
 
-TEST_F(GrpcTest, GzipIsDecodedAndItsFaultsAreNamed) {
+// The expected codes and texts are those that etcd 3.7.1 returns for the same bytes.
+TEST_F(GrpcTest, DecodesGzipAndReportsItsErrors) {
   const std::string good = Gzip("hello");
   std::string wrong_sum = good;
   wrong_sum[wrong_sum.size() - 8] = static_cast<char>(wrong_sum[wrong_sum.size() - 8] ^ 1);
   const struct {
-    std::string bytes, heard, code, text;
+    std::string bytes, received, code, text;
   } cases[] = {
       {good, "hello", "0", ""},
       {Gzip(""), "", "0", ""},
@@ -308,29 +310,29 @@ TEST_F(GrpcTest, GzipIsDecodedAndItsFaultsAreNamed) {
        "grpc: received message after decompression larger than max 1000"},
   };
   for (const auto& one : cases) {
-    router.heard.clear();
+    router.received.clear();
     FakeStream call(loop, peer);
     call.request().headers.Add("content-type", "application/grpc");
     call.request().headers.Add("grpc-encoding", "gzip");
     const auto sink = handler->OnRequest(call);
-    // A message that is not compressed may stand beside one that is.
+    // A call may mix uncompressed and compressed messages.
     sink->OnBody(Buffer::Copy(Framed("plain") + Framed(one.bytes, 1)));
     sink->OnEnd();
     EXPECT_EQ(call.fields["grpc-status"], one.code) << one.text;
     EXPECT_EQ(call.fields["grpc-message"], one.text);
-    ASSERT_EQ(router.heard.size(), one.code == "0" ? 2u : 1u) << one.text;
-    EXPECT_EQ(router.heard.back(), one.code == "0" ? one.heard : "plain");
+    ASSERT_EQ(router.received.size(), one.code == "0" ? 2u : 1u) << one.text;
+    EXPECT_EQ(router.received.back(), one.code == "0" ? one.received : "plain");
   }
 }
 
-TEST_F(GrpcTest, AnUnknownPayloadFormatIsRefused) {
+TEST_F(GrpcTest, UnknownPayloadFormatIsRejected) {
   const auto sink = Start();
   sink->OnBody(Buffer::Copy(Framed("x", 2)));
   EXPECT_EQ(Field("grpc-status"), "13");
   EXPECT_EQ(Field("grpc-message"), "grpc: received unexpected payload format 2");
 }
 
-TEST_F(GrpcTest, UnknownNamesAreToldApart) {
+TEST_F(GrpcTest, DistinguishesUnknownMethodsFromUnknownServices) {
   const std::pair<std::string, std::string> cases[] = {
       {"/pkg.Service/Nope", "unknown method Nope for service pkg.Service"},
       {"/pkg.Other/Echo", "unknown service pkg.Other"},
@@ -364,10 +366,10 @@ TEST_F(GrpcTest, BytesMissingAtTheEndAreAnError) {
   sink->OnEnd();
   EXPECT_EQ(Field("grpc-status"), "2");
   EXPECT_EQ(Field("grpc-message"), "unexpected EOF");
-  EXPECT_EQ(router.gone.size(), 1u);  // the handler learns of it
+  EXPECT_EQ(router.gone.size(), 1u);  // The handler is notified.
 }
 
-TEST_F(GrpcTest, ALostStreamIsToldOnce) {
+TEST_F(GrpcTest, ClosedStreamNotifiesTheHandlerOnce) {
   const auto sink = Start();
   sink->OnClosed();
   EXPECT_EQ(router.gone, std::vector<GrpcCode>{GrpcCode::kCancelled});
@@ -431,7 +433,7 @@ TEST_F(GrpcTest, M16AHalfSentMessageEndsInAResetAndNeverInTrailers) {
   }
 }
 
-TEST_F(GrpcTest, M20AClaimedLengthAndAnAnsweredMessageHoldNoMemory) {
+TEST_F(GrpcTest, AnnouncedLengthsAndDeliveredMessagesHoldNoMemory) {
   const auto sink = Start();
   const std::string bytes = Framed(std::string(1000, 'x'));
   sink->OnBody(Buffer::Copy(bytes.substr(0, 6)));
@@ -443,12 +445,12 @@ TEST_F(GrpcTest, M20AClaimedLengthAndAnAnsweredMessageHoldNoMemory) {
 TEST_F(GrpcTest, M22QueuedMessagesAreDecodedInLinearTime) {
   const auto sink = Start();
   for (const size_t count : {1000U, 16000U}) {
-    router.heard.clear();
+    router.received.clear();
     const uint64_t before = InQueue::moved_bytes();
     router.last->SetInputPaused(true);
     sink->OnBody(Buffer::Copy(std::string(5 * count, '\0')));
     router.last->SetInputPaused(false);
-    EXPECT_EQ(router.heard.size(), count);
+    EXPECT_EQ(router.received.size(), count);
     EXPECT_LE(InQueue::moved_bytes() - before, 5 * count);
   }
 }

@@ -1,4 +1,5 @@
-// Goal: responses are understood wherever they are cut, and what is none is refused.
+// Tests the parser for HTTP/1.1 responses, with input split at every position, and the URL parser
+// of the HTTP client.
 #include "net/http/http1_parser.h"
 
 #include <gtest/gtest.h>
@@ -10,7 +11,9 @@ namespace {
 
 using Event = Http1Parser::Event;
 
-// "200 body|" for each response; "!" at the first bad byte.
+// Parses `bytes` in two chunks, split at `cut`, and returns a summary. Each response appears as its
+// status and body, followed by "|" if the connection stays open, "$" if it closes, or "..." if the
+// body ends only at the close. "!" marks a parse error.
 std::string Parse(std::string_view bytes, size_t cut, std::string_view method = "GET") {
   Http1Parser parser;
   parser.StartResponse(method);
@@ -36,7 +39,7 @@ std::string Parse(std::string_view bytes, size_t cut, std::string_view method = 
   return out + (parser.EndsAtClose() ? "..." : "");
 }
 
-TEST(Http1ParserTest, BodiesEndWhereTheHeadSays) {
+TEST(Http1ParserTest, BodyLengthFollowsTheHeaders) {
   const std::pair<std::string, std::string> cases[] = {
       {"HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nabcHTTP/1.1 404 Not Found\r\ncontent-length: 0"
        "\r\n\r\n",
@@ -56,7 +59,7 @@ TEST(Http1ParserTest, BodiesEndWhereTheHeadSays) {
   EXPECT_EQ(Parse("HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\n", 0, "HEAD"), "200 |");
 }
 
-TEST(Http1ParserTest, WhatIsNoResponseIsRefused) {
+TEST(Http1ParserTest, RejectsMalformedResponses) {
   for (const std::string bytes :
        {"SSH-2.0-x\r\n", "HTTP/2 200 OK\r\n", "HTTP/1.1 2x0 OK\r\n",
         "HTTP/1.1 200 OK\r\nno colon\r\n\r\n", "HTTP/1.1 101 Switching Protocols\r\n\r\n",
@@ -68,7 +71,7 @@ TEST(Http1ParserTest, WhatIsNoResponseIsRefused) {
   EXPECT_EQ(Parse("HTTP/1.1 200 OK\r\nA: " + std::string(70000, 'x'), 0), "!");
 }
 
-TEST(UrlTest, SaysWhereToDial) {
+TEST(UrlTest, ParsesTheDialTarget) {
   const auto target = [](std::string_view text) {
     const StatusOr<Url> url = ParseUrl(text);
     return url.ok() ? url->target() + url->path : "";

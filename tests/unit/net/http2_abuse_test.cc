@@ -1,6 +1,6 @@
-// Goal: a peer that breaks HTTP/2's rules, or keeps them to do harm, loses its connection or its
-// stream, and costs a bounded amount until then; a busy peer that means well keeps both.
-// Method: frames written by hand into a session without a socket; a clock that the test moves.
+// Tests the HTTP/2 server's defenses against abusive clients. Such a client must lose its stream or
+// its connection and may use only bounded resources, while a busy legitimate client is unaffected.
+// The tests feed hand-built frames to a session that has no socket and a fake clock.
 #include <gtest/gtest.h>
 #include <malloc.h>
 #include <nghttp2/nghttp2.h>
@@ -39,18 +39,18 @@ class AbusedHost : public SessionHost {
   MemoryAccount memory_{budget};
 };
 
-// Never answers; counts.
-class Silent : public Handler {
+// A handler that counts requests and never responds.
+class SilentHandler : public Handler {
  public:
   class Sink : public StreamSink {
    public:
-    explicit Sink(Silent& owner) : owner_(owner) {}
+    explicit Sink(SilentHandler& owner) : owner_(owner) {}
     void OnBody(Buffer data) override { owner_.body_bytes += data.size(); }
     void OnEnd() override {}
     void OnClosed() override { --owner_.open; }
 
    private:
-    Silent& owner_;
+    SilentHandler& owner_;
   };
   std::unique_ptr<StreamSink> OnRequest(Stream& stream) override {
     ++requests;
@@ -60,7 +60,7 @@ class Silent : public Handler {
   }
   int requests = 0, open = 0, most_open = 0;
   size_t body_bytes = 0;
-  std::vector<Stream*> streams;  // as they came; the test knows which are alive
+  std::vector<Stream*> streams;  // In order of arrival. Closed streams are not removed.
 };
 
 class Http2AbuseTest : public ::testing::Test {
@@ -71,7 +71,7 @@ class Http2AbuseTest : public ::testing::Test {
       session_->OnClosed();
     }
   }
-  // A connection, after the one before has gone.
+  // Closes the current session, if any, and opens a new one.
   void Open() {
     Close();
     frames.clear();
@@ -81,7 +81,7 @@ class Http2AbuseTest : public ::testing::Test {
     session_ = NewHttp2Session(host, {&options, &listener});
     Send(Http2Preface() + Http2Frame(Http2Type::kSettings, kAck, 0, ""));
   }
-  // What the server answers is kept in `frames`, as type, id and payload.
+  // Feeds `bytes` to the session, and appends the frames that it sends to `frames`.
   void Send(std::string_view bytes) {
     alive = session_->OnBytes(bytes) && alive;
     FillOutput();
@@ -110,16 +110,16 @@ class Http2AbuseTest : public ::testing::Test {
     return Http2Frame(Http2Type::kRstStream, 0, id, Be32(NGHTTP2_CANCEL));
   }
   std::string Ping() { return Http2Frame(Http2Type::kPing, 0, 0, std::string(8, 'p')); }
-  struct Heard {
+  struct ReceivedFrame {
     Http2Type type;
     uint32_t id;
     std::string payload;
   };
   size_t Count(Http2Type type) const {
     return static_cast<size_t>(std::count_if(frames.begin(), frames.end(),
-                                             [type](const Heard& f) { return f.type == type; }));
+                                             [type](const ReceivedFrame& f) { return f.type == type; }));
   }
-  // Of the last GOAWAY; -1 without one.
+  // Returns the error code of the last GOAWAY frame, or -1 if none was sent.
   int64_t GoawayCode() const {
     for (auto it = frames.rbegin(); it != frames.rend(); ++it) {
       if (it->type == Http2Type::kGoaway) {
@@ -133,8 +133,9 @@ class Http2AbuseTest : public ::testing::Test {
     alive = session_->OnTick(now) && alive;
     FillOutput();
   }
-  // Opens a stream and answers it with so many MiB, of which the peer's window takes 64 KiB.
-  void AnswerUnread(uint32_t id, int mib) {
+  // Opens stream `id` and responds with `mib` MiB. The client's flow-control window admits only the
+  // first 64 KiB, so the rest stays queued.
+  void RespondUnread(uint32_t id, int mib) {
     static const Buffer kMib = Buffer::Copy(std::string(1 << 20, 'x'));
     Send(Headers(id));
     silent.streams.back()->SendHead(200, {});
@@ -143,13 +144,13 @@ class Http2AbuseTest : public ::testing::Test {
     }
     FillOutput();
   }
-  bool Cut() const { return !alive || GoawayCode() > 0; }
+  bool Disconnected() const { return !alive || GoawayCode() > 0; }
 
   ServerOptions options;
   ListenerOptions listener;
-  Silent silent;
+  SilentHandler silent;
   AbusedHost host;
-  std::vector<Heard> frames;
+  std::vector<ReceivedFrame> frames;
   bool alive = true;
 
  private:
@@ -157,20 +158,20 @@ class Http2AbuseTest : public ::testing::Test {
   std::string input_;
 };
 
-// CVE-2023-44487.
-TEST_F(Http2AbuseTest, RapidResetsLoseTheConnection) {
+// This is the HTTP/2 rapid reset attack (CVE-2023-44487).
+TEST_F(Http2AbuseTest, RapidResetsCloseTheConnection) {
   Open();
   uint32_t id = 1;
-  for (; id < 200000 && !Cut(); id += 2) {
+  for (; id < 200000 && !Disconnected(); id += 2) {
     Send(Headers(id) + Reset(id));
   }
-  EXPECT_TRUE(Cut());
+  EXPECT_TRUE(Disconnected());
   EXPECT_LT(silent.requests, 50000);
   EXPECT_LE(silent.most_open, 1);
 }
 
-// A client whose thousands of calls all time out at once resets them all, and means no harm.
-TEST_F(Http2AbuseTest, AThousandsOfResetsAtOnceAreForgiven) {
+// A legitimate client resets thousands of streams at once when all of its calls time out.
+TEST_F(Http2AbuseTest, ThousandsOfResetsAtOnceAreTolerated) {
   Open();
   std::string calls, resets;
   for (uint32_t id = 1; id < 10000; id += 2) {
@@ -181,35 +182,35 @@ TEST_F(Http2AbuseTest, AThousandsOfResetsAtOnceAreForgiven) {
   EXPECT_EQ(silent.open, 5000);
   Send(resets);
   EXPECT_EQ(silent.open, 0);
-  EXPECT_FALSE(Cut());
+  EXPECT_FALSE(Disconnected());
 }
 
-// CVE-2024-27316 and its like.
-TEST_F(Http2AbuseTest, ContinuationsWithoutEndLoseTheConnection) {
+// This is the CONTINUATION flood attack (for example CVE-2024-27316).
+TEST_F(Http2AbuseTest, EndlessContinuationsCloseTheConnection) {
   Open();
   Send(Http2Frame(Http2Type::kHeaders, 0, 1, HpackRequest("POST", "/x")));
   int sent = 0;
-  for (; sent < 1000 && !Cut(); ++sent) {
+  for (; sent < 1000 && !Disconnected(); ++sent) {
     Send(Http2Frame(Http2Type::kContinuation, 0, 1, HpackField("a", std::string(100, 'v'))));
   }
-  EXPECT_TRUE(Cut());
+  EXPECT_TRUE(Disconnected());
   EXPECT_LT(sent, 50);
   EXPECT_EQ(silent.requests, 0);
 }
 
-TEST_F(Http2AbuseTest, EmptyContinuationsWithoutEndLoseTheConnection) {
+TEST_F(Http2AbuseTest, EndlessEmptyContinuationsCloseTheConnection) {
   Open();
   Send(Http2Frame(Http2Type::kHeaders, 0, 1, ""));
   int sent = 0;
-  for (; sent < 1000 && !Cut(); ++sent) {
+  for (; sent < 1000 && !Disconnected(); ++sent) {
     Send(Http2Frame(Http2Type::kContinuation, 0, 1, ""));
   }
-  EXPECT_TRUE(Cut());
+  EXPECT_TRUE(Disconnected());
   EXPECT_LT(sent, 50);
 }
 
-// A head of 60 KiB over four frames is within the limits.
-TEST_F(Http2AbuseTest, ALongHeadInAFewContinuationsIsTaken) {
+// A large header block that spans three frames is within the limits.
+TEST_F(Http2AbuseTest, LargeHeadersInAFewContinuationsAreAccepted) {
   Open();
   std::string fields;
   while (fields.size() < 14000) {
@@ -219,14 +220,14 @@ TEST_F(Http2AbuseTest, ALongHeadInAFewContinuationsIsTaken) {
        Http2Frame(Http2Type::kContinuation, 0, 1, fields) +
        Http2Frame(Http2Type::kContinuation, kEndHeaders, 1, fields));
   EXPECT_EQ(silent.requests, 1);
-  EXPECT_FALSE(Cut());
+  EXPECT_FALSE(Disconnected());
 }
 
 TEST_F(Http2AbuseTest, AHeaderListBeyondTheLimitEndsItsStreamOnly) {
   Open();
   std::string fields;
   while (fields.size() < 16000) {
-    fields += HpackField("a", "");  // 33 bytes of the list for 4 on the wire
+    fields += HpackField("a", "");  // Each field is 4 bytes on the wire, but counts as 33 bytes.
   }
   Send(Http2Frame(Http2Type::kHeaders, kEndStream, 1, HpackRequest("POST", "/x")) +
        Http2Frame(Http2Type::kContinuation, kEndHeaders, 1, fields));
@@ -234,10 +235,11 @@ TEST_F(Http2AbuseTest, AHeaderListBeyondTheLimitEndsItsStreamOnly) {
   EXPECT_EQ(Count(Http2Type::kRstStream), 1u);
   Send(Headers(3));
   EXPECT_EQ(silent.requests, 1);
-  EXPECT_FALSE(Cut());
+  EXPECT_FALSE(Disconnected());
 }
 
-// Before it has heard our limit a client may open more: those are refused, and may be tried again.
+// A client may open more streams than allowed before it has received the server's limit. The server
+// refuses the excess streams, so that the client can retry them.
 TEST_F(Http2AbuseTest, NoMoreStreamsThanAllowedAreOpenAtOnce) {
   options.max_concurrent_streams = 3;
   listener.http = &silent;
@@ -251,7 +253,7 @@ TEST_F(Http2AbuseTest, NoMoreStreamsThanAllowedAreOpenAtOnce) {
   EXPECT_EQ(silent.requests, 3);
 }
 
-TEST_F(Http2AbuseTest, AFreedPlaceIsGivenToTheNextStream) {
+TEST_F(Http2AbuseTest, ClosedStreamFreesItsSlot) {
   options.max_concurrent_streams = 3;
   Open();
   for (uint32_t id = 1; id < 2000; id += 2) {
@@ -262,7 +264,7 @@ TEST_F(Http2AbuseTest, AFreedPlaceIsGivenToTheNextStream) {
     ASSERT_LE(silent.open, 3);
   }
   EXPECT_EQ(silent.requests, 1000);
-  EXPECT_FALSE(Cut());
+  EXPECT_FALSE(Disconnected());
 }
 
 TEST_F(Http2AbuseTest, KeepAlivePingsOfACallAreTolerated) {
@@ -271,9 +273,9 @@ TEST_F(Http2AbuseTest, KeepAlivePingsOfACallAreTolerated) {
   for (int i = 0; i < 200; ++i) {
     host.clock.Advance(seconds(30));
     Send(Ping());
-    ASSERT_FALSE(Cut()) << "ping " << i;
+    ASSERT_FALSE(Disconnected()) << "ping " << i;
   }
-  EXPECT_EQ(Count(Http2Type::kPing), 200u);  // each was answered
+  EXPECT_EQ(Count(Http2Type::kPing), 200u);  // Every ping was acknowledged.
 }
 
 TEST_F(Http2AbuseTest, PingsFasterThanAllowedAreStrikes) {
@@ -281,27 +283,28 @@ TEST_F(Http2AbuseTest, PingsFasterThanAllowedAreStrikes) {
   Send(Headers(1));
   host.clock.Advance(seconds(10));
   int sent = 0;
-  for (; sent < 10 && !Cut(); ++sent) {
+  for (; sent < 10 && !Disconnected(); ++sent) {
     Send(Ping());
     host.clock.Advance(options.ping_min_interval - std::chrono::milliseconds(1));
   }
-  // The first is none; two are forgiven.
+  // The first ping is allowed, and the next two violations (strikes) are tolerated.
   EXPECT_EQ(sent, 4);
   EXPECT_EQ(GoawayCode(), NGHTTP2_ENHANCE_YOUR_CALM);
 }
 
-// As grpc-go without PermitWithoutStream: with no call open, pings are for every two hours.
+// A client with no open call may ping only once every two hours, as in grpc-go without
+// PermitWithoutStream.
 TEST_F(Http2AbuseTest, PingsWithoutACallAreStrikes) {
   Open();
   int sent = 0;
-  for (; sent < 10 && !Cut(); ++sent) {
+  for (; sent < 10 && !Disconnected(); ++sent) {
     host.clock.Advance(seconds(30));
     Send(Ping());
   }
   EXPECT_EQ(sent, 4);
 }
 
-TEST_F(Http2AbuseTest, AnAnswerForgivesStrikes) {
+TEST_F(Http2AbuseTest, ResponseClearsPingStrikes) {
   Open();
   for (uint32_t id = 1; id < 200; id += 2) {
     Send(Headers(id));
@@ -309,23 +312,23 @@ TEST_F(Http2AbuseTest, AnAnswerForgivesStrikes) {
     FillOutput();
     Send(Ping());
     Send(Ping());
-    ASSERT_FALSE(Cut()) << "stream " << id;
+    ASSERT_FALSE(Disconnected()) << "stream " << id;
   }
 }
 
-// What must be acknowledged is not queued without end for a peer that does not read.
-TEST_F(Http2AbuseTest, SettingsThatNobodyHearsAcknowledgedLoseTheConnection) {
+// The server must not queue unlimited SETTINGS acknowledgments for a client that does not read.
+TEST_F(Http2AbuseTest, SettingsFloodClosesTheConnection) {
   Open();
   std::string flood;
   for (int i = 0; i < 5000; ++i) {
     flood += Http2Frame(Http2Type::kSettings, 0, 0, "");
   }
   Send(flood);
-  EXPECT_TRUE(Cut());
+  EXPECT_TRUE(Disconnected());
 }
 
-// CVE-2019-9517 and -9511: no matter how small the grants, what waits is what the handler gave.
-TEST_F(Http2AbuseTest, AWindowThatOverflowsLosesTheConnection) {
+// A flow-control window above 2^31 - 1 is a connection error (RFC 9113, section 6.9.1).
+TEST_F(Http2AbuseTest, WindowOverflowClosesTheConnection) {
   Open();
   for (int i = 0; i < 2; ++i) {
     Send(Http2Frame(Http2Type::kWindowUpdate, 0, 0, Be32(0x7fffffff)));
@@ -333,29 +336,30 @@ TEST_F(Http2AbuseTest, AWindowThatOverflowsLosesTheConnection) {
   EXPECT_EQ(GoawayCode(), NGHTTP2_FLOW_CONTROL_ERROR);
 }
 
-TEST_F(Http2AbuseTest, DataBeyondTheGrantLosesTheConnectionOrTheStream) {
+TEST_F(Http2AbuseTest, DataBeyondTheWindowClosesTheConnectionOrTheStream) {
   Open();
   Send(Headers(1, kEndHeaders));
   silent.streams[0]->SetInputPaused(true);
   const std::string data = Http2Frame(Http2Type::kData, 0, 1, std::string(16384, 'd'));
-  for (int i = 0; i < 1000 && !Cut(); ++i) {
+  for (int i = 0; i < 1000 && !Disconnected(); ++i) {
     Send(data);
     if (Count(Http2Type::kRstStream) > 0) {
       break;
     }
   }
-  EXPECT_TRUE(Cut() || Count(Http2Type::kRstStream) > 0);
-  // The frame that goes beyond it is the last.
+  EXPECT_TRUE(Disconnected() || Count(Http2Type::kRstStream) > 0);
+  // The server accepts at most one frame beyond the stream's window.
   EXPECT_LE(silent.body_bytes, static_cast<size_t>(kStreamWindow) + 16384);
 }
 
-// RFC 9113 5.1: whoever ended a stream says no more on it, however the bytes are cut.
-TEST_F(Http2AbuseTest, FramesForAStreamThatThePeerEndedLoseTheConnection) {
+// A client must not send more frames on a stream that it has ended (RFC 9113, section 5.1). The
+// server must detect this however the input is split.
+TEST_F(Http2AbuseTest, FramesOnAStreamThatTheClientEndedCloseTheConnection) {
   const std::string data = Http2Frame(Http2Type::kData, 0, 1, "late");
   for (const std::string& late : {data, Headers(1, kEndHeaders | kEndStream)}) {
-    for (const bool answered : {false, true}) {
+    for (const bool responded : {false, true}) {
       Open();
-      if (answered) {
+      if (responded) {
         Send(Headers(1, kEndHeaders | kEndStream));
         silent.streams.back()->Respond(200, {}, Buffer::Copy("x"));
         FillOutput();
@@ -365,17 +369,17 @@ TEST_F(Http2AbuseTest, FramesForAStreamThatThePeerEndedLoseTheConnection) {
       } else {
         Send(Headers(1, kEndHeaders) + Reset(1) + late);
       }
-      EXPECT_EQ(GoawayCode(), NGHTTP2_STREAM_CLOSED) << answered;
+      EXPECT_EQ(GoawayCode(), NGHTTP2_STREAM_CLOSED) << responded;
     }
     Open();
     Send(Headers(1, kEndHeaders));
     Send(Reset(1) + late);
-    EXPECT_EQ(GoawayCode(), NGHTTP2_STREAM_CLOSED) << "the head came alone";
+    EXPECT_EQ(GoawayCode(), NGHTTP2_STREAM_CLOSED) << "the HEADERS frame arrived separately";
   }
 }
 
-// Also where the answer had gone out between the peer's head and its reset.
-TEST_F(Http2AbuseTest, SoDoFramesBehindAResetThatCrossedTheAnswer) {
+// The same rule applies if the server has already responded when the client's reset arrives.
+TEST_F(Http2AbuseTest, FramesAfterAResetThatCrossedTheResponseCloseTheConnection) {
   for (const std::string& late :
        {Http2Frame(Http2Type::kData, 0, 1, "late"), Headers(1, kEndHeaders | kEndStream)}) {
     Open();
@@ -388,7 +392,7 @@ TEST_F(Http2AbuseTest, SoDoFramesBehindAResetThatCrossedTheAnswer) {
   }
 }
 
-TEST_F(Http2AbuseTest, DataOnItsWayWhenTheServerResetIsPassedOver) {
+TEST_F(Http2AbuseTest, DataInFlightDuringAServerResetIsIgnored) {
   Open();
   Send(Headers(1, kEndHeaders));
   silent.streams.back()->Reset(NGHTTP2_CANCEL);
@@ -397,12 +401,12 @@ TEST_F(Http2AbuseTest, DataOnItsWayWhenTheServerResetIsPassedOver) {
     Send(Http2Frame(Http2Type::kData, 0, 1, "on its way"));
   }
   Send(Headers(3, kEndHeaders));
-  EXPECT_FALSE(Cut());
+  EXPECT_FALSE(Disconnected());
   EXPECT_EQ(silent.requests, 2);
 }
 
-// An API server's connection lives for months: what is over must leave nothing behind.
-TEST_F(Http2AbuseTest, AResetStreamHoldsNothingWhileItsPeerReadsNothing) {
+// A stream that is reset must free its queued data at once, even if the client reads nothing.
+TEST_F(Http2AbuseTest, ResetStreamFreesItsUnsentData) {
   Open();
   Send(Headers(1));
   Stream* const stream = silent.streams.back();
@@ -421,9 +425,9 @@ TEST_F(Http2AbuseTest, AResetStreamHoldsNothingWhileItsPeerReadsNothing) {
   EXPECT_EQ(frames[0].payload, Be32(NGHTTP2_ENHANCE_YOUR_CALM));
 }
 
-TEST_F(Http2AbuseTest, AnsweredRequestsLeaveNoMemoryBehind) {
+TEST_F(Http2AbuseTest, CompletedRequestsLeakNoMemory) {
   Open();
-  const auto ask = [this](uint32_t from, uint32_t to) {
+  const auto run_requests = [this](uint32_t from, uint32_t to) {
     for (uint32_t id = from; id < to; id += 2) {
       Send(Http2Frame(Http2Type::kHeaders, kEndHeaders | kEndStream, id, HpackRequest("GET", "/")));
       silent.streams.back()->Respond(200, {}, Buffer::Copy("x"));
@@ -432,16 +436,16 @@ TEST_F(Http2AbuseTest, AnsweredRequestsLeaveNoMemoryBehind) {
       frames.clear();
     }
   };
-  ask(1, 2001);
+  run_requests(1, 2001);
   const size_t before = mallinfo2().uordblks;
-  ask(2001, 42001);
+  run_requests(2001, 42001);
   ASSERT_TRUE(alive);
   EXPECT_EQ(silent.requests, 21000);
   EXPECT_EQ(silent.open, 0);
-  EXPECT_LT(mallinfo2().uordblks, before + 100'000);  // 5 bytes a request
+  EXPECT_LT(mallinfo2().uordblks, before + 100'000);  // This allows 5 bytes per request.
 }
 
-TEST_F(Http2AbuseTest, M15AnHttpListenerRefusesGrpcSoThatItIsRepeatedElsewhere) {
+TEST_F(Http2AbuseTest, HttpOnlyListenerRefusesGrpcStreamsSoThatClientsRetry) {
   listener.protocols = Protocols::kHttpOnly;
   Open();
   Send(Http2Frame(Http2Type::kHeaders, kEndHeaders, 1,
@@ -451,7 +455,7 @@ TEST_F(Http2AbuseTest, M15AnHttpListenerRefusesGrpcSoThatItIsRepeatedElsewhere) 
   EXPECT_EQ(frames.back().payload, Be32(NGHTTP2_REFUSED_STREAM));
 }
 
-TEST_F(Http2AbuseTest, M20HeadsMadeOfTableReferencesStayWithinTheBudget) {
+TEST_F(Http2AbuseTest, HeadersMadeOfTableReferencesStayWithinTheBudget) {
   Open();
   const std::string request = HpackRequest("POST", "/x");
   const std::string into_table = "\x40\x01x\x7f\xa1\x1e" + std::string(4000, 'v');
@@ -469,18 +473,18 @@ TEST_F(Http2AbuseTest, M20HeadsMadeOfTableReferencesStayWithinTheBudget) {
   EXPECT_EQ(host.memory().used(), 0u);
 }
 
-TEST_F(Http2AbuseTest, M20UnreadAnswersStayWithinTheBudget) {
+TEST_F(Http2AbuseTest, UnreadResponsesStayWithinTheBudget) {
   Open();
-  AnswerUnread(1, 200);
-  AnswerUnread(3, 200);
+  RespondUnread(1, 200);
+  RespondUnread(3, 200);
   EXPECT_EQ(silent.open, 1);
   EXPECT_EQ(frames.back().payload, Be32(NGHTTP2_ENHANCE_YOUR_CALM));
   EXPECT_EQ(host.budget.refusals(), 1u);
 }
 
-TEST_F(Http2AbuseTest, M20ReadsWaitForRoomButNotWithoutLimit) {
+TEST_F(Http2AbuseTest, ReadsWaitForCapacityForALimitedTime) {
   Open();
-  AnswerUnread(1, 40);
+  RespondUnread(1, 40);
   Send(Headers(3));
   Stream& next = *silent.streams.back();
   EXPECT_TRUE(next.HasCapacity(ResponseMemory::Source::kMemory));
@@ -495,10 +499,10 @@ TEST_F(Http2AbuseTest, M20ReadsWaitForRoomButNotWithoutLimit) {
   EXPECT_EQ(silent.open, 1);
 }
 
-TEST_F(Http2AbuseTest, M20AConnectionThatSitsOnMemoryGivesItBackUnderPressure) {
+TEST_F(Http2AbuseTest, StalledStreamIsResetUnderMemoryPressure) {
   Open();
   Send(Headers(1));
-  AnswerUnread(3, 250);
+  RespondUnread(3, 250);
   MemoryAccount other(host.budget);
   MemoryCharge charge(other);
   for (int i = 1; i <= 8; ++i) {

@@ -1,4 +1,5 @@
-// Goal: the parts of an HTTP/2 session that need neither nghttp2 nor a socket.
+// Tests the helper classes of an HTTP/2 session: ping policy, stream ID tracking, frame header
+// scanning and the queue for response bodies.
 #include <chrono>
 #include <string>
 #include <vector>
@@ -12,7 +13,7 @@
 namespace mainstay::net {
 namespace {
 
-TEST(Http2PingsTest, PingsOnceAfterSilenceAndAnyInputIsAnAnswer) {
+TEST(Http2PingsTest, PingsOnceAfterSilenceAndAnyInputCountsAsAReply) {
   using std::chrono::seconds;
   ServerOptions options;
   options.keepalive_interval = seconds(10);
@@ -27,7 +28,7 @@ TEST(Http2PingsTest, PingsOnceAfterSilenceAndAnyInputIsAnAnswer) {
   EXPECT_FALSE(pings.TimedOut(seconds(99)));
 }
 
-TEST(Http2PingsTest, TheThirdEarlyPingIsRefusedUnlessAResponseCameBetween) {
+TEST(Http2PingsTest, ThirdEarlyPingIsRejectedUnlessAResponseWasSent) {
   using std::chrono::seconds;
   ServerOptions options;
   options.ping_min_interval = seconds(5);
@@ -55,7 +56,7 @@ TEST(StreamIdsTest, RemembersTheLastSkippedAndEndedStreams) {
   EXPECT_TRUE(ids.WasEndedByPeer(3));
 }
 
-TEST(FrameHeadsTest, FindsTheSameHeadsHoweverTheInputIsSplit) {
+TEST(FrameHeadsTest, FindsTheSameHeadersHoweverTheInputIsSplit) {
   const std::string input = std::string(24, 'P') + std::string("\0\0\2\1\0\0\0\0\3xy", 11) +
                             std::string("\0\0\0\0\0\x80\0\0\5", 9);
   for (size_t split = 0; split <= input.size(); ++split) {
@@ -70,7 +71,7 @@ TEST(FrameHeadsTest, FindsTheSameHeadsHoweverTheInputIsSplit) {
   }
 }
 
-TEST(BodyQueueTest, MovesBytesAcrossTheBordersOfPieces) {
+TEST(BodyQueueTest, MovesBytesAcrossBufferBoundaries) {
   BodyQueue body;
   for (int i = 0; i < 200; ++i) {
     body.Push(Buffer::Copy("abc"));
@@ -84,7 +85,7 @@ TEST(BodyQueueTest, MovesBytesAcrossTheBordersOfPieces) {
   EXPECT_EQ(body.count(), 0u);
 }
 
-TEST(BodyQueueTest, ASliceThatWaitsStopsKeepingItsBlockAlive) {
+TEST(BodyQueueTest, WaitingSliceIsCopiedToReleaseItsBlock) {
   const Buffer block = Buffer::Copy(std::string(64 << 10, 'x'));
   const Buffer slice = block.Slice(0, kReferenceBytesMin);
   for (const int ticks : {1, 2}) {

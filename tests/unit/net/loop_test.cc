@@ -1,4 +1,5 @@
-// Goal: a loop is served at all times, whichever of its threads is lent to whom.
+// Tests that an event loop keeps running while its primary thread runs other tasks inline, and
+// tests the heuristics for handoffs and spinning.
 #include "net/io/loop.h"
 
 #include <gtest/gtest.h>
@@ -19,7 +20,7 @@
 namespace mainstay::net {
 namespace {
 
-TEST(HandoffBudgetTest, EndsWhereOthersKeepComingAndGrowsLongerEachTime) {
+TEST(HandoffBudgetTest, BacksOffExponentiallyWhileHandoffsAreDisturbed) {
   HandoffBudget budget;
   int attempts_before = 0;
   for (int round = 0; round < 20; ++round) {
@@ -43,10 +44,10 @@ TEST(HandoffBudgetTest, EndsWhereOthersKeepComingAndGrowsLongerEachTime) {
   while (!budget.Allows()) {
     ++attempts;
   }
-  EXPECT_EQ(attempts, HandoffBudget::kAttemptsMin) << "quiet absences make up for it";
+  EXPECT_EQ(attempts, HandoffBudget::kAttemptsMin) << "undisturbed handoffs reset the backoff";
 }
 
-TEST(HandoffBudgetTest, OneDisturbanceInAWhileIsNothing) {
+TEST(HandoffBudgetTest, ToleratesOccasionalDisturbances) {
   HandoffBudget budget;
   for (int i = 0; i < 10000; ++i) {
     ASSERT_TRUE(budget.Allows()) << i;
@@ -54,7 +55,7 @@ TEST(HandoffBudgetTest, OneDisturbanceInAWhileIsNothing) {
   }
 }
 
-TEST(AdaptiveSpinTest, PaysAfterARowOfEventsThatCameSoon) {
+TEST(AdaptiveSpinTest, SpinsAfterSeveralShortWaits) {
   AdaptiveSpin spin;
   for (int i = 0; i < AdaptiveSpin::kHitsMin; ++i) {
     EXPECT_FALSE(spin.ShouldSpin()) << i;
@@ -62,46 +63,46 @@ TEST(AdaptiveSpinTest, PaysAfterARowOfEventsThatCameSoon) {
   }
   EXPECT_TRUE(spin.ShouldSpin());
   spin.Record(AdaptiveSpin::kSpinMax);
-  EXPECT_FALSE(spin.ShouldSpin()) << "one look in vain is enough";
+  EXPECT_FALSE(spin.ShouldSpin()) << "one long wait stops the spinning";
 }
 
-TEST(LoopTest, ShortWorkRunsOnAThreadThatLendsItself) {
+TEST(LoopTest, ShortWorkRunsInlineInsideAnInlineRunner) {
   Loop loop("test", SystemClock());
   ASSERT_TRUE(loop.Start().ok());
-  std::atomic<std::thread::id> place;
+  std::atomic<std::thread::id> ran_on;
   const auto post = [&] {
     std::latch done(1);
     {
       const InlineRunner inline_runner;
       loop.PostShort([&] {
-        place.store(std::this_thread::get_id());
+        ran_on.store(std::this_thread::get_id());
         done.count_down();
       });
-      EXPECT_NE(place.load(), std::this_thread::get_id()) << "not here before the scope ends";
+      EXPECT_NE(ran_on.load(), std::this_thread::get_id()) << "not here before the scope ends";
     }
     done.wait();
   };
-  do {  // the loop's own thread may be up, and first
+  do {  // Retry, because the event loop's own thread may be awake and run the work first.
     post();
-  } while (place.load() != std::this_thread::get_id());
+  } while (ran_on.load() != std::this_thread::get_id());
   std::latch done(1);
   loop.PostShort([&] {
-    place.store(std::this_thread::get_id());
+    ran_on.store(std::this_thread::get_id());
     done.count_down();
   });
   done.wait();
-  EXPECT_NE(place.load(), std::this_thread::get_id()) << "it did not lend itself";
+  EXPECT_NE(ran_on.load(), std::this_thread::get_id()) << "without an InlineRunner, the work runs on the event loop's thread";
 }
 
-// A task that waits for the disk until it is told that it was written.
-struct Disk : InlineTask {
+// An inline task that simulates a disk write. It blocks until the test counts down `released`.
+struct BlockingTask : InlineTask {
   void RunInline() override {
-    waits.count_down();
-    answers.wait();
-    back.count_down();
+    started.count_down();
+    released.wait();
+    finished.count_down();
   }
   void RunOnOwnThread() override { FAIL(); }
-  std::latch waits{1}, answers{1}, back{1};
+  std::latch started{1}, released{1}, finished{1};
 };
 
 void RunOn(Loop& loop, absl::AnyInvocable<void()> work) {
@@ -113,34 +114,35 @@ void RunOn(Loop& loop, absl::AnyInvocable<void()> work) {
   done.wait();
 }
 
-std::shared_ptr<Disk> SendAway(Loop& loop) {
-  const auto disk = std::make_shared<Disk>();
+// Makes the primary thread of `loop` block in a BlockingTask, and returns that task.
+std::shared_ptr<BlockingTask> BlockPrimaryThread(Loop& loop) {
+  const auto task = std::make_shared<BlockingTask>();
   for (bool taken = false; !taken;) {
-    RunOn(loop, [&] { taken = InlineRunner::Offer(disk, Cost::kMayBlock); });
+    RunOn(loop, [&] { taken = InlineRunner::Offer(task, Cost::kMayBlock); });
   }
-  disk->waits.wait();
-  return disk;
+  task->started.wait();
+  return task;
 }
 
-TEST(LoopTest, IsServedWhileItsThreadWaitsForTheDisk) {
+TEST(LoopTest, StandbyThreadRunsTheLoopWhileThePrimaryBlocks) {
   Loop loop("test", SystemClock());
   ASSERT_TRUE(loop.Start().ok());
   std::thread::id first;
   RunOn(loop, [&] { first = std::this_thread::get_id(); });
   for (int round = 0; round < 50; ++round) {
-    const auto disk = SendAway(loop);
+    const auto task = BlockPrimaryThread(loop);
     for (int i = 0; i < 10; ++i) {
       RunOn(loop, [&] {
         EXPECT_NE(std::this_thread::get_id(), first);
-        EXPECT_FALSE(InlineRunner::Offer(disk, Cost::kMayBlock)) << "nobody would be left";
+        EXPECT_FALSE(InlineRunner::Offer(task, Cost::kMayBlock)) << "the standby thread must not block too";
       });
     }
-    disk->answers.count_down();
-    disk->back.wait();
+    task->released.count_down();
+    task->finished.wait();
   }
 }
 
-TEST(LoopTest, TheSecondThreadSleepsWhileTheFirstIsThere) {
+TEST(LoopTest, StandbyThreadSleepsWhileThePrimaryIsAvailable) {
   Loop loop("test", SystemClock());
   ASSERT_TRUE(loop.Start().ok());
   std::thread::id first;
@@ -150,30 +152,31 @@ TEST(LoopTest, TheSecondThreadSleepsWhileTheFirstIsThere) {
   }
 }
 
-// The first thread comes back to a timer that it has not planned for.
-TEST(LoopTest, TimersOfTheSecondThreadAreKept) {
+// The standby thread sets a timer while the primary thread is blocked. The primary thread must fire
+// that timer on time after it has resumed.
+TEST(LoopTest, TimersSetOnTheStandbyThreadFireOnTime) {
   Loop loop("test", SystemClock());
   ASSERT_TRUE(loop.Start().ok());
   int late = 0;
   for (int round = 0; round < 20; ++round) {
-    const auto disk = SendAway(loop);
+    const auto task = BlockPrimaryThread(loop);
     std::latch rang(1);
     RunOn(loop, [&] { loop.After(std::chrono::milliseconds(5), [&] { rang.count_down(); }); });
-    disk->answers.count_down();
+    task->released.count_down();
     const auto began = std::chrono::steady_clock::now();
     rang.wait();
     late += std::chrono::steady_clock::now() - began > std::chrono::milliseconds(300) ? 1 : 0;
   }
-  EXPECT_LT(late, 3) << "a busy machine may stand still for once";
+  EXPECT_LT(late, 3) << "a busy machine may cause an occasional delay";
 }
 
-// Both threads sleep until the next tick, a second away, unless they are woken.
-TEST(LoopTest, AStopWaitsForNoTick) {
+// Idle threads sleep until the next tick, which is up to a second away. Stop() must wake them.
+TEST(LoopTest, StopDoesNotWaitForTheNextTick) {
   int waited = 0;
   for (int round = 0; round < 1000; ++round) {
     Loop loop("test", SystemClock());
     ASSERT_TRUE(loop.Start().ok());
-    for (int i = 0; i < 10; ++i) {  // until both sleep
+    for (int i = 0; i < 10; ++i) {  // Give both threads time to go to sleep.
       RunOn(loop, [] {});
     }
     const auto began = std::chrono::steady_clock::now();
@@ -182,7 +185,7 @@ TEST(LoopTest, AStopWaitsForNoTick) {
       ++waited;
     }
   }
-  EXPECT_LT(waited, 3) << "a busy machine may stand still for once";
+  EXPECT_LT(waited, 3) << "a busy machine may cause an occasional delay";
 }
 
 TEST(LoopTest, StopsWhileWorkIsOffered) {
@@ -194,7 +197,8 @@ TEST(LoopTest, StopsWhileWorkIsOffered) {
     loop->PostShort([&] { ran = true; });
     loop->Stop();
     loop.reset();
-    (void)ran;  // either way: nobody touches the loop from here on
+    // The work may or may not have run. The test only checks that nothing uses the destroyed loop.
+    (void)ran;
   }
 }
 

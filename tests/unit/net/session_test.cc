@@ -1,6 +1,6 @@
-// Goal: HTTP/1.1 and HTTP/2 sessions take what peers send, whole or dripped, and refuse what is
-// dangerous.
-// Method: sessions without a socket; time is an argument.
+// Tests the server's HTTP/1.1 and HTTP/2 sessions: request parsing, flow control, timeouts, limits
+// and the rejection of dangerous input. The sessions have no socket, and the tests pass in the
+// time.
 #include "net/server/session.h"
 
 #include <gtest/gtest.h>
@@ -35,7 +35,10 @@ class Host : public SessionHost {
   MemoryAccount memory_{budget};
 };
 
-// Answers "METHOD path?query body" when the request is complete; "/later" is left to the test.
+// A handler that responds to a complete request with "METHOD path?query body". Some paths are
+// special: "/later" leaves the response to the test, "/pause" pauses the input, "/early" and
+// "/refused" respond before the body is complete, and "/keep" counts its body against the memory
+// budget.
 class Echo : public Handler {
  public:
   class Sink : public StreamSink {
@@ -50,7 +53,7 @@ class Echo : public Handler {
       if (path == "/early" || path == "/refused") {
         return stream_.Respond(path == "/early" ? 200 : 400, {}, {});
       }
-      ++echo_.pieces;
+      ++echo_.chunks;
       body_ += data.view();
       echo_.kept[path] += data.size();
     }
@@ -77,9 +80,9 @@ class Echo : public Handler {
     ++requests;
     return std::make_unique<Sink>(stream, *this);
   }
-  int requests = 0, closed = 0, pieces = 0;
+  int requests = 0, closed = 0, chunks = 0;
   Stream* later = nullptr;
-  std::map<std::string, size_t> kept;  // bytes of bodies by path
+  std::map<std::string, size_t> kept;  // Number of body bytes received, by path.
 };
 
 std::string Take(Session& session, bool* open) {
@@ -128,7 +131,7 @@ size_t Count(std::string_view text, std::string_view part) {
   return n;
 }
 
-TEST_F(Http1SessionTest, AnswersOneRequestWhereverItIsCut) {
+TEST_F(Http1SessionTest, ParsesARequestSplitAtAnyByte) {
   const std::string request =
       "POST /a/b?c=d HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n"
       "3\r\nabc\r\n2;ext=1\r\nde\r\n0\r\nTrailer: t\r\n\r\n";
@@ -142,7 +145,7 @@ TEST_F(Http1SessionTest, AnswersOneRequestWhereverItIsCut) {
   }
 }
 
-TEST_F(Http1SessionTest, PipelinedRequestsAreAnsweredInOrder) {
+TEST_F(Http1SessionTest, PipelinedResponsesKeepTheirOrder) {
   std::string all;
   for (int i = 0; i < 20; ++i) {
     all += fmt::format("GET /{} HTTP/1.1\r\nHost: x\r\n\r\n", i);
@@ -161,14 +164,14 @@ TEST_F(Http1SessionTest, HeadHasNoBodyAndCloseCloses) {
   EXPECT_FALSE(open);
 }
 
-TEST_F(Http1SessionTest, ExpectContinueIsAnsweredBeforeTheBody) {
+TEST_F(Http1SessionTest, Sends100ContinueBeforeTheBody) {
   EXPECT_TRUE(Send("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n"
                    "Expect: 100-continue\r\n\r\n")
                   .starts_with("HTTP/1.1 100 Continue"));
   EXPECT_TRUE(Send("ok").ends_with("ok"));
 }
 
-TEST_F(Http1SessionTest, WhatCouldSmuggleARequestIsRefused) {
+TEST_F(Http1SessionTest, RejectsRequestSmuggling) {
   const std::string bad[] = {
       "GET / HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n",
       "GET / HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\nContent-Length: 3\r\n\r\n",
@@ -193,7 +196,7 @@ TEST_F(Http1SessionTest, WhatCouldSmuggleARequestIsRefused) {
   }
 }
 
-TEST_F(Http1SessionTest, ABrokenChunkEndsTheRequestAndTellsItsHandler) {
+TEST_F(Http1SessionTest, MalformedChunkClosesTheConnection) {
   for (const std::string chunk : {"zz\r\n", "-1\r\n", "FFFFFFFFFFFFFFFFF\r\n", "1\r\nabc"}) {
     Fresh();
     open = true;
@@ -215,8 +218,9 @@ TEST_F(Http1SessionTest, LimitsOfLinesHeadersAndBodies) {
                   .starts_with("HTTP/1.1 413"));
 }
 
-// C36: a head that drips is cut, wherever it drips; a quiet connection stays longer.
-TEST_F(Http1SessionTest, SlowHeadsAreTimedFromTheirFirstByte) {
+// A client that sends its headers slowly is disconnected after the header timeout. An idle
+// connection has the longer idle timeout.
+TEST_F(Http1SessionTest, HeaderTimeoutStartsAtTheFirstByte) {
   Send("GET / HTTP/1.1\r\nHost: x\r\n\r\n");
   options.idle_timeout = seconds(300);
   EXPECT_TRUE(session->OnTick(options.idle_timeout - seconds(1)));
@@ -232,7 +236,7 @@ TEST_F(Http1SessionTest, SlowHeadsAreTimedFromTheirFirstByte) {
   }
 }
 
-TEST_F(Http1SessionTest, AResponseInPiecesGoesOutInChunks) {
+TEST_F(Http1SessionTest, StreamedResponseUsesChunkedEncoding) {
   Send("GET /later HTTP/1.1\r\nHost: x\r\n\r\n");
   ASSERT_NE(echo.later, nullptr);
   echo.later->SendHead(200, {{"x-injected", "a\r\nB: c"}});
@@ -246,11 +250,11 @@ TEST_F(Http1SessionTest, AResponseInPiecesGoesOutInChunks) {
   EXPECT_TRUE(open);
 }
 
-TEST_F(Http1SessionTest, APausedBodyIsNotReadAndNotTimed) {
+TEST_F(Http1SessionTest, PausedBodyIsNotReadAndDoesNotTimeOut) {
   Send("POST /pause HTTP/1.1\r\nHost: x\r\nContent-Length: 30\r\n\r\n0123456789");
   ASSERT_NE(echo.later, nullptr);
   EXPECT_EQ(echo.kept["/pause"], 10u);
-  Send("0123456789");  // was on its way
+  Send("0123456789");  // These bytes were already in flight when the input was paused.
   EXPECT_EQ(echo.kept["/pause"], 10u);
   EXPECT_TRUE(session->input_paused());
   EXPECT_TRUE(session->OnTick(options.header_timeout + seconds(1)));
@@ -262,11 +266,11 @@ TEST_F(Http1SessionTest, APausedBodyIsNotReadAndNotTimed) {
   EXPECT_TRUE(open);
 }
 
-TEST_F(Http1SessionTest, AHeadMayEndItsLinesInABareLineFeed) {
+TEST_F(Http1SessionTest, HeaderLinesMayEndInABareLineFeed) {
   EXPECT_TRUE(Send("\nGET /lf HTTP/1.1\nHost: x\n\n").ends_with("GET /lf? "));
 }
 
-TEST_F(Http1SessionTest, M10AQuietClientIsTimedOnlyInTheMiddleOfAMessage) {
+TEST_F(Http1SessionTest, SilentClientTimesOutOnlyInTheMiddleOfAMessage) {
   const std::chrono::hours day(24);
   Send("GET / HTTP/1.1\r\nHost: x\r\n\r\n\r\n");
   EXPECT_TRUE(session->OnTick(day));
@@ -276,7 +280,7 @@ TEST_F(Http1SessionTest, M10AQuietClientIsTimedOnlyInTheMiddleOfAMessage) {
   EXPECT_FALSE(session->OnTick(options.header_timeout + seconds(1)));
 }
 
-TEST_F(Http1SessionTest, M12AfterAnEarlyAnswerTheRestIsReadOrTheCloseIsAnnounced) {
+TEST_F(Http1SessionTest, AfterAnEarlyResponseTheBodyIsDrainedOrTheConnectionCloses) {
   const std::string mib(1 << 20, 'x');
   const std::pair<std::string, std::string> bodies[] = {
       {"Content-Length: 1048577\r\n\r\nx", mib},
@@ -292,7 +296,7 @@ TEST_F(Http1SessionTest, M12AfterAnEarlyAnswerTheRestIsReadOrTheCloseIsAnnounced
   EXPECT_FALSE(open);
 }
 
-TEST_F(Http1SessionTest, M20ABodyBeyondTheBudgetOfAllIsRefusedByName) {
+TEST_F(Http1SessionTest, BodyBeyondTheSharedMemoryBudgetGets429) {
   MemoryAccount other(host.budget);
   MemoryCharge charge(other);
   charge.Set(host.budget.bytes_max());
@@ -313,32 +317,33 @@ TEST_F(Http1SessionTest, M22WorkGrowsNoFasterThanTheInput) {
       {"", get, ""}};
   for (const auto& [first, repeated, last] : shapes) {
     for (const int count : {250, 4000}) {
-      std::string input = get + first;  // What follows a request waits in the queue.
+      // The input after the first request waits in the session's queue.
+      std::string input = get + first;
       for (int i = 0; i < count; ++i) {
         input += repeated;
       }
       input += last;
       const uint64_t before = InQueue::moved_bytes();
-      echo.pieces = echo.requests = 0;
+      echo.chunks = echo.requests = 0;
       Send(input);
       while (!Take(*session, &open).empty()) {
       }
       EXPECT_EQ(echo.requests, repeated == get ? count + 1 : 2);
       EXPECT_LE(InQueue::moved_bytes() - before, input.size());
-      EXPECT_LE(echo.pieces, 1);
+      EXPECT_LE(echo.chunks, 1);
     }
   }
   EXPECT_TRUE(Send(std::string(70000, '\n')).starts_with("HTTP/1.1 431"));
 }
 
-TEST_F(Http1SessionTest, M54AnswersCarryTheDate) {
+TEST_F(Http1SessionTest, ResponsesHaveADateHeader) {
   EXPECT_EQ(HttpDate(WallTime() + seconds(784111777)), "Sun, 06 Nov 1994 08:49:37 GMT");
   const std::string out = Send("GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n");
   EXPECT_EQ(Count(out, "\r\nDate: " + HttpDate(host.loop().clock().WallNow())), 1u);
   EXPECT_EQ(Count(out, "\r\nConnection: keep-alive\r\n"), 1u);
 }
 
-// ---- HTTP/2: nghttp2's own client on the other side.
+// ---- HTTP/2 tests, which use nghttp2 as the client.
 class Http2SessionTest : public ::testing::Test {
  protected:
   Http2SessionTest() {
@@ -380,7 +385,7 @@ class Http2SessionTest : public ::testing::Test {
     }
     return out;
   }
-  // Bytes go to and fro until both are quiet.
+  // Passes bytes between the client and the session until neither has anything to send.
   void Exchange() {
     for (int i = 0; i < 50; ++i) {
       const std::string up = ClientBytes();
@@ -404,7 +409,8 @@ class Http2SessionTest : public ::testing::Test {
                                  nv(":authority", "x"), nv("extra", extra)};
     return nghttp2_submit_request(client, nullptr, fields, 5, nullptr, nullptr);
   }
-  // A request whose body has `size` bytes; how many of them are still here is in body_left[id].
+  // Submits a POST with a body of `size` bytes and returns its stream ID. body_left[id] holds the
+  // number of bytes that the client has not sent yet.
   int32_t Post(const std::string& path, size_t size) {
     const auto nv = [](std::string_view name, std::string_view value) {
       return nghttp2_nv{reinterpret_cast<uint8_t*>(const_cast<char*>(name.data())),
@@ -451,7 +457,7 @@ TEST_F(Http2SessionTest, ServesStreamsSideBySide) {
   EXPECT_TRUE(session->idle());
 }
 
-TEST_F(Http2SessionTest, AnOversizedHeadEndsItsStreamAndNotTheConnection) {
+TEST_F(Http2SessionTest, OversizedHeadersResetOnlyTheirStream) {
   options.header_bytes_max = 1000;
   Get("/x", std::string(2000, 'a'));
   Exchange();
@@ -460,12 +466,12 @@ TEST_F(Http2SessionTest, AnOversizedHeadEndsItsStreamAndNotTheConnection) {
   Get("/y");
   Exchange();
   EXPECT_EQ(body, "GET /y? ");
-  // Nothing is waited for: the refused head does not time the connection out.
+  // The rejected headers must not leave the header timeout running.
   options.keepalive_interval = seconds(0);
   EXPECT_TRUE(session->OnTick(seconds(3600)));
 }
 
-TEST_F(Http2SessionTest, AHeadThatIsNeverFinishedIsCut) {
+TEST_F(Http2SessionTest, UnfinishedHeadersTimeOut) {
   Exchange();
   Get("/x", std::string(40000, 'a'));
   const std::string bytes = ClientBytes();
@@ -495,7 +501,7 @@ TEST_F(Http2SessionTest, PingsBetweenResponsesAreNoStrikes) {
   EXPECT_TRUE(alive);
 }
 
-TEST_F(Http2SessionTest, ShutdownLetsWhatRunsFinish) {
+TEST_F(Http2SessionTest, ShutdownLetsActiveStreamsFinish) {
   Get("/later");
   Exchange();
   ASSERT_NE(echo.later, nullptr);
@@ -509,7 +515,7 @@ TEST_F(Http2SessionTest, ShutdownLetsWhatRunsFinish) {
   EXPECT_FALSE(alive);
 }
 
-TEST_F(Http2SessionTest, ASilentPeerIsPingedAndThenCut) {
+TEST_F(Http2SessionTest, SilentPeerIsPingedAndThenDisconnected) {
   options.keepalive_interval = seconds(10);
   options.keepalive_timeout = seconds(5);
   Exchange();
@@ -520,7 +526,7 @@ TEST_F(Http2SessionTest, ASilentPeerIsPingedAndThenCut) {
   EXPECT_FALSE(session->OnTick(seconds(17)));
 }
 
-TEST_F(Http2SessionTest, ALostConnectionIsToldToEveryStream) {
+TEST_F(Http2SessionTest, ClosedConnectionNotifiesEveryStream) {
   Get("/later");
   Get("/later");
   Exchange();
@@ -528,7 +534,7 @@ TEST_F(Http2SessionTest, ALostConnectionIsToldToEveryStream) {
   EXPECT_EQ(echo.closed, 2);
 }
 
-TEST_F(Http2SessionTest, AFloodedStreamIsGrantedNoMoreAndTheOthersGoOn) {
+TEST_F(Http2SessionTest, PausedStreamGetsNoWindowWhileOthersContinue) {
   constexpr size_t kFlood = 64 << 20;
   constexpr size_t kOther = 20 << 20;
   Exchange();
@@ -536,7 +542,7 @@ TEST_F(Http2SessionTest, AFloodedStreamIsGrantedNoMoreAndTheOthersGoOn) {
   Exchange();
   ASSERT_NE(echo.later, nullptr);
   EXPECT_EQ(echo.kept["/pause"], static_cast<size_t>(kStreamWindow));
-  // Twenty times what one stream is granted, beside it, on the same connection.
+  // Another stream on the same connection can still send 20 times the stream window.
   Post("/other", kOther);
   for (int i = 0; i < 20 && echo.kept["/other"] < kOther; ++i) {
     Exchange();
@@ -552,7 +558,7 @@ TEST_F(Http2SessionTest, AFloodedStreamIsGrantedNoMoreAndTheOthersGoOn) {
   EXPECT_EQ(resets, 0);
 }
 
-TEST_F(Http2SessionTest, WhatAConnectionsStreamsKeepTogetherIsBounded) {
+TEST_F(Http2SessionTest, MemoryOfAllStreamsOfAConnectionIsBounded) {
   MemoryCharge others(host.memory());
   others.Set(host.memory().bytes_max() - (5 << 20));
   Exchange();
@@ -560,13 +566,14 @@ TEST_F(Http2SessionTest, WhatAConnectionsStreamsKeepTogetherIsBounded) {
     Post("/keep", 1 << 19);
   }
   Exchange();
-  // Some got through whole and left; never more was kept than allowed, and one frame each.
+  // The streams that exceeded the connection's memory budget were reset, but the connection stays
+  // open.
   EXPECT_GT(resets, 0);
   EXPECT_TRUE(alive);
   const int before = resets;
   Post("/keep", 1 << 19);
   Exchange();
-  EXPECT_EQ(resets, before);  // the others are gone: there is room again
+  EXPECT_EQ(resets, before);  // The earlier streams are closed, so their memory is available again.
 }
 
 TEST_F(Http2SessionTest, ABigBodyWaitsForThePeersWindow) {
@@ -576,7 +583,7 @@ TEST_F(Http2SessionTest, ABigBodyWaitsForThePeersWindow) {
   echo.later->SendBody(BufferChain(Buffer::Copy(std::string(1 << 20, 'b'))));
   bool open = true;
   const std::string first = Take(*session, &open);
-  // The client's window is 65,535 bytes until it says more.
+  // The client's flow-control window is 65,535 bytes until it sends a WINDOW_UPDATE.
   EXPECT_LT(first.size(), 70000u);
   EXPECT_GT(echo.later->unsent_bytes(), 900000u);
   nghttp2_session_mem_recv(client, reinterpret_cast<const uint8_t*>(first.data()), first.size());

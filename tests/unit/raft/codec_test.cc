@@ -1,6 +1,5 @@
-// Goal: raftpb's bytes are those of etcd, in both directions, and foreign bytes never do harm.
-// Method: bytes found in the files of etcd 3.4.23 and 3.7.1; round trips; every truncation and
-// every changed byte of a message decodes or is refused.
+// Tests that Raft entries and messages are encoded exactly like etcd's raftpb, and that damaged
+// input is decoded safely. The expected bytes come from files written by etcd 3.4.23 and 3.7.1.
 #include "raft/codec.h"
 
 #include <gtest/gtest.h>
@@ -26,7 +25,7 @@ std::string HexOf(const T& value, Append append) {
 }
 
 TEST(EntryCodecTest, WritesTheBytesOfEtcd37) {
-  // The empty entry of a new leader, and a put of a=b, from an etcd 3.7.1 log.
+  // These bytes come from an etcd 3.7.1 WAL: the empty entry of a new leader, and a put of a=b.
   const Entry empty{.term = Term(2), .index = Index(2)};
   EXPECT_EQ(HexOf(empty, AppendEntry), "10021802");
   const std::string put = FromHex("22060a0161120162a2060b0883bee7ed99c6a8a38701");
@@ -63,7 +62,8 @@ TEST(HardStateCodecTest, WritesAllFieldsAsEtcd37Does) {
 }
 
 TEST(ConfChangeCodecTest, WritesTheBytesOfEtcd37) {
-  // Bootstrap: no id, type 0 written. At run time: an id, type 3 (learner).
+  // A bootstrap change has no ID, and its type is written although it is 0. A later change has an
+  // ID, and here type 3 (add learner).
   const ConfChange first{.node_id = MemberId(0x66), .context = Buffer::Static("{}")};
   EXPECT_EQ(HexOf(first, AppendConfChange), "1000186622027b7d");
   const ConfChange learner{
@@ -88,7 +88,7 @@ TEST(ConfChangeCodecTest, ReadsBothKindsOfEntry) {
       DecodeChangeOf({.type = EntryType::kConfChangeV2, .data = EncodeConfChangeV2(v2)});
   ASSERT_TRUE(from_v2.ok());
   EXPECT_EQ(*from_v2, v2);
-  // The entry that leaves a joint configuration has no bytes at all.
+  // The entry that leaves a joint configuration has an empty payload.
   const StatusOr<ConfChangeV2> leave = DecodeChangeOf({.type = EntryType::kConfChangeV2});
   ASSERT_TRUE(leave.ok());
   EXPECT_TRUE(leave->leaves_joint());
@@ -141,7 +141,7 @@ TEST(MessageCodecTest, RoundTripsEveryField) {
             "28ac02"                                // logTerm
             "3005"                                  // index
             "3a0710031806220178"                    // entries
-            "3a06080110031807"                      //
+            "3a06080110031807"  // entries
             "4004"                                  // commit
             "4a100a04736e617012080a02080110091802"  // snapshot
             "5001"                                  // reject
@@ -152,7 +152,7 @@ TEST(MessageCodecTest, RoundTripsEveryField) {
   EXPECT_EQ(*back, FullMessage());
 }
 
-TEST(MessageCodecTest, BigPayloadsAreReferencedSmallOnesJoined) {
+TEST(MessageCodecTest, LargePayloadsAreSharedAndSmallOnesCopied) {
   Message message = FullMessage();
   const Buffer big = Buffer::Copy(std::string(kReferenceBytesMin, 'b'));
   message.entries[0].data = big;
@@ -165,27 +165,30 @@ TEST(MessageCodecTest, BigPayloadsAreReferencedSmallOnesJoined) {
   EXPECT_EQ(*DecodeMessage(chain.Flatten()), message);
 }
 
-TEST(MessageCodecTest, UnknownFieldsAreSkippedUnknownTypesRefused) {
-  EXPECT_TRUE(DecodeMessage(Bytes("0803680172026869")).ok());  // 13 and 14 are local to etcd
-  EXPECT_FALSE(DecodeMessage(Bytes("0813")).ok());             // 19: a storage message
-  EXPECT_EQ(DecodeMessage(Bytes("08030a0104"))->type, MessageType::kApp);  // as bytes: unknown
-  EXPECT_FALSE(DecodeEntry(Bytes("0803")).ok());                           // entry type 3
+TEST(MessageCodecTest, SkipsUnknownFieldsAndRejectsUnknownTypes) {
+  // Fields 13 and 14 are only used inside an etcd process, and are skipped.
+  EXPECT_TRUE(DecodeMessage(Bytes("0803680172026869")).ok());
+  // Message type 19 is only used for etcd's local storage.
+  EXPECT_FALSE(DecodeMessage(Bytes("0813")).ok());
+  // A known field with the wrong wire type is skipped like an unknown field.
+  EXPECT_EQ(DecodeMessage(Bytes("08030a0104"))->type, MessageType::kApp);
+  EXPECT_FALSE(DecodeEntry(Bytes("0803")).ok());  // Entry type 3 does not exist.
 }
 
-TEST(MessageCodecTest, DamagedBytesAreRefusedOrReadButDoNoHarm) {
+TEST(MessageCodecTest, DamagedBytesAreDecodedSafely) {
   std::string bytes;
   AppendMessage(&bytes, FullMessage());
   for (size_t cut = 0; cut < bytes.size(); ++cut) {
     const StatusOr<Message> decoded = DecodeMessage(Buffer::Copy({bytes.data(), cut}));
     EXPECT_TRUE(!decoded.ok() || *decoded != FullMessage());
   }
-  for (size_t place = 0; place < bytes.size(); ++place) {
+  for (size_t position = 0; position < bytes.size(); ++position) {
     for (int value = 0; value < 256; ++value) {
       std::string damaged = bytes;
-      damaged[place] = static_cast<char>(value);
+      damaged[position] = static_cast<char>(value);
       const StatusOr<Message> decoded = DecodeMessage(Buffer::Copy(damaged));
       if (decoded.ok()) {
-        // What was understood can be written and understood again.
+        // A message that decodes must survive another round trip unchanged.
         std::string again;
         AppendMessage(&again, *decoded);
         EXPECT_EQ(*DecodeMessage(Buffer::Copy(again)), *decoded);

@@ -1,5 +1,5 @@
-// Goal: configurations change as thesis 4 and etcd's rules for learners say.
-// Method: examples, each from a configuration through changes to the expected one or the refusal.
+// Tests simple and joint configuration changes against chapter 4 of the Raft thesis and etcd's
+// rules for learners.
 #include "raft/conf_change.h"
 
 #include <gtest/gtest.h>
@@ -40,7 +40,7 @@ Config After(const Config& config, const ConfChangeV2& change) {
   return after.value_or(config);
 }
 
-std::string Refusal(const Config& config, const ConfChangeV2& change) {
+std::string ChangeError(const Config& config, const ConfChangeV2& change) {
   return std::string(::mainstay::Message(ChangeConfig(config, change).status()));
 }
 
@@ -53,19 +53,19 @@ TEST(SimpleChangeTest, AddsRemovesPromotesAndDemotes) {
   EXPECT_EQ(After(Plain({1}, {2}), Change({{kRemoveNode, 2}})), Plain({1}));
 }
 
-TEST(SimpleChangeTest, RepeatsAndNobodyChangeNothing) {
+TEST(SimpleChangeTest, RedundantChangesAndId0HaveNoEffect) {
   EXPECT_EQ(After(Plain({1, 2}), Change({{kAddNode, 2}})), Plain({1, 2}));
   EXPECT_EQ(After(Plain({1}), Change({{kRemoveNode, 7}})), Plain({1}));
   EXPECT_EQ(After(Plain({1}), Change({{kUpdateNode, 1}})), Plain({1}));
   EXPECT_EQ(After(Plain({1}), Change({{kAddNode, 0}})), Plain({1}));
 }
 
-TEST(SimpleChangeTest, TheLastVoterStays) {
-  EXPECT_EQ(Refusal(Plain({1}), Change({{kRemoveNode, 1}})), "removed all voters");
-  EXPECT_EQ(Refusal(Plain({1}, {2}), Change({{kAddLearnerNode, 1}})), "removed all voters");
+TEST(SimpleChangeTest, LastVoterCannotBeRemoved) {
+  EXPECT_EQ(ChangeError(Plain({1}), Change({{kRemoveNode, 1}})), "removed all voters");
+  EXPECT_EQ(ChangeError(Plain({1}, {2}), Change({{kAddLearnerNode, 1}})), "removed all voters");
 }
 
-TEST(JointChangeTest, SeveralChangesGoThroughAJointConfigurationAndLeaveItByThemselves) {
+TEST(JointChangeTest, MultipleChangesUseAJointConfigurationWithAutoLeave) {
   const Config joint = After(Plain({1, 2, 3}), Change({{kAddNode, 4}, {kRemoveNode, 1}}));
   EXPECT_EQ(joint, (Config{.voters = {Ids({2, 3, 4}), Ids({1, 2, 3})},
                            .learners = {},
@@ -74,7 +74,7 @@ TEST(JointChangeTest, SeveralChangesGoThroughAJointConfigurationAndLeaveItByThem
   EXPECT_EQ(After(joint, Change({})), Plain({2, 3, 4}));
 }
 
-TEST(JointChangeTest, AVoterThatBecomesALearnerVotesOnInTheOutgoingHalf) {
+TEST(JointChangeTest, DemotedVoterStillVotesInTheOutgoingConfiguration) {
   const Config joint = After(Plain({1, 2}), Change({{kAddLearnerNode, 2}}, kJointExplicit));
   EXPECT_EQ(joint, (Config{.voters = {Ids({1}), Ids({1, 2})},
                            .learners = {},
@@ -84,24 +84,24 @@ TEST(JointChangeTest, AVoterThatBecomesALearnerVotesOnInTheOutgoingHalf) {
   EXPECT_EQ(After(joint, Change({})), Plain({1}, {2}));
 }
 
-TEST(JointChangeTest, OneAtATime) {
+TEST(JointChangeTest, RejectsInvalidTransitions) {
   const Config joint = After(Plain({1, 2}), Change({{kAddNode, 3}}, kJointImplicit));
-  EXPECT_EQ(Refusal(joint, Change({{kAddNode, 4}}, kJointImplicit)), "config is already joint");
-  EXPECT_EQ(Refusal(joint, Change({{kAddNode, 4}})),
+  EXPECT_EQ(ChangeError(joint, Change({{kAddNode, 4}}, kJointImplicit)), "config is already joint");
+  EXPECT_EQ(ChangeError(joint, Change({{kAddNode, 4}})),
             "can't apply simple config change in joint config");
-  EXPECT_EQ(Refusal(Plain({1}), Change({})), "can't leave a non-joint config");
-  EXPECT_EQ(Refusal(Plain({}), Change({{kAddNode, 1}}, kJointImplicit)),
+  EXPECT_EQ(ChangeError(Plain({1}), Change({})), "can't leave a non-joint config");
+  EXPECT_EQ(ChangeError(Plain({}), Change({{kAddNode, 1}}, kJointImplicit)),
             "can't make a zero-voter config joint");
 }
 
-TEST(ConfStateTest, GoesToAConfigAndBack) {
+TEST(ConfStateTest, RoundTripsThroughConfig) {
   const Config joint = After(Plain({1, 2}, {5}), Change({{kAddLearnerNode, 2}, {kAddNode, 3}}));
   const StatusOr<Config> back = FromConfState(ToConfState(joint));
   ASSERT_TRUE(back.ok());
   EXPECT_EQ(*back, joint);
 }
 
-TEST(ConfStateTest, IsSortedAndCheckedWhenItComesFromElsewhere) {
+TEST(ConfStateTest, IsSortedAndValidatedWhenLoaded) {
   const StatusOr<Config> sorted = FromConfState({.voters = Ids({3, 1, 2, 1})});
   ASSERT_TRUE(sorted.ok());
   EXPECT_EQ(*sorted, Plain({1, 2, 3}));

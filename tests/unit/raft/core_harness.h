@@ -1,5 +1,5 @@
-// One core with hand-made messages, for tests of single claims. The disk and the store are at once
-// unless a test says otherwise.
+// CoreHarness runs a single Raft core, feeds it hand-built messages, and collects its output. By
+// default, every disk write and every apply completes immediately.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -12,11 +12,12 @@
 
 namespace mainstay::raft {
 
+// The initial state and options of the core under test.
 struct CoreSetup {
   uint64_t id = 1;
   std::vector<uint64_t> voters = {1, 2, 3};
   std::vector<uint64_t> learners = {};
-  std::vector<uint64_t> log = {};  // terms
+  std::vector<uint64_t> log = {};  // The term of each log entry, starting at index 1.
   uint64_t term = 0;
   uint64_t vote = 0;
   uint64_t commit = 0;
@@ -30,22 +31,24 @@ class CoreHarness {
 
   Core& core() { return core_; }
 
-  // Takes outputs until there are none; persists and applies all.
+  // Processes the core's output until there is none. Completes disk writes if disk_at_once is set,
+  // and applies committed entries if apply_at_once is set.
   void Settle() {
     while (core_.HasOutput()) {
       TakeOne();
-      while (disk_at_once && persisted_ < apply_batches_) {
+      while (disk_at_once && persisted_ < last_persist_seq_) {
         core_.Persisted(++persisted_);
       }
       core_.CheckInvariants();
     }
   }
-  // The disk finishes its oldest write.
+  // Completes the oldest pending disk write.
   void PersistOne() {
     core_.Persisted(++persisted_);
     Settle();
   }
 
+  // Delivers `message` to the core, and processes the resulting output.
   void Step(Message message) {
     message.to = core_.GetStatus().id;
     core_.Step(std::move(message));
@@ -65,7 +68,7 @@ class CoreHarness {
     return result;
   }
 
-  // Becomes leader of the next term by the vote of member 2.
+  // Makes the core the leader of the next term, with the vote of member 2.
   void Lead() {
     core_.Campaign();
     Settle();
@@ -78,6 +81,7 @@ class CoreHarness {
     ASSERT_EQ(core_.role(), Role::kLeader);
   }
 
+  // Returns a message of any type with only its basic fields set.
   static Message Reply(MessageType type, uint64_t from, Term term, bool reject = false) {
     Message message;
     message.type = type;
@@ -86,6 +90,7 @@ class CoreHarness {
     message.reject = reject;
     return message;
   }
+  // Returns an append message. It has one entry for each element of `terms`, following `previous`.
   static Message Append(uint64_t from,
                         uint64_t term,
                         EntryId previous,
@@ -102,11 +107,13 @@ class CoreHarness {
     }
     return message;
   }
+  // Returns a response that acknowledges all entries up to `index`.
   static Message Acknowledge(uint64_t from, Term term, uint64_t index) {
     Message message = Reply(MessageType::kAppResp, from, term);
     message.index = Index(index);
     return message;
   }
+  // Returns a vote request from a candidate whose log ends at `last`.
   static Message AskVote(uint64_t from, uint64_t term, EntryId last, bool pre_vote = false) {
     Message message =
         Reply(pre_vote ? MessageType::kPreVote : MessageType::kVote, from, Term(term));
@@ -115,7 +122,7 @@ class CoreHarness {
     return message;
   }
 
-  // Messages of one type since the last call; all others are dropped.
+  // Returns the messages of `type` that were sent since the last call, and discards all others.
   std::vector<Message> Sent(MessageType type) {
     std::vector<Message> out;
     for (Message& message : std::exchange(messages, {})) {
@@ -163,8 +170,8 @@ class CoreHarness {
   void TakeOne() {
     Output out = core_.TakeOutput();
     if (out.persist_seq != 0) {
-      EXPECT_EQ(out.persist_seq, apply_batches_ + 1);
-      apply_batches_ = out.persist_seq;
+      EXPECT_EQ(out.persist_seq, last_persist_seq_ + 1);
+      last_persist_seq_ = out.persist_seq;
     }
     if (out.snapshot) {
       snapshots.push_back(*out.snapshot);
@@ -181,7 +188,7 @@ class CoreHarness {
   }
 
   Core core_;
-  uint64_t apply_batches_ = 0;
+  uint64_t last_persist_seq_ = 0;
   uint64_t persisted_ = 0;
 };
 

@@ -1,6 +1,6 @@
-// Goal: what the core promises its driver beyond the protocol: order towards the disk, bounds,
-// reports from the network, reads, messages as etcd's members expect them.
-// Method: one core, hand-made messages and calls.
+// Tests the guarantees of the Raft core that go beyond the Raft paper: ordering with respect to
+// disk writes, memory limits, reactions to network and disk failures, reads, and compatibility with
+// etcd peers. paper_test.cc tests the protocol itself.
 #include "raft/codec.h"
 #include "tests/unit/raft/core_harness.h"
 
@@ -15,7 +15,7 @@ CoreSetup Leading() {
   return setup;
 }
 
-TEST(CorePersistTest, NobodyIsAskedForAVoteBeforeTheOwnIsOnDisk) {
+TEST(CorePersistTest, VoteRequestsWaitUntilTheOwnVoteIsOnDisk) {
   Harness member(Leading());
   member.disk_at_once = false;
   member.core().Campaign();
@@ -40,7 +40,7 @@ TEST(CorePersistTest, ASoleVoterLeadsOnlyWhenItsVoteIsOnDisk) {
   EXPECT_EQ(member.core().commit_index(), Index(1));
 }
 
-TEST(CorePersistTest, VotesAndAcknowledgementsWaitForTheDiskRefusalsDoNot) {
+TEST(CorePersistTest, VotesAndAcknowledgmentsWaitForTheDiskButRejectionsDoNot) {
   Harness member(Leading());
   member.disk_at_once = false;
   member.Step(Harness::AskVote(2, 1, Id(0, 0)));
@@ -77,12 +77,12 @@ TEST(CorePersistTest, ACommitIndexAloneNeedsNoSync) {
   EXPECT_FALSE(out.must_sync);
   ASSERT_TRUE(out.hard_state);
   EXPECT_EQ(out.hard_state->commit, Index(2));
-  // So its acknowledgement need not wait for the write either.
+  // The acknowledgment does not wait for the write either.
   ASSERT_EQ(out.messages.size(), 1u);
   EXPECT_EQ(out.messages[0].type, MessageType::kAppResp);
 }
 
-TEST(CorePersistTest, OneOutputOneAppendPerPeerForManyProposals) {
+TEST(CorePersistTest, ManyProposalsShareOneAppendPerPeer) {
   Harness leader(Leading());
   leader.Lead();
   leader.Step(Harness::Acknowledge(2, Term(1), 1));
@@ -105,7 +105,7 @@ TEST(CorePersistDeathTest, AcknowledgingAWriteThatWasNeverHandedOutAborts) {
   EXPECT_DEATH(member.core().Persisted(1), "seq");
 }
 
-TEST(CoreRecoveryTest, AStoreAheadOfTheLogStandsForIt) {
+TEST(CoreRecoveryTest, StoreAheadOfTheLogSetsTheTermAndCommitIndex) {
   InitialState state;
   state.hard_state = {Term(2), MemberId(2), Index(3)};
   state.conf_state.voters = {MemberId(1), MemberId(2), MemberId(3)};
@@ -138,15 +138,15 @@ TEST(CoreRecoveryTest, EntriesAlreadyAppliedMayBeLeftOut) {
   EXPECT_EQ(out.committed[0].index, Index(5));
 }
 
-TEST(CoreEtcdPeerTest, ARefusedVoteOfAPeerCarriesTheOwnTerm) {
+TEST(CoreEtcdPeerTest, VoteRejectionCarriesTheVotersTerm) {
   CoreSetup setup = Leading();
   setup.term = 4;
   setup.vote = 3;
   Harness member(setup);
   member.Step(Harness::AskVote(2, 4, Id(9, 9)));
-  const Message answer = member.Sent(MessageType::kVoteResp).at(0);
-  EXPECT_TRUE(answer.reject);
-  EXPECT_EQ(answer.term, Term(4));
+  const Message response = member.Sent(MessageType::kVoteResp).at(0);
+  EXPECT_TRUE(response.reject);
+  EXPECT_EQ(response.term, Term(4));
 }
 
 TEST(CoreEtcdPeerTest, AHeartbeatsContextIsEchoed) {
@@ -157,22 +157,22 @@ TEST(CoreEtcdPeerTest, AHeartbeatsContextIsEchoed) {
   EXPECT_EQ(member.Sent(MessageType::kHeartbeatResp).at(0).context.view(), "etcd's");
 }
 
-TEST(CoreEtcdPeerTest, AForwardedReadIsAnsweredWithItsOwnContext) {
+TEST(CoreEtcdPeerTest, ForwardedReadResponseEchoesItsContext) {
   Harness leader(Leading());
   leader.Lead();
   leader.Step(Harness::Acknowledge(2, Term(1), 1));
   leader.messages.clear();
-  Message question = Harness::Reply(MessageType::kReadIndex, 3, Term(0));
-  question.entries.resize(1);
-  question.entries[0].data = Buffer::Static("request");
-  leader.Step(question);
+  Message request = Harness::Reply(MessageType::kReadIndex, 3, Term(0));
+  request.entries.resize(1);
+  request.entries[0].data = Buffer::Static("request");
+  leader.Step(request);
   Message echo = Harness::Reply(MessageType::kHeartbeatResp, 2, Term(1));
   echo.context = leader.Sent(MessageType::kHeartbeat).at(0).context;
   leader.Step(echo);
-  const Message answer = leader.Sent(MessageType::kReadIndexResp).at(0);
-  EXPECT_EQ(answer.to, MemberId(3));
-  EXPECT_EQ(answer.index, Index(1));
-  EXPECT_EQ(answer.entries.at(0).data.view(), "request");
+  const Message response = leader.Sent(MessageType::kReadIndexResp).at(0);
+  EXPECT_EQ(response.to, MemberId(3));
+  EXPECT_EQ(response.index, Index(1));
+  EXPECT_EQ(response.entries.at(0).data.view(), "request");
 }
 
 TEST(CoreEtcdPeerTest, ForwardedProposalsAndReadsCarryNoTerm) {
@@ -212,7 +212,7 @@ TEST(CoreReadTest, RoundIdsAreNeverReusedNotEvenOverARestart) {
   EXPECT_NE(first_id(1), first_id(2));
 }
 
-TEST(CoreReadTest, OneOfFiveIsNoMajority) {
+TEST(CoreReadTest, ReadNeedsAMajorityOfDistinctVoters) {
   CoreSetup setup = Leading();
   setup.voters = {1, 2, 3, 4, 5};
   Harness leader(setup);
@@ -239,16 +239,16 @@ TEST(CoreReadTest, OneOfFiveIsNoMajority) {
 
 TEST(CoreReadTest, PeersCannotFillTheMemoryWithReads) {
   Harness leader(Leading());
-  leader.Lead();  // nothing committed yet, so reads wait
-  Message question = Harness::Reply(MessageType::kReadIndex, 3, Term(0));
-  question.entries.resize(1);
+  leader.Lead();  // The leader has committed nothing in its term yet, so reads must wait.
+  Message request = Harness::Reply(MessageType::kReadIndex, 3, Term(0));
+  request.entries.resize(1);
   for (size_t i = 0; i < Core::kRemoteReadsMax + 10; ++i) {
-    leader.core().Step(question);
+    leader.core().Step(request);
   }
   EXPECT_EQ(leader.core().GetStatus().reads_pending, Core::kRemoteReadsMax);
 }
 
-TEST(CoreReadTest, EveryTokenIsAnsweredWhenLeadershipIsLost) {
+TEST(CoreReadTest, EveryReadFailsWhenLeadershipIsLost) {
   Harness leader(Leading());
   leader.Lead();
   leader.core().ReadIndex(1);
@@ -262,14 +262,15 @@ TEST(CoreReadTest, EveryTokenIsAnsweredWhenLeadershipIsLost) {
 }
 
 TEST(CoreNetworkTest, ALostLeaderIsReplacedBeforeTheElectionTimeout) {
-  Harness member((CoreSetup()));  // the first of the voters by id but for the leader
+  // Member 1 has the lowest ID, so it campaigns first when the leader is lost.
+  Harness member((CoreSetup()));
   member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
   member.core().ReportDisconnected(MemberId(2));
   member.Tick(1);
   EXPECT_EQ(member.core().role(), Role::kPreCandidate);
 }
 
-TEST(CoreNetworkTest, TheLossOfAnotherFollowerStartsNothing) {
+TEST(CoreNetworkTest, DisconnectedFollowerTriggersNoElection) {
   Harness member((CoreSetup()));
   member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
   member.core().ReportDisconnected(MemberId(3));
@@ -277,7 +278,7 @@ TEST(CoreNetworkTest, TheLossOfAnotherFollowerStartsNothing) {
   EXPECT_EQ(member.core().role(), Role::kFollower);
 }
 
-TEST(CoreNetworkTest, ALeaderThatSpeaksAgainIsNotLost) {
+TEST(CoreNetworkTest, HeartbeatCancelsAReportedDisconnect) {
   Harness member((CoreSetup()));
   member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
   member.core().ReportDisconnected(MemberId(2));
@@ -286,7 +287,7 @@ TEST(CoreNetworkTest, ALeaderThatSpeaksAgainIsNotLost) {
   EXPECT_EQ(member.core().role(), Role::kFollower);
 }
 
-TEST(CoreNetworkTest, AfterTheLossOfTheLeaderItsLeaseProtectsItNoMore) {
+TEST(CoreNetworkTest, DisconnectedLeaderLosesItsLeaseProtection) {
   Harness member((CoreSetup()));
   member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
   member.Step(Harness::AskVote(3, 2, Id(1, 1), /*pre_vote=*/true));
@@ -296,7 +297,7 @@ TEST(CoreNetworkTest, AfterTheLossOfTheLeaderItsLeaseProtectsItNoMore) {
   EXPECT_FALSE(member.Sent(MessageType::kPreVoteResp).at(0).reject);
 }
 
-TEST(CoreDiskTest, AStalledDiskEndsLeadershipAndKeepsFromCampaigning) {
+TEST(CoreDiskTest, StalledDiskEndsLeadershipAndPreventsCampaigning) {
   CoreSetup setup = Leading();
   setup.options.check_quorum = false;
   setup.options.disk_stall_ticks = 10;
@@ -316,7 +317,7 @@ TEST(CoreDiskTest, AStalledDiskEndsLeadershipAndKeepsFromCampaigning) {
   EXPECT_EQ(leader.core().role(), Role::kCandidate);
 }
 
-TEST(CoreDiskTest, ASoleVoterStaysEvenThenSinceNobodyCouldTakeOver) {
+TEST(CoreDiskTest, SoleVoterKeepsLeadingWithAStalledDisk) {
   CoreSetup setup = Leading();
   setup.voters = {1};
   setup.options.disk_stall_ticks = 10;
@@ -328,7 +329,7 @@ TEST(CoreDiskTest, ASoleVoterStaysEvenThenSinceNobodyCouldTakeOver) {
   EXPECT_EQ(leader.core().role(), Role::kLeader);
 }
 
-TEST(CoreSnapshotTest, IsAskedForOnceUntilItIsSentOrFailed) {
+TEST(CoreSnapshotTest, IsRequestedOnceUntilItIsSentOrFails) {
   CoreSetup setup = Leading();
   setup.log = {1, 1, 1};
   setup.term = 1;
@@ -337,9 +338,9 @@ TEST(CoreSnapshotTest, IsAskedForOnceUntilItIsSentOrFailed) {
   Harness leader(setup);
   leader.core().CompactLog(Index(3));
   leader.Lead();
-  Message refusal = Harness::Reply(MessageType::kAppResp, 3, Term(2), /*reject=*/true);
-  refusal.index = Index(3);
-  leader.Step(refusal);
+  Message rejection = Harness::Reply(MessageType::kAppResp, 3, Term(2), /*reject=*/true);
+  rejection.index = Index(3);
+  leader.Step(rejection);
   ASSERT_EQ(leader.snapshot_requests, std::vector<MemberId>{MemberId(3)});
   leader.Step(Harness::Reply(MessageType::kHeartbeatResp, 3, Term(2)));
   EXPECT_EQ(leader.snapshot_requests.size(), 1u);
@@ -352,10 +353,11 @@ TEST(CoreSnapshotTest, IsAskedForOnceUntilItIsSentOrFailed) {
   leader.Step(Harness::Acknowledge(2, Term(2), 4));
   leader.messages.clear();
   leader.Propose("x");
-  EXPECT_EQ(leader.Sent(MessageType::kApp).size(), 1u);  // to member 2 alone
+  // Only member 2 gets the append, because member 3 awaits the snapshot.
+  EXPECT_EQ(leader.Sent(MessageType::kApp).size(), 1u);
 }
 
-TEST(CoreSnapshotTest, OneThatDoesNotNameThisMemberIsIgnored) {
+TEST(CoreSnapshotTest, SnapshotThatDoesNotListThisMemberIsIgnored) {
   Harness member(Leading());
   Message message = Harness::Reply(MessageType::kSnap, 2, Term(1));
   message.snapshot = Snapshot{
@@ -365,7 +367,7 @@ TEST(CoreSnapshotTest, OneThatDoesNotNameThisMemberIsIgnored) {
   EXPECT_EQ(member.core().GetStatus().last, Id(0, 0));
 }
 
-TEST(CoreStoreTest, AsideItTakesEntriesAndVotesButDoesNotLead) {
+TEST(CoreStoreTest, MemberThatMayNotLeadStillVotesAndAppends) {
   CoreHarness member({.log = {1}, .term = 1, .commit = 1, .applied = 1});
   member.core().SetMayLead(false);
   member.Tick(50);
@@ -385,9 +387,9 @@ TEST(CoreStoreTest, AsideItTakesEntriesAndVotesButDoesNotLead) {
   EXPECT_EQ(member.core().role(), Role::kFollower);
 }
 
-TEST(CoreStoreTest, ApplyGoesOnBehindAStoreThatWasAdopted) {
+TEST(CoreStoreTest, ApplyContinuesAfterAnAdoptedStore) {
   CoreSetup setup{.log = {1, 1, 1, 1, 1, 1}, .term = 1, .commit = 5, .applied = 1};
-  setup.options.apply_bytes_max = 1;  // one entry at a time
+  setup.options.apply_bytes_max = 1;  // This applies one entry at a time.
   CoreHarness member(setup);
   member.apply_at_once = false;
   member.Settle();
@@ -461,7 +463,7 @@ TEST(CoreConfChangeTest, ANewLeaderCountsAnUncommittedChangeInItsLogAsPending) {
   EXPECT_EQ(member.committed[2].type, EntryType::kNormal);
 }
 
-TEST(CoreConfChangeTest, ASmallerQuorumCommitsAndConfirmsWhatWaited) {
+TEST(CoreConfChangeTest, SmallerQuorumCompletesPendingWritesAndReads) {
   Harness leader(Leading());
   leader.Lead();
   leader.Step(Harness::Acknowledge(2, Term(1), 1));
@@ -509,22 +511,22 @@ TEST(CoreConflictTest, M38ALeaderWithoutCommittedEntriesIsReported) {
   }
 }
 
-TEST(CoreRecoveryTest, ItFollowsOnlyALeaderThatWasElectedWithoutIt) {
+TEST(CoreRecoveryTest, RecoveringMemberFollowsOnlyALeaderElectedWithoutIt) {
   Harness member({.log = {1}, .term = 1, .commit = 1});
   member.core().BeginRecovery();
   member.Tick(100);
   member.Step(Harness::AskVote(3, 4, Id(1, 1)));
-  member.Step(Harness::Append(2, 4, Id(1, 1), {4}, 2));  // it may be a deposed leader
+  member.Step(Harness::Append(2, 4, Id(1, 1), {4}, 2));  // The sender might be a deposed leader.
   EXPECT_TRUE(member.messages.empty());
 
   member.Step(Harness::Reply(MessageType::kHeartbeat, 2, Term(4)));
-  ASSERT_EQ(member.messages.size(), 1u) << "an answer to the heartbeat would confirm the leader";
-  Message answer = Harness::Reply(MessageType::kReadIndexResp, 2, Term(4));
-  answer.entries = {{.data = Buffer::Static("asked before the loss")}};
-  member.Step(answer);
+  ASSERT_EQ(member.messages.size(), 1u) << "a response to the heartbeat would confirm the leader";
+  Message response = Harness::Reply(MessageType::kReadIndexResp, 2, Term(4));
+  response.entries = {{.data = Buffer::Static("asked before the loss")}};
+  member.Step(response);
   EXPECT_EQ(member.core().term(), Term(1));
-  answer.entries = member.Sent(MessageType::kReadIndex).at(0).entries;
-  member.Step(answer);
+  response.entries = member.Sent(MessageType::kReadIndex).at(0).entries;
+  member.Step(response);
   EXPECT_EQ(member.Sent(MessageType::kAppResp).at(0).term, Term(5));
 
   member.Step(Harness::AskVote(2, 6, Id(4, 2)));

@@ -1,6 +1,5 @@
-// Goal: the log view keeps terms, tail and duties right through appends, conflicts, snapshots,
-// compaction and writes in flight.
-// Method: examples on a Log alone, and a random comparison of term lookups with a plain list.
+// Tests the in-memory Raft log on its own: term lookups, conflicts, snapshots, compaction, memory
+// limits, and which entries are persisted or ready to apply.
 #include "raft/log.h"
 
 #include <gtest/gtest.h>
@@ -60,7 +59,7 @@ TEST(LogTest, UpToDateMeansLaterTermThenLonger) {
   EXPECT_FALSE(log.IsUpToDate(Id(1, 9)));
 }
 
-TEST(LogTest, AppendAfterAnUnknownEntryIsRefused) {
+TEST(LogTest, AppendAfterAnUnknownEntryIsRejected) {
   Log log = Make({1, 1});
   EXPECT_FALSE(log.MaybeAppend(Id(1, 3), Entries(4, {1})));
   EXPECT_FALSE(log.MaybeAppend(Id(2, 2), Entries(3, {2})));
@@ -70,7 +69,7 @@ TEST(LogTest, AppendAfterAnUnknownEntryIsRefused) {
 TEST(LogTest, ConflictsAreReplacedAgreementIsKept) {
   Log log = Make({1, 1, 2, 2});
   EXPECT_TRUE(log.MaybeAppend(Id(1, 1), Entries(2, {1, 2})));
-  EXPECT_EQ(log.last_index(), Index(4));  // entry 4 was not contradicted
+  EXPECT_EQ(log.last_index(), Index(4));  // Entry 4 stays, because no entry conflicted.
   EXPECT_TRUE(log.MaybeAppend(Id(1, 2), Entries(3, {3})));
   EXPECT_EQ(log.last_id(), Id(3, 3));
   EXPECT_EQ(log.persisted(), Index(2));
@@ -106,12 +105,13 @@ TEST(LogTest, EntriesAreHandedToTheDiskOnce) {
   EXPECT_EQ(log.persisted(), Index(2));
 }
 
-TEST(LogTest, AnOldWriteDoesNotStandForWhatReplacedIt) {
+TEST(LogTest, CompletedWriteDoesNotCoverEntriesThatReplacedIt) {
   Log log = Make({1});
   log.MaybeAppend(Id(1, 1), Entries(2, {1, 1}));
   log.BeginPersist();
   log.RecordWrite(1);
-  log.MaybeAppend(Id(1, 2), Entries(3, {2, 2}));  // replaces entry 3 while the write runs
+  // This replaces entry 3 while the first write is in progress.
+  log.MaybeAppend(Id(1, 2), Entries(3, {2, 2}));
   log.BeginPersist();
   log.RecordWrite(2);
   log.Persisted(1);
@@ -141,7 +141,7 @@ TEST(LogTest, ApplyNeedNotWaitForTheDiskWhereThatIsAllowed) {
   EXPECT_EQ(log.BeginApply().size(), 1u);
 }
 
-TEST(LogTest, WhatApplyHoldsIsBounded) {
+TEST(LogTest, BytesHandedToApplyAreBounded) {
   CoreOptions options = Limits();
   options.apply_bytes_max = 2 * (Entry::kOverheadBytes + 1);
   Log log = Make({1, 1, 1, 1, 1}, 5, 0, options);
@@ -151,19 +151,20 @@ TEST(LogTest, WhatApplyHoldsIsBounded) {
   EXPECT_EQ(log.BeginApply().size(), 2u);
 }
 
-TEST(LogTest, MemoryHoldsOnlyTheTailAndWhatDiskLacks) {
+TEST(LogTest, MemoryHoldsOnlyTheTailAndUnpersistedEntries) {
   CoreOptions options = Limits();
   options.tail_bytes_max = 4 * (Entry::kOverheadBytes + 1);
   Log log = Make({1, 1, 1, 1, 1}, 5, 5, options);
-  EXPECT_EQ(log.memory_begin(), Index(4));  // half of the bound
+  EXPECT_EQ(log.memory_begin(), Index(4));  // Eviction shrinks the log to half of the limit.
   log.Append(Entries(6, {2, 2, 2}));
   log.BeginApply();
-  EXPECT_EQ(log.memory_begin(), Index(6));  // the new ones stay until disk and quorum have them
+  // The new entries stay in memory until they are persisted and committed.
+  EXPECT_EQ(log.memory_begin(), Index(6));
   EXPECT_EQ(log.TermAt(Index(1)), Term(1));
   log.CheckInvariants();
 }
 
-TEST(LogTest, ApplyAsksForWhatMemoryNoLongerHolds) {
+TEST(LogTest, ApplyRequestsEvictedEntries) {
   CoreOptions options = Limits();
   options.tail_bytes_max = 0;
   options.apply_bytes_max = 4 * (Entry::kOverheadBytes + 1);
@@ -178,8 +179,8 @@ TEST(LogTest, ApplyAsksForWhatMemoryNoLongerHolds) {
   EXPECT_EQ(log.NeededForApply(MemberId(1))->first, Index(3));
 }
 
-// A store that is behind reads the log back from disk. It gets to the end although entries come
-// all the time: it once went on reading for ever, and was a tail of the log behind all the while.
+// When apply falls behind, it reads entries from disk. It must catch up with the entries in memory
+// although new entries keep arriving, and must not keep reading from disk forever.
 TEST(LogTest, ApplyCatchesUpWhileEntriesCome) {
   constexpr size_t kCost = Entry::kOverheadBytes + 1;
   CoreOptions options = Limits();
@@ -196,7 +197,8 @@ TEST(LogTest, ApplyCatchesUpWhileEntriesCome) {
     log.Persisted(seq);
     log.CommitTo(log.last_index());
   };
-  arrive(200);  // while the store stands still: its budget is handed out, the rest goes to disk
+  // Apply is stalled meanwhile. It gets 64 entries, and most others are evicted from memory.
+  arrive(200);
   std::vector<Entry> handed = log.BeginApply();
   EXPECT_EQ(handed.size(), 64u);
   EXPECT_GT(log.memory_begin(), log.applying().Next());
@@ -204,7 +206,7 @@ TEST(LogTest, ApplyCatchesUpWhileEntriesCome) {
   while (log.applying() < log.last_index()) {
     log.AppliedTo(log.applying());
     const std::optional<LogRequest> request = log.NeededForApply(MemberId(1));
-    arrive(3);  // while the disk reads
+    arrive(3);  // These entries arrive during the disk read.
     if (request) {
       ASSERT_LT(++reads, 10);
       std::vector<Entry> read;
@@ -218,8 +220,9 @@ TEST(LogTest, ApplyCatchesUpWhileEntriesCome) {
   log.CheckInvariants();
 }
 
-// What a follower that was away has to reach while reading the leader's log back from disk.
-TEST(LogTest, TheBeginningInMemoryDoesNotMoveWithEachEntry) {
+// A lagging follower is served from disk until it reaches the first entry in memory. That boundary
+// must move rarely, so that the follower can reach it.
+TEST(LogTest, EntriesAreEvictedInBatches) {
   CoreOptions options = Limits();
   options.tail_bytes_max = 100 * (Entry::kOverheadBytes + 1);
   Log log = Make({}, 0, 0, options);
@@ -235,7 +238,7 @@ TEST(LogTest, TheBeginningInMemoryDoesNotMoveWithEachEntry) {
     log.AppliedTo(Index(i));
     moves += log.memory_begin() != before ? 1 : 0;
   }
-  EXPECT_EQ(moves, 18);  // by 51 entries each time
+  EXPECT_EQ(moves, 18);  // Each move evicts 51 entries.
 }
 
 TEST(LogTest, ASnapshotReplacesEverything) {
@@ -266,7 +269,7 @@ TEST(LogTest, KnowsOfUnappliedConfChanges) {
   std::vector<Entry> change = Entries(2, {1});
   change[0].type = EntryType::kConfChange;
   log.Append(std::move(change));
-  EXPECT_FALSE(log.HasUnappliedConfChange());  // not committed
+  EXPECT_FALSE(log.HasUnappliedConfChange());  // The change is not committed yet.
   log.BeginPersist();
   log.RecordWrite(1);
   log.Persisted(1);
@@ -295,7 +298,7 @@ TEST(LogTest, TermLookupsAgreeWithAPlainList) {
     for (int step = 0; step < 12; ++step) {
       const uint64_t term = terms.back() + random.Below(3);
       if (random.Below(4) != 0 && term > 0) {
-        // Right after the end, or replacing some of it.
+        // Append at the end of the log, or overwrite a suffix of it.
         const uint64_t keep = compacted + random.Below(terms.size() - compacted);
         std::vector<Entry> entries = Entries(keep + 1, {term, term, term + 1});
         ASSERT_TRUE(log.MaybeAppend(Id(terms[keep], keep), std::move(entries)));

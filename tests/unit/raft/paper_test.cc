@@ -1,6 +1,6 @@
-// Goal: each rule of the Raft paper (figure 2, sections 5 to 8) and of the thesis (3.10, 4, 6, 9.6,
-// 10.2.1) that the core has to keep, one test a claim.
-// Method: one core, hand-made messages.
+// Tests the Raft core against the rules of the Raft paper (figure 2 and sections 5 to 8) and of the
+// Raft thesis (sections 3.10, 4, 6, 9.6 and 10.2.1). Each test checks one rule, and its suite name
+// gives the section.
 #include "raft/codec.h"
 #include "tests/unit/raft/core_harness.h"
 
@@ -15,8 +15,7 @@ CoreSetup NoPreVote() {
   return setup;
 }
 
-// ---- Raft paper 5.1: terms
-// ------------------------------------------------------------------------
+// ---- Raft paper, section 5.1: terms
 
 TEST(RaftPaper51Test, AMemberThatSeesALaterTermFollowsIt) {
   Harness leader(NoPreVote());
@@ -33,14 +32,14 @@ TEST(RaftPaper51Test, MessagesOfOldTermsDoNothing) {
   member.Step(Harness::Append(2, 4, Id(0, 0), {4}, 1));
   EXPECT_EQ(member.core().leader(), kNoMember);
   EXPECT_EQ(member.core().GetStatus().last, Id(0, 0));
-  // It tells the old leader, which hears of the term in no other way.
-  const std::vector<Message> answers = member.Sent(MessageType::kAppResp);
-  ASSERT_EQ(answers.size(), 1u);
-  EXPECT_EQ(answers[0].term, Term(5));
+  // The member responds with its term, because the old leader might not learn of that term
+  // otherwise.
+  const std::vector<Message> responses = member.Sent(MessageType::kAppResp);
+  ASSERT_EQ(responses.size(), 1u);
+  EXPECT_EQ(responses[0].term, Term(5));
 }
 
-// ---- Raft paper 5.2: elections
-// --------------------------------------------------------------------
+// ---- Raft paper, section 5.2: leader election
 
 TEST(RaftPaper52Test, AFollowerStartsAnElectionAfterARandomTimeout) {
   int earliest = 1000;
@@ -78,7 +77,7 @@ TEST(RaftPaper52Test, AMemberVotesOncePerTermFirstComeFirstServed) {
   EXPECT_FALSE(member.Sent(MessageType::kVoteResp)[0].reject);
   member.Step(Harness::AskVote(3, 1, Id(0, 0)));
   EXPECT_TRUE(member.Sent(MessageType::kVoteResp)[0].reject);
-  member.Step(Harness::AskVote(2, 1, Id(0, 0)));  // the same again
+  member.Step(Harness::AskVote(2, 1, Id(0, 0)));  // A repeated request is granted again.
   EXPECT_FALSE(member.Sent(MessageType::kVoteResp)[0].reject);
 }
 
@@ -91,7 +90,7 @@ TEST(RaftPaper52Test, AVoteIsRememberedOverARestart) {
   EXPECT_TRUE(member.Sent(MessageType::kVoteResp)[0].reject);
 }
 
-TEST(RaftPaper52Test, ACandidateGivesWayToTheLeaderOfItsTerm) {
+TEST(RaftPaper52Test, ACandidateStepsDownForTheLeaderOfItsTerm) {
   Harness member(NoPreVote());
   member.core().Campaign();
   member.Settle();
@@ -100,7 +99,7 @@ TEST(RaftPaper52Test, ACandidateGivesWayToTheLeaderOfItsTerm) {
   EXPECT_EQ(member.core().leader(), MemberId(2));
 }
 
-TEST(RaftPaper52Test, AMajorityOfRefusalsEndsTheCandidacy) {
+TEST(RaftPaper52Test, AMajorityOfRejectionsEndsTheCandidacy) {
   Harness member(NoPreVote());
   member.core().Campaign();
   member.Settle();
@@ -118,8 +117,7 @@ TEST(RaftPaper52Test, ALeaderSendsHeartbeats) {
   EXPECT_EQ(leader.Sent(MessageType::kHeartbeat).size(), 2u);
 }
 
-// ---- Raft paper 5.3: replication
-// ------------------------------------------------------------------
+// ---- Raft paper, section 5.3: log replication
 
 TEST(RaftPaper53Test, ALeaderAppendsAndSendsToAll) {
   Harness leader(NoPreVote());
@@ -148,18 +146,18 @@ TEST(RaftPaper53Test, AnEntryIsCommittedByAMajorityAndSoAreThoseBefore) {
   EXPECT_EQ(leader.committed.size(), 3u);
 }
 
-TEST(RaftPaper53Test, AFollowerRefusesWhatDoesNotFollowItsLog) {
+TEST(RaftPaper53Test, AFollowerRejectsAnAppendThatDoesNotMatchItsLog) {
   CoreSetup setup = NoPreVote();
   setup.log = {1, 1, 2};
   setup.term = 2;
   Harness member(setup);
   member.Step(Harness::Append(2, 3, Id(3, 3), {3}, 0));
-  const std::vector<Message> answers = member.Sent(MessageType::kAppResp);
-  ASSERT_EQ(answers.size(), 1u);
-  EXPECT_TRUE(answers[0].reject);
-  EXPECT_EQ(answers[0].index, Index(3));
-  EXPECT_EQ(answers[0].reject_hint, Index(3));
-  EXPECT_EQ(answers[0].log_term, Term(2));
+  const std::vector<Message> responses = member.Sent(MessageType::kAppResp);
+  ASSERT_EQ(responses.size(), 1u);
+  EXPECT_TRUE(responses[0].reject);
+  EXPECT_EQ(responses[0].index, Index(3));
+  EXPECT_EQ(responses[0].reject_hint, Index(3));
+  EXPECT_EQ(responses[0].log_term, Term(2));
 }
 
 TEST(RaftPaper53Test, AFollowerReplacesConflictingEntries) {
@@ -169,9 +167,9 @@ TEST(RaftPaper53Test, AFollowerReplacesConflictingEntries) {
   Harness member(setup);
   member.Step(Harness::Append(2, 2, Id(1, 1), {2}, 0));
   EXPECT_EQ(member.core().GetStatus().last, Id(2, 2));
-  const std::vector<Message> answers = member.Sent(MessageType::kAppResp);
-  ASSERT_EQ(answers.size(), 1u);
-  EXPECT_EQ(answers[0].index, Index(2));
+  const std::vector<Message> responses = member.Sent(MessageType::kAppResp);
+  ASSERT_EQ(responses.size(), 1u);
+  EXPECT_EQ(responses[0].index, Index(2));
 }
 
 TEST(RaftPaper53Test, AFollowerCommitsNoFurtherThanTheAppendReaches) {
@@ -179,12 +177,13 @@ TEST(RaftPaper53Test, AFollowerCommitsNoFurtherThanTheAppendReaches) {
   setup.log = {1, 1, 1};
   setup.term = 1;
   Harness member(setup);
-  // Entries 2 and 3 may differ from the leader's, which commits up to 3.
+  // The leader's commit index is 3, but the follower's entries 2 and 3 may differ from the
+  // leader's.
   member.Step(Harness::Append(2, 2, Id(1, 1), {}, 3));
   EXPECT_EQ(member.core().commit_index(), Index(1));
 }
 
-TEST(RaftPaper53Test, ALateAppendDoesNotTakeBackEntries) {
+TEST(RaftPaper53Test, ALateAppendDoesNotTruncateTheLog) {
   Harness member(NoPreVote());
   member.Step(Harness::Append(2, 1, Id(0, 0), {1, 1, 1}, 0));
   member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
@@ -196,15 +195,15 @@ TEST(RaftPaper53Test, MalformedAppendsAreDropped) {
   Message gap = Harness::Append(2, 1, Id(0, 0), {1, 1}, 0);
   gap.entries[1].index = Index(5);
   member.Step(gap);
-  member.Step(Harness::Append(2, 1, Id(0, 0), {9}, 0));  // from a term to come
+  // The entry's term is newer than the message's term.
+  member.Step(Harness::Append(2, 1, Id(0, 0), {9}, 0));
   EXPECT_EQ(member.core().GetStatus().last, Id(0, 0));
 }
 
-// ---- Raft paper 5.4: safety
-// -----------------------------------------------------------------------
+// ---- Raft paper, section 5.4: safety
 
 TEST(RaftPaper541Test, AVoteGoesOnlyToAnUpToDateLog) {
-  const auto refuses = [](EntryId last) {
+  const auto rejects = [](EntryId last) {
     CoreSetup setup = NoPreVote();
     setup.log = {1, 2, 2};
     setup.term = 2;
@@ -212,10 +211,10 @@ TEST(RaftPaper541Test, AVoteGoesOnlyToAnUpToDateLog) {
     member.Step(Harness::AskVote(2, 9, last));
     return member.Sent(MessageType::kVoteResp)[0].reject;
   };
-  EXPECT_FALSE(refuses(Id(2, 3)));
-  EXPECT_FALSE(refuses(Id(3, 1)));
-  EXPECT_TRUE(refuses(Id(2, 2)));
-  EXPECT_TRUE(refuses(Id(1, 10)));
+  EXPECT_FALSE(rejects(Id(2, 3)));
+  EXPECT_FALSE(rejects(Id(3, 1)));
+  EXPECT_TRUE(rejects(Id(2, 2)));
+  EXPECT_TRUE(rejects(Id(1, 10)));
 }
 
 TEST(RaftPaper542Test, AnEntryOfAnEarlierTermIsNotCommittedByCounting) {
@@ -223,7 +222,7 @@ TEST(RaftPaper542Test, AnEntryOfAnEarlierTermIsNotCommittedByCounting) {
   setup.log = {1, 2};
   setup.term = 3;
   Harness leader(setup);
-  leader.Lead();  // term 4; its own entry is number 3
+  leader.Lead();  // The new leader has term 4 and appends its empty entry at index 3.
   leader.Step(Harness::Acknowledge(2, Term(4), 2));
   leader.Step(Harness::Acknowledge(3, Term(4), 2));
   EXPECT_EQ(leader.core().commit_index(), Index(0));
@@ -241,8 +240,7 @@ TEST(RaftPaper542Test, ANewLeaderBeginsWithAnEmptyEntryOfItsTerm) {
   EXPECT_TRUE(appends[0].entries[0].data.empty());
 }
 
-// ---- Raft paper 7 and 8
-// ---------------------------------------------------------------------------
+// ---- Raft paper, sections 7 and 8: snapshots and reads
 
 TEST(RaftPaper7Test, ASnapshotReplacesALogThatDoesNotReachIt) {
   CoreSetup setup = NoPreVote();
@@ -275,7 +273,7 @@ TEST(RaftPaper7Test, ASnapshotOfWhatTheLogHoldsOnlyMovesTheCommitIndex) {
   EXPECT_EQ(member.core().GetStatus().last, Id(1, 3));
 }
 
-TEST(RaftPaper8Test, AReadIsConfirmedByAMajorityAfterItWasAsked) {
+TEST(RaftPaper8Test, AReadNeedsAHeartbeatQuorumFromAfterItsArrival) {
   Harness leader(NoPreVote());
   leader.Lead();
   leader.Step(Harness::Acknowledge(2, Term(1), 1));
@@ -284,7 +282,7 @@ TEST(RaftPaper8Test, AReadIsConfirmedByAMajorityAfterItWasAsked) {
   leader.Settle();
   EXPECT_TRUE(leader.reads.empty());
   Message echo = Harness::Reply(MessageType::kHeartbeatResp, 2, Term(1));
-  leader.Step(echo);  // the answer to an earlier heartbeat
+  leader.Step(echo);  // This responds to a heartbeat from before the read, so it does not count.
   EXPECT_TRUE(leader.reads.empty());
   leader.messages.clear();
   leader.Tick();
@@ -296,7 +294,7 @@ TEST(RaftPaper8Test, AReadIsConfirmedByAMajorityAfterItWasAsked) {
   EXPECT_EQ(leader.reads[0].index, Index(1));
 }
 
-TEST(RaftPaper8Test, ANewLeaderAnswersNoReadBeforeItCommittedInItsTerm) {
+TEST(RaftPaper8Test, ANewLeaderServesNoReadBeforeItCommitsInItsTerm) {
   CoreSetup setup = NoPreVote();
   setup.voters = {1};
   Harness alone(setup);
@@ -313,8 +311,7 @@ TEST(RaftPaper8Test, ANewLeaderAnswersNoReadBeforeItCommittedInItsTerm) {
   EXPECT_EQ(alone.reads[0].index, Index(1));
 }
 
-// ---- Thesis
-// ---------------------------------------------------------------------------------------
+// ---- Raft thesis
 
 TEST(RaftThesis310Test, TheSuccessorIsToldToCampaignOnceItHasTheWholeLog) {
   Harness leader(NoPreVote());
@@ -328,7 +325,7 @@ TEST(RaftThesis310Test, TheSuccessorIsToldToCampaignOnceItHasTheWholeLog) {
 }
 
 TEST(RaftThesis310Test, TheSuccessorSkipsThePreVote) {
-  CoreSetup setup;  // pre-vote on
+  CoreSetup setup;  // Pre-vote is enabled by default.
   setup.id = 2;
   Harness member(setup);
   member.Step(Harness::Append(1, 1, Id(0, 0), {1}, 0));
@@ -368,8 +365,8 @@ TEST(RaftThesis421Test, ALearnerDoesNotCampaign) {
   EXPECT_EQ(learner.core().term(), Term(0));
 }
 
-TEST(RaftThesis421Test, ALearnerThatIsAskedMayVote) {
-  // By the asker's newer configuration it may be a voter.
+TEST(RaftThesis421Test, ALearnerMayGrantAVote) {
+  // The candidate may have a newer configuration in which this learner is a voter.
   CoreSetup setup = NoPreVote();
   setup.id = 4;
   setup.learners = {4};
@@ -403,10 +400,10 @@ TEST(RaftThesis96Test, APreVoteChangesNobodysTerm) {
   CoreSetup setup;
   Harness member(setup);
   member.Step(Harness::AskVote(2, 8, Id(0, 0), /*pre_vote=*/true));
-  const std::vector<Message> answers = member.Sent(MessageType::kPreVoteResp);
-  ASSERT_EQ(answers.size(), 1u);
-  EXPECT_FALSE(answers[0].reject);
-  EXPECT_EQ(answers[0].term, Term(8));
+  const std::vector<Message> responses = member.Sent(MessageType::kPreVoteResp);
+  ASSERT_EQ(responses.size(), 1u);
+  EXPECT_FALSE(responses[0].reject);
+  EXPECT_EQ(responses[0].term, Term(8));
   EXPECT_EQ(member.core().term(), Term(0));
   EXPECT_EQ(member.core().GetStatus().vote, kNoMember);
 }
@@ -418,15 +415,15 @@ TEST(RaftThesis96Test, APreCandidateWithoutAMajorityKeepsItsTerm) {
   EXPECT_EQ(member.core().term(), Term(0));
 }
 
-TEST(RaftThesis96Test, APreVoteOfAnOldTermIsRefusedWithTheNewOne) {
+TEST(RaftThesis96Test, APreVoteOfAnOldTermIsRejectedWithTheNewTerm) {
   CoreSetup setup;
   setup.term = 5;
   Harness member(setup);
   member.Step(Harness::AskVote(2, 3, Id(9, 9), /*pre_vote=*/true));
-  const std::vector<Message> answers = member.Sent(MessageType::kPreVoteResp);
-  ASSERT_EQ(answers.size(), 1u);
-  EXPECT_TRUE(answers[0].reject);
-  EXPECT_EQ(answers[0].term, Term(5));
+  const std::vector<Message> responses = member.Sent(MessageType::kPreVoteResp);
+  ASSERT_EQ(responses.size(), 1u);
+  EXPECT_TRUE(responses[0].reject);
+  EXPECT_EQ(responses[0].term, Term(5));
 }
 
 TEST(RaftThesis1021Test, ALeaderSendsBeforeItsOwnDiskHasTheEntry) {
@@ -450,7 +447,7 @@ TEST(RaftThesis1021Test, AMajorityWithoutTheLeadersDiskCommits) {
   EXPECT_EQ(leader.core().commit_index(), Index(1));
   leader.Step(Harness::Acknowledge(3, Term(1), 2));
   EXPECT_EQ(leader.core().commit_index(), Index(2));
-  EXPECT_EQ(leader.committed.size(), 1u);  // applied when its own disk has it
+  EXPECT_EQ(leader.committed.size(), 1u);  // The leader applies the entry only after persisting it.
   leader.PersistOne();
   EXPECT_EQ(leader.committed.size(), 2u);
 }

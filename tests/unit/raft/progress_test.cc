@@ -1,5 +1,5 @@
-// Goal: a follower's progress moves between its states as the protocol says.
-// Method: examples; tests/property/raft/progress_test.cc has the random ones.
+// Tests how the leader tracks a follower's progress in the probe, replicate and snapshot states.
+// tests/property/raft/progress_test.cc adds randomized tests.
 #include "raft/progress.h"
 
 #include <gtest/gtest.h>
@@ -44,21 +44,21 @@ TEST(ProgressTest, WindowIsBoundedInBytesToo) {
   EXPECT_TRUE(progress.paused());
 }
 
-TEST(ProgressTest, AnEmptyAppendTakesNoPlaceInTheWindow) {
+TEST(ProgressTest, EmptyAppendDoesNotCountTowardTheWindow) {
   Progress progress = Replicating(4);
   progress.Sent(0, 0, Index(0));
   EXPECT_EQ(progress.window().count(), 0u);
   EXPECT_EQ(progress.next(), Index(5));
 }
 
-TEST(ProgressTest, StaleAcknowledgementsAreNoNews) {
+TEST(ProgressTest, StaleAcknowledgmentsAreIgnored) {
   Progress progress = Replicating(4);
   EXPECT_FALSE(progress.MaybeUpdate(Index(4)));
   EXPECT_FALSE(progress.MaybeUpdate(Index(2)));
   EXPECT_EQ(progress.match(), Index(4));
 }
 
-TEST(ProgressTest, StaleRefusalsAreIgnored) {
+TEST(ProgressTest, StaleRejectionsAreIgnored) {
   Progress replicating = Replicating(4);
   EXPECT_FALSE(replicating.MaybeDecrease(Index(4), Index(0)));
   Progress probing(Index(10), 3, 0);
@@ -67,14 +67,14 @@ TEST(ProgressTest, StaleRefusalsAreIgnored) {
   EXPECT_EQ(probing.next(), Index(4));
 }
 
-TEST(ProgressTest, ARefusalNeverGoesBelowWhatMatches) {
+TEST(ProgressTest, RejectionNeverMovesNextBelowMatch) {
   Progress probing(Index(10), 3, 0);
   probing.MaybeUpdate(Index(6));
   EXPECT_TRUE(probing.MaybeDecrease(Index(9), Index(0)));
   EXPECT_EQ(probing.next(), Index(7));
 }
 
-TEST(ProgressTest, NothingIsSentWhileASnapshotIsOnItsWay) {
+TEST(ProgressTest, NothingIsSentWhileASnapshotIsInFlight) {
   Progress progress(Index(1), 3, 0);
   progress.BecomeSnapshot(Index(10));
   EXPECT_TRUE(progress.paused());
@@ -94,12 +94,13 @@ TEST(ProgressTest, ALostSnapshotIsForgotten) {
   EXPECT_EQ(progress.next(), Index(4));
 }
 
-TEST(ProgressTest, KnowsWhichCommitIndexTheFollowerHasHeardOf) {
+TEST(ProgressTest, TracksTheCommitIndexSentToTheFollower) {
   Progress progress = Replicating(4);
   progress.Sent(2, 0, Index(100));
-  EXPECT_EQ(progress.commit_sent(), Index(6));  // a follower commits no further than it was sent
+  // A follower can commit only the entries that it was sent.
+  EXPECT_EQ(progress.commit_sent(), Index(6));
   progress.BecomeProbe();
-  EXPECT_EQ(progress.commit_sent(), Index(4));  // the append may be lost
+  EXPECT_EQ(progress.commit_sent(), Index(4));  // The append may have been lost.
 }
 
 TEST(InflightWindowDeathTest, AddingToAFullWindowAborts) {

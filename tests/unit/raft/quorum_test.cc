@@ -1,5 +1,5 @@
-// Goal: majorities count right at the edges (Raft paper 5.2; thesis 4.3).
-// Method: examples; tests/property/raft/quorum_test.cc has the random ones.
+// Tests the boundary cases of simple and joint majorities (Raft paper, section 5.2; Raft thesis,
+// section 4.3). tests/property/raft/quorum_test.cc adds randomized tests.
 #include "raft/quorum.h"
 
 #include <gtest/gtest.h>
@@ -15,16 +15,16 @@ Voters VotersOf(std::initializer_list<uint64_t> ids) {
   return out;
 }
 
-Index Same(MemberId id) {
+Index TenTimesId(MemberId id) {
   return Index(id.value() * 10);
 }
 
 TEST(MajorityTest, CommitsWhatMoreThanHalfHave) {
-  EXPECT_EQ(MajorityIndex(VotersOf({1}), Same), Index(10));
-  EXPECT_EQ(MajorityIndex(VotersOf({1, 2}), Same), Index(10));
-  EXPECT_EQ(MajorityIndex(VotersOf({1, 2, 3}), Same), Index(20));
-  EXPECT_EQ(MajorityIndex(VotersOf({1, 2, 3, 4}), Same), Index(20));
-  EXPECT_EQ(MajorityIndex(VotersOf({1, 2, 3, 4, 5}), Same), Index(30));
+  EXPECT_EQ(MajorityIndex(VotersOf({1}), TenTimesId), Index(10));
+  EXPECT_EQ(MajorityIndex(VotersOf({1, 2}), TenTimesId), Index(10));
+  EXPECT_EQ(MajorityIndex(VotersOf({1, 2, 3}), TenTimesId), Index(20));
+  EXPECT_EQ(MajorityIndex(VotersOf({1, 2, 3, 4}), TenTimesId), Index(20));
+  EXPECT_EQ(MajorityIndex(VotersOf({1, 2, 3, 4, 5}), TenTimesId), Index(30));
 }
 
 TEST(MajorityTest, VoteIsOpenUntilItCannotChange) {
@@ -40,7 +40,7 @@ TEST(MajorityTest, VoteIsOpenUntilItCannotChange) {
 
 TEST(JointQuorumTest, CommitNeedsBothMajorities) {
   const JointVoters joint{VotersOf({1, 2, 3}), VotersOf({3, 4, 5})};
-  EXPECT_EQ(joint.CommittedIndex(Same), Index(20));
+  EXPECT_EQ(joint.CommittedIndex(TenTimesId), Index(20));
   EXPECT_EQ(joint.Vote({{MemberId(1), true}, {MemberId(2), true}}), VoteResult::kPending);
   EXPECT_EQ(joint.Vote({{MemberId(2), true}, {MemberId(3), true}, {MemberId(4), true}}),
             VoteResult::kWon);
@@ -50,7 +50,7 @@ TEST(JointQuorumTest, CommitNeedsBothMajorities) {
 TEST(JointQuorumTest, AnEmptyOutgoingHalfIsAPlainConfiguration) {
   const JointVoters plain{VotersOf({1, 2, 3}), {}};
   EXPECT_FALSE(plain.is_joint());
-  EXPECT_EQ(plain.CommittedIndex(Same), Index(20));
+  EXPECT_EQ(plain.CommittedIndex(TenTimesId), Index(20));
   EXPECT_FALSE(plain.IsSole(MemberId(1)));
   EXPECT_TRUE((JointVoters{VotersOf({1}), {}}).IsSole(MemberId(1)));
   EXPECT_FALSE((JointVoters{VotersOf({1}), VotersOf({1, 2})}).IsSole(MemberId(1)));

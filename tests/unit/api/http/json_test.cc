@@ -1,6 +1,5 @@
-// Goal: the gateway's JSON is grpc-gateway's: what it accepts, what it prints, and how a body is
-// cut into documents. Method: examples, each as etcd 3.7.1 answered it; and every split of a body
-// into two pieces.
+// Tests that the JSON gateway accepts and prints the same JSON as etcd's grpc-gateway, and that a
+// request body is split into JSON documents correctly. The expected texts come from etcd 3.7.1.
 #include "api/http/json.h"
 
 #include <gtest/gtest.h>
@@ -53,28 +52,28 @@ TEST(JsonTest, EmptyTextIsTheEmptyMessage) {
   EXPECT_EQ(ParseRange(" \n").ByteSizeLong(), 0u);
 }
 
-TEST(JsonTest, RefusesWhatIsNoJson) {
+TEST(JsonTest, RejectsMalformedRequests) {
   EXPECT_FALSE(JsonToBytes("etcdserverpb.RangeRequest", R"({"key":)").ok());
   EXPECT_FALSE(JsonToBytes("etcdserverpb.RangeRequest", R"({"limit":"x"})").ok());
   EXPECT_FALSE(JsonToBytes("etcdserverpb.RangeRequest", "[]").ok());
 }
 
-// What etcd 3.7.1 says to `json` as a range, but for the no-break space that its build puts behind
-// "proto:".
-struct Refusal {
+// An invalid request and the error text that etcd 3.7.1 returns for it. etcd prints a no-break
+// space after "proto:", where these texts have an ordinary space.
+struct InvalidCase {
   std::string_view json;
   std::string_view text;
 };
 
-void ExpectRefused(std::string_view type, const std::vector<Refusal>& cases) {
-  for (const Refusal& c : cases) {
+void ExpectRejected(std::string_view type, const std::vector<InvalidCase>& cases) {
+  for (const InvalidCase& c : cases) {
     const Status status = JsonToBytes(type, c.json).status();
     EXPECT_EQ(FromAbsl(status.message()), c.text) << c.json;
   }
 }
 
-TEST(JsonTest, RefusesFieldsInGosWords) {
-  ExpectRefused(
+TEST(JsonTest, InvalidFieldsGetGoErrorTexts) {
+  ExpectRejected(
       "etcdserverpb.RangeRequest",
       {{R"({"key":"Zm9v","key":"Zm9v"})", R"(proto: (line 1:15): duplicate field "key")"},
        {R"({"range_end":"AA==","rangeEnd":"AA=="})",
@@ -103,23 +102,23 @@ TEST(JsonTest, RefusesFieldsInGosWords) {
        {R"({"bogus":"\ud800\u1234"})",
         R"(proto: syntax error (line 1:10): invalid escape code "\\u1234" in string)"},
        {"{\"key\":\"\xff\"}", "proto: syntax error (line 1:8): invalid UTF-8 in string"}});
-  ExpectRefused(
+  ExpectRejected(
       "etcdserverpb.TxnRequest",
       {{R"({"success":[null]})", "proto: syntax error (line 1:13): unexpected token null"},
        {R"({"success":{}})", "proto: syntax error (line 1:12): unexpected token {"},
        {R"({"success":[{"requestPut":{},"requestRange":{}}]})",
         "proto: (line 1:30): error parsing \"requestRange\", oneof "
         "etcdserverpb.RequestOp.request is already set"}});
-  ExpectRefused("etcdserverpb.MemberAddRequest",
+  ExpectRejected("etcdserverpb.MemberAddRequest",
                 {{R"({"peerURLs":["http://a:1",null]})",
                   "proto: (line 1:27): invalid value for string field peerURLs: null"}});
-  ExpectRefused(
+  ExpectRejected(
       "etcdserverpb.AlarmRequest",
       {{R"({"memberID":-1})", "proto: (line 1:13): invalid value for uint64 field memberID: -1"}});
 }
 
-TEST(JsonTest, RefusesSyntaxInGosWords) {
-  ExpectRefused(
+TEST(JsonTest, InvalidSyntaxGetsGoErrorTexts) {
+  ExpectRejected(
       "etcdserverpb.RangeRequest",
       {{R"({"key":"Zm9v",})", "invalid character '}' looking for beginning of object key string"},
        {"{'key':1}", "invalid character '\\'' looking for beginning of object key string"},
@@ -168,14 +167,15 @@ std::string NestedTxn(int depth) {
   return json;
 }
 
-TEST(JsonTest, ReadsAndPrintsTxnsAsDeepAsAServerTakesThem) {
+TEST(JsonTest, HandlesTheDeepestTxnThatTheServerAccepts) {
   const std::string json = NestedTxn(127);
   StatusOr<std::string> bytes = JsonToBytes("etcdserverpb.TxnRequest", json);
   ASSERT_TRUE(bytes.ok());
   EXPECT_EQ(*BytesToJson("etcdserverpb.TxnRequest", *bytes), json);
-  // Deeper ones are the server's to refuse, up to what Go reads of JSON.
+  // The parser accepts nesting up to the limit of Go's JSON decoder. The server rejects a
+  // transaction that is too deep later.
   EXPECT_TRUE(JsonToBytes("etcdserverpb.TxnRequest", NestedTxn(3332)).ok());
-  ExpectRefused("etcdserverpb.TxnRequest",
+  ExpectRejected("etcdserverpb.TxnRequest",
                 {{NestedTxn(3333), "invalid character '[' exceeded max depth"}});
 }
 
@@ -222,14 +222,14 @@ TEST(JsonTest, ErrorsCarryCodeAndMessage) {
   EXPECT_EQ(HttpStatus(rpc::Code::kDeadlineExceeded), 504);
 }
 
-TEST(DocumentSplitterTest, CutsABodyTheSameHoweverItArrives) {
+TEST(DocumentSplitterTest, ResultDoesNotDependOnChunkBoundaries) {
   const std::string body = "  {\"a\":\"}\\\"{\"} {\"b\":[{}]}\n{}  ";
   const std::vector<std::string> wanted = {R"({"a":"}\"{"})", R"({"b":[{}]})", "{}"};
   for (size_t cut = 0; cut <= body.size(); ++cut) {
     DocumentSplitter splitter(1000);
     std::vector<std::string> found;
-    for (const std::string& piece : {body.substr(0, cut), body.substr(cut)}) {
-      splitter.Add(piece);
+    for (const std::string& chunk : {body.substr(0, cut), body.substr(cut)}) {
+      splitter.Add(chunk);
       while (std::optional<std::string> document = splitter.Next()) {
         found.push_back(*document);
       }
@@ -239,7 +239,7 @@ TEST(DocumentSplitterTest, CutsABodyTheSameHoweverItArrives) {
   }
 }
 
-TEST(DocumentSplitterTest, StopsAtTheFirstByteThatIsNoJson) {
+TEST(DocumentSplitterTest, StopsAtTheFirstInvalidByte) {
   DocumentSplitter splitter(1000);
   splitter.Add("{} 12 \"a\" {x {}");
   for (const std::string_view wanted : {"{}", "12", "\"a\""}) {
@@ -260,7 +260,7 @@ TEST(DocumentSplitterTest, TheEndOfTheBodyEndsANumber) {
   EXPECT_FALSE(splitter.pending());
 }
 
-TEST(DocumentSplitterTest, TellsOfADocumentThatDidNotEnd) {
+TEST(DocumentSplitterTest, ReportsIncompleteAndOversizedDocuments) {
   DocumentSplitter splitter(8);
   splitter.Add("{\"a\":1");
   EXPECT_FALSE(splitter.Next().has_value());

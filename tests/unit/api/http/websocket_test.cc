@@ -1,5 +1,5 @@
-// Goal: WebSocket frames come in whole wherever they are cut, and what RFC 6455 forbids is refused.
-// Method: frames written by hand; the RFC's own examples.
+// Tests the WebSocket handshake and frame parser with hand-built input. Messages must be
+// reassembled however the bytes are split, and frames that RFC 6455 forbids must be rejected.
 #include "api/http/websocket.h"
 
 #include <gtest/gtest.h>
@@ -9,7 +9,7 @@
 namespace mainstay::http {
 namespace {
 
-// A client's frame: masked.
+// Builds a frame whose first byte is `first`. By default the frame is masked, as clients must do.
 std::string Frame(uint8_t first, std::string_view payload, bool masked = true) {
   std::string out(1, static_cast<char>(first));
   const std::string head = FrameHead(SocketOpcode::kText, payload.size()).substr(1);
@@ -27,7 +27,8 @@ std::string Frame(uint8_t first, std::string_view payload, bool masked = true) {
 constexpr uint8_t kText = 0x81, kTextBegin = 0x01, kMore = 0x00, kLast = 0x80, kBinary = 0x82,
                   kClose = 0x88, kPing = 0x89, kPong = 0x8A;
 
-// What a reader says of bytes that come in two pieces, in its order.
+// Feeds `bytes` to a FrameReader in two chunks, split at `cut`. Returns a description of each
+// callback that the reader made, in order.
 std::vector<std::string> Read(std::string_view bytes, size_t cut, size_t max = 1000) {
   std::vector<std::string> out;
   FrameReader reader(
@@ -46,9 +47,9 @@ std::vector<std::string> Read(std::string_view bytes, size_t cut, size_t max = 1
 std::vector<std::string> Read(std::string_view bytes) {
   return Read(bytes, 0);
 }
-using Said = std::vector<std::string>;
+using Events = std::vector<std::string>;
 
-TEST(FrameReaderTest, MessagesComeOutWholeWhereverTheBytesAreCut) {
+TEST(FrameReaderTest, ReassemblesMessagesSplitAtAnyByte) {
   const std::string big(300, 'b');
   const std::string bytes = Frame(kText, "one") + Frame(kTextBegin, "t") + Frame(kPing, "p") +
                             Frame(kMore, "w") + Frame(kLast, "o") + Frame(kPong, "ignored") +
@@ -58,7 +59,7 @@ TEST(FrameReaderTest, MessagesComeOutWholeWhereverTheBytesAreCut) {
                                   "bye");
   for (size_t cut = 0; cut <= bytes.size(); ++cut) {
     ASSERT_EQ(Read(bytes, cut),
-              (Said{"message one", "ping p", "message two", "message " + big, "message ",
+              (Events{"message one", "ping p", "message two", "message " + big, "message ",
                     "close \x03\xe8"
                     "bye"}))
         << "cut at " << cut;
@@ -66,40 +67,40 @@ TEST(FrameReaderTest, MessagesComeOutWholeWhereverTheBytesAreCut) {
 }
 
 TEST(FrameReaderTest, NothingIsReadAfterACloseOrAnError) {
-  EXPECT_EQ(Read(Frame(kClose, "") + Frame(kText, "x")), Said{"close "});
-  EXPECT_EQ(Read(Frame(kMore, "") + Frame(kText, "x")), Said{"error 1002"});
+  EXPECT_EQ(Read(Frame(kClose, "") + Frame(kText, "x")), Events{"close "});
+  EXPECT_EQ(Read(Frame(kMore, "") + Frame(kText, "x")), Events{"error 1002"});
 }
 
-TEST(FrameReaderTest, WhatTheRulesForbidIsRefused) {
+TEST(FrameReaderTest, RejectsProtocolViolations) {
   const std::string bad[] = {
-      Frame(kText, "x", false),                    // not masked
-      Frame(0xC1, "x"),                            // a reserved bit
-      Frame(0x83, "x"),                            // an opcode that nobody defined
-      Frame(0x8B, ""),                             // nor this one
-      Frame(kLast, "x"),                           // the rest of nothing
-      Frame(kTextBegin, "x") + Frame(kText, "y"),  // a message in a message
-      Frame(0x09, ""),                             // a ping in fragments
-      Frame(kPing, std::string(126, 'p')),         // a long one
-      Frame(kClose, "x"),                          // half a code
+      Frame(kText, "x", false),  // The frame is not masked.
+      Frame(0xC1, "x"),  // A reserved bit is set.
+      Frame(0x83, "x"),  // The data opcode is undefined.
+      Frame(0x8B, ""),  // The control opcode is undefined.
+      Frame(kLast, "x"),  // A continuation frame has no first frame.
+      Frame(kTextBegin, "x") + Frame(kText, "y"),  // A message starts inside another message.
+      Frame(0x09, ""),  // A ping is fragmented.
+      Frame(kPing, std::string(126, 'p')),  // A ping is longer than 125 bytes.
+      Frame(kClose, "x"),  // The close code has only one byte.
   };
   for (const std::string& bytes : bad) {
     for (size_t cut = 0; cut <= bytes.size(); ++cut) {
-      ASSERT_EQ(Read(bytes, cut), Said{"error 1002"}) << "cut at " << cut;
+      ASSERT_EQ(Read(bytes, cut), Events{"error 1002"}) << "cut at " << cut;
     }
   }
 }
 
-TEST(FrameReaderTest, AMessageBeyondTheLimitIsRefusedAtItsFirstByte) {
+TEST(FrameReaderTest, RejectsAnOversizedMessageAtItsFirstByte) {
   EXPECT_EQ(Read(Frame(kText, std::string(1000, 'x'))).size(), 1u);
-  EXPECT_EQ(Read(Frame(kText, std::string(1001, 'x')).substr(0, 9)), Said{"error 1009"});
+  EXPECT_EQ(Read(Frame(kText, std::string(1001, 'x')).substr(0, 9)), Events{"error 1009"});
   EXPECT_EQ(Read(Frame(kTextBegin, std::string(600, 'x')) + Frame(kLast, std::string(401, 'x'))),
-            Said{"error 1009"});
+            Events{"error 1009"});
   std::string huge = Frame(kText, std::string(70000, 'x')).substr(0, 15);
   huge.replace(2, 8, "\x7f\xff\xff\xff\xff\xff\xff\xff");
-  EXPECT_EQ(Read(huge), Said{"error 1009"});
+  EXPECT_EQ(Read(huge), Events{"error 1009"});
 }
 
-TEST(FrameReaderTest, StoppedFromInsideItDoesNoMore) {
+TEST(FrameReaderTest, StopInsideACallbackEndsParsing) {
   int messages = 0;
   FrameReader* self = nullptr;
   FrameReader reader(100, {.on_message =
@@ -115,7 +116,7 @@ TEST(FrameReaderTest, StoppedFromInsideItDoesNoMore) {
   EXPECT_EQ(messages, 1);
 }
 
-TEST(WebSocketTest, FrameHeadsOfAllLengths) {
+TEST(WebSocketTest, EncodesFrameHeadersOfAllLengths) {
   EXPECT_EQ(FrameHead(SocketOpcode::kText, 5), "\x81\x05");
   EXPECT_EQ(FrameHead(SocketOpcode::kPing, 125), "\x89\x7d");
   EXPECT_EQ(FrameHead(SocketOpcode::kText, 126), std::string("\x81\x7e\x00\x7e", 4));
@@ -141,7 +142,7 @@ net::RequestHead Handshake(std::string_view without = "") {
   return head;
 }
 
-TEST(WebSocketTest, HandshakesAreToldFromOtherRequests) {
+TEST(WebSocketTest, RecognizesHandshakes) {
   EXPECT_TRUE(WantsWebSocket(Handshake()));
   EXPECT_FALSE(WantsWebSocket(Handshake("connection")));
   EXPECT_FALSE(WantsWebSocket(Handshake("upgrade")));
@@ -152,7 +153,7 @@ TEST(WebSocketTest, HandshakesAreToldFromOtherRequests) {
   EXPECT_TRUE(WantsWebSocket(other));
 }
 
-TEST(WebSocketTest, HandshakesOutOfOrderAreRefused) {
+TEST(WebSocketTest, RejectsInvalidHandshakes) {
   EXPECT_EQ(CheckHandshake(Handshake()), 0);
   EXPECT_EQ(CheckHandshake(Handshake("sec-websocket-version")), 400);
   EXPECT_EQ(CheckHandshake(Handshake("sec-websocket-key")), 400);
@@ -171,8 +172,8 @@ TEST(WebSocketTest, HandshakesOutOfOrderAreRefused) {
   EXPECT_EQ(CheckHandshake(body), 400);
 }
 
-// RFC 6455 1.3.
-TEST(WebSocketTest, TheRfcsKeyHasTheRfcsAnswer) {
+// The key and the expected value are the example in RFC 6455, section 1.3.
+TEST(WebSocketTest, AcceptKeyMatchesTheRfcExample) {
   EXPECT_EQ(AcceptKey("dGhlIHNhbXBsZSBub25jZQ=="), "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
 }
 
@@ -185,7 +186,7 @@ TEST(SocketRequestTest, TheTokenComesFromTheCookieOrTheSubprotocol) {
       {{{"cookie", "a=b"}, {"cookie", "token=tok.2"}}, "Bearer tok.2"},
       {{{"sec-websocket-protocol", "Bearer, tok.1"}, {"cookie", "token=tok.2"}}, "Bearer tok.2"},
       {{{"cookie", "xtoken=no"}, {"sec-websocket-protocol", "chat"}}, ""},
-      {{{"authorization", "tok.3"}}, ""},  // not forwarded
+      {{{"authorization", "tok.3"}}, ""},  // The Authorization header is not forwarded.
       {{}, ""}};
   for (const auto& [fields, expected] : cases) {
     net::RequestHead outer = Handshake();
@@ -196,7 +197,7 @@ TEST(SocketRequestTest, TheTokenComesFromTheCookieOrTheSubprotocol) {
   }
 }
 
-TEST(SocketRequestTest, ItIsAPostThatForgetsMostOfWhatTheClientWrote) {
+TEST(SocketRequestTest, BecomesAPostWithOnlyOriginAndReferer) {
   net::RequestHead outer = Handshake();
   outer.query = "method=GET";
   outer.headers.Add("origin", "http://a.example");

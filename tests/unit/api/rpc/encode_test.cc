@@ -1,7 +1,7 @@
-// Goal: responses that are put together by hand are the bytes that protobuf would write.
-// Method: random results of every kind, nested txns and records on both sides of the copy/share
-// border included, each built a second time with protobuf's classes; both serialisations must be
-// equal. The seed is printed.
+// Tests that the hand-written response encoders produce the same bytes as the protobuf library.
+// Each test builds random results, builds the same responses with the generated classes, and
+// compares the bytes. The results include nested transactions, small values that are copied and
+// large values that are shared. A failure prints the random seed.
 #include "api/rpc/encode.h"
 
 #include <gtest/gtest.h>
@@ -159,7 +159,7 @@ TEST_F(EncodeTest, TxnWithNestedTxnsEqualsProtobuf) {
   }
 }
 
-TEST_F(EncodeTest, BigRecordsAreSharedNotCopied) {
+TEST_F(EncodeTest, LargeKeyValuesAreSharedNotCopied) {
   mvcc::RangeResult result;
   const std::string value(kReferenceBytesMin * 2, 'x');
   result.kvs.push_back(Buffer::Copy(value));
@@ -171,7 +171,7 @@ TEST_F(EncodeTest, BigRecordsAreSharedNotCopied) {
   EXPECT_TRUE(shared);
 }
 
-TEST_F(EncodeTest, AStreamedRangeIsHeadRecordsTail) {
+TEST_F(EncodeTest, StreamedRangeEqualsProtobuf) {
   etcdserverpb::RangeResponse wanted;
   const Header header = RandomHeader(wanted.mutable_header());
   wanted.set_more(true);

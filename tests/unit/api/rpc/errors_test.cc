@@ -1,6 +1,5 @@
-// Goal: what a client is told is etcd's text and code, letter by letter.
-// Method: a golden list taken from the reference of etcd 3.7.1 (grpc-api 6.1 and 6.2), not from the
-// table under test.
+// Tests that every error has exactly etcd's gRPC code and text. The expected values are those of
+// etcd 3.7.1, and were not copied from the table under test.
 #include "api/rpc/errors.h"
 
 #include <gtest/gtest.h>
@@ -100,7 +99,7 @@ TEST(ErrorsTest, EveryDeclaredErrorHasEtcdsCodeAndText) {
   }
 }
 
-TEST(ErrorsTest, WhatTheListLacksIsOursAndSaysSo) {
+TEST(ErrorsTest, ErrorsThatEtcdLacksHaveTheMainstayPrefix) {
   std::set<Error> listed;
   for (const Golden& golden : kGolden) {
     listed.insert(golden.error);

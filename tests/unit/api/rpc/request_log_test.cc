@@ -1,4 +1,5 @@
-// Goal: the log of requests stays bounded and still finds the client or request that matters.
+// Tests that the per-client cost table and the slow-request log stay bounded, and that they still
+// report the most expensive clients and the slowest requests.
 #include <chrono>
 #include <optional>
 #include <string>
@@ -38,7 +39,8 @@ TEST(CallSubjectTest, ThePrefixCoversTheRange) {
   EXPECT_EQ(prefix(std::string(999, 'k'), ""), std::string(ShortText::kBytesMax, 'k'));
 }
 
-// Method: the heavy client comes late, with a new port and folder each time, among 20,000 hosts.
+// The heavy client appears only after 10,000 of 20,000 other hosts, and uses a new port and a new
+// key prefix for each request.
 TEST(CostTableTest, FindsAHeavyClientInAFullTable) {
   CostTable table;
   for (int i = 0; i < 20'000; ++i) {
@@ -48,29 +50,29 @@ TEST(CostTableTest, FindsAHeavyClientInAFullTable) {
       ChargeOne(table, "heavy:" + number, "/users/" + number + "/name", 19us);
     }
   }
-  const std::vector<ClientCost> rows = RankCosts(table.Drain());
-  ASSERT_EQ(rows.size(), 512u);
-  EXPECT_TRUE(rows[0].subject.address.view().starts_with("heavy:"));
-  EXPECT_EQ(rows[0].subject.prefix.view(), "/users/1");
-  EXPECT_GT(rows[0].usage.requests, 900u);
-  EXPECT_LE(rows[0].usage.requests, 1000u);
+  const std::vector<ClientCost> ranked = RankCosts(table.Drain());
+  ASSERT_EQ(ranked.size(), 512u);
+  EXPECT_TRUE(ranked[0].subject.address.view().starts_with("heavy:"));
+  EXPECT_EQ(ranked[0].subject.prefix.view(), "/users/1");
+  EXPECT_GT(ranked[0].usage.requests, 900u);
+  EXPECT_LE(ranked[0].usage.requests, 1000u);
   EXPECT_TRUE(table.Drain().empty());
 }
 
-TEST(CostTableTest, LoopsAddUpAndNameTheBusiestConnection) {
+TEST(CostTableTest, MergesEventLoopsAndReportsTheBusiestConnection) {
   CostTable first, second;
   ChargeOne(first, "h:1", "/a/b/x", 1ms);
   ChargeOne(second, "h:2", "/a/b/y", 9ms);
   ChargeOne(second, "h:3", "/a/b/z", 1ms);
-  const std::vector<ClientCost> rows = RankCosts({first.Drain().at(0), second.Drain().at(0)});
-  ASSERT_EQ(rows.size(), 1u);
-  EXPECT_EQ(rows[0].subject.address.view(), "h:2");
-  EXPECT_EQ(rows[0].subject.prefix.view(), "/a/b/");
-  EXPECT_EQ(rows[0].usage.busy, 11ms);
-  EXPECT_TRUE(rows[0].several_connections);
+  const std::vector<ClientCost> ranked = RankCosts({first.Drain().at(0), second.Drain().at(0)});
+  ASSERT_EQ(ranked.size(), 1u);
+  EXPECT_EQ(ranked[0].subject.address.view(), "h:2");
+  EXPECT_EQ(ranked[0].subject.prefix.view(), "/a/b/");
+  EXPECT_EQ(ranked[0].usage.busy, 11ms);
+  EXPECT_TRUE(ranked[0].several_connections);
 }
 
-TEST(CostTableTest, ClientThatListsFolderByFolderAddsUp) {
+TEST(CostTableTest, MergesSiblingPrefixesOfOneClient) {
   CostTable table;
   for (int i = 0; i < 60; ++i) {
     ChargeOne(table, "backup:1", "/registry/" + std::to_string(i) + "/", 100ms);

@@ -1,3 +1,4 @@
+// Tests that StreamDigest computes the right SHA-256 while its work pool is busy, idle or full.
 #include "api/rpc/stream_digest.h"
 
 #include <gtest/gtest.h>
@@ -10,7 +11,7 @@
 namespace mainstay::rpc {
 namespace {
 
-// Keeps its jobs until the test runs them.
+// A work pool that only stores its jobs, so that the test decides when they run.
 class HeldJobs : public WorkPool {
  public:
   bool TrySubmit(absl::AnyInvocable<void()> work) override {
@@ -23,14 +24,14 @@ class HeldJobs : public WorkPool {
   std::vector<absl::AnyInvocable<void()>> jobs;
 };
 
-// Adds `count` different pieces of two parts each, and returns their bytes.
-std::string AddPieces(StreamDigest& digest, int count, size_t waiting_bytes_max) {
+// Adds `count` different chunks of two buffers each to `digest`, and returns the added bytes.
+std::string AddChunks(StreamDigest& digest, int count, size_t waiting_bytes_max) {
   std::string all;
   for (int i = 0; i < count; ++i) {
-    BufferChain piece(Buffer::Copy(std::to_string(i)));
-    piece.Append(Buffer::Copy(std::string(1000, static_cast<char>(i))));
-    all += piece.ToString();
-    digest.Add(std::move(piece), waiting_bytes_max);
+    BufferChain chunk(Buffer::Copy(std::to_string(i)));
+    chunk.Append(Buffer::Copy(std::string(1000, static_cast<char>(i))));
+    all += chunk.ToString();
+    digest.Add(std::move(chunk), waiting_bytes_max);
   }
   return all;
 }
@@ -47,7 +48,7 @@ TEST(StreamDigest, KeepsTheOrderWhileOtherThreadsHash) {
   StreamDigest digest(*pool);
   std::string all;
   for (const size_t waiting_bytes_max : {4000U, 0U, 1U, 100000U}) {
-    all += AddPieces(digest, 2000, waiting_bytes_max);
+    all += AddChunks(digest, 2000, waiting_bytes_max);
   }
   EXPECT_EQ(digest.Finish(), DigestOf(all));
 }
@@ -56,22 +57,22 @@ TEST(StreamDigest, DoesNotWaitForAJobThatHasNotBegun) {
   HeldJobs pool;
   {
     StreamDigest digest(pool);
-    const std::string all = AddPieces(digest, 50, 4000);
+    const std::string all = AddChunks(digest, 50, 4000);
     EXPECT_EQ(digest.Finish(), DigestOf(all));
   }
   ASSERT_EQ(pool.jobs.size(), 1U);
   pool.jobs[0]();
 }
 
-TEST(StreamDigest, AsksAgainAfterThePoolWasFull) {
+TEST(StreamDigest, ResubmitsAfterThePoolWasFull) {
   HeldJobs pool;
   StreamDigest digest(pool);
   pool.full = true;
-  std::string all = AddPieces(digest, 10, 4000);
+  std::string all = AddChunks(digest, 10, 4000);
   pool.full = false;
-  all += AddPieces(digest, 1, 0);
+  all += AddChunks(digest, 1, 0);
   EXPECT_TRUE(pool.jobs.empty());
-  all += AddPieces(digest, 2, 4000);
+  all += AddChunks(digest, 2, 4000);
   ASSERT_EQ(pool.jobs.size(), 1U);
   pool.jobs[0]();
   EXPECT_EQ(digest.Finish(), DigestOf(all));

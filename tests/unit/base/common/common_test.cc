@@ -1,4 +1,5 @@
-// Goal: the bottom layer's small pieces do what their headers say.
+// Tests the small utilities in src/base/common: JSON, text, checksums, varints, buffers, metrics,
+// queues and logging.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -37,7 +38,7 @@ TEST(JsonTest, BadSyntaxOrAWrongTypeFailsTheDocument) {
   EXPECT_FALSE(Json(std::string(100'000, '[') + std::string(100'000, ']')).ok());
 }
 
-TEST(TextTest, SplitKeepsEmptyPartsAndIntegersAreWhole) {
+TEST(TextTest, SplitKeepsEmptyPartsAndIntegerParsingIsStrict) {
   EXPECT_EQ(Join(Split(",a,,b", ','), "|"), "|a||b");
   EXPECT_EQ(Split({}, ',').size(), 1u);
   EXPECT_EQ(Trim("\t a b\n"), "a b");
@@ -47,7 +48,7 @@ TEST(TextTest, SplitKeepsEmptyPartsAndIntegersAreWhole) {
   }
 }
 
-TEST(Utf8Test, RefusesWhatGoRefuses) {
+TEST(Utf8Test, RejectsTheSameSequencesAsGo) {
   EXPECT_EQ(Utf8Length("\U0010FFFFx"), 4u);
   EXPECT_EQ(Utf8Length("\uFFFF\xff"), 3u);
   for (const char* text : {"\x80", "\xc0\x80", "\xe2\x82", "\xed\xa0\x80", "\xf4\x90\x80\x80"}) {
@@ -67,7 +68,7 @@ TEST(MetricsTextTest, NumbersAreWrittenAsByGo) {
   }
 }
 
-TEST(Crc32cTest, KnownAnswer) {
+TEST(Crc32cTest, MatchesKnownValues) {
   EXPECT_EQ(Crc32c("123456789"), 0xE3069283u);
   EXPECT_EQ(Crc32c("key"), 0x40A4756Du);
   EXPECT_EQ(Crc32c(""), 0u);
@@ -88,7 +89,7 @@ TEST(Crc32cTest, CombineEqualsConcatenation) {
   }
 }
 
-TEST(VarintTest, SizeIsWhatIsWritten) {
+TEST(VarintTest, SizeMatchesTheEncodedLength) {
   for (int bit = 0; bit < 64; ++bit) {
     for (const uint64_t v : {uint64_t{1} << bit, (uint64_t{1} << bit) - 1, ~uint64_t{0} >> bit}) {
       char out[kVarintMax];
@@ -97,7 +98,7 @@ TEST(VarintTest, SizeIsWhatIsWritten) {
   }
 }
 
-TEST(WireReaderTest, ReadsFieldsAndRefusesTornOnes) {
+TEST(WireReaderTest, ReadsFieldsAndRejectsTruncatedOnes) {
   std::string message;
   AppendVarintField(&message, 3, 300);
   AppendBytesField(&message, 5, "abc");
@@ -113,7 +114,7 @@ TEST(WireReaderTest, ReadsFieldsAndRefusesTornOnes) {
     WireReader torn(std::string_view(message).substr(0, cut));
     while (torn.Next()) {
     }
-    EXPECT_EQ(torn.ok(), cut == 3) << cut;  // 3 = the end of the first field
+    EXPECT_EQ(torn.ok(), cut == 3) << cut;  // The first field ends at offset 3.
   }
 }
 
@@ -157,7 +158,7 @@ TEST(GoDurationTest, PrintsAsGo) {
   EXPECT_EQ(GoDuration(-std::chrono::seconds(2)), "-2s");
 }
 
-TEST(JsonStringTest, EscapesAndRepairs) {
+TEST(JsonStringTest, EscapesAndReplacesInvalidUtf8) {
   std::string out;
   AppendJsonString(&out, "a\"\\\n\x01é\xff");
   EXPECT_EQ(out, "\"a\\\"\\\\\\n\\u0001é\\ufffd\"");
@@ -192,7 +193,7 @@ TEST(MetricsTest, NumbersAsPrometheusPrintsThem) {
   }
 }
 
-TEST(BoundedQueueTest, RefusesWhenFullAndKeepsOrder) {
+TEST(BoundedQueueTest, RejectsWhenFullAndKeepsOrder) {
   using Result = BoundedQueue<int>::PushResult;
   BoundedQueue<int> queue(2);
   EXPECT_EQ(queue.TryPush(1), Result::kPushedFirst);

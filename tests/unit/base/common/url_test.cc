@@ -49,7 +49,7 @@ TEST(SplitHostPortTest, AnIpv6AddressHasAPortOnlyAfterBrackets) {
 TEST(CheckUrlTest, MembershipUrlsFollowEtcdAndGo) {
   const struct {
     const char* url;
-    const char* error;  // nullptr = fine
+    const char* error;  // The expected error prefix, or nullptr if the URL is valid.
   } kCases[] = {
       {"http://127.0.0.1:2380", nullptr},
       {"https://host.example:2379", nullptr},

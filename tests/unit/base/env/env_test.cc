@@ -1,4 +1,4 @@
-// Goal: the POSIX seams keep their contracts.
+// Tests the POSIX file system, the thread executor, inline execution of tasks and the thread pool.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <sys/resource.h>
@@ -57,9 +57,9 @@ TEST_F(FileSystemTest, AtomicWriteReplaces) {
   EXPECT_THAT(fs_.List(dir_).value(), testing::ElementsAre("a"));
 }
 
-// The blocks of a large file are freed by a thread of their own, piece by piece: never under a
-// reader.
-TEST_F(FileSystemTest, ARemovedFileIsWholeForWhoeverHasItOpen) {
+// A background thread frees the blocks of a large deleted file in steps. That thread must not
+// truncate the file while a reader has it open.
+TEST_F(FileSystemTest, RemovedFileStaysReadableWhileOpen) {
   const std::string path = dir_ + "/a";
   const std::string text(40 << 20, 'x');
   {
@@ -87,7 +87,7 @@ TEST_F(FileSystemTest, ARemovedFileIsWholeForWhoeverHasItOpen) {
   }
 }
 
-TEST(ThisThreadTest, ShortTurnsLeaveThePriorityAsItIs) {
+TEST(ThisThreadTest, ShortTimeSliceKeepsThePriority) {
   std::thread([] {
     SetNice(3);
     UseShortTimeSlice();
@@ -131,25 +131,25 @@ TEST(ThreadExecutorTest, NoWakeIsLost) {
   }
 }
 
-// Says on which thread it ran last, and never runs on two at a time.
-class PlacedTask : public Task {
+// A task that records which thread last ran it, and checks that two threads never run it at once.
+class ThreadRecordingTask : public Task {
  public:
-  explicit PlacedTask(Cost cost) : cost_(cost) {}
+  explicit ThreadRecordingTask(Cost cost) : cost_(cost) {}
   bool RunOnce() override {
     EXPECT_EQ(inside_.exchange(true), false);
-    const int asked = asked_.load();
-    const bool any = asked != done_.load();
+    const int requested = requested_.load();
+    const bool any = requested != done_.load();
     if (any) {
-      place_.store(std::this_thread::get_id());
-      done_.store(asked);
+      thread_.store(std::this_thread::get_id());
+      done_.store(requested);
       done_.notify_all();
     }
     inside_.store(false);
     return any;
   }
   Cost cost() const override { return cost_; }
-  void Ask(TaskHandle& handle) {
-    ++asked_;
+  void Request(TaskHandle& handle) {
+    ++requested_;
     handle.Wake();
   }
   void Await(int count) {
@@ -157,39 +157,40 @@ class PlacedTask : public Task {
       done_.wait(seen);
     }
   }
-  bool ran_here() const { return place_.load() == std::this_thread::get_id(); }
+  bool ran_here() const { return thread_.load() == std::this_thread::get_id(); }
 
  private:
   const Cost cost_;
   std::atomic<bool> inside_{false};
-  std::atomic<int> asked_{0}, done_{0};
-  std::atomic<std::thread::id> place_;
+  std::atomic<int> requested_{0}, done_{0};
+  std::atomic<std::thread::id> thread_;
 };
 
-TEST(LendingTest, WhatIsLongRunsOnItsOwnThread) {
-  PlacedTask task(Cost::kUnbounded);
+TEST(InlineExecutionTest, UnboundedTaskRunsOnItsOwnThread) {
+  ThreadRecordingTask task(Cost::kUnbounded);
   auto executor = NewThreadExecutor(SystemClock());
   auto handle = executor->Start("long", task);
   for (int i = 1; i <= 100; ++i) {
     {
       const InlineRunner inline_runner;
-      task.Ask(*handle);
+      task.Request(*handle);
     }
     task.Await(i);
     EXPECT_FALSE(task.ran_here());
   }
 }
 
-// Most rounds find the task asleep; one that does not is the thread's own affair.
-TEST(LendingTest, WhatIsShortRunsHereWhileItsThreadSleeps) {
-  PlacedTask task(Cost::kCpuOnly);
+// In most rounds the task's own thread is asleep, so the task runs inline. If that thread is awake,
+// it runs the task itself. The test therefore requires only one inline run.
+TEST(InlineExecutionTest, CpuOnlyTaskRunsInlineWhileItsThreadSleeps) {
+  ThreadRecordingTask task(Cost::kCpuOnly);
   auto executor = NewThreadExecutor(SystemClock());
   auto handle = executor->Start("short", task);
   int here = 0;
   for (int i = 1; i <= 2000; ++i) {
     {
       const InlineRunner inline_runner;
-      task.Ask(*handle);
+      task.Request(*handle);
     }
     task.Await(i);
     here += task.ran_here() ? 1 : 0;
@@ -197,103 +198,104 @@ TEST(LendingTest, WhatIsShortRunsHereWhileItsThreadSleeps) {
   EXPECT_GT(here, 0);
 }
 
-TEST(LendingTest, WhatMayWaitRunsHereOnlyIfAnotherStandsIn) {
+TEST(InlineExecutionTest, BlockingTaskRunsInlineOnlyIfAStandbyTakesOver) {
   struct Ready : InlineRunner::Standby {
     bool TakeOver() override {
-      alone = there;
-      return there;
+      took_over = available;
+      return available;
     }
-    void GiveBack() override { alone = false; }
-    bool there = false, alone = false;
+    void GiveBack() override { took_over = false; }
+    bool available = false, took_over = false;
   } standby;
-  PlacedTask task(Cost::kMayBlock);
+  ThreadRecordingTask task(Cost::kMayBlock);
   auto executor = NewThreadExecutor(SystemClock());
   auto handle = executor->Start("may wait", task);
   int done = 0, here = 0;
-  const auto ask = [&] {
+  const auto request = [&] {
     {
       const InlineRunner inline_runner;
-      task.Ask(*handle);
+      task.Request(*handle);
     }
     task.Await(++done);
     here += task.ran_here() ? 1 : 0;
   };
   for (int i = 0; i < 100; ++i) {
-    ask();
+    request();
   }
   EXPECT_EQ(here, 0);
   std::thread([&] {
     InlineRunner::SetStandby(&standby);
     for (int i = 0; i < 100; ++i) {
-      ask();
+      request();
     }
     EXPECT_EQ(here, 0);
-    standby.there = true;
+    standby.available = true;
     while (here == 0) {
-      ask();
-      EXPECT_FALSE(standby.alone);
+      request();
+      EXPECT_FALSE(standby.took_over);
     }
   }).join();
 }
 
-TEST(LendingTest, WhoeverWantsMoreAndMoreIsSentHome) {
+TEST(InlineExecutionTest, TaskMovesToItsOwnThreadAfterTheRunLimit) {
   struct Greedy : InlineTask, std::enable_shared_from_this<Greedy> {
     void RunInline() override {
       ++runs;
       EXPECT_TRUE(InlineRunner::Offer(shared_from_this(), Cost::kCpuOnly));
     }
-    void RunOnOwnThread() override { ++sent_home; }
-    int runs = 0, sent_home = 0;
+    void RunOnOwnThread() override { ++own_thread_runs; }
+    int runs = 0, own_thread_runs = 0;
   };
   const auto greedy = std::make_shared<Greedy>();
   {
     const InlineRunner inline_runner;
     EXPECT_TRUE(InlineRunner::Offer(greedy, Cost::kCpuOnly));
-    EXPECT_TRUE(InlineRunner::Offer(greedy, Cost::kCpuOnly));  // once is enough
+    EXPECT_TRUE(InlineRunner::Offer(greedy, Cost::kCpuOnly));  // A duplicate offer has no effect.
     EXPECT_EQ(greedy->runs, 0);
   }
   EXPECT_EQ(greedy->runs, InlineRunner::kRunsMax);
-  EXPECT_EQ(greedy->sent_home, 1);
-  EXPECT_FALSE(InlineRunner::Offer(greedy, Cost::kCpuOnly)) << "nobody lends itself here";
+  EXPECT_EQ(greedy->own_thread_runs, 1);
+  EXPECT_FALSE(InlineRunner::Offer(greedy, Cost::kCpuOnly)) << "this thread has no InlineRunner";
 }
 
-TEST(LendingTest, WhoHasWokenATaskLongAgoHoldsUpNobody) {
-  PlacedTask task(Cost::kCpuOnly);
+TEST(InlineExecutionTest, StalledInlineRunnerDoesNotBlockOtherWakeUps) {
+  ThreadRecordingTask task(Cost::kCpuOnly);
   auto executor = NewThreadExecutor(SystemClock());
   auto handle = executor->Start("short", task);
   for (int i = 0; i < 100; ++i) {
     std::latch woken(1), hold(1);
     std::thread slow([&] {
       const InlineRunner inline_runner;
-      task.Ask(*handle);
+      task.Request(*handle);
       woken.count_down();
       hold.wait();
     });
     woken.wait();
-    task.Ask(*handle);
+    task.Request(*handle);
     task.Await(2 * i + 2);
     hold.count_down();
     slow.join();
   }
 }
 
-// Each task wakes the next one, half of the callers lend themselves, and tasks come and go.
-TEST(LendingTest, NothingIsLostAmongManyWhoLend) {
+// Four threads wake two tasks concurrently, and two of these threads use an InlineRunner. Each
+// round starts new tasks.
+TEST(InlineExecutionTest, ConcurrentWakeUpsAreNotLost) {
   auto executor = NewThreadExecutor(SystemClock());
   for (int round = 0; round < 20; ++round) {
-    PlacedTask first(Cost::kCpuOnly), second(Cost::kCpuOnly);
+    ThreadRecordingTask first(Cost::kCpuOnly), second(Cost::kCpuOnly);
     auto first_handle = executor->Start("first", first);
     auto second_handle = executor->Start("second", second);
     std::vector<std::thread> callers;
     for (int caller = 0; caller < 4; ++caller) {
-      callers.emplace_back([&, lends = caller % 2 == 0] {
+      callers.emplace_back([&, runs_inline = caller % 2 == 0] {
         for (int i = 0; i < 500; ++i) {
           std::optional<InlineRunner> inline_runner;
-          if (lends) {
+          if (runs_inline) {
             inline_runner.emplace();
           }
-          first.Ask(*first_handle);
-          second.Ask(*second_handle);
+          first.Request(*first_handle);
+          second.Request(*second_handle);
         }
       });
     }
@@ -305,7 +307,7 @@ TEST(LendingTest, NothingIsLostAmongManyWhoLend) {
   }
 }
 
-TEST(ThreadPoolTest, RunsWhatItTookAndRefusesWhenFull) {
+TEST(ThreadPoolTest, RunsAcceptedJobsAndRejectsWhenFull) {
   std::latch hold(1);
   std::atomic<int> ran{0};
   {

@@ -1,5 +1,5 @@
-// Goal: SRV records come back in one order for all who ask; absence and garbage are told apart.
-// Method: a DNS server of a few lines on loopback.
+// Tests DNS lookups against a minimal DNS server on loopback. SRV records must be returned in a
+// deterministic order, and a missing name must give a different error than a malformed response.
 #include "base/env/name_service.h"
 
 #include <arpa/inet.h>
@@ -25,14 +25,14 @@ std::string Name(std::initializer_list<std::string> labels) {
   }
   return out + '\0';
 }
-// An answer to the question at offset 12.
+// Encodes an SRV record. Its name is a compression pointer to the query name at offset 12.
 std::string Srv(unsigned priority, unsigned port, const std::string& target) {
   const std::string data = U16(priority) + U16(0) + U16(port) + target;
   return U16(0xC00C) + U16(33) + U16(1) + U16(0) + U16(60) +
          U16(static_cast<unsigned>(data.size())) + data;
 }
 
-// Answers each query with the same records.
+// A DNS server that responds to every query with the same records.
 class DnsServer {
  public:
   DnsServer(unsigned code, unsigned count, std::string records)
@@ -61,12 +61,12 @@ class DnsServer {
     socklen_t length = sizeof from;
     for (ssize_t n; (n = ::recvfrom(fd_, query.data(), query.size(), 0,
                                     reinterpret_cast<sockaddr*>(&from), &length)) > 12;) {
-      // The question goes back as it came, up to its class.
+      // The response repeats the question section: the name, followed by the type and the class.
       const std::string whole(query.data(), static_cast<size_t>(n));
       const std::string question = whole.substr(12, whole.find('\0', 12) + 5 - 12);
-      const std::string answer = whole.substr(0, 2) + U16(flags_) + U16(1) + U16(count_) + U16(0) +
+      const std::string response = whole.substr(0, 2) + U16(flags_) + U16(1) + U16(count_) + U16(0) +
                                  U16(0) + question + records_;
-      ::sendto(fd_, answer.data(), answer.size(), 0, reinterpret_cast<sockaddr*>(&from), length);
+      ::sendto(fd_, response.data(), response.size(), 0, reinterpret_cast<sockaddr*>(&from), length);
     }
   }
 
@@ -77,7 +77,7 @@ class DnsServer {
   std::thread thread_;
 };
 
-TEST(NameServiceTest, ServicesComeByPriorityThenName) {
+TEST(NameServiceTest, SortsServicesByPriorityThenName) {
   const DnsServer server(0, 3,
                          Srv(20, 2380, Name({"a", "example", "com"})) +
                              Srv(10, 2381, Name({"c", "example", "com"})) +
@@ -99,7 +99,7 @@ TEST(NameServiceTest, AbsentNameIsNotFound) {
   EXPECT_EQ(Message(found.status()), "lookup _x._tcp.example.com: no such host");
 }
 
-TEST(NameServiceTest, AnswerThatEndsTooSoonIsRefused) {
+TEST(NameServiceTest, TruncatedResponseIsDataLoss) {
   const DnsServer server(0, 2, Srv(10, 2380, Name({"a"})));
   const auto found = NewNameService("127.0.0.1", server.port())->Services("_x._tcp.example.com");
   EXPECT_EQ(found.status().code(), absl::StatusCode::kDataLoss) << found.status();

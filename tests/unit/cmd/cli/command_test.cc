@@ -1,5 +1,5 @@
-// Goal: argument lists find the command that cobra would find.
-// Method: the real command tree, and small ones.
+// Tests the command tree of mainstayctl: command lookup, help texts, shell completion and endpoint
+// discovery. Lookup must select the same command as cobra, the library that etcdctl uses.
 #include "cmd/cli/command.h"
 
 #include <gtest/gtest.h>
@@ -36,12 +36,12 @@ TEST(FindCommandTest, UniquePrefixesMatch) {
   EXPECT_EQ(PathOf({"le", "k", "1"}), "lease keep-alive|1");
 }
 
-TEST(FindCommandTest, AmbiguousPrefixesDoNot) {
+TEST(FindCommandTest, AmbiguousPrefixesDoNotMatch) {
   EXPECT_EQ(PathOf({"e"}), "|e");
   EXPECT_EQ(PathOf({"endpoint", "h"}), "endpoint|h");
 }
 
-TEST(FindCommandTest, FlagsBeforeTheCommandAreStepped) {
+TEST(FindCommandTest, FlagsBeforeTheCommandAreSkipped) {
   EXPECT_EQ(PathOf({"-w", "json", "get", "a"}), "get|-w|json|a");
   EXPECT_EQ(PathOf({"--endpoints", "member", "member", "--hex", "list"}),
             "member list|--endpoints|member|--hex");
@@ -49,7 +49,7 @@ TEST(FindCommandTest, FlagsBeforeTheCommandAreStepped) {
   EXPECT_EQ(PathOf({"endpoint", "--cluster", "health"}), "endpoint health|--cluster");
 }
 
-TEST(FindCommandTest, NothingAfterTheDoubleDash) {
+TEST(FindCommandTest, LookupStopsAtTheDoubleDash) {
   EXPECT_EQ(PathOf({"--", "get"}), "|--|get");
 }
 
@@ -96,7 +96,7 @@ TEST(CompletionTest, KnowsCommandsAndFlagsOfEachShell) {
   EXPECT_EQ(CompletionScript("etcdctl", root, "csh"), "");
 }
 
-TEST(DiscoveryTest, M58DiscoverySrvNamesTheEndpoints) {
+TEST(DiscoveryTest, EndpointsComeFromSrvRecords) {
   testing::FakeNames names;
   names.services = {{"_etcd-client-ssl-x._tcp.example", {{"a", 1}}},
                     {"_etcd-client-x._tcp.example", {{"b", 2}}}};

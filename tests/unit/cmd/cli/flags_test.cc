@@ -1,5 +1,5 @@
-// Goal: flags parse as pflag parses them, error texts included.
-// Method: one set with a flag of each type; texts as etcdctl 3.7.1 prints them.
+// Tests that command-line flags are parsed as by Go's pflag library, which etcdctl uses. The
+// expected error texts come from etcdctl 3.7.1.
 #include "cmd/cli/flags.h"
 
 #include <gtest/gtest.h>
@@ -50,7 +50,7 @@ TEST(FlagSetTest, AllFormsOfAValue) {
   }
 }
 
-TEST(FlagSetTest, FlagsStandBetweenArguments) {
+TEST(FlagSetTest, FlagsMayAppearBetweenArguments) {
   const Result result = Parse({"a", "--limit", "5", "b", "-i", "c"});
   EXPECT_EQ(result.args, (std::vector<std::string>{"a", "b", "c"}));
   EXPECT_EQ(result.flags.Int("limit"), 5);
@@ -84,7 +84,7 @@ TEST(FlagSetTest, ListsReplaceTheDefaultAndThenGrow) {
             (std::vector<std::string>{"a", "b", "c"}));
 }
 
-TEST(FlagSetTest, ErrorTextsArePflags) {
+TEST(FlagSetTest, ErrorTextsMatchPflag) {
   EXPECT_EQ(Parse({"--nosuch"}).error, "unknown flag: --nosuch");
   EXPECT_EQ(Parse({"--nosuch=1"}).error, "unknown flag: --nosuch");
   EXPECT_EQ(Parse({"-ix"}).error, "unknown shorthand flag: 'x' in -ix");
@@ -101,7 +101,7 @@ TEST(FlagSetTest, ErrorTextsArePflags) {
             R"(invalid argument "5" for "--wait" flag: time: missing unit in duration "5")");
 }
 
-TEST(FlagSetTest, HelpIsWanted) {
+TEST(FlagSetTest, DetectsTheHelpFlag) {
   EXPECT_TRUE(Parse({"a", "--help", "--nosuch"}).flags.help_wanted());
   EXPECT_TRUE(Parse({"-h"}).flags.help_wanted());
   EXPECT_FALSE(Parse({"--", "-h"}).flags.help_wanted());

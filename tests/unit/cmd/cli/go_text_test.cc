@@ -1,6 +1,6 @@
-// Goal: text is read and written as Go does it, since scripts compare it.
-// Method: values taken from Go's documentation of strconv, encoding/json and time, and from
-// etcdctl 3.7.1's output.
+// Tests that strings, numbers and durations are parsed and printed exactly as in Go, because
+// scripts depend on etcdctl's output. The expected values come from the documentation of Go's
+// strconv, encoding/json and time packages, and from etcdctl 3.7.1.
 #include "base/common/go_text.h"
 
 #include <gtest/gtest.h>
@@ -32,7 +32,7 @@ TEST(GoQuoteTest, UnquoteReversesQuote) {
   EXPECT_EQ(GoUnquote(GoQuote(all)), all);
 }
 
-TEST(GoQuoteTest, UnquoteRefusesWhatGoRefuses) {
+TEST(GoQuoteTest, UnquoteRejectsTheSameInputsAsGo) {
   for (const char* bad : {"", "\"", "a", "\"a", R"("\xzz")", R"("\q")", R"("\400")", R"("\ud800")",
                           R"("a"b")", "'a'", R"("\)"}) {
     EXPECT_EQ(GoUnquote(bad), std::nullopt) << bad;
@@ -61,7 +61,7 @@ TEST(HexEscapedTest, TwoDigitsEach) {
   EXPECT_EQ(HexEscaped(std::string("a\0\xff", 3)), R"(\x61\x00\xff)");
 }
 
-TEST(GoParseIntTest, RangeAndSyntaxErrorsAreNamed) {
+TEST(GoParseIntTest, ReportsRangeAndSyntaxErrors) {
   EXPECT_EQ(GoParseInt("-9223372036854775808", 10).value, INT64_MIN);
   EXPECT_EQ(GoParseInt("7fffffffffffffff", 16).value, INT64_MAX);
   EXPECT_EQ(GoParseInt("+5", 10).value, 5);
@@ -80,7 +80,7 @@ TEST(GoParseDurationTest, UnitsAddUp) {
   EXPECT_EQ(GoParseDuration("7µs").value, 7us);
 }
 
-TEST(GoParseDurationTest, ErrorsAreGos) {
+TEST(GoParseDurationTest, ErrorTextsMatchGo) {
   EXPECT_EQ(GoParseDuration("5").error, R"(time: missing unit in duration "5")");
   EXPECT_EQ(GoParseDuration("5x").error, R"(time: unknown unit "x" in duration "5x")");
   EXPECT_EQ(GoParseDuration("").error, R"(time: invalid duration "")");

@@ -1,5 +1,5 @@
-// Goal: tables look like etcdctl 3.7.1's, or like 3.6's when asked.
-// Method: `member list -w table` as a real 3.7.1 printed it.
+// Tests that tables are drawn in the Unicode style of etcdctl 3.7.1, or on request in the ASCII
+// style of etcdctl 3.6.
 #include "cmd/cli/table.h"
 
 #include <gtest/gtest.h>
@@ -7,7 +7,7 @@
 namespace mainstay::cli {
 namespace {
 
-TEST(RenderTableTest, HeadsCentredCellsRight) {
+TEST(RenderTableTest, CentersHeadersAndRightAlignsCells) {
   EXPECT_EQ(RenderTable({"ID", "Is Learner", "hash_rev"}, {{"8e9e05", "false", "12345678901"}},
                         TableStyle::kUnicode),
             "┌────────┬────────────┬─────────────┐\n"

@@ -1,5 +1,5 @@
-// Goal: lines of `txn` are read as etcdctl reads them; lease comparisons, which make 3.7.1 panic,
-// work (case C60). Method: lines with the outcome that a real etcdctl 3.7.1 showed.
+// Tests that the input lines of `mainstayctl txn` are parsed as by etcdctl 3.7.1. The exception is
+// lease comparisons, which work here but make etcdctl 3.7.1 panic.
 #include "cmd/ctl/txn_language.h"
 
 #include <gtest/gtest.h>
@@ -47,7 +47,7 @@ TEST(ParseComparisonTest, EveryTargetAndOperator) {
   EXPECT_EQ(lease->lease(), 0x3b36a231d6285f04);
 }
 
-TEST(ParseComparisonTest, ErrorsAreMessages) {
+TEST(ParseComparisonTest, InvalidComparisonsReturnErrors) {
   const auto error = [](std::string_view line) {
     return std::string(Message(ParseComparison(line).status()));
   };

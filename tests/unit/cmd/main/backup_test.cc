@@ -1,4 +1,5 @@
-// The parts of backups that need a chosen clock or forged bytes. tests/integration/backup has the rest.
+// Tests the backup logic that needs a fake clock or forged data, such as retention, redaction, the
+// choice of a history and the backup lease. tests/integration/backup tests backups end to end.
 #include <algorithm>
 #include <chrono>
 #include <cstdlib>
@@ -35,7 +36,8 @@ using server::RequestKind;
 using testing::HasSubstr;
 using testing::Not;
 
-// An hourly backup with a piece before it, pruned each time.
+// Simulates a backup schedule. Every hour it adds an archived WAL segment and a full backup, and
+// then deletes the objects that have expired.
 struct HourlyBackups {
   void Run(int hours) {
     for (int i = 0; i < hours; ++i) {
@@ -69,13 +71,13 @@ TEST(BackupRetentionTest, KeepsTheLastOfEachHourDayAndWeek) {
   h.Run(31 * 24);
   ASSERT_EQ(h.backups.size(), 32u);
   size_t at = 0;
-  for (const int day : {11, 18, 25, 26, 27, 28, 29, 30}) {  // the first three are Sundays
+  for (const int day : {11, 18, 25, 26, 27, 28, 29, 30}) {  // January 11, 18 and 25 are Sundays.
     EXPECT_EQ(TimeText(h.backups[at++].time), "2026-01-" + std::to_string(day) + "T23:30:00.000Z");
   }
   EXPECT_EQ(TimeText(h.backups[at].time), "2026-01-31T00:30:00.000Z");
 }
 
-TEST(BackupRetentionTest, TheLogKeepsItsBasesAndOutlivesJumpsOfTheClock) {
+TEST(BackupRetentionTest, KeepsTheBaseBackupsOfTheWalAndSurvivesClockJumps) {
   HourlyBackups h{*ParseRetention("1h", "7d")};
   h.Run(10 * 24);
   EXPECT_GE(h.segments.size(), 7u * 24);
@@ -89,7 +91,7 @@ TEST(BackupRetentionTest, TheLogKeepsItsBasesAndOutlivesJumpsOfTheClock) {
   }
 }
 
-TEST(BackupRetentionTest, AClusterThatStartedEmptyNeverPushesOutTheOldOne) {
+TEST(BackupRetentionTest, NewEmptyClusterNeverExpiresTheLastBackupOfTheOldOne) {
   HourlyBackups h{*ParseRetention("2h", "7h")};
   h.Run(20);
   const Label last = h.backups.back();
@@ -100,7 +102,8 @@ TEST(BackupRetentionTest, AClusterThatStartedEmptyNeverPushesOutTheOldOne) {
 }
 
 TEST(BackupRetentionTest, WritesAfterTheLastBackupOfAReplacedHistoryStay) {
-  // The only backup of series 1 is as empty as the first one of series 2.
+  // The only backup of timeline 1 is empty, just like the first backup of timeline 2. The writes of
+  // timeline 1 exist only in its archived WAL segment.
   HourlyBackups h{*ParseRetention("2h", "7h")};
   const Label backup{1, 5, h.time, 1}, writes{1, 105, h.time, 101, 6};
   h.timeline = 2;
@@ -112,7 +115,7 @@ TEST(BackupRetentionTest, WritesAfterTheLastBackupOfAReplacedHistoryStay) {
   EXPECT_THAT(expired.segments, Not(testing::Contains(writes)));
 }
 
-// ---- redaction
+// ---- Redaction of secrets in archived Raft entries
 
 std::string Field(uint32_t number, std::string_view bytes) {
   std::string out;
@@ -130,7 +133,7 @@ raft::Entry RequestEntry(RequestKind kind, std::string_view request, std::string
   return RawEntry(server::EncodeEntry(header, static_cast<uint32_t>(kind), request).view());
 }
 
-TEST(BackupRedactionTest, SecretsGoAndFingerprintsStay) {
+TEST(BackupRedactionTest, RemovesSecretsAndKeepsFingerprints) {
   const raft::Entry put = RequestEntry(RequestKind::kPut, Field(1, "key"));
   const std::string put_bytes(put.data.view());
   const raft::Entry change = RequestEntry(RequestKind::kAuthUserChangePassword,
@@ -144,8 +147,10 @@ TEST(BackupRedactionTest, SecretsGoAndFingerprintsStay) {
       {RequestEntry(RequestKind::kRange, Field(1, "secret")), ""},
       {RequestEntry(RequestKind::kPut, Field(1, "key") + Field(99, "secret")), Field(1, "key")},
       {RawEntry(put_bytes + Field(30000, "secret")), Field(1, "key")},
-      {RawEntry(put_bytes + Field(100, Field(9, "secret"))), Field(1, "key")},   // in the header
-      {RawEntry(put_bytes + Field(1012, Field(3, "secret"))), Field(1, "key")},  // a second request
+      // The secret is inside the entry's header.
+      {RawEntry(put_bytes + Field(100, Field(9, "secret"))), Field(1, "key")},
+      // The secret is in a second request in the same entry.
+      {RawEntry(put_bytes + Field(1012, Field(3, "secret"))), Field(1, "key")},
       {RawEntry("secret, and not a request"), ""}};
   for (const auto& [original, request] : requests_left) {
     raft::Entry entry = original;
@@ -161,7 +166,7 @@ TEST(BackupRedactionTest, SecretsGoAndFingerprintsStay) {
   EXPECT_EQ(unchanged, put);
 }
 
-TEST(BackupRedactionTest, AnonymousWritesGoOnlyWhileAuthenticationIsKnownToBeEnabled) {
+TEST(BackupRedactionTest, RemovesAnonymousWritesOnlyWhileAuthIsKnownToBeEnabled) {
   const raft::Entry put = RequestEntry(RequestKind::kPut, Field(1, "key"));
   const std::vector<raft::Entry> originals = {
       put,
@@ -169,7 +174,7 @@ TEST(BackupRedactionTest, AnonymousWritesGoOnlyWhileAuthenticationIsKnownToBeEna
       put,
       RequestEntry(RequestKind::kPut, Field(1, "key"), "root"),
       RequestEntry(RequestKind::kLeaseRevoke,
-                   "\x08\x01"),  // as a leader that runs etcd 3.5 writes it
+                   "\x08\x01"),  // An etcd 3.5 leader revokes leases without a user name.
       RequestEntry(RequestKind::kAuthDisable, "", "root"),
       put};
   std::vector<raft::Entry> entries = originals;
@@ -178,7 +183,7 @@ TEST(BackupRedactionTest, AnonymousWritesGoOnlyWhileAuthenticationIsKnownToBeEna
     EXPECT_EQ(entries[i] == originals[i], i > 2) << i;
   }
   EXPECT_THAT(entries[2].data.view(), Not(HasSubstr("key")));
-  // This is the header for a certificate without a common name.
+  // A client certificate without a common name yields an auth revision but no user name.
   raft::Entry nameless =
       RawEntry(server::EncodeEntry({.id = 7, .auth_revision = 3},
                                    static_cast<uint32_t>(RequestKind::kPut), Field(1, "key"))
@@ -187,9 +192,9 @@ TEST(BackupRedactionTest, AnonymousWritesGoOnlyWhileAuthenticationIsKnownToBeEna
   EXPECT_THAT(nameless.data.view(), Not(HasSubstr("key")));
 }
 
-// ---- the choice between histories
+// ---- Choosing which history to restore
 
-// A history of cluster 1 that was alive from hour `id` to hour `id` + 1/2.
+// Returns a history of cluster 1 that began at hour `id` and was last seen 30 minutes later.
 StoredHistory Stored(uint64_t id, const StoredHistory* parent, int64_t first, int64_t highest) {
   const WallTime began = std::chrono::hours(id);
   const History history{id, parent != nullptr ? parent->id : 0,
@@ -203,13 +208,13 @@ StoredHistory Stored(uint64_t id, const StoredHistory* parent, int64_t first, in
           .last_seen = began + 30min};
 }
 
-// Returns the chosen history's ID, or 0 if the choice is refused.
+// Returns the ID of the history that ChooseHistory() selects, or 0 if it returns an error.
 uint64_t Chosen(const Catalog& catalog, const Moment& moment, const HistoryFilter& filter = {}) {
   const StatusOr<HistoryChoice> choice = ChooseHistory(catalog, filter, moment);
   return choice.ok() ? choice->history->id : 0;
 }
 
-TEST(BackupCatalogTest, ALineageIsFollowedToTheHistoryThatHasTheMoment) {
+TEST(BackupCatalogTest, FollowsTheLineageToTheHistoryThatContainsTheRestorePoint) {
   const StoredHistory first = Stored(1, nullptr, 1, 50), second = Stored(2, &first, 1020, 1090);
   const Catalog catalog = {second, Stored(3, &second, 1080, 1200), first};
   EXPECT_EQ(Chosen(catalog, {}), 3u);
@@ -217,7 +222,7 @@ TEST(BackupCatalogTest, ALineageIsFollowedToTheHistoryThatHasTheMoment) {
   EXPECT_EQ(Chosen(catalog, {.time = 2h + 40min}), 2u);
   EXPECT_EQ(Chosen(catalog, {.revision = 50}), 1u);
   EXPECT_EQ(Chosen(catalog, {.revision = 1020}), 2u);
-  EXPECT_EQ(Chosen(catalog, {.revision = 1085}), 0u);  // Two histories have it.
+  EXPECT_EQ(Chosen(catalog, {.revision = 1085}), 0u);  // Two histories contain this revision.
   EXPECT_EQ(Chosen(catalog, {.revision = 1085}, {.history = 2}), 2u);
   EXPECT_EQ(Chosen(catalog, {.backup = first.backups[0]}), 1u);
   EXPECT_EQ(Chosen(catalog, {}, {.history = 9}), 0u);
@@ -237,13 +242,14 @@ TEST(BackupCatalogTest, WithoutAProvenLineageTheOperatorChooses) {
   }
 }
 
-TEST(BackupCatalogTest, ABumpPassesEveryHistoryThatIsNotProvablyUnrelated) {
+TEST(BackupCatalogTest, RevisionBumpExceedsEveryPossiblyRelatedHistory) {
   const StoredHistory own = Stored(1, nullptr, 1, 50);
   Catalog catalog = {own, Stored(2, &own, 1020, 1090), Stored(3, nullptr, 1, 7000)};
   EXPECT_EQ(*HighestRelatedRevision(catalog, catalog[0]), 7000);
   catalog[2].dir.cluster = ClusterId(2);
   EXPECT_EQ(*HighestRelatedRevision(catalog, catalog[0]), 1090);
-  catalog[2].record->history.start = HistoryStart::kRestored;  // from a file of unknown origin
+  // This history was restored from a snapshot file whose source is unknown.
+  catalog[2].record->history.start = HistoryStart::kRestored;
   EXPECT_EQ(*HighestRelatedRevision(catalog, catalog[0]), 7000);
   catalog[2].error = Unavailable("EIO");
   EXPECT_FALSE(HighestRelatedRevision(catalog, catalog[0]).ok());
@@ -253,7 +259,7 @@ TEST(BackupCatalogTest, ABumpPassesEveryHistoryThatIsNotProvablyUnrelated) {
   EXPECT_EQ(BumpAbove(20, 21, 1), 2u);
 }
 
-TEST(BackupSettingsTest, BadValuesAreNamedAndNotQuoted) {
+TEST(BackupSettingsTest, ErrorsNameTheFlagWithoutEchoingItsValue) {
   EXPECT_EQ(CheckSettings({.url = "s3://b/p/?endpoint=https://h:1&region=r&ca-file=/c"}), "");
   for (const char* url : {"/hush", "file://hush", "s3://a:hush@b", "s3://b?secret=hush",
                           "s3:///hush", "s3://b/../hush", "s3://b?endpoint=hush"}) {
@@ -267,7 +273,7 @@ TEST(BackupSettingsTest, BadValuesAreNamedAndNotQuoted) {
   EXPECT_THAT(CheckSettings({.keep_log = "99w"}), HasSubstr("raise --backup-log-every"));
 }
 
-// The example "GET Bucket Lifecycle" of the S3 API reference.
+// The request and its signature are the "GET Bucket Lifecycle" example in the S3 API reference.
 TEST(S3ProtocolTest, SignsAsAmazonDocuments) {
   S3Request request{.path = "/",
                     .query = {{"lifecycle", ""}},
@@ -308,7 +314,8 @@ class BackupArchiveTest : public testing::Test, public Clock {
         Status());
     return label;
   }
-  // Returns whether the member is on duty.
+  // Advances the clock by 2 seconds and lets `member` read and write the backup lease once. Returns
+  // true if the member then holds the lease.
   bool Round(BackupLease& backup_lease, uint64_t member, bool offered = false) {
     now_ += 2s;
     EXPECT_EQ(backup_lease.Read(), Status());
@@ -324,7 +331,7 @@ class BackupArchiveTest : public testing::Test, public Clock {
   Archive archive_{*target_, codec_, {ClusterId(1)}};
 };
 
-TEST_F(BackupArchiveTest, AKeyRefusesWhatIsChangedCutMovedOrNotEncrypted) {
+TEST_F(BackupArchiveTest, KeyedCodecRejectsModifiedTruncatedMovedOrPlaintextObjects) {
   const std::string frame = codec_.Encode("n", 1, "content");
   const std::string document = codec_.Sign("n", R"({"a":1})");
   EXPECT_EQ(*codec_.Decode("n", 1, frame, 7), "content");
@@ -346,7 +353,7 @@ TEST_F(BackupArchiveTest, AKeyRefusesWhatIsChangedCutMovedOrNotEncrypted) {
   }
 }
 
-TEST_F(BackupArchiveTest, ForgedBackupsDoNotPushOutGoodOnes) {
+TEST_F(BackupArchiveTest, ForgedBackupsDoNotExpireValidOnes) {
   AddBackup(1, 1h);
   std::vector<Label> kept = {AddBackup(2, 2h), AddBackup(3, 3h)};
   for (uint64_t index = 4; index < 8; ++index) {
@@ -361,7 +368,7 @@ TEST_F(BackupArchiveTest, ForgedBackupsDoNotPushOutGoodOnes) {
   EXPECT_EQ(*archive_.ListBackups(), kept);
 }
 
-// A target whose first listing lacks the names that contain `hidden`.
+// A backup target whose first listing omits the names that start with `hidden`.
 class ForgetfulTarget : public Target {
  public:
   ForgetfulTarget(Target& real, std::string hidden) : real_(real), hidden_(std::move(hidden)) {}
@@ -419,7 +426,7 @@ TEST_F(BackupArchiveTest, AnOlderVersionsHistoryDoesNotEndAtItsLastBackup) {
   EXPECT_THAT(Rebuild(archive_, {.confirmed = true}, dir_ + "/b")->doubt, HasSubstr("lease"));
 }
 
-TEST_F(BackupArchiveTest, TheEndIsInDoubtIfTheLeaseOrLaterSegmentsGoBeyondIt) {
+TEST_F(BackupArchiveTest, RestoreWarnsIfTheLeaseOrLaterSegmentsShowNewerWrites) {
   AddBackup(1, 1h);
   int files = 0;
   const auto doubt = [&](uint64_t index, int64_t revision, std::chrono::milliseconds log_every) {
@@ -439,7 +446,8 @@ TEST_F(BackupArchiveTest, TheEndIsInDoubtIfTheLeaseOrLaterSegmentsGoBeyondIt) {
   EXPECT_THAT(doubt(1, 1, 5s), HasSubstr("later WAL segments"));
 }
 
-// A member whose WAL is a list of puts. Members with different seeds have different requests.
+// A fake member whose WAL contains only puts. Append() derives the request IDs from `seed`, so
+// different seeds produce different WALs.
 class FakeMember : public MemberSource {
  public:
   void Append(uint64_t seed, int count, size_t value_bytes = 1) {
@@ -480,14 +488,16 @@ class FakeMember : public MemberSource {
 class BackupMemberTest : public BackupArchiveTest {
  protected:
   LogHead Head() { return *FindLogHead(member_, member_.Pin(), {}, *this, {}); }
-  // Archives two entries of `member_` in the directory without a history ID.
+  // Archives two entries of `member_`. They go to the directory for clusters that have no history
+  // ID.
   void SetUp() override {
     member_.Append(1, 2);
     ASSERT_TRUE(archiver_.Resume(Head(), {}, false)->ready);
     member_.Append(1, 2);
     ASSERT_TRUE(*archiver_.ArchiveNextSegment(Head(), {}, 1 << 20));
   }
-  // Returns the directory that the member finds, and sets `waited_` if it does not do so at once.
+  // Returns the backup directory that Placement chooses for `member`. Sets `waited_` to true if
+  // Placement did not decide on the first attempt.
   HistoryDir Placed(MemberSource& member) {
     Placement placement(*target_, codec_, member, ClusterId(1), *this, 1s);
     std::optional<Destination> destination = *placement.Find(absl::OkStatus);
@@ -501,7 +511,7 @@ class BackupMemberTest : public BackupArchiveTest {
   bool waited_ = false;
 };
 
-TEST_F(BackupMemberTest, OnlyAnInheritedHistoryWithAProofContinuesAnOlderVersionsDirectory) {
+TEST_F(BackupMemberTest, ReusingAnOlderVersionsDirectoryNeedsAnInheritedHistoryAndMatchingWal) {
   member_.Append(1, 3);
   for (const uint64_t id : {0u, 7u}) {
     member_.own_history.id = id;
@@ -514,7 +524,9 @@ TEST_F(BackupMemberTest, OnlyAnInheritedHistoryWithAProofContinuesAnOlderVersion
   member_.own_history.start = HistoryStart::kInherited;
   member_.first_index = 6;
   EXPECT_EQ(Placed(member_), own);
-  EXPECT_TRUE(waited_);  // Another member might have had the proof.
+  // The member waited because another member might still have the WAL entries that prove that the
+  // directory belongs to this history.
+  EXPECT_TRUE(waited_);
 }
 
 TEST_F(BackupMemberTest, AClusterWithoutAHistoryIdDoesNotTakeOverAnotherOnesDirectory) {
@@ -572,7 +584,7 @@ TEST_F(BackupArchiveTest, TheLeaseGoesToTheLeaderRatherThanToAMemberThatWouldLea
   }
 }
 
-TEST_F(BackupArchiveTest, ATimeThatAClockPassedTwiceIsRefused) {
+TEST_F(BackupArchiveTest, RestoreRejectsATimeThatIsAmbiguousAfterAClockJump) {
   const auto error = [this](WallTime time, const char* file) {
     return std::string(Message(Rebuild(archive_, {.time = time}, dir_ + file).status()));
   };
@@ -585,7 +597,7 @@ TEST_F(BackupArchiveTest, ATimeThatAClockPassedTwiceIsRefused) {
   EXPECT_THAT(error(3h, "/b"), HasSubstr("a clock went back, so"));
 }
 
-TEST_F(BackupArchiveTest, ATimeLongBeforeARequestWithoutTimeWasSavedIsRefused) {
+TEST_F(BackupArchiveTest, RestoreRejectsATimeLongBeforeAnUntimedRequestWasArchived) {
   AddBackup(1, 1h);
   const raft::Entry request{.term = Term(1), .index = Index(2), .data = Buffer::Static("x")};
   ASSERT_EQ(archive_.WriteSegment({.label = {1, 2, 3h, 2, 2}, .before = {1}, .entries = {request}}),
@@ -594,9 +606,9 @@ TEST_F(BackupArchiveTest, ATimeLongBeforeARequestWithoutTimeWasSavedIsRefused) {
   EXPECT_TRUE(absl::IsFailedPrecondition(Rebuild(archive_, {.time = 2h}, dir_ + "/b").status()));
 }
 
-TEST_F(BackupArchiveTest, DutyMovesOnlyWhenItIsOfferedOrLapses) {
+TEST_F(BackupArchiveTest, LeaseMovesOnlyWhenItIsOfferedOrExpires) {
   BackupLease a(archive_, *this, 4s), b(archive_, *this, 4s);
-  EXPECT_FALSE(Round(a, 1));  // a claim is not yet the duty
+  EXPECT_FALSE(Round(a, 1));  // The first round only claims the lease.
   for (int i = 0; i < 10; ++i) {
     EXPECT_TRUE(Round(a, 1));
     EXPECT_FALSE(Round(b, 2));

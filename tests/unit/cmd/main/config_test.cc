@@ -1,5 +1,5 @@
-// Goal: flags, environment and file are read as etcd 3.7.1 reads them; every quoted text was seen
-// on a real etcd.
+// Tests that flags, environment variables and the configuration file are parsed as by etcd 3.7.1.
+// Error texts that also exist in etcd were copied from a real etcd.
 #include "cmd/main/config.h"
 
 #include <gmock/gmock.h>
@@ -42,7 +42,7 @@ TEST(FlagTest, BothDashesAndBothValueForms) {
   EXPECT_EQ(out.config.initial_cluster, "a=http://localhost:2380");
 }
 
-TEST(FlagTest, PortsOpenToAllAreNotAdvertisedAsLocalhost) {
+TEST(FlagTest, WildcardListenAddressAdvertisesTheDefaultHost) {
   const ParseOutcome out = Parse({"--name=a", "--listen-peer-urls=http://0.0.0.0:3380"});
   ASSERT_FALSE(out.exit_code) << out.to_stderr;
   const std::string& url = out.config.initial_advertise_peer_urls.at(0);
@@ -55,14 +55,14 @@ TEST(FlagTest, PortsOpenToAllAreNotAdvertisedAsLocalhost) {
   EXPECT_EQ(out.config.advertise_client_urls.at(0), "http://localhost:2379");
 }
 
-TEST(FlagTest, BoolTakesNoWord) {
+TEST(FlagTest, BooleanFlagTakesNoSeparateValue) {
   const ParseOutcome out = Parse({"--pre-vote", "false"});
   EXPECT_EQ(out.exit_code, 1);
   EXPECT_EQ(FailureOf(out),
             "\"false\" is not a valid flag; a boolean flag takes its value as --name=value");
 }
 
-TEST(FlagTest, BadOnesEndWithOneLineAndTwo) {
+TEST(FlagTest, InvalidFlagPrintsOneLineAndExitsWithCode2) {
   const std::vector<std::pair<std::string, std::string>> cases = {
       {"--foo", "flag provided but not defined: -foo"},
       {"--max-txn-ops=x", "invalid value \"x\" for flag -max-txn-ops: parse error"},
@@ -105,7 +105,7 @@ TEST(FlagTest, EveryParseErrorNamesTheExpectedForm) {
   EXPECT_THAT(FailureOf(Parse({}, {"ETCD_ELECTION_TIMEOUT=1s"})), HasSubstr("milliseconds"));
 }
 
-TEST(FlagTest, OrdinaryFlagsBringNoWarning) {
+TEST(FlagTest, OrdinaryFlagsCauseNoWarning) {
   EXPECT_THAT(Parse({"--name=a", "--data-dir=d"}).notes, testing::IsEmpty());
   const ParseOutcome skip =
       Parse({"--name=a", "--data-dir=d", "--v2-deprecation=write-only-skip-check"});
@@ -113,7 +113,7 @@ TEST(FlagTest, OrdinaryFlagsBringNoWarning) {
   EXPECT_TRUE(skip.config.skips_v2_check());
 }
 
-TEST(FlagTest, BrokenRulesEndWithOne) {
+TEST(FlagTest, FailedValidationExitsWithCode1) {
   const std::vector<std::pair<std::vector<std::string>, std::string>> cases = {
       {{"--heartbeat-interval=0"}, "--heartbeat-interval must be >0 (set to 0ms)"},
       {{"--heartbeat-interval=300"},
@@ -146,12 +146,12 @@ TEST(FlagTest, BrokenRulesEndWithOne) {
   for (const auto& [args, text] : cases) {
     const ParseOutcome out = Parse(args);
     EXPECT_EQ(out.exit_code, 1) << args[0];
-    // etcd's text may be followed by the next step.
+    // Mainstay may append advice to etcd's error text after "; ", so compare only the first part.
     EXPECT_EQ(FailureOf(out).substr(0, FailureOf(out).find("; ")), text) << args[0];
   }
 }
 
-TEST(FlagTest, KubeadmCommandLineIsTaken) {
+TEST(FlagTest, AcceptsTheKubeadmCommandLine) {
   const ParseOutcome out = Parse(
       {"--advertise-client-urls=https://10.0.0.1:2379", "--cert-file=/pki/server.crt",
        "--client-cert-auth=true", "--data-dir=/var/lib/etcd",
@@ -195,7 +195,7 @@ TEST(EnvironmentTest, EveryFlagHasAVariable) {
   EXPECT_TRUE(warned);
 }
 
-TEST(EnvironmentTest, FlagAndVariableTogetherAreRefused) {
+TEST(EnvironmentTest, FlagAndVariableTogetherAreRejected) {
   const ParseOutcome out = Parse({"--name=a"}, {"ETCD_NAME=a"});
   EXPECT_EQ(out.exit_code, 1);
   EXPECT_THAT(
@@ -266,7 +266,7 @@ bool WarnsOf(const ParseOutcome& out, std::string_view name) {
   });
 }
 
-TEST(FlagTest, M52TakesWhatEtcdTakes) {
+TEST(FlagTest, AcceptsUnusualValuesThatEtcdAccepts) {
   for (const char* flag :
        {"--cert-file=a", "--key-file=a", "--peer-client-cert-file=a",
         "--log-format=", "--auto-compaction-retention=", "--auto-compaction-retention=08",
@@ -305,7 +305,7 @@ peer-transport-security:
   EXPECT_EQ(Load("&loop {<<: *loop}").exit_code, 1);
 }
 
-TEST_F(ConfigFileTest, M58ASettingWithoutEffectSaysSo) {
+TEST_F(ConfigFileTest, SettingWithoutEffectCausesAWarning) {
   EXPECT_THAT(Parse({"--help"}).to_stdout, HasSubstr("--backend-batch-limit '0'\n    No effect"));
   EXPECT_FALSE(WarnsOf(Parse({}), "socket-reuse-address"));
   EXPECT_TRUE(WarnsOf(Parse({"--socket-reuse-address"}), "socket-reuse-address"));
@@ -313,10 +313,11 @@ TEST_F(ConfigFileTest, M58ASettingWithoutEffectSaysSo) {
       WarnsOf(Parse({}, {"ETCD_EXPERIMENTAL_DOWNGRADE_CHECK_TIME=1s"}), "downgrade-check-time"));
   EXPECT_TRUE(WarnsOf(Parse({"--feature-gates=SetMemberLocalAddr=true"}), "SetMemberLocalAddr"));
   EXPECT_TRUE(WarnsOf(Load("max-snapshots: 1"), "max-snapshots"));
-  EXPECT_TRUE(WarnsOf(Load("client-cert-auth: true"), "client-cert-auth"));  // belongs in a map
+  // This key is only valid inside a transport security section.
+  EXPECT_TRUE(WarnsOf(Load("client-cert-auth: true"), "client-cert-auth"));
 }
 
-TEST_F(ConfigFileTest, DurationTextIsRefused) {
+TEST_F(ConfigFileTest, DurationWithAUnitIsRejected) {
   EXPECT_THAT(FailureOf(Load("watch-progress-notify-interval: 5s\n")),
               HasSubstr("expected a number of nanoseconds"));
 }
@@ -339,7 +340,7 @@ experimental-snapshot-catch-up-entries: 7
   EXPECT_FALSE(Parse({}, {"ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK="}).exit_code);
 }
 
-TEST_F(ConfigFileTest, MalformedTlsMapIsNamed) {
+TEST_F(ConfigFileTest, ErrorNamesAMalformedTlsSection) {
   EXPECT_EQ(FailureOf(Load("peer-transport-security: 5\n")), "invalid peer-transport-security");
 }
 
@@ -365,7 +366,7 @@ TEST(GoValuesTest, IntegersWithBases) {
   }
 }
 
-TEST(UrlTest, RulesOfEtcd) {
+TEST(UrlTest, FollowsEtcdsRules) {
   std::vector<std::string> urls;
   EXPECT_EQ(ParseUrls("http://b:2, http://a:1,http://b:2", &urls), "");
   EXPECT_THAT(urls, ElementsAre("http://a:1", "http://b:2"));

@@ -1,6 +1,6 @@
-// Goal: a new member learns who it is as an etcd member does, and is refused in etcd's words. The
-// texts are those of etcd 3.7.1.
-// Method: other members, DNS and a discovery cluster that the test plays.
+// Tests how a member with an empty data directory finds its cluster: from flags, from other
+// members, from DNS or from a discovery service. The test fakes all of these. The error texts are
+// those of etcd 3.7.1.
 #include "cmd/main/first_boot.h"
 
 #include <gmock/gmock.h>
@@ -33,17 +33,17 @@ class FirstBootTest : public ::testing::Test {
     config_.name = "b";
     config_.initial_advertise_peer_urls = {"http://10.0.0.2:2380"};
     config_.initial_cluster = "a=http://10.0.0.1:2380,b=http://10.0.0.2:2380";
-    Answer("http://10.0.0.1:2380/version",
+    SetResponse("http://10.0.0.1:2380/version",
            R"({"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"})");
-    Answer("http://10.0.0.1:2380/downgrade/enabled", "false");
+    SetResponse("http://10.0.0.1:2380/downgrade/enabled", "false");
   }
-  void Answer(const std::string& url, std::string body) { answers_[url] = std::move(body); }
+  void SetResponse(const std::string& url, std::string body) { responses_[url] = std::move(body); }
   Status Boot() {
     options_ = {};
     const UrlCaller ask = [this](const std::string& url, const transport::Call& call,
                            std::chrono::nanoseconds) -> StatusOr<transport::UrlResponse> {
-      const auto at = answers_.find(url + call.path);
-      if (at == answers_.end()) {
+      const auto at = responses_.find(url + call.path);
+      if (at == responses_.end()) {
         return Unavailable("dial tcp: connect: connection refused");
       }
       return transport::UrlResponse{{200, "application/json", at->second}, cluster_};
@@ -58,9 +58,9 @@ class FirstBootTest : public ::testing::Test {
                          }},
                         &options_);
   }
-  std::string Refusal() { return std::string(Message(Boot())); }
+  std::string BootError() { return std::string(Message(Boot())); }
 
-  // The JSON gateway of a discovery cluster that holds registry_.
+  // Acts as the JSON gateway of a discovery cluster whose keys are in `registry_`.
   StatusOr<transport::UrlResponse> Registry(const std::string& url, const transport::Call& call) {
     EXPECT_EQ(url, "http://10.9.9.9:2379");
     EXPECT_EQ(call.method, "POST");
@@ -106,7 +106,7 @@ class FirstBootTest : public ::testing::Test {
 
   Config config_;
   testing::FakeNames names_;
-  std::map<std::string, std::string> answers_;
+  std::map<std::string, std::string> responses_;
   ClusterId cluster_{0xC1};
   server::Options options_;
   std::vector<mvccpb::KeyValue> registry_;
@@ -115,77 +115,77 @@ class FirstBootTest : public ::testing::Test {
   std::function<void()> on_pause_ = [] {};
 };
 
-TEST_F(FirstBootTest, NewClusterIsTheFlags) {
-  ASSERT_EQ(Refusal(), "");
+TEST_F(FirstBootTest, NewClusterComesFromTheFlags) {
+  ASSERT_EQ(BootError(), "");
   ASSERT_EQ(options_.initial_cluster.size(), 2u);
   EXPECT_EQ(options_.initial_cluster[1].name, "b");
   EXPECT_EQ(options_.initial_cluster_token, "etcd-cluster");
   EXPECT_FALSE(options_.join);
 }
 
-TEST_F(FirstBootTest, BadUrlsAreNamed) {
+TEST_F(FirstBootTest, RejectsInvalidUrls) {
   config_.initial_cluster = "b=http://10.0.0.2:2380,c";
-  EXPECT_EQ(Refusal(),
+  EXPECT_EQ(BootError(),
             "error setting up initial cluster: URL scheme must be http, https, unix, or unixs: ");
 }
 
-TEST_F(FirstBootTest, MemberThatServedBeforeDoesNotBeginAgain) {
-  // The id of URL http://10.0.0.2:2380 under token etcd-cluster, as decimal in JSON.
+TEST_F(FirstBootTest, BootstrappedMemberCannotBootstrapAgain) {
+  // This is the member ID that etcd derives from member b's peer URL and the default cluster token.
   const uint64_t id = membership::ComputeMemberId({"http://10.0.0.2:2380"}, "etcd-cluster").value();
-  Answer(
+  SetResponse(
       "http://10.0.0.1:2380/members",
       "[{\"id\":" + std::to_string(id) +
           R"(,"peerURLs":["http://10.0.0.2:2380"],"name":"b","clientURLs":["http://10.0.0.2:2379"]}])");
-  EXPECT_EQ(Refusal(), "member " + HexId(id).substr(HexId(id).find_first_not_of('0')) +
+  EXPECT_EQ(BootError(), "member " + HexId(id).substr(HexId(id).find_first_not_of('0')) +
                            " has already been bootstrapped");
 }
 
 TEST_F(FirstBootTest, AnAddedMemberDoesNotCreateAClusterOfItsOwn) {
-  Answer("http://10.0.0.1:2380/members", kMembers);
-  EXPECT_THAT(Refusal(), HasSubstr("start it with --initial-cluster-state existing"));
+  SetResponse("http://10.0.0.1:2380/members", kMembers);
+  EXPECT_THAT(BootError(), HasSubstr("start it with --initial-cluster-state existing"));
 }
 
-TEST_F(FirstBootTest, JoinerTakesItsIdsFromTheCluster) {
+TEST_F(FirstBootTest, JoiningMemberTakesItsIdsFromTheCluster) {
   config_.initial_cluster_state = "existing";
-  Answer("http://10.0.0.1:2380/members", kMembers);
-  ASSERT_EQ(Refusal(), "");
+  SetResponse("http://10.0.0.1:2380/members", kMembers);
+  ASSERT_EQ(BootError(), "");
   ASSERT_TRUE(options_.join);
   EXPECT_EQ(options_.join->id, ClusterId(0xC1));
   EXPECT_EQ(options_.join->self, MemberId(2));
   EXPECT_EQ(options_.join->members.size(), 2u);
 }
 
-TEST_F(FirstBootTest, JoinerIsRefusedWhereEtcdRefuses) {
+TEST_F(FirstBootTest, JoinFailsInTheSameCasesAsInEtcd) {
   config_.initial_cluster_state = "existing";
-  EXPECT_EQ(Refusal(),
+  EXPECT_EQ(BootError(),
             "cannot fetch cluster info from peer urls: could not retrieve cluster information from "
             "the given URLs");
-  Answer("http://10.0.0.1:2380/members", kMembers);
+  SetResponse("http://10.0.0.1:2380/members", kMembers);
   config_.initial_cluster += ",c=http://10.0.0.3:2380";
-  EXPECT_THAT(Refusal(), HasSubstr("RemovedMemberIDs:[]}: member count is unequal"));
+  EXPECT_THAT(BootError(), HasSubstr("RemovedMemberIDs:[]}: member count is unequal"));
   config_.initial_cluster = "a=http://10.0.0.1:2380,b=http://10.0.0.9:2380";
   EXPECT_THAT(
-      Refusal(),
+      BootError(),
       HasSubstr("PeerURLs: no match found for existing member (2, [http://10.0.0.2:2380])"));
   config_.initial_cluster = "a=http://10.0.0.1:2380,b=http://10.0.0.2:2380";
   for (const char* version : {"3.8.0", "2.3.0", "not_decided"}) {
-    Answer("http://10.0.0.1:2380/version",
+    SetResponse("http://10.0.0.1:2380/version",
            std::string(R"({"etcdserver":"3.8.0","etcdcluster":")") + version + "\"}");
-    EXPECT_EQ(Refusal(), "incompatible with current running cluster") << version;
+    EXPECT_EQ(BootError(), "incompatible with current running cluster") << version;
   }
-  // On its way down from 3.8, this version is what the cluster is going to.
-  Answer("http://10.0.0.1:2380/version", R"({"etcdcluster":"3.8.0"})");
-  Answer("http://10.0.0.1:2380/downgrade/enabled", "true");
-  EXPECT_EQ(Refusal(), "");
+  // While the cluster is being downgraded from 3.8 to 3.7, a 3.7 member may join.
+  SetResponse("http://10.0.0.1:2380/version", R"({"etcdcluster":"3.8.0"})");
+  SetResponse("http://10.0.0.1:2380/downgrade/enabled", "true");
+  EXPECT_EQ(BootError(), "");
 }
 
-TEST_F(FirstBootTest, DnsNamesTheMembers) {
+TEST_F(FirstBootTest, FindsMembersInSrvRecords) {
   config_.discovery_srv = "example.com";
   names_.hosts = {{"one.example.com:2380", "10.0.0.1:2380"},
                   {"two.example.com:2380", "10.0.0.2:2380"}};
   names_.services["_etcd-server._tcp.example.com"] = {{"one.example.com", 2380},
                                                       {"two.example.com", 2380}};
-  ASSERT_EQ(Refusal(), "");
+  ASSERT_EQ(BootError(), "");
   ASSERT_EQ(options_.initial_cluster.size(), 2u);
   EXPECT_EQ(options_.initial_cluster[0].name, "0");
   EXPECT_EQ(options_.initial_cluster[1].name, "b");
@@ -193,17 +193,17 @@ TEST_F(FirstBootTest, DnsNamesTheMembers) {
             std::vector<std::string>{"http://two.example.com:2380"});
 
   config_.discovery_srv_name = "blue";
-  EXPECT_EQ(Refusal(),
+  EXPECT_EQ(BootError(),
             "error setting up initial cluster: error querying DNS SRV records for "
             "_etcd-server-ssl-blue lookup _etcd-server-ssl-blue._tcp.example.com: no such host\n"
             "error querying DNS SRV records for _etcd-server-blue lookup "
             "_etcd-server-blue._tcp.example.com: no such host");
   names_.services["_etcd-server-blue._tcp.example.com"] = {{"one.example.com", 2380}};
-  EXPECT_EQ(Refusal(),
+  EXPECT_EQ(BootError(),
             "error setting up initial cluster: cannot find local etcd member \"b\" in SRV records");
 }
 
-TEST_F(FirstBootTest, DiscoveryWaitsForAllAndTakesTheFirst) {
+TEST_F(FirstBootTest, DiscoveryWaitsForTheClusterSizeAndUsesTheFirstMembers) {
   UseDiscovery("2");
   registry_down_ = 2;
   on_pause_ = [this] {
@@ -212,31 +212,31 @@ TEST_F(FirstBootTest, DiscoveryWaitsForAllAndTakesTheFirst) {
       Register("/_etcd/registry/tok/members/01", "late=http://10.0.0.7:2380");
     }
   };
-  ASSERT_EQ(Refusal(), "");
+  ASSERT_EQ(BootError(), "");
   ASSERT_EQ(options_.initial_cluster.size(), 2u);
   EXPECT_EQ(options_.initial_cluster[0].name, "a");
   EXPECT_EQ(options_.initial_cluster[1].name, "b");
-  EXPECT_EQ(options_.initial_cluster_token, "tok") << "the ids are made with it";
+  EXPECT_EQ(options_.initial_cluster_token, "tok") << "member IDs are derived from the token";
   ASSERT_GE(pauses_.size(), 3u);
   EXPECT_EQ(pauses_[0], seconds(2));
   EXPECT_EQ(pauses_[1], seconds(4));
 }
 
-TEST_F(FirstBootTest, DiscoveryRefusesWhatCannotWork) {
-  const auto refused = [](const std::string& why) {
+TEST_F(FirstBootTest, DiscoveryRejectsInvalidSetups) {
+  const auto join_error = [](const std::string& why) {
     return "failed to join discovery cluster (discovery: " + why + ")";
   };
   UseDiscovery("");
-  EXPECT_EQ(Refusal(), refused("size key not found"));
+  EXPECT_EQ(BootError(), join_error("size key not found"));
   EXPECT_TRUE(DiscoveryFailed(Boot()));
   UseDiscovery("many");
-  EXPECT_EQ(Refusal(), refused("size key is bad"));
+  EXPECT_EQ(BootError(), join_error("size key is bad"));
   registry_.clear();
   UseDiscovery("1");
   Register("/_etcd/registry/tok/members/a1", "a=http://10.0.0.1:2380");
-  EXPECT_EQ(Refusal(), refused("cluster is full"));
+  EXPECT_EQ(BootError(), join_error("cluster is full"));
   config_.initial_cluster_state = "existing";
-  EXPECT_EQ(Refusal(), "discovery URL should not be set when joining existing initial cluster");
+  EXPECT_EQ(BootError(), "discovery URL should not be set when joining existing initial cluster");
 }
 
 }  // namespace

@@ -1,4 +1,4 @@
-// Goal: what was logged before a flush is where it belongs after it, also if the process ends then.
+// Tests the outputs of the server log: flushing, file rotation, and an output that blocks.
 #include "cmd/main/log_output.h"
 
 #include <fcntl.h>
@@ -20,13 +20,14 @@
 namespace mainstay::main {
 namespace {
 
-TEST(LogOutputTest, AFlushLeavesNothingBehind) {
+TEST(LogOutputTest, FlushWritesAllPendingLines) {
   const std::string path = ::testing::TempDir() + "log_output_test." + std::to_string(getpid());
   Config config;
   config.log_outputs = {path};
   const StatusOr<std::unique_ptr<LogSink>> sink = OpenLogOutputs(config);
   ASSERT_TRUE(sink.ok());
-  // On an idle machine the log's thread is always quick enough.
+  // Keep all cores busy. On an idle machine the logging thread is so fast that the test would pass
+  // even if Flush() did not wait for it.
   std::atomic<bool> done{false};
   std::vector<std::thread> busy;
   for (unsigned i = 0; i < std::thread::hardware_concurrency(); ++i) {
@@ -52,7 +53,7 @@ TEST(LogOutputTest, AFlushLeavesNothingBehind) {
   std::remove(path.c_str());
 }
 
-TEST(LogOutputTest, M53RotationHonoursEveryKey) {
+TEST(LogOutputTest, RotationHonorsEverySetting) {
   struct FixedClock : Clock {
     MonoTime Now() const override { return {}; }
     WallTime WallNow() const override { return std::chrono::days(19); }
@@ -81,20 +82,20 @@ TEST(LogOutputTest, M53RotationHonoursEveryKey) {
             (Files{"m1.log", other, "m1-1970-01-20T00-00-00.000.log"}));
   ::setenv("TZ", "EAST-3", 1);
   ::tzset();
-  const std::string packed = "m1-1970-01-20T03-00-00.001.log.gz";
+  const std::string compressed = "m1-1970-01-20T03-00-00.001.log.gz";
   EXPECT_EQ(write(R"({"maxsize": 1, "maxbackups": 1, "localtime": true, "compress": true})", 2),
-            (Files{"m1.log", other, packed}));
+            (Files{"m1.log", other, compressed}));
   ::unsetenv("TZ");
   std::string text(1 << 20, '\0');
-  const gzFile in = gzopen((dir + packed).c_str(), "rb");
+  const gzFile in = gzopen((dir + compressed).c_str(), "rb");
   EXPECT_EQ(gzread(in, text.data(), 1 << 20), 600'001);
   gzclose(in);
   EXPECT_FALSE(ParseRotation(R"({"maxage": "old"})").ok());
   std::filesystem::remove_all(dir);
 }
 
-// Such as a full pipe whose reader hangs.
-TEST(LogOutputTest, AFlushEndsThoughNobodyTakesTheLines) {
+// The log output is a pipe that fills up because its reader does not read.
+TEST(LogOutputTest, FlushReturnsEvenIfTheOutputBlocks) {
   const std::string path = ::testing::TempDir() + "log_output_pipe." + std::to_string(getpid());
   ASSERT_EQ(::mkfifo(path.c_str(), 0600), 0);
   const int reader = ::open(path.c_str(), O_RDONLY | O_NONBLOCK);

@@ -1,5 +1,5 @@
-// Goal: answers print as etcdctl 3.7.1 prints them; --hex JSON is valid JSON (case C58).
-// Method: responses built by hand, texts as a real etcdctl printed them.
+// Tests that responses are printed as by etcdctl 3.7.1, and that JSON output stays valid JSON with
+// --hex. The expected texts come from a real etcdctl.
 #include "cmd/session/printer.h"
 
 #include <gtest/gtest.h>
@@ -54,7 +54,7 @@ TEST(PrinterTest, NoTableForKeys) {
   EXPECT_EQ(printed.out, "");
 }
 
-TEST(PrinterTest, TxnJsonHasGosWrapper) {
+TEST(PrinterTest, TxnJsonHasTheGoOneofWrapper) {
   pb::TxnResponse response;
   response.set_succeeded(true);
   response.add_responses()->mutable_response_put()->mutable_header()->set_revision(8);
@@ -89,9 +89,9 @@ TEST(PrinterTest, LeaseJsonIsFlat) {
             response.header().SerializeAsString());
 }
 
-TEST(PrinterTest, WatchAnswers) {
-  client::WatchResult answer;
-  answer.header.set_revision(5);
+TEST(PrinterTest, PrintsWatchResponses) {
+  client::WatchResult result;
+  result.header.set_revision(5);
   mvccpb::Event put;
   put.mutable_kv()->set_key("k");
   put.mutable_kv()->set_value("v");
@@ -99,10 +99,10 @@ TEST(PrinterTest, WatchAnswers) {
   removal.set_type(mvccpb::Event::DELETE);
   removal.mutable_kv()->set_key("k");
   *removal.mutable_prev_kv() = put.kv();
-  answer.events = {put, removal};
-  EXPECT_EQ(Printer(Format::kSimple, false).Watch(answer).out, "PUT\nk\nv\nDELETE\nk\nv\nk\n\n");
+  result.events = {put, removal};
+  EXPECT_EQ(Printer(Format::kSimple, false).Watch(result).out, "PUT\nk\nv\nDELETE\nk\nv\nk\n\n");
   EXPECT_EQ(
-      Printer(Format::kJson, false).Watch(answer).out,
+      Printer(Format::kJson, false).Watch(result).out,
       "{\"Header\":{\"revision\":5},\"Events\":[{\"kv\":{\"key\":\"aw==\",\"value\":\"dg==\"}},"
       "{\"type\":1,\"kv\":{\"key\":\"aw==\"},\"prev_kv\":{\"key\":\"aw==\",\"value\":\"dg==\"}}],"
       "\"CompactRevision\":0,\"Canceled\":false,\"Created\":false,\"CancelReason\":\"\"}\n");
@@ -132,7 +132,7 @@ TEST(PrinterTest, RolesNamePrefixes) {
       "a/)\n");
 }
 
-TEST(ErrorTextTest, KnownTextsStandAlone) {
+TEST(ErrorTextTest, EtcdErrorsArePrintedWithoutTheRpcPrefix) {
   EXPECT_EQ(ErrorText(absl::NotFoundError("etcdserver: requested lease not found")),
             "etcdserver: requested lease not found");
   EXPECT_EQ(ErrorText(absl::UnknownError("boom")), "rpc error: code = Unknown desc = boom");

@@ -1,4 +1,5 @@
-// The steps of `mainstayctl migrate` as a member applies them, hostile ones included.
+// Tests how a member applies the steps that `mainstayctl migrate` sends, including malformed and
+// unauthorized steps.
 #include <chrono>
 #include <string>
 #include <vector>
@@ -18,27 +19,28 @@ class MigrationStepTest : public MemberTest {
     EXPECT_TRUE(google::protobuf::TextFormat::ParseFromString(text, &step)) << text;
     return Do(RequestKind::kMigrate, step.SerializeAsString());
   }
-  std::string Refusal(const std::string& text) {
+  std::string RejectionOf(const std::string& text) {
     return std::string(std::get<MigrateResult>(Send(text).body).refusal);
   }
-  // Leaves session 1 at revision 9, with one key on lease 7.
+  // Starts the member and a migration with session 1. Afterward the store is at revision 9 and has
+  // one key, which is attached to lease 7.
   void Fill() {
     Start();
-    ASSERT_EQ(Refusal("action: AWAIT"), "");
-    ASSERT_EQ(Refusal("action: BEGIN"), "");
-    ASSERT_EQ(Refusal("action: CHANGES session: 1 whole: true compact_revision: 9 "
+    ASSERT_EQ(RejectionOf("action: AWAIT"), "");
+    ASSERT_EQ(RejectionOf("action: BEGIN"), "");
+    ASSERT_EQ(RejectionOf("action: CHANGES session: 1 whole: true compact_revision: 9 "
                       "changes { revision: 4 } changes { revision: 5 sub: 3 kv { key: 'a' "
                       "value: 'v' create_revision: 2 mod_revision: 5 version: 3 lease: 7 } }"),
               "");
-    ASSERT_EQ(Refusal("action: LEASES session: 1 leases { ID: 7 TTL: 10 }"), "");
+    ASSERT_EQ(RejectionOf("action: LEASES session: 1 leases { ID: 7 TTL: 10 }"), "");
   }
 };
 
-TEST_F(MigrationStepTest, AClusterInUseTakesNoStep) {
+TEST_F(MigrationStepTest, ClusterWithDataRejectsEveryStep) {
   Start();
   Put("a", "v");
   for (int action = 0; action <= migrationpb::StepRequest::Action_ARRAYSIZE; ++action) {
-    EXPECT_NE(Refusal("compact_revision: 9 action: " + std::to_string(action)), "");
+    EXPECT_NE(RejectionOf("compact_revision: 9 action: " + std::to_string(action)), "");
   }
   EXPECT_EQ(Put("b", "v").revision, 3);
 }
@@ -52,36 +54,36 @@ TEST_F(MigrationStepTest, OnlyStepsChangeTheClusterUntilItOpens) {
     CrashAndRestart();
   }
   Pass(std::chrono::seconds(30));
-  ASSERT_EQ(Refusal("action: SEAL session: 1 revision: 9"), "");
-  ASSERT_EQ(Refusal("action: OPEN session: 1"), "");
+  ASSERT_EQ(RejectionOf("action: SEAL session: 1 revision: 9"), "");
+  ASSERT_EQ(RejectionOf("action: OPEN session: 1"), "");
   Pass(std::chrono::seconds(9));
   EXPECT_EQ(Get("a"), "v");
   Pass(std::chrono::seconds(2));
-  EXPECT_EQ(Revision(), 10) << "the lease has ended and taken its key along";
-  EXPECT_NE(Refusal("action: UNSEAL session: 1"), "");
-  EXPECT_NE(Refusal("action: AWAIT"), "");
+  EXPECT_EQ(Revision(), 10) << "the lease has expired and its key was deleted";
+  EXPECT_NE(RejectionOf("action: UNSEAL session: 1"), "");
+  EXPECT_NE(RejectionOf("action: AWAIT"), "");
 }
 
 TEST_F(MigrationStepTest, ALateStepCannotOpenTheCluster) {
   Fill();
-  ASSERT_EQ(Refusal("action: SEAL session: 1 revision: 9"), "");
-  EXPECT_EQ(Refusal("action: BEGIN session: 1"), "the copy is sealed");
-  ASSERT_EQ(Refusal("action: UNSEAL session: 1"), "");
-  EXPECT_NE(Refusal("action: SEAL session: 1 revision: 9"), "");
-  EXPECT_EQ(Refusal("action: OPEN session: 2"), "the copy is not sealed");
-  ASSERT_EQ(Refusal("action: SEAL session: 2 revision: 9"), "");
-  EXPECT_NE(Refusal("action: OPEN session: 1"), "");
+  ASSERT_EQ(RejectionOf("action: SEAL session: 1 revision: 9"), "");
+  EXPECT_EQ(RejectionOf("action: BEGIN session: 1"), "the copy is sealed");
+  ASSERT_EQ(RejectionOf("action: UNSEAL session: 1"), "");
+  EXPECT_NE(RejectionOf("action: SEAL session: 1 revision: 9"), "");
+  EXPECT_EQ(RejectionOf("action: OPEN session: 2"), "the copy is not sealed");
+  ASSERT_EQ(RejectionOf("action: SEAL session: 2 revision: 9"), "");
+  EXPECT_NE(RejectionOf("action: OPEN session: 1"), "");
   EXPECT_TRUE(server_->Members()->migrating);
 }
 
 TEST_F(MigrationStepTest, OnlyTheClientThatBeganASessionChangesDataInIt) {
   Fill();
-  ASSERT_EQ(Refusal("action: BEGIN session: 1 session_key: 'secret'"), "");
+  ASSERT_EQ(RejectionOf("action: BEGIN session: 1 session_key: 'secret'"), "");
   for (const std::string action : {"USERS", "CHANGES whole: true", "LEASES", "SEAL revision: 9"}) {
     const std::string step = "session: 2 action: " + action;
-    EXPECT_NE(Refusal(step), "") << step;
-    EXPECT_NE(Refusal(step + " session_key: 'guess'"), "") << step;
-    EXPECT_EQ(Refusal(step + " session_key: 'secret'"), "") << step;
+    EXPECT_NE(RejectionOf(step), "") << step;
+    EXPECT_NE(RejectionOf(step + " session_key: 'guess'"), "") << step;
+    EXPECT_EQ(RejectionOf(step + " session_key: 'secret'"), "") << step;
   }
 }
 
@@ -105,17 +107,17 @@ TEST_F(MigrationStepTest, AMalformedStepHasNoEffect) {
            "action: USERS auth_rows { bucket: 'auth' name: 'authEnabled' value: '\\1' }",
            "action: USERS source_cluster_version: '4.0.0'", "action: SEAL revision: 10",
            "action: 99"}) {
-    EXPECT_NE(Refusal("session: 1 " + step), "") << step;
+    EXPECT_NE(RejectionOf("session: 1 " + step), "") << step;
   }
   EXPECT_EQ(server_->Members()->migration, before);
   EXPECT_EQ(Get("a"), "v");
   EXPECT_EQ(server_->Leases().size(), 1u);
 }
 
-TEST_F(MigrationStepTest, StepsNeedRootOnceTheUsersHaveCome) {
+TEST_F(MigrationStepTest, StepsRequireRootAfterUsersAreCopied) {
   Fill();
   ASSERT_EQ(
-      Refusal("action: USERS session: 1 "
+      RejectionOf("action: USERS session: 1 "
               "auth_rows { bucket: 'auth' name: 'authEnabled' value: '\\1' } "
               "auth_rows { bucket: 'authUsers' name: 'root' value: '\\n\\4root\\32\\4root' }"),
       "");

@@ -1,8 +1,6 @@
-// Goal: members that applied the same have sums that grew alike, whatever they began with and
-// however
-//       their batches were cut; who differs is named only by a quorum.
-// Method: sums fed by hand with rows as apply writes them; verdicts over reports of made-up
-// members.
+// Tests StateHash and the comparison of state hashes between members. Members that apply the same
+// entries must agree, regardless of batch boundaries, restarts and starting points. A member may be
+// declared wrong only if a quorum disagrees with it.
 #include "member/apply/state_hash.h"
 
 #include <gtest/gtest.h>
@@ -17,19 +15,20 @@ namespace {
 
 using Kind = HashVerdict::Kind;
 
-// What a put of `key` writes: the record, and the revision row that stands for it.
-void PutRows(backend::WriteBatch& batch, uint64_t revision, const std::string& key) {
+// Adds to `batch` what a put of `key` writes: a value log record and the revision entry that points
+// to it.
+void AddPut(backend::WriteBatch& batch, uint64_t revision, const std::string& key) {
   const Revision id{static_cast<int64_t>(revision), 0};
   const std::string record = key + " at " + std::to_string(revision);
-  static uint64_t address = 0;  // differs among members
+  static uint64_t address = 0;  // Value log addresses differ between members.
   mvcc::AddRecord(batch, &address, id, false, {.key = key}, record);
 }
 
-// Applies entries (from, to] of term 1, each a put.
+// Adds the Raft entries with indexes in (from, to] to `hash`. Each entry is a put in term 1.
 void Apply(StateHash& hash, uint64_t from, uint64_t to) {
   for (uint64_t i = from + 1; i <= to; ++i) {
     backend::WriteBatch batch;
-    PutRows(batch, i, "key" + std::to_string(i % 7));
+    AddPut(batch, i, "key" + std::to_string(i % 7));
     hash.Add({Term(1), Index(i)}, batch, 0);
   }
 }
@@ -38,23 +37,24 @@ HashReport Report(uint64_t member, const StateHash& hash, bool votes = true) {
   return {MemberId(member), votes, {.samples = hash.samples()}};
 }
 
-TEST(StateHashTest, OnlyWhatAnEntryWroteCounts) {
+TEST(StateHashTest, DependsOnlyOnWhatEachEntryWrote) {
   backend::WriteBatch one, two;
-  PutRows(one, 5, "a");
-  const size_t behind = one.count();
-  PutRows(one, 6, "b");  // the same batch
-  PutRows(two, 6, "b");  // a batch of its own
+  AddPut(one, 5, "a");
+  const size_t first_of_entry = one.count();
+  AddPut(one, 6, "b");  // This put shares its batch with an earlier put.
+  AddPut(two, 6, "b");  // The same put is alone in its batch.
   StateHash a, b;
-  a.Add({Term(1), Index(1)}, one, behind);
+  a.Add({Term(1), Index(1)}, one, first_of_entry);
   b.Add({Term(1), Index(1)}, two, 0);
   EXPECT_EQ(a.samples(), b.samples());
-  // Another term, another value, another revision, one more row, a deletion.
+  // Each of these changes must alter the hash: a different term, a different value, a different
+  // revision, an additional backend entry, and a deletion.
   const std::function<Term(backend::WriteBatch&)> others[] = {
-      [](backend::WriteBatch& batch) { return PutRows(batch, 6, "b"), Term(2); },
-      [](backend::WriteBatch& batch) { return PutRows(batch, 6, "c"), Term(1); },
-      [](backend::WriteBatch& batch) { return PutRows(batch, 7, "b"), Term(1); },
+      [](backend::WriteBatch& batch) { return AddPut(batch, 6, "b"), Term(2); },
+      [](backend::WriteBatch& batch) { return AddPut(batch, 6, "c"), Term(1); },
+      [](backend::WriteBatch& batch) { return AddPut(batch, 7, "b"), Term(1); },
       [](backend::WriteBatch& batch) {
-        PutRows(batch, 6, "b");
+        AddPut(batch, 6, "b");
         return backend::PutBucketEntry(batch, "members", "1", "x"), Term(1);
       },
       [](backend::WriteBatch& batch) {
@@ -94,7 +94,7 @@ TEST(StateHashTest, SamplesGetRarerWithAge) {
                                    9993, 9994, 9995, 9996, 9997, 9998, 9999, 10000}));
 }
 
-TEST(StateHashTest, FactsTravel) {
+TEST(StateHashTest, SummaryRoundTripsAndRejectsMalformedBytes) {
   const HashSummary summary{{{Index(1), 5}, {Index(2), ~uint64_t{0}}}, {{7, -1, 20}, {8, 20, 30}}};
   const std::string bytes = EncodeHashSummary(summary);
   const std::optional<HashSummary> decoded = DecodeHashSummary(bytes);
@@ -110,39 +110,40 @@ TEST(StateHashTest, FactsTravel) {
     EXPECT_EQ(DecodeHashSummary(bytes.substr(0, size)).has_value(), whole) << size;
   }
   std::string other = bytes;
-  ++other[7];  // another version
+  ++other[7];  // Changes the format version.
   EXPECT_FALSE(DecodeHashSummary(other));
   other = bytes;
-  other[23] = 2;  // indexes that do not ascend
+  other[23] = 2;  // Makes the sample indexes non-ascending.
   EXPECT_FALSE(DecodeHashSummary(other));
   other = bytes;
-  other[8] = 1;  // more samples than bytes
+  other[8] = 1;  // Makes the sample count exceed the available bytes.
   EXPECT_FALSE(DecodeHashSummary(other));
 }
 
-// Bytes that rotted where no entry looks: the comparison at compactions finds them.
-TEST(StateHashTest, ACompactionIsVotedOnToo) {
+// Corruption of data that no later Raft entry touches does not change the state hash. It is found
+// by comparing the hashes that members compute at each compaction.
+TEST(StateHashTest, CompactionHashesAreComparedByQuorum) {
   const HashSummary own{{}, {{1, 10, 20}, {5, 20, 30}}};
-  const auto report = [](uint64_t member, uint32_t hash, int64_t watermark = 20,
+  const auto report = [](uint64_t member, uint32_t hash, int64_t compact_revision = 20,
                          bool votes = true) {
-    return HashReport{MemberId(member), votes, {{}, {{hash, watermark, 30}}}};
+    return HashReport{MemberId(member), votes, {{}, {{hash, compact_revision, 30}}}};
   };
   const HashReport against[] = {report(2, 6), report(3, 6)};
   EXPECT_EQ(OutvotedAtCompaction(own, against, 2), 30);
   EXPECT_EQ(OutvotedAtCompaction(own, {against, 1}, 2), std::nullopt);
   const HashReport apart[] = {report(2, 6), report(3, 7)};
   EXPECT_EQ(OutvotedAtCompaction(own, apart, 2), std::nullopt);
-  const HashReport other_watermark[] = {report(2, 6), report(3, 6, 10)};
-  EXPECT_EQ(OutvotedAtCompaction(own, other_watermark, 2), std::nullopt);
+  const HashReport other_compact_revision[] = {report(2, 6), report(3, 6, 10)};
+  EXPECT_EQ(OutvotedAtCompaction(own, other_compact_revision, 2), std::nullopt);
   const HashReport learner[] = {report(2, 6), report(3, 6, 20, /*votes=*/false)};
   EXPECT_EQ(OutvotedAtCompaction(own, learner, 2), std::nullopt);
 }
 
-TEST(StateHashTest, ARestartGoesOnWhereTheStoreStands) {
+TEST(StateHashTest, ContinuesFromTheStoredPositionAfterARestart) {
   StateHash never_stopped, before;
   Apply(never_stopped, 0, 5000);
   Apply(before, 0, 4500);
-  // A crash: the store stands at 4500, and the log is replayed from there.
+  // After a crash, the store is at index 4500 and the member replays the WAL from there.
   StateHash after(backend::AppliedPosition{Index(4500), Term(1), before.metadata()});
   Apply(after, 4500, 5000);
   EXPECT_EQ(after.metadata(), never_stopped.metadata());
@@ -150,10 +151,10 @@ TEST(StateHashTest, ARestartGoesOnWhereTheStoreStands) {
                                 Report(3, never_stopped)};
   EXPECT_EQ(CompareStateHashes(reports, 2).kind, Kind::kSame);
 
-  // What went wrong just before the restart is still found behind it.
+  // A divergence just before the restart is still detected after the restart.
   StateHash wrong = before;
   backend::WriteBatch batch;
-  PutRows(batch, 4501, "another key");
+  AddPut(batch, 4501, "another key");
   wrong.Add({Term(1), Index(4501)}, batch, 0);
   StateHash restarted(backend::AppliedPosition{Index(4501), Term(1), wrong.metadata()});
   Apply(restarted, 4501, 5000);
@@ -165,8 +166,9 @@ TEST(StateHashTest, ARestartGoesOnWhereTheStoreStands) {
   EXPECT_EQ(verdict.after, Index(4096));
 }
 
-// A store that came as a snapshot, from an etcd or from a version that kept no sum.
-TEST(StateHashTest, AStoreThatBeginsAnywhereIsComparedFromThere) {
+// A store starts with an arbitrary sum if it came from a snapshot, from etcd, or from a version
+// that had no state hash.
+TEST(StateHashTest, NewStoreIsComparedFromItsFirstSample) {
   StateHash old, fresh(backend::AppliedPosition{Index(777), Term(1)});
   Apply(old, 0, 900);
   Apply(fresh, 777, 900);
@@ -174,7 +176,7 @@ TEST(StateHashTest, AStoreThatBeginsAnywhereIsComparedFromThere) {
   HashReport reports[] = {Report(1, old), Report(2, fresh), Report(3, old)};
   EXPECT_EQ(CompareStateHashes(reports, 2).kind, Kind::kSame);
   backend::WriteBatch batch;
-  PutRows(batch, 901, "x");
+  AddPut(batch, 901, "x");
   fresh.Add({Term(1), Index(901)}, batch, 0);
   Apply(old, 900, 901);
   reports[0] = Report(1, old);
@@ -187,15 +189,16 @@ TEST(StateHashTest, AStoreThatBeginsAnywhereIsComparedFromThere) {
   EXPECT_EQ(verdict.to, Index(901));
 }
 
-class JudgeHashesTest : public ::testing::Test {
+class CompareStateHashesTest : public ::testing::Test {
  protected:
-  // Holds something else since `wrong_at`, if that is not 0.
+  // Returns the state hash of a member that has applied `index` entries. If `wrong_at` is not 0,
+  // the member diverged at that entry.
   static StateHash At(uint64_t index, uint64_t wrong_at = 0) {
     StateHash hash;
     if (wrong_at != 0) {
       Apply(hash, 0, wrong_at - 1);
       backend::WriteBatch batch;
-      PutRows(batch, wrong_at, "something else");
+      AddPut(batch, wrong_at, "something else");
       hash.Add({Term(1), Index(wrong_at)}, batch, 0);
     }
     Apply(hash, wrong_at, index);
@@ -203,7 +206,7 @@ class JudgeHashesTest : public ::testing::Test {
   }
 };
 
-TEST_F(JudgeHashesTest, MembersAreComparedWhileTheyLag) {
+TEST_F(CompareStateHashesTest, MembersAreComparedWhileTheyLag) {
   const HashReport reports[] = {Report(1, At(20000)), Report(2, At(19000, 12000)),
                                 Report(3, At(13000))};
   const HashVerdict verdict = CompareStateHashes(reports, 2);
@@ -213,25 +216,25 @@ TEST_F(JudgeHashesTest, MembersAreComparedWhileTheyLag) {
   EXPECT_EQ(verdict.to, Index(12288));
 }
 
-TEST_F(JudgeHashesTest, NobodyIsNamedWithoutAQuorum) {
-  // The third is away.
+TEST_F(CompareStateHashesTest, NoMemberIsDeclaredWrongWithoutAQuorum) {
+  // With the third voter down, the other two disagree and neither has a quorum.
   const HashReport two[] = {Report(1, At(100)), Report(2, At(100, 50))};
   HashVerdict verdict = CompareStateHashes(two, 2);
   EXPECT_EQ(verdict.kind, Kind::kUndecided);
   EXPECT_TRUE(verdict.wrong.empty());
-  // It may decide when it comes back; a learner may not.
+  // A learner cannot break the tie, but the third voter can.
   const HashReport with_learner[] = {two[0], two[1], Report(4, At(100), /*votes=*/false)};
   EXPECT_EQ(CompareStateHashes(with_learner, 2).kind, Kind::kUndecided);
   const HashReport three[] = {two[0], two[1], Report(3, At(100))};
   verdict = CompareStateHashes(three, 2);
   EXPECT_EQ(verdict.kind, Kind::kFound);
   EXPECT_EQ(verdict.wrong, std::vector<MemberId>{MemberId(2)});
-  // Each has gone another way.
+  // No quorum exists if all three members differ.
   const HashReport apart[] = {two[0], two[1], Report(3, At(100, 60))};
   EXPECT_EQ(CompareStateHashes(apart, 2).kind, Kind::kUndecided);
 }
 
-TEST_F(JudgeHashesTest, ALearnerIsNamedToo) {
+TEST_F(CompareStateHashesTest, DivergedLearnerIsDetected) {
   const HashReport reports[] = {Report(1, At(100)), Report(2, At(100)), Report(3, At(100)),
                                 Report(4, At(100, 99), /*votes=*/false)};
   const HashVerdict verdict = CompareStateHashes(reports, 2);
@@ -239,7 +242,7 @@ TEST_F(JudgeHashesTest, ALearnerIsNamedToo) {
   EXPECT_EQ(verdict.wrong, std::vector<MemberId>{MemberId(4)});
 }
 
-TEST_F(JudgeHashesTest, SeveralOfFiveAreNamedAtOnce) {
+TEST_F(CompareStateHashesTest, TwoDivergedMembersOfFiveAreDetectedTogether) {
   const HashReport reports[] = {Report(1, At(5000)), Report(2, At(5000, 70)), Report(3, At(5000)),
                                 Report(4, At(5000)), Report(5, At(5000, 4990))};
   const HashVerdict verdict = CompareStateHashes(reports, 3);
@@ -247,7 +250,7 @@ TEST_F(JudgeHashesTest, SeveralOfFiveAreNamedAtOnce) {
   EXPECT_EQ(verdict.wrong, (std::vector<MemberId>{MemberId(2), MemberId(5)}));
 }
 
-TEST_F(JudgeHashesTest, WhatWasForgottenIsNoNews) {
+TEST_F(CompareStateHashesTest, ForgottenDifferencesAreNotReported) {
   StateHash a = At(100), b = At(100, 50);
   a.Forget();
   b.Forget();
@@ -255,7 +258,7 @@ TEST_F(JudgeHashesTest, WhatWasForgottenIsNoNews) {
   Apply(b, 100, 120);
   const HashReport reports[] = {Report(1, a), Report(2, b)};
   EXPECT_EQ(CompareStateHashes(reports, 2).kind, Kind::kSame);
-  // Nor after a restart.
+  // The forgotten difference does not reappear after a restart.
   const StateHash again(backend::AppliedPosition{Index(120), Term(1), b.metadata()});
   const HashReport later[] = {Report(1, a), Report(2, again)};
   EXPECT_EQ(CompareStateHashes(later, 2).kind, Kind::kSame);

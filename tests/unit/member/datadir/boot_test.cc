@@ -1,6 +1,6 @@
-// Goal: a member begins as founder or joiner and knows after a restart which it was; one that is
-// told to leaves all others behind and keeps the data.
-// Method: one member stepped by hand over a log that the test writes into; links that only record.
+// Tests the first startup of initial members and joining members, their restart, and
+// --force-new-cluster. Each test runs one member, writes entries directly into its in-memory WAL,
+// and uses a peer transport that delivers nothing.
 #include "member/datadir/first_entries.h"
 #include "raft/codec.h"
 #include "tests/support/silent_peers.h"
@@ -17,7 +17,8 @@ class BootTest : public MemberTest {
     MemberTest::SetUp();
     peers_ = &links_;
   }
-  // As another leader would have replicated it.
+  // Appends a configuration change to the WAL, as if another member had replicated it as the
+  // leader.
   void AppendConf(raft::ConfChangeType type, uint64_t id, std::string context) {
     raft::ConfChange change;
     change.type = type;
@@ -48,7 +49,7 @@ class BootTest : public MemberTest {
   testing::SilentPeers links_;
 };
 
-TEST_F(BootTest, FoundersOfSeveralHaveEtcdsIdsAndWaitForEachOther) {
+TEST_F(BootTest, InitialMembersHaveEtcdsIdsAndWaitForAQuorum) {
   options_.initial_cluster = {{"m1", {"http://127.0.0.1:12380"}},
                               {"m2", {"http://127.0.0.1:22380"}},
                               {"m3", {"http://127.0.0.1:32380"}}};
@@ -59,10 +60,10 @@ TEST_F(BootTest, FoundersOfSeveralHaveEtcdsIdsAndWaitForEachOther) {
   EXPECT_FALSE(server_->ready());
   EXPECT_FALSE(server_->has_leader());
   EXPECT_EQ(server_->Members()->members.size(), 3u);
-  EXPECT_GT(links_.sent, 0u) << "it asks for votes";
+  EXPECT_GT(links_.sent, 0u) << "the member requests votes";
 }
 
-TEST_F(BootTest, JoinerBeginsEmptyAndKnowsTheOthers) {
+TEST_F(BootTest, JoiningMemberStartsEmptyAndKnowsItsPeers) {
   options_.initial_cluster.clear();
   options_.join = JoinedCluster{ClusterId(0xC1),
                                 MemberId(3),
@@ -74,10 +75,10 @@ TEST_F(BootTest, JoinerBeginsEmptyAndKnowsTheOthers) {
   EXPECT_EQ(server_->Header().member_id, MemberId(3));
   EXPECT_EQ(links_.known.members.size(), 3u);
   Pass(seconds(10));
-  EXPECT_EQ(links_.sent, 0u) << "it is no voter of its own knowledge: it must not campaign";
+  EXPECT_EQ(links_.sent, 0u) << "the member's log does not make it a voter yet, so it must not campaign";
   EXPECT_TRUE(disk_.written.entries.empty());
 
-  // Started again before anybody reached it, with the flags of a new cluster or none.
+  // Restart the member before any peer has reached it, this time with the flags for a new cluster.
   Stop();
   options_.join.reset();
   options_.initial_cluster = {{"m1", {"http://10.0.0.3:2380"}}};
@@ -85,11 +86,11 @@ TEST_F(BootTest, JoinerBeginsEmptyAndKnowsTheOthers) {
   EXPECT_EQ(server_->Header().member_id, MemberId(3));
   EXPECT_EQ(links_.cluster, ClusterId(0xC1));
   Pass(seconds(10));
-  EXPECT_FALSE(server_->has_leader()) << "a cluster of its own would be a second one";
+  EXPECT_FALSE(server_->has_leader()) << "the member must not form a second cluster";
   EXPECT_TRUE(disk_.written.entries.empty());
 }
 
-TEST_F(BootTest, FirstBootThatWasCutOffBeginsAgain) {
+TEST_F(BootTest, InterruptedFirstBootStartsOver) {
   Start();
   const MemberId self = server_->Header().member_id;
   Stop();
@@ -102,9 +103,9 @@ TEST_F(BootTest, FirstBootThatWasCutOffBeginsAgain) {
   EXPECT_EQ(server_->Header().member_id, self);
 }
 
-// Case C42: three voters and a learner, of which one member is left.
-// Of a snapshot of a stock etcd, for one: nobody is let in who has not logged in.
-TEST_F(BootTest, DataThatDemandsALoginIsServedToThoseWhoHave) {
+// The store has authentication enabled, as it would after a restore from such an etcd snapshot. The
+// member must then reject clients that have not logged in.
+TEST_F(BootTest, StoreWithAuthEnabledRequiresALogin) {
   Start();
   EXPECT_FALSE(server_->authorizer().enabled());
   Stop();
@@ -119,9 +120,10 @@ TEST_F(BootTest, DataThatDemandsALoginIsServedToThoseWhoHave) {
   EXPECT_EQ(server_->Authorize({}, {&read, 1}), Error::kUserEmpty);
   EXPECT_EQ(server_->Authorize({"root", 6, ""}, {&read, 1}), Error::kAuthOldRevision);
   EXPECT_EQ(server_->Authorize({"root", 7, ""}, {&read, 1}), Error::kOk);
-  EXPECT_TRUE(server_->ready()) << "what a member proposes itself needs no login";
+  EXPECT_TRUE(server_->ready()) << "a member's own proposals need no login";
 }
 
+// The cluster has three voters and a learner, and only one voter survives.
 TEST_F(BootTest, ForceNewClusterLeavesExactlyOneMemberAndTheData) {
   Start();
   const MemberId self = server_->Header().member_id;
@@ -134,7 +136,7 @@ TEST_F(BootTest, ForceNewClusterLeavesExactlyOneMemberAndTheData) {
   AppendConf(raft::ConfChangeType::kAddNode, 3, MemberJson(3));
   AppendConf(raft::ConfChangeType::kAddLearnerNode, 4, MemberJson(4, true));
   CommitAll();
-  Append(last_put);  // on this disk only: nobody was told that it is done
+  Append(last_put);  // This entry is uncommitted, so no client was told that it succeeded.
   Start();
   Pass(seconds(5));
   EXPECT_EQ(server_->Members()->members.size(), 4u);
@@ -161,7 +163,7 @@ TEST_F(BootTest, ForceNewClusterLeavesExactlyOneMemberAndTheData) {
   EXPECT_EQ(Get("b"), "3");
 }
 
-TEST_F(BootTest, M37ForcedEntriesStandInATermOfTheirOwn) {
+TEST_F(BootTest, ForcedEntriesGetANewTerm) {
   Start();
   Stop();
   AppendConf(raft::ConfChangeType::kAddNode, 2, MemberJson(2));
@@ -171,7 +173,7 @@ TEST_F(BootTest, M37ForcedEntriesStandInATermOfTheirOwn) {
   const Term before = disk_.written.state.term;
   options_.force_new_cluster = true;
   server_ = Open().value();
-  server_->Start();  // no task runs, so nothing is applied
+  server_->Start();  // No task runs, so no entry is applied.
   EXPECT_GT(disk_.synced.entries.back().term, before);
   EXPECT_EQ(links_.known.members.size(), 1u);
   EXPECT_EQ(links_.known.removed, std::vector{MemberId(2)});

@@ -1,5 +1,6 @@
-// Goal: a data directory is used only if it is ours, whole, writable and nobody else's.
-// Method: real directories under the test's own temporary folder.
+// Tests how a data directory is opened and maintained. Mainstay must use a directory only if it is
+// complete, has a supported format and is not locked by another process. The tests use real
+// temporary directories.
 #include "member/datadir/data_dir.h"
 
 #include <gtest/gtest.h>
@@ -23,7 +24,7 @@ class DataDirTest : public ::testing::Test {
     ASSERT_TRUE(files_.MakeDirs(path.substr(0, path.rfind('/'))).ok());
     ASSERT_TRUE(WriteFileAtomically(files_, path, "x").ok());
   }
-  std::string RefusalText() {
+  std::string OpenError() {
     StatusOr<DataDir> dir = OpenDataDir(files_, options_);
     return dir.ok() ? "" : std::string(Message(dir.status()));
   }
@@ -33,7 +34,7 @@ class DataDirTest : public ::testing::Test {
   Options options_;
 };
 
-TEST_F(DataDirTest, MakesWhatIsMissingForTheOwnerOnly) {
+TEST_F(DataDirTest, CreatesMissingDirectoriesWithMode0700) {
   StatusOr<DataDir> dir = OpenDataDir(files_, options_);
   ASSERT_TRUE(dir.ok()) << dir.status();
   EXPECT_FALSE(dir->has_log);
@@ -43,7 +44,7 @@ TEST_F(DataDirTest, MakesWhatIsMissingForTheOwnerOnly) {
   EXPECT_FALSE(files_.Exists(options_.data_dir + "/.touch"));
 }
 
-TEST_F(DataDirTest, SecondUserIsRefusedUntilTheFirstLetsGo) {
+TEST_F(DataDirTest, SecondOpenFailsWhileTheDirectoryIsLocked) {
   {
     StatusOr<DataDir> first = OpenDataDir(files_, options_);
     ASSERT_TRUE(first.ok());
@@ -53,18 +54,18 @@ TEST_F(DataDirTest, SecondUserIsRefusedUntilTheFirstLetsGo) {
   EXPECT_TRUE(OpenDataDir(files_, options_).ok());
 }
 
-TEST_F(DataDirTest, StockEtcdDirectoryIsRefusedByName) {
+TEST_F(DataDirTest, EtcdDirectoryIsRejected) {
   Touch(options_.data_dir + "/member/snap/db");
   Touch(options_.data_dir + "/member/wal/0000000000000000-0000000000000000.wal");
-  EXPECT_NE(RefusalText().find("was made by etcd"), std::string::npos) << RefusalText();
+  EXPECT_NE(OpenError().find("was made by etcd"), std::string::npos) << OpenError();
 }
 
-TEST_F(DataDirTest, LogWithoutItsStoreIsRefused) {
+TEST_F(DataDirTest, WalWithoutAStoreIsRejected) {
   Touch(options_.data_dir + "/member/wal/0000000000000000-0000000000000000.wal");
-  EXPECT_NE(RefusalText().find("of the backend is missing"), std::string::npos) << RefusalText();
+  EXPECT_NE(OpenError().find("of the backend is missing"), std::string::npos) << OpenError();
 }
 
-TEST_F(DataDirTest, SeparateLogDirectoryIsSeen) {
+TEST_F(DataDirTest, FindsASeparateWalDirectory) {
   options_.wal_dir = root_ + "/elsewhere";
   Touch(options_.wal_dir + "/0000000000000000-0000000000000000.wal");
   Touch(options_.data_dir + "/member/store/CURRENT");
@@ -74,7 +75,7 @@ TEST_F(DataDirTest, SeparateLogDirectoryIsSeen) {
   EXPECT_TRUE(dir->has_store);
 }
 
-TEST_F(DataDirTest, TheStoreOfASnapshotTakesOverAndTheOthersGo) {
+TEST_F(DataDirTest, InstalledStoreBecomesCurrentAndOthersAreDeleted) {
   const std::string member = options_.data_dir + "/member";
   Touch(member + "/store/CURRENT");
   Touch(member + "/spool/in-1.snap.db");
@@ -95,7 +96,7 @@ TEST_F(DataDirTest, TheStoreOfASnapshotTakesOverAndTheOthersGo) {
   EXPECT_TRUE(files_.List(dir->spool)->empty());
 }
 
-TEST_F(DataDirTest, ADamagedNameOfTheStoreIsAFaultAndNothingIsRemoved) {
+TEST_F(DataDirTest, DamagedCurrentStoreFileIsAFaultAndNothingIsDeleted) {
   const std::string member = options_.data_dir + "/member";
   Touch(member + "/store/CURRENT");
   for (const char* content : {"", "store-1", "store-1 5", "store-1 5 3", "../store-1 5 3\n",
@@ -107,7 +108,7 @@ TEST_F(DataDirTest, ADamagedNameOfTheStoreIsAFaultAndNothingIsRemoved) {
   }
 }
 
-TEST_F(DataDirTest, M34ALostNameOfTheStoreCostsNoStore) {
+TEST_F(DataDirTest, MissingCurrentStoreFileDeletesNoStore) {
   const std::string member = options_.data_dir + "/member";
   Touch(member + "/store-0000000000000050-1/CURRENT");
   ASSERT_TRUE(WriteMemberId(files_, member, {MemberId(1), ClusterId(2), 3}).ok());
@@ -119,7 +120,7 @@ TEST_F(DataDirTest, M34ALostNameOfTheStoreCostsNoStore) {
             std::string::npos);
 }
 
-TEST_F(DataDirTest, ADamagedNoteOfAFaultyStoreNamesNothingToRemove) {
+TEST_F(DataDirTest, DamagedFaultyStoreMarkerDeletesNothing) {
   const std::string member = options_.data_dir + "/member";
   Touch(member + "/wal/0.wal");
   for (const std::string& content : {std::string(20, '\0'), std::string("wal x")}) {
@@ -129,7 +130,7 @@ TEST_F(DataDirTest, ADamagedNoteOfAFaultyStoreNamesNothingToRemove) {
   }
 }
 
-TEST_F(DataDirTest, OnlyAFaultyStoreGivesUpItsRecordsAndOnlyAsFarAsAsked) {
+TEST_F(DataDirTest, OnlyAFaultyStoreIsShrunkAndOnlyAsFarAsRequested) {
   constexpr uint64_t kMoreThanAnyDisk = uint64_t{1} << 60;
   const std::string member = options_.data_dir + "/member";
   const std::string store = member + "/store";
@@ -140,26 +141,26 @@ TEST_F(DataDirTest, OnlyAFaultyStoreGivesUpItsRecordsAndOnlyAsFarAsAsked) {
     EXPECT_TRUE(ShrinkFaultyStore(files_, member, spared, {.free_bytes = bytes}).ok());
     return ReadWholeFile(files_, records, 10).value();
   };
-  EXPECT_EQ(left("", kMoreThanAnyDisk), "x") << "it is not marked";
+  EXPECT_EQ(left("", kMoreThanAnyDisk), "x") << "the store is not marked as faulty";
   ASSERT_TRUE(MarkStoreFaulty(files_, member, store, "rotten").ok());
-  EXPECT_EQ(left("", 0), "x") << "there is room";
+  EXPECT_EQ(left("", 0), "x") << "there is enough free space";
   EXPECT_EQ(left(store, kMoreThanAnyDisk), "x") << "entries are still applied to it";
   const std::string newer = store + "/0000000000000001.rec";
   Touch(newer);
   EXPECT_EQ(ShrinkFaultyStore(files_, member, "", {.kept_bytes_max = 1}).value(), 1u);
-  EXPECT_EQ(left("", 0), "") << "the oldest goes first";
+  EXPECT_EQ(left("", 0), "") << "the oldest segment is truncated first";
   EXPECT_EQ(ShrinkFaultyStore(files_, member, "", {.free_bytes = kMoreThanAnyDisk}).value(), 0u);
   EXPECT_EQ(ReadWholeFile(files_, newer, 10).value(), "");
   EXPECT_EQ(ReadWholeFile(files_, store + "/000007.sst", 10).value(), "x");
   ASSERT_TRUE(RemoveStore(files_, store).ok());
-  EXPECT_TRUE(ShrinkFaultyStore(files_, member, "", {.kept_bytes_max = 0}).ok()) << "it is gone";
+  EXPECT_TRUE(ShrinkFaultyStore(files_, member, "", {.kept_bytes_max = 0}).ok()) << "the store no longer exists";
 }
 
-TEST_F(DataDirTest, ANewerFormatIsRefusedByName) {
+TEST_F(DataDirTest, NewerFormatIsRejected) {
   const std::string path = options_.data_dir + "/member/member.id";
   Touch(path);
   ASSERT_TRUE(WriteFileAtomically(files_, path, "format 4 and what else it holds").ok());
-  EXPECT_NE(RefusalText().find("says format 4"), std::string::npos) << RefusalText();
+  EXPECT_NE(OpenError().find("says format 4"), std::string::npos) << OpenError();
 }
 
 TEST_F(DataDirTest, Format1IsRejectedAndLeftUntouched) {
@@ -168,10 +169,10 @@ TEST_F(DataDirTest, Format1IsRejectedAndLeftUntouched) {
     Touch(member + file);
   }
   const std::vector<std::string> before = files_.List(member).value();
-  EXPECT_NE(RefusalText().find("was never released"), std::string::npos) << RefusalText();
+  EXPECT_NE(OpenError().find("was never released"), std::string::npos) << OpenError();
   EXPECT_EQ(files_.List(member).value(), before);
   Touch(member + "/log.newest");
-  EXPECT_EQ(RefusalText(), "") << "a directory of format 3 may have lost its member.id";
+  EXPECT_EQ(OpenError(), "") << "a directory of format 3 may have lost its member.id";
 }
 
 TEST_F(DataDirTest, Format2IsRejectedUnlessItWasUpgraded) {
@@ -183,14 +184,14 @@ TEST_F(DataDirTest, Format2IsRejectedUnlessItWasUpgraded) {
   ASSERT_TRUE(WriteFileAtomically(files_, member + kMemberIdFile, line).ok());
   ASSERT_TRUE(WriteFileAtomically(files_, member + "/store" + kMemberIdFile, line).ok());
   const std::vector<std::string> before = files_.List(member).value();
-  EXPECT_NE(RefusalText().find("was never released"), std::string::npos) << RefusalText();
+  EXPECT_NE(OpenError().find("was never released"), std::string::npos) << OpenError();
   EXPECT_EQ(files_.List(member).value(), before);
-  // The upgrade rewrote only the outer copy of member.id.
+  // An upgrade from format 2 rewrote member/member.id, but not the copy inside the store.
   ASSERT_TRUE(WriteMemberId(files_, member, identity).ok());
   EXPECT_EQ(OpenDataDir(files_, options_).value().identity, identity);
 }
 
-TEST_F(DataDirTest, AFlippedBitIsNoNewerFormat) {
+TEST_F(DataDirTest, FlippedBitIsNotMistakenForANewerFormat) {
   const std::string member = options_.data_dir + "/member";
   Touch(member + kMemberIdFile);
   ASSERT_TRUE(WriteMemberId(files_, member, {MemberId(1), ClusterId(2), 3}).ok());
@@ -200,7 +201,7 @@ TEST_F(DataDirTest, AFlippedBitIsNoNewerFormat) {
   EXPECT_EQ(ReadMemberId(files_, member).value(), std::nullopt);
 }
 
-TEST_F(DataDirTest, CopiesThatAnOperatorHasMadeStay) {
+TEST_F(DataDirTest, KeepsStoreCopiesMadeByAnOperator) {
   const std::string member = options_.data_dir + "/member";
   const char* const copies[] = {"/store-2026-12-25/CURRENT", "/store-bad/CURRENT", "/store-1-1/x"};
   for (const char* file : {"/wal/0.wal", "/store/CURRENT", copies[0], copies[1], copies[2]}) {
@@ -223,15 +224,15 @@ TEST(PredatesInstallTest, OnlyALogThatHasNotCommittedTheSnapshotMayBeDropped) {
   EXPECT_FALSE(PredatesInstall(dir, installed, Index(50), Index(50)));
 }
 
-TEST_F(DataDirTest, WideDirectoryAndStrangersInItAreOnlyWarnedOf) {
+TEST_F(DataDirTest, LoosePermissionsAndUnknownFilesAreNotErrors) {
   ASSERT_TRUE(files_.MakeDirs(options_.data_dir + "/lost+found").ok());
   ASSERT_EQ(::chmod(options_.data_dir.c_str(), 0755), 0);
   EXPECT_TRUE(OpenDataDir(files_, options_).ok());
 }
 
-TEST_F(DataDirTest, FileInTheWayIsAnErrorWithItsName) {
+TEST_F(DataDirTest, ErrorNamesAFileThatBlocksTheDirectory) {
   Touch(root_ + "/data");
-  EXPECT_NE(RefusalText().find(root_ + "/data"), std::string::npos) << RefusalText();
+  EXPECT_NE(OpenError().find(root_ + "/data"), std::string::npos) << OpenError();
 }
 
 }  // namespace

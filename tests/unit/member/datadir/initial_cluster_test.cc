@@ -1,6 +1,5 @@
-// Goal: what etcd refuses of --initial-cluster and --initial-advertise-peer-urls is refused with
-// the same words. The texts are those of etcd 3.7.1 for the same flags.
-// Method: names that the test resolves.
+// Tests that inconsistent values of --initial-cluster and --initial-advertise-peer-urls are
+// rejected with the same error texts as in etcd 3.7.1. DNS is faked.
 #include "member/datadir/initial_cluster.h"
 
 #include <gtest/gtest.h>
@@ -13,7 +12,7 @@ namespace {
 
 class InitialClusterTest : public ::testing::Test {
  protected:
-  std::string Refusal(std::vector<std::string> advertised, const std::string& cluster) {
+  std::string CheckError(std::vector<std::string> advertised, const std::string& cluster) {
     const auto parsed = membership::ParseInitialCluster(cluster);
     EXPECT_TRUE(parsed.ok()) << parsed.status();
     return std::string(Message(CheckNewCluster("a", std::move(advertised), *parsed, names_)));
@@ -22,39 +21,39 @@ class InitialClusterTest : public ::testing::Test {
 };
 
 TEST_F(InitialClusterTest, MatchingUrlsPassWithoutALookup) {
-  EXPECT_EQ(Refusal({"http://b.example:1", "http://a.example:1"},
+  EXPECT_EQ(CheckError({"http://b.example:1", "http://a.example:1"},
                     "a=http://a.example:1,b=http://c.example:1,a=http://b.example:1"),
             "");
-  EXPECT_EQ(names_.asked, 0);
+  EXPECT_EQ(names_.lookups, 0);
 }
 
 TEST_F(InitialClusterTest, NameAndAddressAreTheSameUrl) {
   names_.hosts = {{"node.example:2380", "10.0.0.1:2380"}};
-  EXPECT_EQ(Refusal({"http://node.example:2380"}, "a=http://10.0.0.1:2380"), "");
+  EXPECT_EQ(CheckError({"http://node.example:2380"}, "a=http://10.0.0.1:2380"), "");
 }
 
-TEST_F(InitialClusterTest, MismatchesAreNamedAsEtcdDoes) {
-  EXPECT_EQ(Refusal({"http://127.0.0.1:21380"}, "b=http://127.0.0.1:21380"),
+TEST_F(InitialClusterTest, MismatchesGetEtcdsErrorTexts) {
+  EXPECT_EQ(CheckError({"http://127.0.0.1:21380"}, "b=http://127.0.0.1:21380"),
             "couldn't find local name \"a\" in the initial cluster configuration");
-  EXPECT_EQ(Refusal({"http://127.0.0.1:21380"}, "a=http://127.0.0.1:21381"),
+  EXPECT_EQ(CheckError({"http://127.0.0.1:21380"}, "a=http://127.0.0.1:21381"),
             "--initial-cluster has a=http://127.0.0.1:21381 but missing from "
             "--initial-advertise-peer-urls=http://127.0.0.1:21380 (resolved urls: "
             "\"http://127.0.0.1:21380\" != \"http://127.0.0.1:21381\")");
   EXPECT_EQ(
-      Refusal({"http://127.0.0.1:21380"}, "a=http://127.0.0.1:21380,a=http://127.0.0.1:21381"),
+      CheckError({"http://127.0.0.1:21380"}, "a=http://127.0.0.1:21380,a=http://127.0.0.1:21381"),
       "--initial-cluster has a=http://127.0.0.1:21381 but missing from "
       "--initial-advertise-peer-urls=http://127.0.0.1:21380 (len([\"http://127.0.0.1:21380\"]) "
       "!= len([\"http://127.0.0.1:21380\" \"http://127.0.0.1:21381\"]))");
   EXPECT_EQ(
-      Refusal({"http://127.0.0.1:21380", "http://127.0.0.1:21381"}, "a=http://127.0.0.1:21380"),
+      CheckError({"http://127.0.0.1:21380", "http://127.0.0.1:21381"}, "a=http://127.0.0.1:21380"),
       "--initial-advertise-peer-urls has http://127.0.0.1:21381 but missing from "
       "--initial-cluster=a=http://127.0.0.1:21380,a=http://127.0.0.1:21381");
   EXPECT_EQ(
-      Refusal({"http://127.0.0.1:21380"}, "a=http://127.0.0.1:21380,b=http://127.0.0.1:21380"),
+      CheckError({"http://127.0.0.1:21380"}, "a=http://127.0.0.1:21380,b=http://127.0.0.1:21380"),
       "initial cluster a=http://127.0.0.1:21380,b=http://127.0.0.1:21380 has duplicate url");
 }
 
-TEST_F(InitialClusterTest, NewMemberIsToldLess) {
+TEST_F(InitialClusterTest, JoiningMemberOnlyNeedsItsNameInTheList) {
   const UrlsByName cluster = {{"a", {"http://10.0.0.1:1"}}, {"b", {"http://10.0.0.2:1"}}};
   EXPECT_TRUE(CheckJoinedCluster("a", cluster).ok());
   EXPECT_EQ(Message(CheckJoinedCluster("c", cluster)),

@@ -1,7 +1,6 @@
-// Goal: a snapshot file becomes members that start as one new cluster with the old data; what is in
-// the way is named and left as it was.
-// Method: the worked example of the image format, restored on a real disk and opened by the log and
-// store of production, stepped by hand.
+// Tests that restoring a snapshot file creates the members of a new cluster with the old data, and
+// that a restore that fails changes nothing. The tests restore a small hand-built snapshot, and
+// then start the member with the real WAL and RocksDB.
 #include "member/datadir/restore.h"
 
 #include <gmock/gmock.h>
@@ -30,7 +29,7 @@ class RestoreTest : public ::testing::Test {
             std::to_string(::getpid());
     ASSERT_TRUE(files_.RemoveTree(root_).ok());
     ASSERT_TRUE(files_.MakeDirs(root_).ok());
-    WriteImage();
+    WriteSnapshotFile();
     options_.snapshot = root_ + "/snap.db";
     options_.skip_hash_check = true;
     options_.member.name = "m1";
@@ -39,8 +38,9 @@ class RestoreTest : public ::testing::Test {
   }
   void TearDown() override { EXPECT_TRUE(files_.RemoveTree(root_).ok()); }
 
-  // Put foo (2), put k (3), delete foo (4), by a member that is gone.
-  void WriteImage() {
+  // Writes a snapshot file with three revisions: put foo (2), put k (3) and delete foo (4). The
+  // snapshot lists one member, which the restored cluster does not contain.
+  void WriteSnapshotFile() {
     const auto file = files_.Open(root_ + "/snap.db", OpenMode::kCreate);
     ASSERT_TRUE(file.ok());
     std::string pages;
@@ -67,14 +67,14 @@ class RestoreTest : public ::testing::Test {
     ASSERT_TRUE((*file)->WriteAt(0, first + pages).ok());
   }
   Status Restore() { return RestoreMember(files_, OpenStore, options_); }
-  std::string Refusal() { return std::string(Message(Restore())); }
+  std::string RestoreError() { return std::string(Message(Restore())); }
   static StatusOr<std::unique_ptr<backend::Backend>> OpenStore(const std::string& dir) {
     return backend::OpenRocks(dir, {});
   }
 
   void Start(transport::Peers* peers = nullptr) {
     Options member = options_.member;
-    member.initial_cluster.clear();  // the directory says who it is
+    member.initial_cluster.clear();  // The member reads its identity from the data directory.
     StatusOr<std::unique_ptr<Server>> opened = Server::Open(
         member, {clock_, files_, random_, executor_, pool_, pool_, metrics_, OpenStore, peers});
     ASSERT_TRUE(opened.ok()) << opened.status();
@@ -103,16 +103,16 @@ class RestoreTest : public ::testing::Test {
 
 TEST_F(RestoreTest, M34NoMemberStartsWhileTheSnapshotIsStillFetched) {
   options_.make_snapshot = [this] { return OpenDataDir(files_, options_.member).status(); };
-  EXPECT_THAT(Refusal(), HasSubstr("is a snapshot restore that was interrupted or still runs"));
+  EXPECT_THAT(RestoreError(), HasSubstr("is a snapshot restore that was interrupted or still runs"));
   EXPECT_FALSE(files_.Exists(options_.member.data_dir));
 }
 
 TEST_F(RestoreTest, OneMemberStartsWithTheData) {
-  ASSERT_EQ(Refusal(), "");
+  ASSERT_EQ(RestoreError(), "");
   EXPECT_TRUE(files_.Exists(root_ + "/m1/member/snap")) << "etcd would serve an empty store";
   Start();
   EXPECT_TRUE(server_->ready());
-  // The ids that etcdutl gives this URL and token.
+  // etcdutl derives the same IDs from this URL and cluster token.
   EXPECT_EQ(server_->Header().member_id, MemberId(0x581bc0976fc55bb9));
   EXPECT_EQ(server_->Header().cluster_id, ClusterId(0x384fcd853a983039));
   ASSERT_EQ(server_->Members()->members.size(), 1u);
@@ -126,46 +126,45 @@ TEST_F(RestoreTest, ThreeMembersKnowEachOther) {
                                      {"m3", {"http://127.0.0.1:32380"}}};
   options_.member.name = "m2";
   options_.member.wal_dir = root_ + "/wal";
-  ASSERT_EQ(Refusal(), "");
+  ASSERT_EQ(RestoreError(), "");
   testing::SilentPeers peers;
   Start(&peers);
   EXPECT_EQ(server_->Header().member_id, MemberId(0x9e737febb6b99eee));
   EXPECT_EQ(server_->Header().cluster_id, ClusterId(0x73841b4a9097c907));
   EXPECT_EQ(server_->Members()->members.size(), 3u);
-  EXPECT_EQ(server_->GetStatus().raft_applied_index, 3u) << "one entry a member, as etcdutl";
+  EXPECT_EQ(server_->GetStatus().raft_applied_index, 3u) << "one entry per member, as etcdutl writes";
   EXPECT_FALSE(server_->has_leader()) << "two of three are missing";
   Stop();
 }
 
-// Case C50.
 TEST_F(RestoreTest, BumpedRevisionIsCompactedUpToItself) {
   options_.bump_revision = 1000;
-  ASSERT_EQ(Refusal(), "");
+  ASSERT_EQ(RestoreError(), "");
   Start();
   EXPECT_EQ(server_->View().revision(), 1004);
   EXPECT_EQ(server_->View().compact_revision(), 1004);
   Stop();
 }
 
-TEST_F(RestoreTest, M35TheRootOfANewVolumeIsEmpty) {
+TEST_F(RestoreTest, DirectoryWithOnlyLostAndFoundCountsAsEmpty) {
   options_.member.wal_dir = root_ + "/wal";
   ASSERT_TRUE(files_.MakeDirs(root_ + "/m1/lost+found").ok());
   ASSERT_TRUE(files_.MakeDirs(root_ + "/wal/lost+found").ok());
   options_.skip_hash_check = false;
-  EXPECT_THAT(Refusal(), HasSubstr("missing hash"));
+  EXPECT_THAT(RestoreError(), HasSubstr("missing hash"));
   EXPECT_THAT(*files_.List(root_ + "/m1"), ::testing::ElementsAre("lost+found"));
   options_.skip_hash_check = true;
-  EXPECT_EQ(Refusal(), "");
+  EXPECT_EQ(RestoreError(), "");
 }
 
 TEST_F(RestoreTest, M34AnInterruptedRestoreStartsNoMemberAndCanBeRunAgain) {
-  const std::string image = ReadWholeFile(files_, options_.snapshot, 1 << 20).value();
+  const std::string snapshot_bytes = ReadWholeFile(files_, options_.snapshot, 1 << 20).value();
   options_.member.wal_segment_bytes = 4096;
   for (uint64_t step = 1, done = 0; done < 2; ++step) {
     SCOPED_TRACE(step);
     options_.member.wal_dir = step % 2 == 0 ? "/wal" : "";
     sim::Disk disk;
-    disk.SetContent(options_.snapshot, image);
+    disk.SetContent(options_.snapshot, snapshot_bytes);
     const auto open = [&](const std::string& dir) { return testing::FileBackend::Open(disk, dir); };
     disk.PowerOffAt((step + 1) / 2);
     done += RestoreMember(disk, open, options_).ok() ? 1 : 0;
@@ -182,8 +181,8 @@ TEST_F(RestoreTest, M34AnInterruptedRestoreStartsNoMemberAndCanBeRunAgain) {
   }
 }
 
-TEST_F(RestoreTest, M34ARestoredMemberWithAnEmptiedStoreIsRefused) {
-  ASSERT_EQ(Refusal(), "");
+TEST_F(RestoreTest, RestoredMemberWithAnEmptiedStoreFailsToStart) {
+  ASSERT_EQ(RestoreError(), "");
   const std::string store = root_ + "/m1/member/store";
   ASSERT_TRUE(files_.RemoveTree(store).ok() && files_.MakeDirs(store).ok());
   const auto server = Server::Open(
@@ -191,19 +190,19 @@ TEST_F(RestoreTest, M34ARestoredMemberWithAnEmptiedStoreIsRefused) {
   EXPECT_THAT(server.status().ToString(), HasSubstr("is at index 0, but has been at 1"));
 }
 
-TEST_F(RestoreTest, WhatIsInTheWayIsNamedAndStays) {
+TEST_F(RestoreTest, FailedRestoreReportsTheCauseAndChangesNothing) {
   options_.skip_hash_check = false;
-  EXPECT_EQ(Refusal(), "snapshot missing hash but --skip-hash-check=false");
-  EXPECT_FALSE(files_.Exists(root_ + "/m1")) << "nothing half-made stays behind";
+  EXPECT_EQ(RestoreError(), "snapshot missing hash but --skip-hash-check=false");
+  EXPECT_FALSE(files_.Exists(root_ + "/m1")) << "no partial directory is left behind";
   options_.skip_hash_check = true;
   options_.member.name = "x";
-  EXPECT_EQ(Refusal(), "couldn't find local name \"x\" in the initial cluster configuration");
+  EXPECT_EQ(RestoreError(), "couldn't find local name \"x\" in the initial cluster configuration");
   options_.member.name = "m1";
   options_.member.wal_dir = root_;
-  EXPECT_EQ(Refusal(), "wal-dir \"" + root_ + "\" exists");
+  EXPECT_EQ(RestoreError(), "wal-dir \"" + root_ + "\" exists");
   options_.member.wal_dir.clear();
-  EXPECT_EQ(Refusal(), "");
-  EXPECT_EQ(Refusal(), "data-dir \"" + root_ + "/m1\" not empty or could not be read");
+  EXPECT_EQ(RestoreError(), "");
+  EXPECT_EQ(RestoreError(), "data-dir \"" + root_ + "/m1\" not empty or could not be read");
 }
 
 }  // namespace

@@ -1,5 +1,5 @@
-// Goal: rows are read and written byte for byte as etcd does, and damaged ones
-// are named. Method: literal bytes.
+// Tests that the Raft configuration and the alarms are stored in exactly etcd's encoding, and that
+// damaged entries are reported.
 #include <gtest/gtest.h>
 
 #include "member/datadir/conf_state_json.h"
@@ -11,7 +11,7 @@
 namespace mainstay::server {
 namespace {
 
-TEST(ConfStateJsonTest, IsWhatEtcd37Stores) {
+TEST(ConfStateJsonTest, MatchesEtcd37) {
   raft::ConfState state;
   state.voters = {MemberId(10276657743932975437u)};
   EXPECT_EQ(ConfStateToJson(state), "{\"voters\":[10276657743932975437],\"auto_leave\":false}");
@@ -22,7 +22,7 @@ TEST(ConfStateJsonTest, IsWhatEtcd37Stores) {
   EXPECT_EQ(ConfStateToJson({}), "{\"auto_leave\":false}");
 }
 
-TEST(ConfStateJsonTest, ReadsWhatItWritesAndWhat36Wrote) {
+TEST(ConfStateJsonTest, RoundTripsAndReadsEtcd36Format) {
   raft::ConfState state;
   state.voters = {MemberId(1), MemberId(2)};
   state.voters_outgoing = {MemberId(2), MemberId(3)};
@@ -44,27 +44,27 @@ TEST(ConfStateJsonTest, DamageIsDataLoss) {
   }
 }
 
-TEST(AlarmsTest, RowsAreEncodedAlarmMembers) {
+TEST(AlarmsTest, KeysAreEncodedAlarmMembers) {
   MetricRegistry metrics;
   Alarms alarms(metrics);
   backend::WriteBatch batch;
   EXPECT_TRUE(alarms.Activate({MemberId(5), AlarmType::kNoSpace}, batch));
-  EXPECT_FALSE(alarms.Activate({MemberId(5), AlarmType::kNoSpace}, batch)) << "it stands already";
+  EXPECT_FALSE(alarms.Activate({MemberId(5), AlarmType::kNoSpace}, batch)) << "the alarm is already active";
   ASSERT_EQ(batch.count(), 1u);
-  etcdserverpb::AlarmMember row;
-  row.set_memberid(5);
-  row.set_alarm(etcdserverpb::NOSPACE);
-  EXPECT_EQ(batch.at(0).key, backend::StateKey("alarm", row.SerializeAsString()));
+  etcdserverpb::AlarmMember alarm_member;
+  alarm_member.set_memberid(5);
+  alarm_member.set_alarm(etcdserverpb::NOSPACE);
+  EXPECT_EQ(batch.at(0).key, backend::StateKey("alarm", alarm_member.SerializeAsString()));
   EXPECT_TRUE(batch.at(0).value.empty());
   EXPECT_TRUE(alarms.no_space());
   EXPECT_FALSE(alarms.corrupt());
   Alarms loaded(metrics);
-  EXPECT_TRUE(loaded.Load(row.SerializeAsString()).ok());
+  EXPECT_TRUE(loaded.Load(alarm_member.SerializeAsString()).ok());
   EXPECT_EQ(loaded.Get(AlarmType::kNone), alarms.Get(AlarmType::kNone));
   EXPECT_FALSE(loaded.Load("\x08").ok());
 }
 
-TEST(AlarmsTest, LeaveWithTheirMember) {
+TEST(AlarmsTest, AreRemovedWithTheirMember) {
   MetricRegistry metrics;
   Alarms alarms(metrics);
   backend::WriteBatch batch;
@@ -78,7 +78,7 @@ TEST(AlarmsTest, LeaveWithTheirMember) {
   EXPECT_TRUE(alarms.no_space());
 }
 
-TEST(AlarmRowsTest, ADamagedOneIsFoundBeforeItsStoreIsPutToUse) {
+TEST(LoadAlarmKeysTest, RejectsADamagedKey) {
   const auto store = backend::NewMemoryBackend();
   backend::WriteBatch batch;
   backend::PutBucketEntry(batch, kAlarmBucket, "\xff", "");

@@ -1,5 +1,6 @@
-// Goal: a member whose history differs is found and named, and nobody else is (operations 8.7; case
-// C51). Method: a monitor over hashes that the test sets; peers answer as etcd's do, at once.
+// Tests the corruption checks that compare key-value hashes between members: at startup,
+// periodically, and after compactions. The checks must identify the member that differs and no
+// other. Each test sets the hashes, and fake peers return them in etcd's format.
 #include "member/repair/corruption.h"
 
 #include <gtest/gtest.h>
@@ -19,7 +20,7 @@ constexpr MemberId kSelf(1);
 
 struct Peer {
   int status = 200;
-  std::string body{};  // not empty: the answer, whatever the hashes say
+  std::string body{};  // If not empty, this is sent as the response instead of `hash`.
   ReadView::KvHash hash{};
   int64_t revision = 0;
   std::chrono::nanoseconds takes{0};
@@ -38,24 +39,24 @@ class FakePeers : public transport::Peers {
            std::chrono::nanoseconds timeout,
            transport::CallDone done) override {
     EXPECT_EQ(call.path, "/members/hashkv");
-    asked.push_back(call.body);
+    requests.push_back(call.body);
     const Peer& peer = peers.at(to);
     if (peer.status == 0 || timeout < peer.takes) {
       done(Unavailable("connection refused"));
       return;
     }
-    transport::CallResponse answer{peer.status, "application/json", peer.body};
+    transport::CallResponse response{peer.status, "application/json", peer.body};
     if (peer.body.empty()) {
-      answer.body = "{\"header\":{\"cluster_id\":9,\"member_id\":2,\"revision\":" +
+      response.body = "{\"header\":{\"cluster_id\":9,\"member_id\":2,\"revision\":" +
                     std::to_string(peer.revision) +
                     ",\"raft_term\":2},\"hash\":" + std::to_string(peer.hash.hash) +
                     ",\"compact_revision\":" + std::to_string(peer.hash.compact_revision) +
                     ",\"hash_revision\":" + std::to_string(peer.hash.hash_revision) + "}\n";
     }
-    done(std::move(answer));
+    done(std::move(response));
   }
   std::map<MemberId, Peer> peers;
-  std::vector<std::string> asked;
+  std::vector<std::string> requests;
 };
 
 class CorruptionMonitorTest : public ::testing::Test {
@@ -112,44 +113,44 @@ class CorruptionMonitorTest : public ::testing::Test {
   bool caught_up_ = true;
 };
 
-TEST_F(CorruptionMonitorTest, PeriodicCheckNamesThePeerThatDiffers) {
+TEST_F(CorruptionMonitorTest, PeriodicCheckReportsThePeerThatDiffers) {
   options_.corrupt_check_time = seconds(60);
   CorruptionMonitor monitor = Make();
   monitor.Tick(clock_.Now());
-  EXPECT_TRUE(peers_.asked.empty());  // not before its time
+  EXPECT_TRUE(peers_.requests.empty());  // The check interval has not elapsed yet.
   Later(monitor);
-  EXPECT_EQ(peers_.asked, (std::vector<std::string>{"{\"revision\":20}", "{\"revision\":20}"}));
+  EXPECT_EQ(peers_.requests, (std::vector<std::string>{"{\"revision\":20}", "{\"revision\":20}"}));
   EXPECT_TRUE(alarms_.empty());
   peers_.peers[MemberId(3)].hash.hash = 78;
   Later(monitor);
   EXPECT_EQ(alarms_, std::vector<MemberId>{MemberId(3)});
 }
 
-TEST_F(CorruptionMonitorTest, PeriodicCheckHoldsOnlyComparableHashesAgainstEachOther) {
+TEST_F(CorruptionMonitorTest, PeriodicCheckIgnoresIncomparableHashes) {
   options_.corrupt_check_time = seconds(60);
   CorruptionMonitor monitor = Make();
-  // Compacted less far than the leader: another base, so another hash.
+  // Member 2 has an older compaction revision than the leader, so its hash is not comparable.
   peers_.peers[MemberId(2)].hash = {1, 3, 20};
   peers_.peers[MemberId(3)] = {
       .status = 400, .body = "etcdserver: mvcc: required revision is a future revision\n"};
   Later(monitor);
   EXPECT_TRUE(alarms_.empty());
-  // A follower cannot be ahead of the leader that it follows.
+  // A follower with a higher revision than its leader is corrupt.
   peers_.peers[MemberId(2)].revision = 21;
   Later(monitor);
   EXPECT_EQ(alarms_, std::vector<MemberId>{MemberId(2)});
 }
 
-TEST_F(CorruptionMonitorTest, FollowersCheckNobody) {
+TEST_F(CorruptionMonitorTest, FollowersRunNoChecks) {
   options_.corrupt_check_time = seconds(60);
   options_.compact_hash_check = true;
   shared_.leadership.Set(MemberId(2), Term(2), false, {});
   CorruptionMonitor monitor = Make();
   Later(monitor);
-  EXPECT_TRUE(peers_.asked.empty());
+  EXPECT_TRUE(peers_.requests.empty());
 }
 
-TEST_F(CorruptionMonitorTest, TheMajorityOfACompactionNamesTheMinority) {
+TEST_F(CorruptionMonitorTest, CompactionCheckReportsTheMinority) {
   options_.compact_hash_check = true;
   compactions_ = {{50, 10, 15}, {40, 5, 10}};
   CorruptionMonitor monitor = Make();
@@ -157,18 +158,18 @@ TEST_F(CorruptionMonitorTest, TheMajorityOfACompactionNamesTheMinority) {
   peers_.peers[MemberId(3)].hash = {50, 10, 15};
   Later(monitor);
   EXPECT_TRUE(alarms_.empty());
-  const size_t asked = peers_.asked.size();
-  EXPECT_EQ(asked, 2u);  // the newest one was enough
+  const size_t sent = peers_.requests.size();
+  EXPECT_EQ(sent, 2u);  // Only the newest compaction was compared.
   Later(monitor);
-  EXPECT_EQ(peers_.asked.size(), asked);  // and is not asked for again
+  EXPECT_EQ(peers_.requests.size(), sent);  // The same compaction is not compared again.
   compactions_.insert(compactions_.begin(), {60, 15, 30});
   peers_.peers[MemberId(2)].hash = {61, 15, 30};
   peers_.peers[MemberId(3)].hash = {61, 15, 30};
   Later(monitor);
-  EXPECT_EQ(alarms_, std::vector<MemberId>{kSelf});  // the leader itself is in the minority
+  EXPECT_EQ(alarms_, std::vector<MemberId>{kSelf});  // The leader itself is in the minority.
 }
 
-TEST_F(CorruptionMonitorTest, WithoutAMajorityTheAlarmNamesNobody) {
+TEST_F(CorruptionMonitorTest, WithoutAMajorityTheAlarmHasMemberId0) {
   options_.compact_hash_check = true;
   compactions_ = {{50, 10, 15}};
   CorruptionMonitor monitor = Make();
@@ -178,12 +179,12 @@ TEST_F(CorruptionMonitorTest, WithoutAMajorityTheAlarmNamesNobody) {
   EXPECT_EQ(alarms_, std::vector<MemberId>{MemberId(0)});
 }
 
-TEST_F(CorruptionMonitorTest, AStartWaitsForTheComparison) {
+TEST_F(CorruptionMonitorTest, StartupWaitsForTheComparison) {
   options_.initial_corrupt_check = true;
   EXPECT_TRUE(Make(/*was_initialized=*/false).start_checked());
   CorruptionMonitor monitor = Make(/*was_initialized=*/true);
   EXPECT_FALSE(monitor.start_checked());
-  peers_.peers[MemberId(2)].status = 0;  // a peer that is down does not keep the others down
+  peers_.peers[MemberId(2)].status = 0;  // A peer that is down must not block the startup.
   monitor.Tick(clock_.Now());
   EXPECT_TRUE(monitor.start_checked());
   EXPECT_FALSE(shared_.fatal.raised());
@@ -199,16 +200,16 @@ TEST_F(CorruptionMonitorTest, PeersWithLargeStoresGetTimeToHashThem) {
   }
   CorruptionMonitor monitor = Make(/*was_initialized=*/true);
   Later(monitor);
-  EXPECT_FALSE(diverged_.empty()) << "by the check at the start";
+  EXPECT_FALSE(diverged_.empty()) << "by the startup check";
   EXPECT_EQ(alarms_.size(), 1U) << "by the periodic check";
 }
 
-TEST_F(CorruptionMonitorTest, AStartThatDiffersIsRefused) {
+TEST_F(CorruptionMonitorTest, StartupFailsOnAMismatchWithoutAMajority) {
   options_.initial_corrupt_check = true;
   options_.name = "m1";
   CorruptionMonitor monitor = Make(/*was_initialized=*/true);
   own_.hash.hash = 1;
-  peers_.peers[MemberId(3)].status = 0;  // one against one
+  peers_.peers[MemberId(3)].status = 0;  // With member 3 down, neither hash has a majority.
   Status fatal;
   shared_.fatal.OnRaise([&](const Status& status) { fatal = status; });
   for (int round = 0; round < CorruptionMonitor::kStartRoundsMax; ++round) {
@@ -220,7 +221,7 @@ TEST_F(CorruptionMonitorTest, AStartThatDiffersIsRefused) {
   EXPECT_EQ(diverged_, "");
 }
 
-TEST_F(CorruptionMonitorTest, AStartThatDiffersFromAMajorityGetsItsStore) {
+TEST_F(CorruptionMonitorTest, StartupMismatchWithAMajorityTriggersARepair) {
   options_.initial_corrupt_check = true;
   CorruptionMonitor monitor = Make(/*was_initialized=*/true);
   own_.hash.hash = 1;
@@ -230,19 +231,19 @@ TEST_F(CorruptionMonitorTest, AStartThatDiffersFromAMajorityGetsItsStore) {
   EXPECT_EQ(diverged_, "another history than the majority's at revision 20");
 }
 
-TEST_F(CorruptionMonitorTest, AStartIsCheckedOnlyWhenTheMemberHasCaughtUp) {
+TEST_F(CorruptionMonitorTest, StartupCheckWaitsUntilTheMemberHasCaughtUp) {
   options_.initial_corrupt_check = true;
   CorruptionMonitor monitor = Make(/*was_initialized=*/true);
   caught_up_ = false;
   Later(monitor);
-  EXPECT_TRUE(peers_.asked.empty());
+  EXPECT_TRUE(peers_.requests.empty());
   EXPECT_FALSE(monitor.start_checked());
   caught_up_ = true;
   Later(monitor);
   EXPECT_TRUE(monitor.start_checked());
 }
 
-TEST_F(CorruptionMonitorTest, AStartCheckThatComparedNothingIsRepeated) {
+TEST_F(CorruptionMonitorTest, StartupCheckThatComparedNothingIsRepeated) {
   options_.initial_corrupt_check = true;
   CorruptionMonitor monitor = Make(/*was_initialized=*/true);
   own_.hash = {1, 3, 20};
@@ -253,7 +254,7 @@ TEST_F(CorruptionMonitorTest, AStartCheckThatComparedNothingIsRepeated) {
   EXPECT_NE(diverged_, "");
 }
 
-TEST_F(CorruptionMonitorTest, AStartThatAMajorityConfirmsPassesBesideACorruptPeer) {
+TEST_F(CorruptionMonitorTest, StartupCheckPassesWithAMajorityDespiteACorruptPeer) {
   options_.initial_corrupt_check = true;
   CorruptionMonitor monitor = Make(/*was_initialized=*/true);
   peers_.peers[MemberId(3)].hash.hash = 78;
@@ -262,30 +263,30 @@ TEST_F(CorruptionMonitorTest, AStartThatAMajorityConfirmsPassesBesideACorruptPee
   EXPECT_FALSE(shared_.fatal.raised());
 }
 
-TEST_F(CorruptionMonitorTest, AtTheCompactedRevisionPeersAreAskedForTheirNewestHash) {
+TEST_F(CorruptionMonitorTest, AtTheCompactedRevisionPeersAreQueriedForTheirNewestHash) {
   options_.corrupt_check_time = seconds(60);
   CorruptionMonitor monitor = Make();
   own_.hash = {77, 20, 20};
-  peers_.peers[MemberId(2)] = {.hash = {1, 20, 19}, .revision = 19};  // it is behind
+  peers_.peers[MemberId(2)] = {.hash = {1, 20, 19}, .revision = 19};  // Member 2 is lagging.
   peers_.peers[MemberId(3)].hash = {78, 20, 20};
   Later(monitor);
-  EXPECT_EQ(peers_.asked.front(), "{\"revision\":0}");
+  EXPECT_EQ(peers_.requests.front(), "{\"revision\":0}");
   EXPECT_EQ(alarms_, std::vector<MemberId>{MemberId(3)});
 }
 
-TEST(ParseHashAnswerTest, OnlyWhatEtcdSaysCounts) {
+TEST(ParseHashResponseTest, AcceptsOnlyEtcdsResponses) {
   EXPECT_EQ(ParseHashResponse({200, "", "{}"}), std::nullopt);
   EXPECT_EQ(ParseHashResponse({200, "", "{\"header\":{\"revision\":3}"}), std::nullopt);
   EXPECT_EQ(ParseHashResponse({500, "", "boom"}), std::nullopt);
   EXPECT_EQ(
       ParseHashResponse({400, "", "etcdserver: mvcc: required revision has been compacted\n"})->error,
       Error::kCompacted);
-  const auto answer = ParseHashResponse(
+  const auto response = ParseHashResponse(
       {200, "", R"({"header":{"revision":3},"hash":4294967295,"compact_revision":-1})"});
-  ASSERT_TRUE(answer);
-  EXPECT_EQ(answer->revision, 3);
-  EXPECT_EQ(answer->hash.hash, 4294967295u);
-  EXPECT_EQ(answer->hash.compact_revision, -1);
+  ASSERT_TRUE(response);
+  EXPECT_EQ(response->revision, 3);
+  EXPECT_EQ(response->hash.hash, 4294967295u);
+  EXPECT_EQ(response->hash.compact_revision, -1);
 }
 
 }  // namespace

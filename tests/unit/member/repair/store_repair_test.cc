@@ -1,10 +1,9 @@
-// Goal: a member whose store is damaged, or is not what the majority has, answers nobody, gets
-// another
-//       store from the others while its log goes on to count, and then serves again; nobody else is
-//       touched, and without a majority nobody is.
-// Method: three members on simulated disks, stepped by hand (install_harness.h). Rows are taken out
-// of
-//         a store while its member is down, which it cannot see itself.
+// Tests automatic store repair. A member whose store is damaged or differs from the majority must
+// stop serving clients, keep acknowledging Raft entries, fetch a new store from a peer, and then
+// serve again. No store is replaced unless it is damaged or a majority disagrees with it.
+//
+// The tests run three members on simulated disks (see install_harness.h). They corrupt a store by
+// editing its backend entries while the member is stopped.
 #include "member/repair/store_repair.h"
 
 #include "store/mvcc/entries.h"
@@ -17,7 +16,7 @@ using std::chrono::seconds;
 
 class StoreRepairTest : public DiskClusterTest {
  protected:
-  void StartAllAnswering() {
+  void StartAllWithPeerCalls() {
     StartAll();
     for (size_t i = 0; i < nodes_.size(); ++i) {
       net_.answering.insert(Id(i));
@@ -27,7 +26,7 @@ class StoreRepairTest : public DiskClusterTest {
   size_t Follower(size_t n = 1) { return (*Leader() + n) % nodes_.size(); }
   static std::string StoreDir(size_t) { return "/data/member/store"; }
 
-  // Changes rows of a member's first store while it is down.
+  // Stops member i, calls `change` to edit its original store, and restarts the member.
   template <class Change>
   void ChangeStore(size_t i, Change change) {
     Stop(*nodes_[i]);
@@ -41,7 +40,8 @@ class StoreRepairTest : public DiskClusterTest {
     store->reset();
     Start(i);
   }
-  // The member forgets that `key` was ever written, and does not know it.
+  // Deletes all revisions of `key` from the store of member i, in a way that the member cannot
+  // detect at startup.
   void Lose(size_t i, const std::string& key) {
     ChangeStore(i, [&](backend::Backend& store, backend::WriteBatch& batch) {
       for (const auto it = store.NewIterator(nullptr, "r", "s"); it->Valid(); it->Next()) {
@@ -52,7 +52,7 @@ class StoreRepairTest : public DiskClusterTest {
       ASSERT_GT(batch.count(), 0u);
     });
   }
-  // A row that makes no sense: what a flipped bit is for the engine.
+  // Adds a malformed entry to the store of member i. This stands in for a flipped bit in RocksDB.
   void Damage(size_t i) {
     ChangeStore(i, [](backend::Backend&, backend::WriteBatch& batch) { batch.Put("r?", "?"); });
   }
@@ -90,8 +90,8 @@ class StoreRepairTest : public DiskClusterTest {
   }
 };
 
-TEST_F(StoreRepairTest, EqualMembersAgreeAndThenKeepQuiet) {
-  StartAllAnswering();
+TEST_F(StoreRepairTest, IdleMembersStopComparingHashes) {
+  StartAllWithPeerCalls();
   for (int i = 0; i < 200; ++i) {
     Put(static_cast<size_t>(i) % 3, "k" + std::to_string(i % 9), std::to_string(i));
   }
@@ -109,16 +109,17 @@ TEST_F(StoreRepairTest, EqualMembersAgreeAndThenKeepQuiet) {
   ExpectHealthy();
 }
 
-TEST_F(StoreRepairTest, ADivergedFollowerAnswersNobodyUntilItHasAnotherStore) {
-  StartAllAnswering();
+TEST_F(StoreRepairTest, DivergedFollowerRejectsClientsUntilItIsRepaired) {
+  StartAllWithPeerCalls();
   const size_t bad = Follower();
   Put(bad, "a", "1");
   Put(bad, "b", "1");
   Lose(bad, "a");
   Pass(seconds(5));
-  EXPECT_FALSE(Faulty(bad)) << "what was lost was not touched yet";
+  EXPECT_FALSE(Faulty(bad)) << "no write has touched the lost key yet";
   net_.hold_images = true;
-  Put(*Leader(), "a", "2");  // the second version everywhere else, the first one there
+  // This put creates version 1 of the key on the diverged member, and version 2 on the others.
+  Put(*Leader(), "a", "2");
   Pass(seconds(3));
   ASSERT_TRUE(Faulty(bad));
   EXPECT_EQ(TryPut(bad), Error::kStoreFault);
@@ -127,7 +128,7 @@ TEST_F(StoreRepairTest, ADivergedFollowerAnswersNobodyUntilItHasAnotherStore) {
   EXPECT_FALSE(At(bad).GetHealth().serving);
   EXPECT_EQ(Metric(bad, "mainstay_store_faulty"), 1);
 
-  // Its log counts, also while it is half of the majority; but it does not lead.
+  // The faulty member still counts toward the quorum, but it must not become the leader.
   const size_t other = 3 - bad - *Leader();
   net_.Cut(Id(other));
   Put(*Leader(), "c", "1");
@@ -152,7 +153,7 @@ TEST_F(StoreRepairTest, ADivergedFollowerAnswersNobodyUntilItHasAnotherStore) {
   Put(bad, "a", "3");
   Pass(seconds(3));
   ExpectHealthy();
-  // Also behind another start.
+  // The repaired member stays healthy after a restart.
   Stop(*nodes_[bad]);
   Start(bad);
   Pass(seconds(5));
@@ -160,9 +161,9 @@ TEST_F(StoreRepairTest, ADivergedFollowerAnswersNobodyUntilItHasAnotherStore) {
   EXPECT_TRUE(nodes_[bad]->disk.Exists("/data/member/store"));
 }
 
-// No entry touches what is gone, but a compaction looks at everything.
-TEST_F(StoreRepairTest, WhatNobodyTouchesIsMissedAtTheNextCompaction) {
-  StartAllAnswering();
+// No later write touches the lost key, but the hash of the next compaction covers all keys.
+TEST_F(StoreRepairTest, LostKeyIsDetectedAtTheNextCompaction) {
+  StartAllWithPeerCalls();
   const size_t bad = Follower();
   Put(bad, "a", "1");
   Put(bad, "b", "1");
@@ -179,9 +180,10 @@ TEST_F(StoreRepairTest, WhatNobodyTouchesIsMissedAtTheNextCompaction) {
   ExpectHealthy();
 }
 
-// What a diverged member told its watchers may never have been: their clients have to read anew.
-TEST_F(StoreRepairTest, WatchersOfADivergedMemberReadAnew) {
-  StartAllAnswering();
+// A diverged member may have sent wrong events to its watchers. It cancels the watches as
+// compacted, so that the clients list their keys again.
+TEST_F(StoreRepairTest, WatchesOnADivergedMemberAreCanceled) {
+  StartAllWithPeerCalls();
   const size_t bad = Follower();
   Put(bad, "a", "1");
   Put(bad, "b", "1");
@@ -194,7 +196,7 @@ TEST_F(StoreRepairTest, WatchersOfADivergedMemberReadAnew) {
   Run();
   Put(*Leader(), "a", "2");
   Pass(kStep);
-  EXPECT_EQ(sink->revisions, std::vector<int64_t>{4}) << "as a creation, which it was not";
+  EXPECT_EQ(sink->revisions, std::vector<int64_t>{4}) << "the event wrongly reports that the key was created";
   EXPECT_FALSE(sink->canceled);
   net_.hold_images = true;
   Pass(seconds(5));
@@ -208,20 +210,20 @@ TEST_F(StoreRepairTest, WatchersOfADivergedMemberReadAnew) {
   Run();
 }
 
-TEST_F(StoreRepairTest, AnImageOfAStoreThatTurnsOutDivergedIsNotSentToItsEnd) {
-  StartAllAnswering();
+TEST_F(StoreRepairTest, SnapshotFromADivergedStoreIsAborted) {
+  StartAllWithPeerCalls();
   const size_t bad = Follower(1);
-  const size_t asker = Follower(2);
+  const size_t requester = Follower(2);
   Put(bad, "a", "1");
   Lose(bad, "a");
   Pass(seconds(3));
   net_.hold_images = true;
   transport::Call call{.method = "POST", .path = kStorePath};
-  call.body = EncodeStoreRequest({Id(asker), Index(0)});
+  call.body = EncodeStoreRequest({Id(requester), Index(0)});
   int status = 0;
-  nodes_[asker]->links->SendCall(Id(bad), call, seconds(1),
-                            [&](const StatusOr<transport::CallResponse>& answer) {
-                              status = answer.ok() ? answer->status : -1;
+  nodes_[requester]->links->SendCall(Id(bad), call, seconds(1),
+                            [&](const StatusOr<transport::CallResponse>& response) {
+                              status = response.ok() ? response->status : -1;
                             });
   Pass(seconds(1));
   ASSERT_EQ(status, 202);
@@ -231,16 +233,16 @@ TEST_F(StoreRepairTest, AnImageOfAStoreThatTurnsOutDivergedIsNotSentToItsEnd) {
   net_.hold_images = false;
   Pass(seconds(5));
   ExpectHealthy();
-  EXPECT_EQ(net_.snapshots(), 1) << "only the one that replaces it";
+  EXPECT_EQ(net_.snapshots(), 1) << "only the snapshot that repairs the diverged member completes";
 }
 
-TEST_F(StoreRepairTest, ADivergedLeaderHandsOverFirst) {
-  StartAllAnswering();
+TEST_F(StoreRepairTest, DivergedLeaderTransfersLeadershipFirst) {
+  StartAllWithPeerCalls();
   const size_t bad = *Leader();
   Put(bad, "a", "1");
   Lose(bad, "a");
   Pass(seconds(5));
-  // It leads again, unseen.
+  // Make the diverged member the leader again, before the divergence is detected.
   const uint64_t call = next_call_++;
   const size_t leader = *Leader();
   if (leader != bad) {
@@ -257,7 +259,7 @@ TEST_F(StoreRepairTest, ADivergedLeaderHandsOverFirst) {
 }
 
 TEST_F(StoreRepairTest, WithoutAMajorityNobodyIsFencedAndTheAlarmIsRaised) {
-  StartAllAnswering();
+  StartAllWithPeerCalls();
   const size_t bad = Follower(1);
   const size_t away = Follower(2);
   Put(bad, "a", "1");
@@ -266,12 +268,12 @@ TEST_F(StoreRepairTest, WithoutAMajorityNobodyIsFencedAndTheAlarmIsRaised) {
   Stop(*nodes_[away]);
   Put(bad, "a", "2");
   Pass(seconds(5));
-  EXPECT_TRUE(At(bad).GetStatus().alarms.empty()) << "the third may soon be back";
+  EXPECT_TRUE(At(bad).GetStatus().alarms.empty()) << "the third member may return soon";
   Pass(seconds(15));
   const std::vector<AlarmMember> unknown{{MemberId(0), AlarmType::kCorrupt}};
   EXPECT_EQ(At(bad).GetStatus().alarms, unknown);
   EXPECT_FALSE(Faulty(bad) || Faulty(*Leader()));
-  // It decides when it comes back.
+  // The third member breaks the tie when it returns.
   Start(away);
   Pass(seconds(10));
   EXPECT_EQ(Metric(bad, "mainstay_store_replaced_total"), 1);
@@ -282,9 +284,9 @@ TEST_F(StoreRepairTest, WithoutAMajorityNobodyIsFencedAndTheAlarmIsRaised) {
   ExpectHealthy();
 }
 
-// An operator who disarms the alarm has decided; the same difference does not raise it again.
+// After an operator has disarmed the alarm, the same divergence must not raise it again.
 TEST_F(StoreRepairTest, ADisarmedAlarmDoesNotComeBack) {
-  StartAllAnswering();
+  StartAllWithPeerCalls();
   const size_t bad = Follower(1);
   const size_t away = Follower(2);
   Put(bad, "a", "1");
@@ -301,9 +303,10 @@ TEST_F(StoreRepairTest, ADisarmedAlarmDoesNotComeBack) {
   Pass(seconds(5));
 }
 
-// A stock etcd and an older version say nothing of their state: they are no reason for anything.
-TEST_F(StoreRepairTest, WhoDoesNotAnswerCountsForNothing) {
-  StartAllAnswering();
+// etcd members and older Mainstay members do not report a state hash. A missing report must not
+// count as a difference.
+TEST_F(StoreRepairTest, MissingReportsAreNotDifferences) {
+  StartAllWithPeerCalls();
   const size_t bad = Follower(1);
   net_.answering = {Id(*Leader())};
   Put(bad, "a", "1");
@@ -317,8 +320,8 @@ TEST_F(StoreRepairTest, WhoDoesNotAnswerCountsForNothing) {
   ExpectHealthy();
 }
 
-TEST_F(StoreRepairTest, ADamagedStoreIsReplacedAtTheStart) {
-  StartAllAnswering();
+TEST_F(StoreRepairTest, DamagedStoreIsReplacedAtStartup) {
+  StartAllWithPeerCalls();
   const size_t bad = Follower();
   for (int i = 0; i < 50; ++i) {
     Put(bad, "k" + std::to_string(i), "v");
@@ -330,7 +333,8 @@ TEST_F(StoreRepairTest, ADamagedStoreIsReplacedAtTheStart) {
   EXPECT_TRUE(Faulty(bad));
   EXPECT_FALSE(At(bad).ready());
   EXPECT_EQ(At(bad).Members()->members.size(), 3u);
-  // The cluster changes meanwhile, and goes on with this member's log alone.
+  // While the store is faulty, a learner is added, and a write commits on a quorum that consists of
+  // the leader and the faulty member.
   MemberChange add;
   add.kind = MemberChange::Kind::kAdd;
   add.peer_urls = {"http://127.0.0.1:9999"};
@@ -342,7 +346,7 @@ TEST_F(StoreRepairTest, ADamagedStoreIsReplacedAtTheStart) {
   net_.Cut(Id(3 - bad - leader));
   Put(leader, "meanwhile", "v");
   net_.Heal();
-  // Stopped and started before it had another store.
+  // Restart the member before it has received a new store.
   Stop(*nodes_[bad]);
   Start(bad);
   Pass(seconds(3));
@@ -354,22 +358,23 @@ TEST_F(StoreRepairTest, ADamagedStoreIsReplacedAtTheStart) {
   Put(bad, "after", "v");
   Pass(seconds(2));
   ExpectHealthy();
-  // It can lead again.
+  // The repaired member can become the leader again.
   const uint64_t move = next_call_++;
   At(*Leader()).MoveLeader(Id(bad), {nodes_[*Leader()].get(), move});
   Pass(seconds(2));
   EXPECT_EQ(Leader(), bad);
 }
 
-// Found by the simulator: the second one came while the first waited for a thread that was late.
-TEST_F(StoreRepairTest, OfTwoStoresThatComeTogetherOneIsTaken) {
-  StartAllAnswering();
+// A second replacement store arrives while the first is still waiting for the stalled apply thread.
+// The simulator found a bug in this situation.
+TEST_F(StoreRepairTest, OnlyOneOfTwoConcurrentStoresIsInstalled) {
+  StartAllWithPeerCalls();
   const size_t bad = Follower();
   Put(bad, "a", "1");
   Pass(seconds(3));
   net_.hold_images = true;
   Damage(bad);
-  Pass(seconds(7));  // it has asked several times
+  Pass(seconds(7));  // During this time the member requests a store several times.
   executor_.Hang("apply");
   net_.hold_images = false;
   Pass(seconds(1));
@@ -378,9 +383,9 @@ TEST_F(StoreRepairTest, OfTwoStoresThatComeTogetherOneIsTaken) {
   ExpectHealthy();
 }
 
-// As where a stock etcd leads: it knows no such wish.
-TEST_F(StoreRepairTest, AnotherMemberHelpsWhereTheLeaderCannot) {
-  StartAllAnswering();
+// The leader does not respond to the request for a store, as is the case when it runs etcd.
+TEST_F(StoreRepairTest, FollowerSendsTheStoreIfTheLeaderCannot) {
+  StartAllWithPeerCalls();
   const size_t bad = Follower(1);
   const size_t leader = *Leader();
   Put(bad, "a", "1");
@@ -402,7 +407,7 @@ TEST_F(StoreRepairTest, PowerLossAtEveryStepOfAReplacement) {
     options_.initial_cluster.clear();
     net_.answering.clear();
     SetUp();
-    StartAllAnswering();
+    StartAllWithPeerCalls();
     const size_t bad = Follower();
     for (int i = 0; i < 10; ++i) {
       Put(bad, "k" + std::to_string(i), "v");
@@ -439,7 +444,7 @@ TEST_F(StoreRepairTest, PowerLossAtEveryStepOfAReplacement) {
   }
 }
 
-TEST_F(StoreRepairTest, AMemberThatIsAloneSaysWhatToDo) {
+TEST_F(StoreRepairTest, SingleMemberFailsWithRecoveryAdvice) {
   options_.initial_cluster.resize(1);
   nodes_.resize(1);
   StartAll();

@@ -1,7 +1,7 @@
-// Goal: a member that was away for longer than the log reaches back gets the whole state, while its
-//       clients and watchers stay; whatever happens meanwhile, nothing is lost, repeated or split.
-// Method: three members on simulated disks, stepped by hand (cluster_harness.h); the power goes at
-//         every disk step of an installation. Cases C08 and C47.
+// Tests how a follower catches up from a snapshot after the leader has discarded the Raft entries
+// that it needs. The follower's watches must neither miss nor repeat events, and the members must
+// end up with equal state after any fault, including a power loss at each disk operation. The tests
+// run three members on simulated disks (see install_harness.h).
 #include <algorithm>
 #include <numeric>
 
@@ -27,9 +27,10 @@ class InstallTest : public DiskClusterTest {
     request.set_ttl(3600);
     ASSERT_EQ(Do(i, RequestKind::kLeaseGrant, request.SerializeAsString()).error, Error::kOk);
   }
-  // One that does not lead.
+  // Returns the number of a member that is not the leader.
   size_t Follower() { return (*Leader() + 1) % nodes_.size(); }
-  // Writes so much that the log behind `lagging` is gone at all others.
+  // Disconnects `lagging`, and then writes until the other members have discarded the Raft entries
+  // that it needs.
   void LeaveBehind(size_t lagging, int puts = 100) {
     net_.Cut(Id(lagging));
     Pass(seconds(5));
@@ -37,7 +38,7 @@ class InstallTest : public DiskClusterTest {
     for (int i = 0; i < puts; ++i) {
       Put(leader, "k" + std::to_string(i % 17), std::string(300, static_cast<char>('a' + i % 26)));
     }
-    Pass(seconds(65));  // the store is flushed once a minute, and then the log is released
+    Pass(seconds(65));  // The store flushes once a minute, and the WAL is then truncated.
   }
   bool Installed(size_t i) { return nodes_[i]->disk.Exists("/data/member/store.current"); }
   ptrdiff_t Stores(size_t i) {
@@ -47,7 +48,7 @@ class InstallTest : public DiskClusterTest {
     });
   }
   size_t Spooled(size_t i) { return nodes_[i]->disk.List("/data/member/spool").value().size(); }
-  // Enough for the log to be released once more.
+  // Writes enough entries to trigger another truncation of the Raft log.
   void WriteSome() {
     for (int i = 0; i < 30; ++i) {
       Put(*Leader(), "k" + std::to_string(i), "x");
@@ -61,7 +62,7 @@ class InstallTest : public DiskClusterTest {
   }
 };
 
-TEST_F(InstallTest, LaggingFollowerGetsTheStateAndItsWatchersNeitherMissNorRepeat) {
+TEST_F(InstallTest, LaggingFollowerCatchesUpWithoutMissedOrRepeatedEvents) {
   StartAll();
   const size_t lagging = Follower();
   Grant(*Leader(), 7);
@@ -102,7 +103,8 @@ TEST_F(InstallTest, LaggingFollowerGetsTheStateAndItsWatchersNeitherMissNorRepea
   EXPECT_FALSE(sink->canceled || sink->failed);
   ExpectEqual();
 
-  // Whoever reads the old store may go on; its directory goes after that.
+  // Existing views can still read the old store. Its directory is deleted after the last view is
+  // released.
   EXPECT_EQ(before.revision(), 3);
   EXPECT_FALSE((*before.Get("a", 3)).empty());
   EXPECT_TRUE(nodes_[lagging]->disk.Exists("/data/member/store"));
@@ -120,9 +122,9 @@ TEST_F(InstallTest, LaggingFollowerGetsTheStateAndItsWatchersNeitherMissNorRepea
   ExpectEqual();
 }
 
-// C47. The second snapshot comes while the first one's store is still being compacted by an
-// operator's defragmentation.
-TEST_F(InstallTest, TwoSnapshotsAndADefragmentationInAShortTime) {
+// A defragmentation starts at the beginning of each snapshot transfer, so it overlaps with the
+// installation.
+TEST_F(InstallTest, RepeatedSnapshotsOverlapWithDefragmentation) {
   StartAll();
   const size_t lagging = Follower();
   for (int round = 0; round < 3; ++round) {
@@ -134,7 +136,7 @@ TEST_F(InstallTest, TwoSnapshotsAndADefragmentationInAShortTime) {
       At(lagging).Defragment({nodes_[lagging].get(), next_call_++});
     };
     if (round == 1) {
-      // Its successor sends one of its own.
+      // Change the leader in this round, so that the new leader can send a snapshot too.
       for (int i = 0; i < 8; ++i) {
         Run();
         clock_.Advance(kStep);
@@ -157,9 +159,9 @@ TEST_F(InstallTest, TwoSnapshotsAndADefragmentationInAShortTime) {
   ExpectEqual();
 }
 
-// What the cluster has become in the meantime comes with the state: members, and who votes.
-TEST_F(InstallTest, ChangesOfTheClusterAreInside) {
-  options_.strict_reconfig_check = false;  // one member is away
+// A snapshot includes the membership changes that the follower has missed.
+TEST_F(InstallTest, SnapshotIncludesMembershipChanges) {
+  options_.strict_reconfig_check = false;  // This allows adding a member while one is down.
   StartAll();
   const size_t lagging = Follower();
   net_.Cut(Id(lagging));
@@ -184,9 +186,9 @@ TEST_F(InstallTest, ChangesOfTheClusterAreInside) {
   ExpectEqual();
 }
 
-// The image of a moment ago does not name the newcomer, who would ignore it again and again; a
-// stock etcd does so too.
-TEST_F(InstallTest, WhoJoinsSoonAfterASnapshotGetsOneThatNamesIt) {
+// The previous snapshot does not list the new member. The new member would ignore that snapshot
+// each time it is sent, as an etcd member would, so the leader must create a fresh one.
+TEST_F(InstallTest, NewMemberGetsASnapshotThatListsIt) {
   StartAll();
   const size_t lagging = Follower();
   LeaveBehind(lagging);
@@ -195,7 +197,7 @@ TEST_F(InstallTest, WhoJoinsSoonAfterASnapshotGetsOneThatNamesIt) {
   ASSERT_EQ(net_.snapshots(), 1);
   const size_t leader = *Leader();
   for (const MemberId voter : At(leader).Members()->Voters()) {
-    net_.answering.insert(voter);  // the addition probes them
+    net_.answering.insert(voter);  // Adding a member first probes the voters.
   }
   MemberChange add;
   add.kind = MemberChange::Kind::kAdd;
@@ -214,14 +216,16 @@ TEST_F(InstallTest, WhoJoinsSoonAfterASnapshotGetsOneThatNamesIt) {
   nodes_.push_back(std::make_unique<Node>());
   Start(3);
   Pass(seconds(5));
-  // What it asked of the cluster while it had no store may have come inside the snapshot.
+  // The member must become ready even if the result of its startup proposal arrived inside the
+  // snapshot.
   EXPECT_TRUE(At(3).ready());
   EXPECT_EQ(net_.snapshots(), 2);
   ExpectEqual();
 }
 
-// The log behind a snapshot waits for the follower that installs it; but not for ever.
-TEST_F(InstallTest, ASlowInstallationIsFollowedByTheLogForAnHourAtMost) {
+// While a follower installs a snapshot, the leader keeps the Raft entries that follow the snapshot,
+// but for at most one hour.
+TEST_F(InstallTest, LeaderKeepsTheLogForASlowInstallationForAtMostAnHour) {
   StartAll();
   const size_t lagging = Follower();
   for (const auto& [wait, snapshots] :
@@ -234,7 +238,7 @@ TEST_F(InstallTest, ASlowInstallationIsFollowedByTheLogForAnHourAtMost) {
       Put(*Leader(), "later" + std::to_string(i), "x");
     }
     Pass(wait);
-    // Asks for the log to be released once more.
+    // These writes trigger another truncation of the Raft log.
     for (int i = 0; i < 30; ++i) {
       Put(*Leader(), "latest" + std::to_string(i), "x");
     }
@@ -246,13 +250,13 @@ TEST_F(InstallTest, ASlowInstallationIsFollowedByTheLogForAnHourAtMost) {
   }
 }
 
-TEST_F(InstallTest, AnImageThatMovesMayTakeHoursAndOutlivesCompactions) {
+TEST_F(InstallTest, TransferThatMakesProgressSurvivesHoursAndCompactions) {
   StartAll();
   const size_t lagging = Follower();
   LeaveBehind(lagging);
   net_.on_piece = [&](std::string*) { net_.hold_images = true; };
   net_.Heal();
-  for (int piece = 0; piece < 2; ++piece) {
+  for (int chunk = 0; chunk < 2; ++chunk) {
     Pass(seconds(2));
     clock_.Advance(std::chrono::minutes(31));
     Pass(seconds(5));
@@ -271,7 +275,7 @@ TEST_F(InstallTest, AnImageThatMovesMayTakeHoursAndOutlivesCompactions) {
   ExpectEqual();
 }
 
-TEST_F(InstallTest, TheLogWaitsForAFollowerThatCatchesUpSlowly) {
+TEST_F(InstallTest, LeaderKeepsTheLogForAFollowerThatCatchesUpSlowly) {
   StartAll();
   const size_t lagging = Follower();
   LeaveBehind(lagging);
@@ -279,10 +283,10 @@ TEST_F(InstallTest, TheLogWaitsForAFollowerThatCatchesUpSlowly) {
   net_.Heal();
   Pass(seconds(5));
   for (int i = 0; i < 8; ++i) {
-    Put(*Leader(), "large", std::string(520 << 10, 'x'));  // a message each
+    Put(*Leader(), "large", std::string(520 << 10, 'x'));  // Each put fills one append message.
   }
   Pass(seconds(1));
-  // The message that the follower needs gets through once in 20 s.
+  // Deliver only one useful append message to the follower every 20 seconds.
   MonoTime next = clock_.Now();
   net_.lose = [&](const raft::Message& message) {
     if (message.to != Id(lagging) || message.entries.empty()) {
@@ -304,7 +308,7 @@ TEST_F(InstallTest, TheLogWaitsForAFollowerThatCatchesUpSlowly) {
   ExpectEqual();
 }
 
-TEST_F(InstallTest, TheImageOfALeaderThatVanishedGivesWay) {
+TEST_F(InstallTest, StalledTransferIsReplacedByTheNewLeadersSnapshot) {
   StartAll();
   const size_t lagging = Follower();
   LeaveBehind(lagging);
@@ -325,7 +329,7 @@ TEST_F(InstallTest, TheImageOfALeaderThatVanishedGivesWay) {
   ExpectEqual();
 }
 
-TEST_F(InstallTest, AnImageGivesWayIfItTricklesButNotIfOurDiskIsSlow) {
+TEST_F(InstallTest, TransferIsReplacedIfTheSenderIsSlowButNotIfTheDiskIs) {
   StartAll();
   const size_t to = Follower();
   raft::Message message{
@@ -345,7 +349,7 @@ TEST_F(InstallTest, AnImageGivesWayIfItTricklesButNotIfOurDiskIsSlow) {
   }
 }
 
-TEST_F(InstallTest, AnImageThatBreaksOffLeavesNothing) {
+TEST_F(InstallTest, InterruptedTransferLeavesNoFiles) {
   StartAll();
   const size_t lagging = Follower();
   LeaveBehind(lagging);
@@ -364,8 +368,8 @@ TEST_F(InstallTest, AnImageThatBreaksOffLeavesNothing) {
   }
 }
 
-// The image would fit, but then the log could not begin its next segment.
-TEST_F(InstallTest, AnImageThatWouldTakeTheLastOfTheDiskIsRefused) {
+// The snapshot would fit on the disk, but it would leave no space for the next WAL segment.
+TEST_F(InstallTest, SnapshotThatWouldFillTheDiskIsRejected) {
   StartAll();
   const size_t lagging = Follower();
   net_.Cut(Id(lagging));
@@ -374,13 +378,13 @@ TEST_F(InstallTest, AnImageThatWouldTakeTheLastOfTheDiskIsRefused) {
   }
   LeaveBehind(lagging);
   nodes_[lagging]->disk.SetCapacity(90 << 20);
-  int images = 0;
-  net_.on_snapshot = [&](MemberId) { ++images; };
+  int transfers = 0;
+  net_.on_snapshot = [&](MemberId) { ++transfers; };
   net_.Heal();
-  for (int step = 0; step < 600 && images == 0; ++step) {
+  for (int step = 0; step < 600 && transfers == 0; ++step) {
     Pass(kStep);
   }
-  EXPECT_GE(images, 1);
+  EXPECT_GE(transfers, 1);
   EXPECT_FALSE(Installed(lagging));
   EXPECT_EQ(Stores(lagging), 1);
   nodes_[lagging]->disk.SetCapacity(200 << 20);
@@ -389,26 +393,26 @@ TEST_F(InstallTest, AnImageThatWouldTakeTheLastOfTheDiskIsRefused) {
   ExpectEqual();
 }
 
-TEST_F(InstallTest, ABrokenImageIsRefusedAndTheNextOneTaken) {
+TEST_F(InstallTest, CorruptSnapshotIsRejectedAndTheNextOneInstalled) {
   StartAll();
   const size_t lagging = Follower();
   for (const auto form : {transport::SnapshotFormat::kEntryStream, transport::SnapshotFormat::kDatabase}) {
     LeaveBehind(lagging);
-    int images = 0;
-    int pieces = 0;
+    int transfers = 0;
+    int chunks = 0;
     net_.form = form;
-    net_.on_snapshot = [&](MemberId) { ++images; };
-    net_.on_piece = [&](std::string* piece) {
-      if (++pieces == 1 && form == transport::SnapshotFormat::kEntryStream) {
-        piece->at(piece->find("aaaa")) = 'b';  // only the checksum can tell
-      } else if (pieces == 1) {
-        piece->at(16 + 16) ^= 8;  // the root page's number, in both meta pages
-        piece->at(4096 + 16 + 16) ^= 8;
+    net_.on_snapshot = [&](MemberId) { ++transfers; };
+    net_.on_piece = [&](std::string* chunk) {
+      if (++chunks == 1 && form == transport::SnapshotFormat::kEntryStream) {
+        chunk->at(chunk->find("aaaa")) = 'b';  // Only the checksum can detect this change.
+      } else if (chunks == 1) {
+        chunk->at(16 + 16) ^= 8;  // Corrupt the root page number in both bbolt meta pages.
+        chunk->at(4096 + 16 + 16) ^= 8;
       }
     };
     net_.Heal();
     Pass(seconds(40));
-    EXPECT_EQ(images, 2);
+    EXPECT_EQ(transfers, 2);
     EXPECT_EQ(Stores(lagging), 1);
     ExpectEqual();
   }

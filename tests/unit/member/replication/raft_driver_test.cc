@@ -1,6 +1,6 @@
-// Goal: the driver moves proposals and reads through the core in order, answers each once, and
-// keeps its promises about time, without a thread, a disk or a store. Method: its two neighbours
-// are played by hand: "wal" acknowledges or does not, "apply" counts what arrives.
+// Tests that RaftDriver passes proposals and reads through Raft in order, replies to each exactly
+// once, and enforces their timeouts. The test takes the place of the WAL thread (Persist()) and of
+// the apply thread (Apply()).
 #include "member/replication/raft_driver.h"
 
 #include <gtest/gtest.h>
@@ -22,10 +22,10 @@ using std::chrono::seconds;
 
 constexpr MemberId kDriven{7};
 
-class Answers : public ReplySink {
+class RecordingSink : public ReplySink {
  public:
   void Deliver(uint64_t a, Reply&& reply) override {
-    EXPECT_FALSE(by_call.contains(a)) << "answered twice: " << a;
+    EXPECT_FALSE(by_call.contains(a)) << "replied twice: " << a;
     by_call[a] = reply.error;
     last = a;
   }
@@ -53,7 +53,7 @@ class RaftDriverTest : public ::testing::Test {
     while (driver_->RunOnce()) {
     }
   }
-  // The disk acknowledges everything it was given.
+  // Acts as the WAL thread: appends and syncs everything in the WAL queue.
   void Persist() {
     std::vector<WalItem> items;
     shared_.wal_queue.PopAll(&items);
@@ -64,7 +64,8 @@ class RaftDriverTest : public ::testing::Test {
     }
     Run();
   }
-  // The store applies everything it was given.
+  // Acts as the apply thread: marks the entries in the apply queue as applied, and returns all
+  // items.
   std::vector<ApplyItem> Apply() {
     std::vector<ApplyItem> items;
     shared_.apply_queue.PopAll(&items);
@@ -76,10 +77,11 @@ class RaftDriverTest : public ::testing::Test {
     Run();
     return items;
   }
-  // Answers the entry's waiter, as apply would, and returns the call that got the answer.
-  uint64_t Answer(ApplyItem& item) {
+  // Replies to the request that waits for `item`, as the apply thread would. Returns the request's
+  // call number.
+  uint64_t Respond(ApplyItem& item) {
     item.waiter.value().responder.Send(Error::kOk);
-    return answers_.last;
+    return replies_.last;
   }
   void Lead() {
     Run();
@@ -95,7 +97,7 @@ class RaftDriverTest : public ::testing::Test {
     p.waiter.kind = 4;
     p.waiter.started = clock_.Now();
     p.waiter.deadline = clock_.Now() + options_.request_timeout();
-    p.waiter.responder = {&answers_, call};
+    p.waiter.responder = {&replies_, call};
     EntryHeader header;
     header.id = p.waiter.id;
     p.data = EncodeEntry(header, 4, "x");
@@ -105,7 +107,7 @@ class RaftDriverTest : public ::testing::Test {
     PendingProposal p = Request(call);
     driver_->proposals().Submit({&p, 1});
   }
-  void Read(uint64_t call) { driver_->reads().Submit({&answers_, call}); }
+  void Read(uint64_t call) { driver_->reads().Submit({&replies_, call}); }
   void Pass(std::chrono::nanoseconds span) {
     for (std::chrono::nanoseconds t{0}; t < span; t += options_.heartbeat) {
       clock_.Advance(options_.heartbeat);
@@ -117,7 +119,7 @@ class RaftDriverTest : public ::testing::Test {
   testing::FakeClock clock_;
   MetricRegistry metrics_;
   SharedState shared_;
-  Answers answers_;
+  RecordingSink replies_;
   std::unique_ptr<RaftDriver> driver_;
   LogDisk disk_;
   MemoryLog log_{disk_};
@@ -143,8 +145,8 @@ TEST_F(RaftDriverTest, ProposalReachesApplyWithItsWaiterOnlyAfterTheSync) {
   std::vector<ApplyItem> items = Apply();
   ASSERT_EQ(items.size(), 1u);
   ASSERT_TRUE(items[0].waiter.has_value());
-  EXPECT_TRUE(answers_.by_call.empty()) << "answering is apply's";
-  EXPECT_EQ(Answer(items[0]), 1u);
+  EXPECT_TRUE(replies_.by_call.empty()) << "only the apply thread replies";
+  EXPECT_EQ(Respond(items[0]), 1u);
   EXPECT_EQ(PeekRequestId(items[0].entry.data.view()), 1001u);
 }
 
@@ -162,40 +164,40 @@ TEST_F(RaftDriverTest, ProposalsKeepTheirOrder) {
   std::vector<ApplyItem> items = Apply();
   ASSERT_EQ(items.size(), 100u);
   for (uint64_t i = 0; i < 100; ++i) {
-    EXPECT_EQ(Answer(items[i]), i + 1);
+    EXPECT_EQ(Respond(items[i]), i + 1);
     EXPECT_EQ(items[i].entry.index.value(), 2 + i);
   }
 }
 
-TEST_F(RaftDriverTest, WithoutALeaderProposalsWaitAndThenSayDeadlineExceeded) {
+TEST_F(RaftDriverTest, ProposalWithoutALeaderFailsWithDeadlineExceeded) {
   Make({kDriven, MemberId(8), MemberId(9)});
   Run();
   Propose(1);
   Pass(options_.request_timeout() - milliseconds(200));
-  EXPECT_TRUE(answers_.by_call.empty());
+  EXPECT_TRUE(replies_.by_call.empty());
   Pass(milliseconds(500));
-  EXPECT_EQ(answers_.by_call[1], Error::kContextDeadlineExceeded);
+  EXPECT_EQ(replies_.by_call[1], Error::kContextDeadlineExceeded);
 }
 
-TEST_F(RaftDriverTest, AcceptedButNeverDurableSaysTimeout) {
+TEST_F(RaftDriverTest, ProposalThatIsNeverSyncedTimesOut) {
   Make({kDriven});
   Lead();
   Propose(1);
   Pass(options_.request_timeout() + milliseconds(200));
-  EXPECT_EQ(answers_.by_call[1], Error::kTimeout);
+  EXPECT_EQ(replies_.by_call[1], Error::kTimeout);
   Persist();
   std::vector<ApplyItem> items = Apply();
   ASSERT_EQ(items.size(), 1u) << "it may still be applied";
-  EXPECT_FALSE(items[0].waiter.has_value()) << "but it is not answered again";
+  EXPECT_FALSE(items[0].waiter.has_value()) << "but it gets no second reply";
 }
 
-TEST_F(RaftDriverTest, ProposalJustBeforeALeadIsBlamedOnTheLostLeader) {
+TEST_F(RaftDriverTest, ProposalJustBeforeAnElectionTimesOutDueToLeaderFailure) {
   Make({kDriven});
   options_.initial_election_tick_advance = false;
   PendingProposal early = Request(1);
   early.waiter.deadline = clock_.Now() + seconds(60);
   driver_->proposals().Submit({&early, 1});
-  // A sole voter that has to wait for its election timeout; then its disk hangs.
+  // The only voter becomes the leader after its election timeout. Its disk then hangs.
   Pass(milliseconds(1500));
   for (int i = 0; i < 30 && !shared_.leadership.leads(); ++i) {
     Pass(milliseconds(100));
@@ -203,10 +205,10 @@ TEST_F(RaftDriverTest, ProposalJustBeforeALeadIsBlamedOnTheLostLeader) {
   }
   ASSERT_TRUE(shared_.leadership.leads());
   Pass(seconds(61));
-  EXPECT_EQ(answers_.by_call[1], Error::kTimeoutDueToLeaderFail);
+  EXPECT_EQ(replies_.by_call[1], Error::kTimeoutDueToLeaderFail);
 }
 
-TEST_F(RaftDriverTest, FencedProposalIsRefusedInAnotherTerm) {
+TEST_F(RaftDriverTest, FencedProposalIsRejectedInAnotherTerm) {
   Make({kDriven});
   Lead();
   const Term term(shared_.leadership.term().value());
@@ -219,11 +221,11 @@ TEST_F(RaftDriverTest, FencedProposalIsRefusedInAnotherTerm) {
   both.push_back(std::move(fresh));
   driver_->proposals().Submit(both);
   Run();
-  EXPECT_EQ(answers_.by_call[1], Error::kNotLeader);
+  EXPECT_EQ(replies_.by_call[1], Error::kNotLeader);
   Persist();
   std::vector<ApplyItem> items = Apply();
   ASSERT_EQ(items.size(), 1u);
-  EXPECT_EQ(Answer(items[0]), 2u);
+  EXPECT_EQ(Respond(items[0]), 2u);
 }
 
 TEST_F(RaftDriverTest, ReadsOfOneRoundReachApplyTogether) {
@@ -247,7 +249,7 @@ TEST_F(RaftDriverTest, ReadsWithoutALeaderTimeOut) {
   Run();
   Read(1);
   Pass(options_.request_timeout() + milliseconds(300));
-  EXPECT_EQ(answers_.by_call[1], Error::kTimeout);
+  EXPECT_EQ(replies_.by_call[1], Error::kTimeout);
   EXPECT_EQ(shared_.reads_pending.load(), 0u);
 }
 
@@ -259,7 +261,7 @@ TEST_F(RaftDriverTest, InlineReadsBeginWithTheFirstEntryOfTheTerm) {
   EXPECT_EQ(shared_.leadership.sole_voter_from().value(), 1u);
 }
 
-TEST_F(RaftDriverTest, ConfChangeIsAnsweredAndEndsInlineReads) {
+TEST_F(RaftDriverTest, ConfChangeGetsAReplyAndEndsInlineReads) {
   Make({kDriven});
   Lead();
   raft::ConfChange add;
@@ -270,14 +272,14 @@ TEST_F(RaftDriverTest, ConfChangeIsAnsweredAndEndsInlineReads) {
   p.type = raft::EntryType::kConfChange;
   p.data = raft::EncodeConfChange(add);
   p.waiter.id = 5;
-  p.waiter.responder = {&answers_, 9};
+  p.waiter.responder = {&replies_, 9};
   driver_->proposals().Submit({&p, 1});
   Run();
   Persist();
   std::vector<ApplyItem> items;
   shared_.apply_queue.PopAll(&items);
   ASSERT_EQ(items.size(), 1u);
-  EXPECT_EQ(Answer(items[0]), 9u);
+  EXPECT_EQ(Respond(items[0]), 9u);
   driver_->Configure({raft::ToV2(add), items[0].entry.index});
   Run();
   EXPECT_TRUE(driver_->ConsumeConfigured());
@@ -285,7 +287,7 @@ TEST_F(RaftDriverTest, ConfChangeIsAnsweredAndEndsInlineReads) {
   EXPECT_EQ(shared_.leadership.sole_voter_from().value(), 0u);
 }
 
-TEST_F(RaftDriverTest, PauseOfTheProcessIsNotMadeUpForInTicks) {
+TEST_F(RaftDriverTest, TicksMissedDuringAPauseAreSkipped) {
   Make({kDriven, MemberId(8), MemberId(9)});
   Run();
   clock_.Advance(seconds(100));
@@ -296,7 +298,7 @@ TEST_F(RaftDriverTest, PauseOfTheProcessIsNotMadeUpForInTicks) {
   EXPECT_EQ(driver_->NextWake(), clock_.Now() + options_.heartbeat);
 }
 
-TEST_F(RaftDriverTest, StoppingAnswersEverythingThatWaits) {
+TEST_F(RaftDriverTest, StopFailsAllPendingRequests) {
   Make({kDriven, MemberId(8), MemberId(9)});
   Run();
   Propose(1);
@@ -304,14 +306,14 @@ TEST_F(RaftDriverTest, StoppingAnswersEverythingThatWaits) {
   Propose(2);
   Read(3);
   driver_->FailAll(Error::kStopped);
-  EXPECT_EQ(answers_.by_call.size(), 3u);
-  for (const auto& [call, error] : answers_.by_call) {
+  EXPECT_EQ(replies_.by_call.size(), 3u);
+  for (const auto& [call, error] : replies_.by_call) {
     EXPECT_EQ(error, Error::kStopped) << call;
   }
-  EXPECT_GE(answers_.flushes, 1);
+  EXPECT_GE(replies_.flushes, 1);
 }
 
-TEST_F(RaftDriverTest, EntriesThatMemoryLetGoAreReadBackForApply) {
+TEST_F(RaftDriverTest, EvictedEntriesAreReadFromTheWalForApply) {
   tail_bytes_max_ = 500;
   apply_bytes_max_ = 500;
   Make({kDriven});
@@ -326,7 +328,7 @@ TEST_F(RaftDriverTest, EntriesThatMemoryLetGoAreReadBackForApply) {
     for (ApplyItem& item : Apply()) {
       EXPECT_EQ(item.entry.index.value(), next++);
       ASSERT_TRUE(item.waiter.has_value());
-      EXPECT_EQ(PeekRequestId(item.entry.data.view()), 1000 + Answer(item));
+      EXPECT_EQ(PeekRequestId(item.entry.data.view()), 1000 + Respond(item));
     }
     pool_.Run();
     Run();
@@ -334,30 +336,30 @@ TEST_F(RaftDriverTest, EntriesThatMemoryLetGoAreReadBackForApply) {
   EXPECT_EQ(next, 202u);
 }
 
-TEST_F(RaftDriverTest, FullInboxTakesAsManyAsFit) {
+TEST_F(RaftDriverTest, FullInboxRejectsTheExcessProposals) {
   Make({kDriven});
   std::vector<PendingProposal> many(kProposalsPendingMax + 10);
   many.back() = Request(1);
   driver_->proposals().Submit(many);
   EXPECT_EQ(driver_->proposals().inbox_size(), kProposalsPendingMax);
-  EXPECT_EQ(answers_.by_call.at(1), Error::kTooManyRequests);
+  EXPECT_EQ(replies_.by_call.at(1), Error::kTooManyRequests);
 }
 
-TEST_F(RaftDriverTest, RequestsThatRaceWithTheStopAreAnsweredToo) {
+TEST_F(RaftDriverTest, RequestsAfterTheStopGetAReply) {
   Make({kDriven});
   driver_->FailAll(Error::kStopped);
   Propose(1);
   Read(2);
-  driver_->transfers().Submit(kDriven, seconds(1), {&answers_, 3});
-  EXPECT_EQ(answers_.by_call.size(), 3u);
+  driver_->transfers().Submit(kDriven, seconds(1), {&replies_, 3});
+  EXPECT_EQ(replies_.by_call.size(), 3u);
 }
 
-TEST_F(RaftDriverTest, TransfersThatCannotBeginSayWhy) {
+TEST_F(RaftDriverTest, InvalidLeadershipTransfersFailWithSpecificErrors) {
   Make({kDriven});
   auto transfer = [this, call = uint64_t{0}](MemberId to) mutable {
-    driver_->transfers().Submit(to, seconds(1), {&answers_, ++call});
+    driver_->transfers().Submit(to, seconds(1), {&replies_, ++call});
     Run();
-    return answers_.by_call.at(call);
+    return replies_.by_call.at(call);
   };
   EXPECT_EQ(transfer(MemberId(8)), Error::kNotLeader);
   Lead();
@@ -388,7 +390,7 @@ TEST_F(RaftDriverTest, SnapshotReachesApplyOnlyAfterTheLogHasSwitchedToIt) {
   EXPECT_TRUE(Apply().empty());
   Persist();
   EXPECT_EQ(Apply().at(0).kind, ApplyItem::Kind::kInstall);
-  EXPECT_EQ(install(), false) << "a store that is not needed comes back";
+  EXPECT_EQ(install(), false) << "a store that is not needed is returned to the caller";
 }
 
 TEST_F(RaftDriverTest, LargeForwardedProposalsAreLimitedInBytes) {

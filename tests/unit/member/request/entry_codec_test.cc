@@ -1,6 +1,5 @@
-// Goal: an entry's payload says what was put into it, in bytes that any protobuf library reads the
-// same way, and the cost of a request follows etcd's price list. Method: encode by hand, decode
-// with the generated class (and back); costs of literal requests.
+// Tests the encoding of requests in Raft entries against the generated protobuf classes. It also
+// tests the quota cost of requests, which follows etcd, and the generation of request IDs.
 #include "member/request/entry_codec.h"
 
 #include <gtest/gtest.h>
@@ -30,7 +29,7 @@ std::string PutBytes(std::string key, std::string value) {
   return put.SerializeAsString();
 }
 
-TEST(EntryCodecTest, ProtobufReadsWhatWeWrite) {
+TEST(EntryCodecTest, ProtobufParsesTheEncodedEntry) {
   const Buffer entry = EncodeEntry(SomeHeader(), 4, PutBytes("k", "v"));
   InternalRaftRequest request;
   ASSERT_TRUE(request.ParseFromArray(entry.data(), static_cast<int>(entry.size())));
@@ -69,7 +68,7 @@ TEST(EntryCodecTest, DecodesItsOwnBytes) {
   EXPECT_EQ(PeekRequestId(entry.view()), 77u);
 }
 
-TEST(EntryCodecTest, AnEmptyRequestStillNamesItsCall) {
+TEST(EntryCodecTest, EmptyRequestKeepsItsKind) {
   const Buffer entry = EncodeEntry({.id = 1}, 10, "");
   DecodedEntry out;
   ASSERT_TRUE(DecodeEntry(entry.view(), &out));
@@ -77,7 +76,7 @@ TEST(EntryCodecTest, AnEmptyRequestStillNamesItsCall) {
   EXPECT_TRUE(out.request.empty());
 }
 
-TEST(EntryCodecTest, ForeignEntryWithTheOldIdFieldIsRead) {
+TEST(EntryCodecTest, ReadsTheLegacyIdField) {
   InternalRaftRequest request;
   request.set_id(12);
   request.mutable_lease_revoke()->set_id(3);
@@ -89,7 +88,7 @@ TEST(EntryCodecTest, ForeignEntryWithTheOldIdFieldIsRead) {
   EXPECT_EQ(PeekRequestId(bytes), 12u);
 }
 
-TEST(EntryCodecTest, EveryTruncationIsRefusedOrReadSafely) {
+TEST(EntryCodecTest, TruncatedEntriesAreDecodedSafely) {
   const Buffer entry = EncodeEntry(SomeHeader(), 4, PutBytes("k", "v"));
   for (size_t length = 0; length < entry.size(); ++length) {
     DecodedEntry out;
@@ -101,7 +100,7 @@ TEST(EntryCodecTest, EveryTruncationIsRefusedOrReadSafely) {
   EXPECT_FALSE(DecodeEntry(std::string("\x22\x7f"), &out));
 }
 
-TEST(QuotaTest, PricesFollowTheList) {
+TEST(QuotaTest, CostsMatchEtcd) {
   EXPECT_EQ(RequestCost(4, PutBytes("abc", "12345")), 256u + 8);
   EXPECT_EQ(RequestCost(8, ""), 64u);
   EXPECT_EQ(RequestCost(5, PutBytes("abc", "")), 0u);
@@ -118,19 +117,19 @@ TEST(QuotaTest, PricesFollowTheList) {
   txn.add_success()->mutable_request_delete_range()->set_key("zzzzzz");
   *txn.add_failure()->mutable_request_txn() = inner;
   EXPECT_EQ(RequestCost(6, txn.SerializeAsString()), 260u)
-      << "the dearer branch, nested puts counted";
+      << "the more expensive branch counts, including nested puts";
   txn.add_success()->mutable_request_put()->set_key("b");
   EXPECT_EQ(RequestCost(6, txn.SerializeAsString()), 514u);
 }
 
-TEST(QuotaTest, LimitIsReachedNotPassed) {
+TEST(QuotaTest, ReachingTheLimitCountsAsOverQuota) {
   EXPECT_FALSE(OverQuota(1000, 743, 256));
   EXPECT_TRUE(OverQuota(1000, 744, 256));
   EXPECT_FALSE(OverQuota(1000, 5000, 0)) << "free requests always pass";
   EXPECT_FALSE(OverQuota(-1, 1 << 30, 256)) << "negative quota is off";
 }
 
-TEST(QuotaTest, ShortcutAgreesWithThePriceList) {
+TEST(QuotaTest, FastPathAgreesWithRequestCost) {
   const std::string put = PutBytes("abc", std::string(1000, 'v'));
   for (int64_t used = 0; used < 100000; used += 101) {
     EXPECT_EQ(RequestOverQuota(100000, used, 4, put), OverQuota(100000, used, RequestCost(4, put)))
@@ -138,7 +137,7 @@ TEST(QuotaTest, ShortcutAgreesWithThePriceList) {
   }
 }
 
-TEST(RequestIdsTest, CarryTheMemberAndNeverRepeat) {
+TEST(RequestIdsTest, ContainTheMemberIdAndIncrease) {
   RequestIds ids(MemberId(0x1234), std::chrono::seconds(1700000000));
   uint64_t last = 0;
   for (int i = 0; i < 1000; ++i) {

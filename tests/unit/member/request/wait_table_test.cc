@@ -1,5 +1,5 @@
-// Goal: a waiter leaves exactly once: by its id or at its deadline, whichever is first, and memory
-// follows the waiters. Method: literal cases, and a seeded run against a plain list.
+// Tests that each waiter leaves the WaitTable exactly once, either by its ID or at its deadline.
+// One test compares the table with a simple model over random operations.
 #include "member/request/wait_table.h"
 
 #include <gtest/gtest.h>
@@ -18,7 +18,7 @@ Waiter At(uint64_t id, int64_t deadline) {
   return w;
 }
 
-TEST(WaitTableTest, TakenOnce) {
+TEST(WaitTableTest, WaiterIsTakenOnlyOnce) {
   WaitTable table;
   table.Add(At(1, 10));
   EXPECT_EQ(table.Take(1)->id, 1u);

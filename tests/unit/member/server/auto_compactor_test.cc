@@ -1,6 +1,6 @@
-// Goal: automatic compaction happens when and to where etcd's rules say (operations 8.6), on
-// leaders only. Method: a model clock steps from tick to tick; the revision is the minute, so the
-// target tells its own age.
+// Tests that automatic compaction follows etcd's schedule and runs only on the leader. The
+// simulated revision grows by one each minute, so a compaction's target revision shows how old it
+// is.
 #include "member/server/auto_compactor.h"
 
 #include <gtest/gtest.h>
@@ -23,7 +23,8 @@ int64_t MinuteOf(MonoTime t) {
   return std::chrono::duration_cast<minutes>(t).count();
 }
 
-// Runs until `end`; revision = minute + 1000; leader from minute `leads_from` on.
+// Runs a compactor until `end` and returns its compactions. The revision is 1000 plus the current
+// minute. The member is the leader from minute `leads_from` onward.
 std::vector<Compaction> RunClock(const Options& options, MonoTime end, int64_t leads_from = 0) {
   std::vector<Compaction> out;
   AutoCompactor compactor(options, MonoTime{0});
@@ -47,7 +48,7 @@ Options Periodic(std::chrono::nanoseconds retention) {
   return o;
 }
 
-TEST(AutoCompactorTest, LongPeriodWaitsItOutThenGoesHourly) {
+TEST(AutoCompactorTest, LongRetentionCompactsHourlyAfterTheFirstPeriod) {
   const auto got = RunClock(Periodic(hours(10)), hours(13));
   ASSERT_GE(got.size(), 4u);
   for (size_t i = 0; i < got.size(); ++i) {
@@ -97,12 +98,13 @@ TEST(AutoCompactorTest, UnchangedRevisionIsNotCompactedAgain) {
   EXPECT_EQ(count, 1);
 }
 
-TEST(AutoCompactorTest, RevisionModeKeepsThatMany) {
+TEST(AutoCompactorTest, RevisionModeKeepsTheConfiguredNumberOfRevisions) {
   Options o;
   o.auto_compaction_mode = AutoCompactionMode::kRevision;
   o.auto_compaction_revisions = 1003;
   const auto got = RunClock(o, minutes(20));
-  // Minute 5: 1005 - 1003 = 2; minute 10: 7; ...
+  // At minute 5 the revision is 1005, so the target is 1005 - 1003 = 2. It then grows by 5 each
+  // time.
   const std::vector<Compaction> want = {{5, 2}, {10, 7}, {15, 12}, {20, 17}};
   EXPECT_EQ(got, want);
 }

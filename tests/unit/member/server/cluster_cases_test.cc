@@ -1,5 +1,5 @@
-// Goal: what one member answers, all hold: the cases C15, C21 and C25 through every member of
-// three. Method: members stepped by hand (cluster_harness.h).
+// Tests that all three members of a cluster end up with the same store, whichever member receives a
+// request. The tests cover failed transactions, concurrent writes and negative lease IDs.
 #include <limits>
 #include <set>
 
@@ -10,7 +10,7 @@ namespace {
 
 using std::chrono::seconds;
 
-class ClusterCasesTest : public ClusterTest {
+class ClusterConsistencyTest : public ClusterTest {
  protected:
   void StartThree() {
     StartCluster(3);
@@ -28,9 +28,9 @@ class ClusterCasesTest : public ClusterTest {
   }
 };
 
-// etcd-io/etcd#18667: the put of a txn that failed on the member that was asked was applied on the
-// others.
-TEST_F(ClusterCasesTest, C15ATxnThatFailsWritesNowhere) {
+// In etcd-io/etcd#18667, a transaction failed on the member that received it, but the other members
+// applied its put.
+TEST_F(ClusterConsistencyTest, FailedTxnWritesOnNoMember) {
   StartThree();
   for (int i = 0; i < 12; ++i) {
     ASSERT_EQ(Put(1, "k", std::to_string(i)).error, Error::kOk);
@@ -60,7 +60,7 @@ TEST_F(ClusterCasesTest, C15ATxnThatFailsWritesNowhere) {
   }
 }
 
-TEST_F(ClusterCasesTest, C21EveryWriteHasARevisionOfItsOwn) {
+TEST_F(ClusterConsistencyTest, C21EveryWriteHasARevisionOfItsOwn) {
   StartThree();
   constexpr int kWrites = 600;
   const int64_t before = At(1).View().revision();
@@ -80,7 +80,7 @@ TEST_F(ClusterCasesTest, C21EveryWriteHasARevisionOfItsOwn) {
   ExpectEqualStores();
 }
 
-TEST_F(ClusterCasesTest, C25NegativeLeasesAreTheSameOnAllMembersAfterARestart) {
+TEST_F(ClusterConsistencyTest, C25NegativeLeasesAreTheSameOnAllMembersAfterARestart) {
   StartThree();
   const int64_t ids[] = {-1, std::numeric_limits<int64_t>::min()};
   for (const int64_t id : ids) {

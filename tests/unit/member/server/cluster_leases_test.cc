@@ -1,5 +1,5 @@
-// Goal: a lease can be kept alive and looked at through any member, and outlives its leader
-// (grpc-api 4; case C27). Method: whole members on one clock; the leader is frozen as by SIGSTOP.
+// Tests that a lease can be renewed and inspected through any member, and that it survives when the
+// leader is frozen, isolated or stopped.
 #include "tests/unit/member/cluster_harness.h"
 
 namespace mainstay::server {
@@ -29,7 +29,7 @@ class ClusterLeasesTest : public ClusterTest {
   }
 };
 
-TEST_F(ClusterLeasesTest, EveryMemberAnswersForTheLeader) {
+TEST_F(ClusterLeasesTest, EveryMemberServesLeaseRequests) {
   ASSERT_EQ(Grant(1, 60, 7).error, Error::kOk);
   ASSERT_EQ(Put(2, "a", "", 7).error, Error::kOk);
   ASSERT_EQ(Put(2, "b", "", 7).error, Error::kOk);
@@ -52,15 +52,15 @@ TEST_F(ClusterLeasesTest, EveryMemberAnswersForTheLeader) {
   EXPECT_EQ(Get(1, "a"), "<none>");
 }
 
-// Better than etcd 3.7.1, which loses this lease: a keep-alive that the stopped leader holds goes
-// to its successor.
+// A keep-alive that was forwarded to the frozen leader is sent again to the new leader. etcd 3.7.1
+// loses the lease in this situation.
 TEST_F(ClusterLeasesTest, ShortLeaseOutlivesAStoppedLeader) {
   ASSERT_EQ(Grant(1, 4, 7).error, Error::kOk);
   ASSERT_EQ(Put(1, "k", "v", 7).error, Error::kOk);
   const int old = Leader();
   const int through = Follower();
   Freeze(old);
-  // A client renews every third of the time to live, one after the other.
+  // Like a real client, renew the lease after each third of its TTL.
   for (int i = 0; i < 5; ++i) {
     const uint64_t renewal = StartRenew(through, 7);
     const Reply reply = Await(renewal, seconds(4));
@@ -74,7 +74,6 @@ TEST_F(ClusterLeasesTest, ShortLeaseOutlivesAStoppedLeader) {
   EXPECT_EQ(Get(old, "k"), "v");
 }
 
-// Case C27.
 TEST_F(ClusterLeasesTest, StalledLeaderRevokesNothingWhenItWakes) {
   constexpr int kLeases = 100;
   for (int id = 1; id <= kLeases; ++id) {
@@ -95,8 +94,8 @@ TEST_F(ClusterLeasesTest, StalledLeaderRevokesNothingWhenItWakes) {
     Pass(milliseconds(1666));
   }
   Thaw(old);
-  // At its first moment it still takes itself for the leader: what it says must be true all the
-  // same.
+  // Right after it resumes, the old leader still believes that it is the leader. Its responses must
+  // be correct nevertheless.
   const Reply late = Await(StartRenew(old, 1));
   EXPECT_EQ(late.error, Error::kOk);
   EXPECT_EQ(std::get<LeaseRenewResult>(late.body).ttl_s, 5);
@@ -109,10 +108,11 @@ TEST_F(ClusterLeasesTest, StalledLeaderRevokesNothingWhenItWakes) {
   }
 }
 
-// Found by the simulator: others elect a leader at once when the connections to theirs are gone,
-// while that one goes on renewing leases until it has missed them for an election timeout, which it
-// looks at once an election timeout.
-TEST_F(ClusterLeasesTest, RenewalsOfALeaderThatNobodyFollowsAnyMoreCount) {
+// Followers elect a new leader as soon as their connections to the old leader close. The old leader
+// keeps renewing leases until its periodic quorum check fails, which can take two election
+// timeouts. The new leader must not expire a lease that was renewed in that window. The simulator
+// found this case.
+TEST_F(ClusterLeasesTest, RenewalsByADeposedLeaderAreHonored) {
   constexpr milliseconds kStep(50);
   for (int phase = 0; phase < 10; ++phase) {
     const int64_t id = 100 + phase;
@@ -143,8 +143,9 @@ TEST_F(ClusterLeasesTest, RenewalsOfALeaderThatNobodyFollowsAnyMoreCount) {
   }
 }
 
-// Found by the simulator: followers commit and answer a grant while the leader's own disk has yet
-// to take it, so that the leader does not know the lease.
+// The followers can commit and acknowledge a grant before the leader has synced it to its own disk.
+// The leader does not know the lease yet, but must not report it as missing. The simulator found
+// this case.
 TEST_F(ClusterLeasesTest, LeaderWithASlowDiskDoesNotDenyANewLease) {
   const int leader = Leader();
   const int through = Follower();
@@ -160,7 +161,7 @@ TEST_F(ClusterLeasesTest, LeaderWithASlowDiskDoesNotDenyANewLease) {
   EXPECT_EQ(std::get<LeaseRenewResult>(Await(own, seconds(1)).body).ttl_s, 60);
 }
 
-TEST_F(ClusterLeasesTest, WithoutALeaderTheClientHearsOfIt) {
+TEST_F(ClusterLeasesTest, RenewalWithoutALeaderFailsWithNoLeader) {
   ASSERT_EQ(Grant(1, 60, 7).error, Error::kOk);
   network_.Isolate(IdOf(1));
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return !At(1).has_leader(); }));
@@ -180,7 +181,7 @@ TEST_F(ClusterLeasesTest, M44RenewalClearsTheCheckpointForTheNextLeader) {
   EXPECT_EQ(Renew(Follower(), 7), 3600);
   Stop(Leader());
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0; }));
-  EXPECT_EQ(TimeToLive(Leader(), 7).ttl_s, 3600) << "and no more than was granted (M45)";
+  EXPECT_EQ(TimeToLive(Leader(), 7).ttl_s, 3600) << "the TTL must equal the granted TTL";
 }
 
 }  // namespace

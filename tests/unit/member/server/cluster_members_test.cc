@@ -1,5 +1,5 @@
-// Goal: members come, vote, move and go as etcd lets them, and refusals have etcd's names (grpc-api
-// 5.1, operations 2.9; cases C40, C43, C44). Method: whole members on one clock, links in memory.
+// Tests adding, promoting, updating and removing members, with the same rules and errors as in
+// etcd. It also tests the HTTP endpoints that members call on each other.
 #include <gmock/gmock.h>
 
 #include "fmt/format.h"
@@ -16,18 +16,18 @@ using Kind = MemberChange::Kind;
 
 class ClusterMembersTest : public ClusterTest {
  protected:
-  void Begin3() {
+  void StartThreeHealthy() {
     StartCluster(3);
     ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
-    Pass(seconds(6));  // the members count as healthy after 5 s
+    Pass(seconds(6));  // A peer counts as healthy after it has been connected for 5 seconds.
   }
-  Reply Add(int asked, int url, bool is_learner = false) {
-    return Change(asked,
+  Reply Add(int via, int url, bool is_learner = false) {
+    return Change(via,
                   {.kind = Kind::kAdd, .peer_urls = {PeerUrl(url)}, .is_learner = is_learner});
   }
-  Reply Remove(int asked, MemberId id) { return Change(asked, {.kind = Kind::kRemove, .id = id}); }
-  Reply Promote(int asked, MemberId id) {
-    return Change(asked, {.kind = Kind::kPromote, .id = id});
+  Reply Remove(int via, MemberId id) { return Change(via, {.kind = Kind::kRemove, .id = id}); }
+  Reply Promote(int via, MemberId id) {
+    return Change(via, {.kind = Kind::kPromote, .id = id});
   }
   static const membership::View& ViewOf(const Reply& reply) {
     return *std::get<MembersResult>(reply.body).members;
@@ -36,7 +36,7 @@ class ClusterMembersTest : public ClusterTest {
     return std::get<MembersResult>(reply.body).changed;
   }
   std::vector<MemberId> Voters(int i) { return At(i).Members()->Voters(); }
-  void ExpectRefusalNames(const Reply& reply, Error error, int down) {
+  void ExpectErrorNamesMember(const Reply& reply, Error error, int down) {
     ASSERT_EQ(reply.error, error);
     EXPECT_THAT(std::get<ErrorDetail>(reply.body).text,
                 ::testing::HasSubstr(
@@ -52,10 +52,10 @@ class ClusterMembersTest : public ClusterTest {
 };
 
 TEST_F(ClusterMembersTest, AddedMemberHasEtcdsIdAndJoins) {
-  Begin3();
-  const int asked = Follower();
+  StartThreeHealthy();
+  const int via = Follower();
   const auto unix_s = std::chrono::duration_cast<std::chrono::seconds>(clock_.WallNow()).count();
-  const Reply added = Add(asked, 4);
+  const Reply added = Add(via, 4);
   ASSERT_EQ(added.error, Error::kOk);
   const MemberId id = ChangedBy(added);
   EXPECT_EQ(id, membership::ComputeMemberId({PeerUrl(4)}, "", unix_s));
@@ -64,14 +64,14 @@ TEST_F(ClusterMembersTest, AddedMemberHasEtcdsIdAndJoins) {
   EXPECT_EQ(*member, (membership::Member{.id = id, .peer_urls = {PeerUrl(4)}}));
   Join(4, id);
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return At(4).ready(); }));
-  EXPECT_EQ(At(asked).Members()->Find(id)->name, "m4");
+  EXPECT_EQ(At(via).Members()->Find(id)->name, "m4");
   EXPECT_EQ(Put(4, "k", "v").error, Error::kOk);
 }
 
-TEST_F(ClusterMembersTest, AddingIsRefusedWhereItEndangersTheQuorum) {
+TEST_F(ClusterMembersTest, AddIsRejectedIfItEndangersTheQuorum) {
   StartCluster(3);
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
-  // Not yet connected for 5 s.
+  // The members have not been connected for 5 seconds yet.
   EXPECT_EQ(Add(1, 4).error, Error::kUnhealthy);
   Pass(seconds(6));
   EXPECT_EQ(Change(1, {.kind = Kind::kAdd, .peer_urls = {"127.0.0.1:1"}}).error,
@@ -79,7 +79,7 @@ TEST_F(ClusterMembersTest, AddingIsRefusedWhereItEndangersTheQuorum) {
   EXPECT_EQ(Change(1, {.kind = Kind::kAdd}).error, Error::kMemberBadUrls);
   EXPECT_EQ(Add(1, 2).error, Error::kPeerUrlExist);
   EXPECT_EQ(Add(1, 4).error, Error::kOk);
-  // Three of four are started, and three are the quorum of five.
+  // Only three members are started. That is a quorum for five members, but not for six.
   EXPECT_EQ(Add(1, 5).error, Error::kOk);
   EXPECT_EQ(Add(1, 6).error, Error::kMemberNotEnoughStarted);
 }
@@ -94,13 +94,12 @@ TEST_F(ClusterMembersTest, OneMemberMayAlwaysBecomeTwo) {
   EXPECT_EQ(Put(2, "k", "v").error, Error::kOk);
 }
 
-// Case C40.
-TEST_F(ClusterMembersTest, LearnerStaysOneUntilItIsPromoted) {
-  Begin3();
+TEST_F(ClusterMembersTest, LearnerStaysALearnerUntilItIsPromoted) {
+  StartThreeHealthy();
   const Reply added = Add(1, 4, /*is_learner=*/true);
   ASSERT_EQ(added.error, Error::kOk);
   const MemberId id = ChangedBy(added);
-  EXPECT_EQ(Promote(1, id).error, Error::kLearnerNotReady);  // it holds nothing yet
+  EXPECT_EQ(Promote(1, id).error, Error::kLearnerNotReady);  // The learner has not started yet.
   EXPECT_EQ(Promote(2, id).error, Error::kLearnerNotReady);
   EXPECT_EQ(Promote(3, id).error, Error::kLearnerNotReady);
   EXPECT_EQ(Add(2, 5, /*is_learner=*/true).error, Error::kTooManyLearners);
@@ -124,36 +123,36 @@ TEST_F(ClusterMembersTest, LearnerStaysOneUntilItIsPromoted) {
   EXPECT_EQ(Promote(Leader(), MemberId(99)).error, Error::kMemberNotFound);
   Pass(seconds(1));
   EXPECT_FALSE(At(4).is_learner());
-  // Over a restart too.
+  // The promotion survives a restart.
   Stop(4);
   Open(4);
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return At(4).ready(); }));
   EXPECT_FALSE(At(4).Members()->Find(id)->is_learner);
 }
 
-TEST_F(ClusterMembersTest, RemovedMemberEndsAndDoesNotStartAgain) {
-  Begin3();
+TEST_F(ClusterMembersTest, RemovedMemberExitsAndCannotRestart) {
+  StartThreeHealthy();
   const int gone = Follower();
   const MemberId id = IdOf(gone);
-  const int asked = Leader();
-  EXPECT_EQ(Remove(asked, MemberId(99)).error, Error::kMemberNotFound);
-  ASSERT_EQ(Remove(asked, id).error, Error::kOk);
-  EXPECT_EQ(Voters(asked).size(), 2u);
+  const int via = Leader();
+  EXPECT_EQ(Remove(via, MemberId(99)).error, Error::kMemberNotFound);
+  ASSERT_EQ(Remove(via, id).error, Error::kOk);
+  EXPECT_EQ(Voters(via).size(), 2u);
   EXPECT_TRUE(PassUntil(seconds(3), [&] { return WasRemoved(nodes_.at(gone)->fatal); }));
-  EXPECT_EQ(Remove(asked, id).error, Error::kMemberNotFound);  // once and for all
+  EXPECT_EQ(Remove(via, id).error, Error::kMemberNotFound);  // The member is already removed.
   Stop(gone);
   const Status again = TryOpen(gone);
-  if (again.ok()) {  // the store did not get so far, but the log did
+  if (again.ok()) {  // The removal reached the member's WAL, but not its store.
     EXPECT_TRUE(PassUntil(seconds(3), [&] { return WasRemoved(nodes_.at(gone)->fatal); }));
     EXPECT_FALSE(At(gone).ready());
   } else {
     EXPECT_TRUE(WasRemoved(again));
   }
-  EXPECT_EQ(Put(asked, "k", "v").error, Error::kOk);
+  EXPECT_EQ(Put(via, "k", "v").error, Error::kOk);
 }
 
-TEST_F(ClusterMembersTest, MemberRemovedWhileItWasDownIsToldByTheOthers) {
-  Begin3();
+TEST_F(ClusterMembersTest, MemberRemovedWhileDownLearnsItFromItsPeers) {
+  StartThreeHealthy();
   const int gone = Follower();
   const MemberId id = IdOf(gone);
   Stop(gone);
@@ -163,19 +162,19 @@ TEST_F(ClusterMembersTest, MemberRemovedWhileItWasDownIsToldByTheOthers) {
   EXPECT_FALSE(At(gone).ready());
 }
 
-TEST_F(ClusterMembersTest, LeaderThatIsRemovedHandsOverFirst) {
-  for (const bool ask_the_leader : {true, false}) {
-    SCOPED_TRACE(ask_the_leader);
+TEST_F(ClusterMembersTest, RemovedLeaderTransfersLeadershipFirst) {
+  for (const bool via_leader : {true, false}) {
+    SCOPED_TRACE(via_leader);
     nodes_.clear();
     SetUp();
-    Begin3();
+    StartThreeHealthy();
     const int old = Leader();
     const int other = Follower();
     const uint64_t removal = Begin([&](Responder to) {
-      At(ask_the_leader ? old : other)
+      At(via_leader ? old : other)
           .ChangeMembers({.kind = Kind::kRemove, .id = IdOf(old)}, std::move(to));
     });
-    // Less than an election timeout for all of it.
+    // The leadership transfer and the removal together take less than an election timeout.
     EXPECT_EQ(Await(removal, milliseconds(500)).error, Error::kOk);
     EXPECT_TRUE(PassUntil(milliseconds(100), [&] { return Leader() != 0 && Leader() != old; }));
     EXPECT_EQ(Await(StartPut(other, "k", "v"), milliseconds(100)).error, Error::kOk);
@@ -183,45 +182,46 @@ TEST_F(ClusterMembersTest, LeaderThatIsRemovedHandsOverFirst) {
   }
 }
 
-TEST_F(ClusterMembersTest, RemovalIsRefusedWhereItEndangersTheQuorum) {
-  Begin3();
+TEST_F(ClusterMembersTest, RemovalIsRejectedIfItEndangersTheQuorum) {
+  StartThreeHealthy();
   Stop(3);
   Pass(seconds(6));
   const int other = Leader() == 1 ? 2 : 1;
-  // Two of three are up: one of them must stay, so that the quorum of two is there.
+  // Member 3 is down. Removing a running member would leave one running member of two, which is not
+  // a quorum.
   EXPECT_EQ(Remove(Leader(), IdOf(other)).error, Error::kUnhealthy);
   EXPECT_EQ(Remove(Leader(), IdOf(3)).error, Error::kOk);
 }
 
-// The connections of a frozen member stay open in this network.
+// In this network the connections of a frozen member stay open, so the member looks connected.
 TEST_F(ClusterMembersTest, FrozenMemberDoesNotCountTowardsTheQuorumOfAChange) {
-  Begin3();
+  StartThreeHealthy();
   const int leader = Leader();
   const int frozen = Follower();
   Freeze(frozen);
   const int follower = Follower();
-  for (const int asked : {leader, follower}) {
-    ExpectRefusalNames(Remove(asked, IdOf(follower)), Error::kUnhealthy, frozen);
-    ExpectRefusalNames(Remove(asked, IdOf(leader)), Error::kUnhealthy, frozen);
-    ExpectRefusalNames(Add(asked, 4), Error::kUnhealthy, frozen);
+  for (const int via : {leader, follower}) {
+    ExpectErrorNamesMember(Remove(via, IdOf(follower)), Error::kUnhealthy, frozen);
+    ExpectErrorNamesMember(Remove(via, IdOf(leader)), Error::kUnhealthy, frozen);
+    ExpectErrorNamesMember(Add(via, 4), Error::kUnhealthy, frozen);
   }
   EXPECT_EQ(Remove(follower, IdOf(frozen)).error, Error::kOk);
   EXPECT_EQ(Put(leader, "k", "v").error, Error::kOk);
 }
 
 TEST_F(ClusterMembersTest, FrozenLeaderCanBeRemovedAtOnce) {
-  Begin3();
+  StartThreeHealthy();
   const int frozen = Leader();
   Freeze(frozen);
   EXPECT_EQ(Remove(Follower(), IdOf(frozen)).error, Error::kOk);
 }
 
 TEST_F(ClusterMembersTest, FrozenLearnerIsNotPromoted) {
-  Begin3();
+  StartThreeHealthy();
   const MemberId id = StartLearner();
   Freeze(4);
-  for (int asked = 1; asked <= 3; ++asked) {
-    ExpectRefusalNames(Promote(asked, id), Error::kLearnerNotReady, 4);
+  for (int via = 1; via <= 3; ++via) {
+    ExpectErrorNamesMember(Promote(via, id), Error::kLearnerNotReady, 4);
   }
   Thaw(4);
   Freeze(Follower());
@@ -229,19 +229,19 @@ TEST_F(ClusterMembersTest, FrozenLearnerIsNotPromoted) {
 }
 
 TEST_F(ClusterMembersTest, LeadershipIsNotOfferedToAMemberThatIsDown) {
-  Begin3();
+  StartThreeHealthy();
   const int down = Follower();
   Stop(down);
   const uint64_t move =
       Begin([&](Responder to) { At(Leader()).MoveLeader(IdOf(down), std::move(to)); });
   EXPECT_EQ(Await(StartPut(Leader(), "k", "v"), milliseconds(100)).error, Error::kOk);
-  ExpectRefusalNames(Await(move), Error::kLeaderTransferTimeout, down);
+  ExpectErrorNamesMember(Await(move), Error::kLeaderTransferTimeout, down);
 }
 
-TEST_F(ClusterMembersTest, HandOverPassesOverASuccessorThatHasJustFrozen) {
-  for (const int offset : {0, 1}) {  // either follower may be the first choice
+TEST_F(ClusterMembersTest, LeadershipTransferSkipsAFollowerThatJustFroze) {
+  for (const int offset : {0, 1}) {  // The leader may choose either follower first.
     SetUp();
-    Begin3();
+    StartThreeHealthy();
     const int old = Leader();
     const int frozen = (old + offset) % 3 + 1;
     Freeze(frozen);
@@ -255,27 +255,29 @@ TEST_F(ClusterMembersTest, HandOverPassesOverASuccessorThatHasJustFrozen) {
   }
 }
 
-// With etcd the second one waits until its client gives up.
-// Found by the simulator: with an old note a member without a store asks nobody who is still there.
-TEST_F(ClusterMembersTest, WhoTheMembersAreIsNotedAgainAfterAFailure) {
-  Begin3();
-  const std::string note = nodes_.at(1)->options.data_dir + "/member/members.copy";
-  const std::string in_the_way = note + ".tmp";
+// A member that has lost its store finds its peers in the file members.copy. If that file were
+// outdated, the member might contact only removed peers, so a failed write must be retried. The
+// simulator found this case.
+TEST_F(ClusterMembersTest, FailedWriteOfMembersCopyIsRetried) {
+  StartThreeHealthy();
+  const std::string copy_path = nodes_.at(1)->options.data_dir + "/member/members.copy";
+  const std::string in_the_way = copy_path + ".tmp";
   ASSERT_TRUE(PosixFileSystem().MakeDirs(in_the_way).ok());
   ASSERT_EQ(Add(1, 9, /*is_learner=*/true).error, Error::kOk);
-  const auto noted = [&] {
-    const StatusOr<std::string> text = ReadWholeFile(PosixFileSystem(), note, 1 << 20);
+  const auto copy_is_current = [&] {
+    const StatusOr<std::string> text = ReadWholeFile(PosixFileSystem(), copy_path, 1 << 20);
     return text.ok() && text->find(PeerUrl(9)) != std::string::npos;
   };
   Pass(seconds(3));
-  EXPECT_FALSE(noted());
+  EXPECT_FALSE(copy_is_current());
   ASSERT_TRUE(PosixFileSystem().RemoveTree(in_the_way).ok());
   Pass(seconds(12));
-  EXPECT_TRUE(noted());
+  EXPECT_TRUE(copy_is_current());
 }
 
-TEST_F(ClusterMembersTest, TwoChangesAtOnceBothComeThrough) {
-  Begin3();
+// In etcd, the second of two concurrent membership changes hangs until its client gives up.
+TEST_F(ClusterMembersTest, ConcurrentChangesAllSucceed) {
+  StartThreeHealthy();
   std::vector<uint64_t> calls;
   for (int i = 1; i <= 3; ++i) {
     calls.push_back(Begin([&](Responder to) {
@@ -295,11 +297,12 @@ TEST_F(ClusterMembersTest, TwoChangesAtOnceBothComeThrough) {
   }
 }
 
-// Case C43: members come, vote, go and come back under the same name and address, in any order,
-// with restarts of all in between; every member's list is the model's at all times.
+// Randomly adds, promotes, removes and re-adds members under the same names and addresses, and
+// restarts the whole cluster every few rounds. After each round, every member's member list must
+// match a model.
 TEST_F(ClusterMembersTest, ListsFollowTheModelThroughAnyOrderOfChanges) {
-  Begin3();
-  std::map<MemberId, bool> model;  // id -> is it a learner
+  StartThreeHealthy();
+  std::map<MemberId, bool> model;  // Maps each member ID to true if it is a learner.
   for (int i = 1; i <= 3; ++i) {
     model[IdOf(i)] = false;
   }
@@ -355,9 +358,8 @@ TEST_F(ClusterMembersTest, ListsFollowTheModelThroughAnyOrderOfChanges) {
   EXPECT_GT(gone.size(), 5u);
 }
 
-// Case C44.
-TEST_F(ClusterMembersTest, AlarmsLeaveWithTheirMember) {
-  Begin3();
+TEST_F(ClusterMembersTest, AlarmsAreRemovedWithTheirMember) {
+  StartThreeHealthy();
   const int gone = Follower();
   etcdserverpb::AlarmRequest raise;
   raise.set_action(etcdserverpb::AlarmRequest::ACTIVATE);
@@ -370,24 +372,24 @@ TEST_F(ClusterMembersTest, AlarmsLeaveWithTheirMember) {
   EXPECT_TRUE(At(Leader()).GetStatus().alarms.empty());
 }
 
-// ---- what members ask each other; bodies and texts of a running etcd 3.7.1
+// ---- HTTP calls between members. The expected responses come from etcd 3.7.1.
 
 class PeerCallsTest : public ClusterMembersTest {
  protected:
   transport::CallResponse Call(int i, transport::Call call) {
-    std::optional<transport::CallResponse> answer;
+    std::optional<transport::CallResponse> response;
     PeerCalls(static_cast<Member&>(At(i)))
-        .Answer(raft::kNoMember, call, [&](transport::CallResponse a) { answer = std::move(a); });
-    EXPECT_TRUE(PassUntil(seconds(10), [&] { return answer.has_value(); }));
-    return *std::move(answer);
+        .Answer(raft::kNoMember, call, [&](transport::CallResponse a) { response = std::move(a); });
+    EXPECT_TRUE(PassUntil(seconds(10), [&] { return response.has_value(); }));
+    return *std::move(response);
   }
 };
 
-TEST_F(PeerCallsTest, AnswersAreEtcds) {
+TEST_F(PeerCallsTest, ResponsesMatchEtcd) {
   StartCluster(1);
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
   Pass(seconds(1));
-  struct Row {
+  struct Case {
     transport::Call call;
     int status;
     std::string type;
@@ -396,7 +398,7 @@ TEST_F(PeerCallsTest, AnswersAreEtcds) {
   const std::string text = "text/plain; charset=utf-8";
   const std::string json = "application/json";
   const std::string member = std::to_string(IdOf(1).value());
-  const Row rows[] = {
+  const Case cases[] = {
       {{"GET", "/version"},
        200,
        json,
@@ -432,17 +434,17 @@ TEST_F(PeerCallsTest, AnswersAreEtcds) {
        "mvcc: required revision is a future revision\n"},
       {{"GET", "/members/hashkv", "", ""}, 400, text, "error unmarshalling request\n"},
   };
-  for (const Row& row : rows) {
-    SCOPED_TRACE(row.call.method + " " + row.call.path + " " + row.call.body.substr(0, 20));
-    const transport::CallResponse answer = Call(1, row.call);
-    EXPECT_EQ(answer.status, row.status);
-    EXPECT_EQ(answer.content_type, row.type);
-    EXPECT_EQ(answer.body, row.body);
+  for (const Case& test_case : cases) {
+    SCOPED_TRACE(test_case.call.method + " " + test_case.call.path + " " + test_case.call.body.substr(0, 20));
+    const transport::CallResponse response = Call(1, test_case.call);
+    EXPECT_EQ(response.status, test_case.status);
+    EXPECT_EQ(response.content_type, test_case.type);
+    EXPECT_EQ(response.body, test_case.body);
   }
 }
 
-TEST_F(PeerCallsTest, FollowerDoesNotPassLeaseCallsOn) {
-  Begin3();
+TEST_F(PeerCallsTest, FollowerDoesNotForwardLeaseCalls) {
+  StartThreeHealthy();
   ASSERT_EQ(Grant(1, 60, 7).error, Error::kOk);
   const transport::Call renew{"POST", "/leases", "application/protobuf", "\x08\x07"};
   EXPECT_EQ(Call(Leader(), renew).status, 200);

@@ -1,7 +1,5 @@
-// Goal: what a server of several members does beyond replicating: elections without needless waits,
-// leadership moved, requests to any member, versions agreed on (grpc-api 5.2, 7.2, 8;
-// operations 2.5). Method: whole members on one clock with links in memory; faults where a claim
-// needs them.
+// Tests the behavior of a cluster apart from log replication itself: elections, leadership
+// transfer, requests to followers, loss of the quorum, and agreement on the cluster version.
 #include "tests/unit/member/cluster_harness.h"
 
 namespace mainstay::server {
@@ -15,7 +13,7 @@ TEST_F(ClusterTest, FirstLeaderComesWithoutAnElectionTimeout) {
   EXPECT_TRUE(PassUntil(milliseconds(900), [&] { return Leader() != 0 && AllReady(); }));
 }
 
-TEST_F(ClusterTest, EveryMemberTakesWritesAndLinearizableReads) {
+TEST_F(ClusterTest, EveryMemberServesWritesAndLinearizableReads) {
   StartCluster(3);
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
   for (int i = 1; i <= 3; ++i) {
@@ -29,7 +27,7 @@ TEST_F(ClusterTest, EveryMemberTakesWritesAndLinearizableReads) {
   }
 }
 
-TEST_F(ClusterTest, WithoutAMajorityReadsAndWritesEndByNameAndStaleReadsGoOn) {
+TEST_F(ClusterTest, IsolatedMemberFailsWithNoLeaderButServesStaleReads) {
   StartCluster(3);
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
   EXPECT_EQ(Put(1, "k", "v").error, Error::kOk);
@@ -38,15 +36,15 @@ TEST_F(ClusterTest, WithoutAMajorityReadsAndWritesEndByNameAndStaleReadsGoOn) {
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return !At(1).has_leader(); }));
   const uint64_t write = StartPut(1, "k", "w");
   const uint64_t read = Begin([&](Responder to) { At(1).ReadBarrier(std::move(to)); });
-  // An election timeout, not etcd's seven seconds: a kube-apiserver whose connection ends here
-  // stood still for them.
+  // The requests fail after one election timeout. etcd waits seven seconds, which stalls a
+  // kube-apiserver that is connected to the isolated member.
   Pass(seconds(1) + std::chrono::milliseconds(200));
   EXPECT_EQ(Await(write, seconds(0)).error, Error::kNoLeader);
   EXPECT_EQ(Await(read, seconds(0)).error, Error::kNoLeader);
   EXPECT_EQ(Get(1, "k"), "v");
 }
 
-TEST_F(ClusterTest, ClientsOfAMemberThatIsCutOffAreSentAwayOnceEachTime) {
+TEST_F(ClusterTest, IsolatedMemberDrainsItsClientsOncePerOutage) {
   StartCluster(3);
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
   for (int times = 1; times <= 2; ++times) {
@@ -60,8 +58,8 @@ TEST_F(ClusterTest, ClientsOfAMemberThatIsCutOffAreSentAwayOnceEachTime) {
   EXPECT_EQ(nodes_.at(2)->sent_away, 0);
 }
 
-// A follower passes writes on to the leader. What a dying leader swallowed is not waited for longer
-// than a new one needs, instead of etcd's seven seconds.
+// A follower forwards writes to the leader. If the leader fails, the forwarded writes time out soon
+// after a new leader is elected, instead of after etcd's seven seconds.
 TEST_F(ClusterTest, WritesThatWereLostWithALeaderTimeOutSoon) {
   StartCluster(3);
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
@@ -80,13 +78,13 @@ TEST_F(ClusterTest, WritesThatWereLostWithALeaderTimeOutSoon) {
   EXPECT_EQ(Get(follower, "k"), "v");
 }
 
-TEST_F(ClusterTest, LeadershipMovesToWhoIsNamedAndNobodyElse) {
+TEST_F(ClusterTest, MoveLeaderValidatesTheTransferee) {
   StartCluster(3);
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
   const int old = Leader();
   const int next = Follower();
-  const auto move = [&](int asked, MemberId to) {
-    return Await(Begin([&](Responder reply) { At(asked).MoveLeader(to, std::move(reply)); })).error;
+  const auto move = [&](int via, MemberId to) {
+    return Await(Begin([&](Responder reply) { At(via).MoveLeader(to, std::move(reply)); })).error;
   };
   EXPECT_EQ(move(next, IdOf(next)), Error::kNotLeader);
   EXPECT_EQ(move(old, MemberId(12345)), Error::kBadLeaderTransferee);
@@ -97,7 +95,7 @@ TEST_F(ClusterTest, LeadershipMovesToWhoIsNamedAndNobodyElse) {
   EXPECT_EQ(Leader(), next);
 }
 
-TEST_F(ClusterTest, ASuccessorThatDoesNotTakeOverIsReportedAndTheLeaderServesOn) {
+TEST_F(ClusterTest, FailedTransferTimesOutAndTheLeaderKeepsServing) {
   StartCluster(3);
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
   const int leader = Leader();
@@ -110,12 +108,12 @@ TEST_F(ClusterTest, ASuccessorThatDoesNotTakeOverIsReportedAndTheLeaderServesOn)
   Run();
   EXPECT_FALSE(Answered(write));
   EXPECT_EQ(Await(move, seconds(2)).error, Error::kLeaderTransferTimeout);
-  // What came during the attempt was kept.
+  // The write that arrived during the failed transfer was held back and now succeeds.
   EXPECT_EQ(Await(write, seconds(1)).error, Error::kOk);
   EXPECT_EQ(Leader(), leader);
 }
 
-// Writes of all members are on their way while the leader hands over: each is done once.
+// All members receive writes during a leadership transfer. Each write must be applied exactly once.
 TEST_F(ClusterTest, NoWriteIsLostWhenTheLeaderHandsOver) {
   StartCluster(3);
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
@@ -141,7 +139,7 @@ TEST_F(ClusterTest, NoWriteIsLostWhenTheLeaderHandsOver) {
   EXPECT_EQ(At(old).View().revision(), before + static_cast<int64_t>(writes.size()));
 }
 
-TEST_F(ClusterTest, HandingOverIsDoneAtOnceWhereNobodyIsLed) {
+TEST_F(ClusterTest, HandOverSucceedsImmediatelyInASingleMemberCluster) {
   StartCluster(1);
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0; }));
   bool alone = false;
@@ -174,8 +172,7 @@ TEST_F(ClusterTest, VersionWaitsForAMissingMemberAndRisesWhenItComes) {
   }
 }
 
-// Case C55.
-TEST_F(ClusterTest, LeaderWithAHungDiskIsReplacedAndSaysThatItIsNotReady) {
+TEST_F(ClusterTest, LeaderWithAHungDiskIsReplacedAndReportsTheStall) {
   StartCluster(3);
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
   const int old = Leader();

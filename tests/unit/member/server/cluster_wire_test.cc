@@ -1,5 +1,5 @@
-// Goal: no malformed message from a peer stops a member or gets into the log (M46).
-// Method: three members on one clock, and messages that none of them sent.
+// Tests that a malformed message from a peer neither crashes a member nor enters the Raft log. The
+// tests inject forged messages into a cluster of three members.
 #include "base/common/coding.h"
 #include "raft/codec.h"
 #include "tests/unit/member/cluster_harness.h"
@@ -15,7 +15,8 @@ class ClusterWireTest : public ClusterTest {
     ASSERT_TRUE(PassUntil(std::chrono::seconds(5), [&] { return Leader() != 0 && AllReady(); }));
   }
   static Buffer Bytes(std::string_view hex) { return Buffer::Copy(Unhex(hex).value()); }
-  // An entry as an etcd member makes it.
+  // Returns a Raft entry for a hex-encoded request, without Mainstay's extra fields, as an etcd
+  // member would encode it.
   static raft::Entry Request(RequestKind kind, std::string_view hex) {
     return {.data = EncodeEntry({.id = 1}, static_cast<uint32_t>(kind), Bytes(hex).view())};
   }
@@ -27,7 +28,7 @@ class ClusterWireTest : public ClusterTest {
                      .entries = std::move(entries)});
     Run();
   }
-  // Appends and commits one entry at member i, in the leader's name.
+  // Forges a message from the leader that makes member i append and commit `entry`.
   void Append(int i, raft::Entry entry) {
     const raft::EntryId last = LastEntry(i).id();
     entry.term = last.term;
@@ -48,16 +49,16 @@ TEST_F(ClusterWireTest, M46ForwardedProposalsAreMadeCanonicalOrDropped) {
   const Index before = LastEntry(1).index;
   Forward({
       {.data = Bytes("ff")},
-      {.data = Bytes("22030a016b")},  // no id
+      {.data = Bytes("22030a016b")},  // This put has no request ID.
       {.type = raft::EntryType::kConfChange, .data = Bytes("180722017b")},
       {.type = raft::EntryType::kConfChangeV2, .data = Bytes("12021007")},
       Request(RequestKind{77}, ""),
       Request(RequestKind::kPut, ""),
       Request(RequestKind::kPut, "0a016b18ffffffffffffffffff7f"),
-      Request(RequestKind::kPut, "1201760a016b10017b7c"),  // the only valid one
+      Request(RequestKind::kPut, "1201760a016b10017b7c"),  // This is the only valid entry.
       Request(RequestKind::kTxn, "12070a050a016b3009"),
       Request(RequestKind::kAuthRoleAdd, "0a01ff"),
-      Request(RequestKind::kClusterMemberAttrSet, "08071200"),  // no such member
+      Request(RequestKind::kClusterMemberAttrSet, "08071200"),  // Member 7 does not exist.
       Request(RequestKind::kClusterVersionSet, "0a0178"),
   });
   for (int i = 1; i <= 3; ++i) {
@@ -80,7 +81,7 @@ TEST_F(ClusterWireTest, NamesThatEtcdCannotStoreStayOutOfTheLog) {
   }
 }
 
-TEST_F(ClusterWireTest, ForwardedEntriesAtWhichEtcdPanicsAreDropped) {
+TEST_F(ClusterWireTest, ForwardedEntriesThatWouldPanicEtcdAreDropped) {
   const auto update = [&](const std::string& fields) {
     raft::ConfChange change;
     change.type = raft::ConfChangeType::kUpdateNode;
@@ -92,7 +93,8 @@ TEST_F(ClusterWireTest, ForwardedEntriesAtWhichEtcdPanicsAreDropped) {
   const Index before = LastEntry(1).index;
   Forward({update(""), update(R"(,"peerURLs":["no url"])"),
            update(R"(,"peerURLs":["http://a%zz:1"])"),
-           // Deletes all keys from "a" on, then puts "b" with ignore_value.
+           // This transaction deletes all keys from "a" onward, and then puts "b" with
+           // ignore_value.
            Request(RequestKind::kTxn, "12081a060a0161120100120712050a01622801"),
            Request(RequestKind::kMigrate, "")});
   EXPECT_EQ(LastEntry(1).index, before);
@@ -100,15 +102,15 @@ TEST_F(ClusterWireTest, ForwardedEntriesAtWhichEtcdPanicsAreDropped) {
   EXPECT_EQ(LastEntry(1).index, before.Next());
 }
 
-TEST_F(ClusterWireTest, M46CommittedEntriesDoWhatTheyDoInEtcd) {
+TEST_F(ClusterWireTest, MalformedCommittedEntriesHaveTheSameEffectAsInEtcd) {
   const int i = Follower();
   Append(i, {.type = raft::EntryType::kConfChange, .data = Bytes("ff")});
   Append(i, {.data = Bytes("ff")});
-  Append(i, Request(RequestKind::kLeaseGrant, "083c"));  // id 0
+  Append(i, Request(RequestKind::kLeaseGrant, "083c"));  // The lease ID is 0.
   Append(i, Request(RequestKind::kAlarm, "0807"));
   Append(i, Request(RequestKind::kAlarm, "080118ac02"));
   Append(i, Request(RequestKind::kTxn, "1200"));
-  Append(i, Request(RequestKind::kPut, "120176"));  // no key
+  Append(i, Request(RequestKind::kPut, "120176"));  // This put has no key.
   Append(i, Request(RequestKind::kPut, "0a016b12017610017b7c"));
   EXPECT_TRUE(nodes_.at(i)->fatal.ok()) << nodes_.at(i)->fatal;
   Stop(i);
@@ -149,7 +151,8 @@ TEST_F(ClusterWireTest, V2RequestsAreAppliedButNotAdmittedAboveVersion35) {
   Forward({version});
   EXPECT_EQ(LastEntry(1).index, before);
   const int follower = Follower();
-  Append(follower, put("\x1a\x04/1/k\x22\x03\x0a\x01k"));  // its value would read as a v3 put
+  // The value of this v2 request would also parse as a v3 put.
+  Append(follower, put("\x1a\x04/1/k\x22\x03\x0a\x01k"));
   Append(follower, version);
   EXPECT_EQ(At(follower).View().revision(), 1);
   EXPECT_EQ(At(follower).GetStatus().cluster_version, "3.5.0");

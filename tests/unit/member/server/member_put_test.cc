@@ -1,5 +1,5 @@
-// Goal: a write goes through log, store and reply, in that order, and is there after a crash.
-// Method: one member stepped task by task.
+// Tests the write path of a single member. A write must be synced to the WAL and applied before it
+// is acknowledged, and an acknowledged write must survive a crash.
 #include "tests/unit/member/harness.h"
 
 namespace mainstay::server {
@@ -7,7 +7,7 @@ namespace {
 
 using std::chrono::seconds;
 
-TEST_F(MemberTest, FirstBootLeadsPublishesAndDecidesTheVersion) {
+TEST_F(MemberTest, FirstBootElectsPublishesAndSetsTheClusterVersion) {
   Start();
   EXPECT_TRUE(server_->ready());
   EXPECT_TRUE(server_->has_leader());
@@ -15,7 +15,7 @@ TEST_F(MemberTest, FirstBootLeadsPublishesAndDecidesTheVersion) {
   EXPECT_EQ(status.leader, server_->Header().member_id);
   EXPECT_EQ(status.cluster_version, "3.7.0");
   EXPECT_EQ(status.storage_version, "3.7.0");
-  EXPECT_EQ(status.raft_index, 4u) << "member, empty entry, version, attributes: as etcd";
+  EXPECT_EQ(status.raft_index, 4u) << "as in etcd: the member, an empty entry, the version and the attributes";
   EXPECT_EQ(status.raft_term, 2u);
   EXPECT_EQ(status.revision, 1);
   const std::string page = metrics_->RenderText();
@@ -34,7 +34,7 @@ TEST_F(MemberTest, IdsAreTheOnesThatEtcdComputes) {
   EXPECT_EQ(server_->Header().cluster_id, ClusterId(0xcdf818194e3a8c32));
 }
 
-TEST_F(MemberTest, PutGoesThroughLogStoreAndReply) {
+TEST_F(MemberTest, PutIsSyncedThenAppliedThenAcknowledged) {
   Start();
   const uint64_t call = Propose(RequestKind::kPut, PutBytes("k", "v"));
   EXPECT_EQ(Get("k"), "<none>");
@@ -80,9 +80,9 @@ TEST_F(MemberTest, AcknowledgedWritesSurviveACrash) {
   }
 }
 
-// C45: a member alone acknowledges nothing that is not synced. Tasks run in a random order, the
-// store flushes at random moments, and the power goes at a random step: every acknowledged write is
-// there, in one piece, with its revision.
+// Runs the member's tasks in random order, flushes the store at random times, and cuts the power
+// after a random number of steps. Every acknowledged write must survive, and the revision must not
+// go backward.
 TEST_F(MemberTest, C45EveryAcknowledgedWriteSurvivesPowerLossAtAnyStep) {
   constexpr uint64_t kSeed = 45;
   SCOPED_TRACE(kSeed);

@@ -1,6 +1,5 @@
-// Goal: every kind of request has its effect and its answer through the real log; alarms, quota and
-// leases hold (grpc-api 2 to 5; cases C16, C22, C24, C25, C48, C53). Method: one member stepped by
-// hand, crashed where the case asks for it.
+// Tests the effect and the reply of each kind of request on a single member, including compaction,
+// leases, alarms and the space quota. Several tests crash the member to check what survives.
 #include <set>
 #include <tuple>
 
@@ -17,7 +16,7 @@ using std::chrono::seconds;
 
 class MemberRequestsTest : public MemberTest {};
 
-TEST_F(MemberRequestsTest, DeleteRangeOfNothingTakesNoRevision) {
+TEST_F(MemberRequestsTest, DeletingNothingCreatesNoRevision) {
   Start();
   Put("a", "1");
   Reply none = Delete("zzz");
@@ -51,24 +50,25 @@ TEST_F(MemberRequestsTest, TxnRunsItsBranchInOneRevision) {
   EXPECT_EQ(Put("d", "").revision, 4);
 }
 
-TEST_F(MemberRequestsTest, PutToAnUnknownLeaseIsRefused) {
+TEST_F(MemberRequestsTest, PutWithAnUnknownLeaseIsRejected) {
   Start();
   const Reply reply = Put("k", "v", 77);
   EXPECT_EQ(reply.error, Error::kLeaseNotFound);
   EXPECT_EQ(Revision(), 1);
 }
 
-TEST_F(MemberRequestsTest, RequestBeyondTheLimitIsRefusedByName) {
+TEST_F(MemberRequestsTest, OversizedRequestIsRejected) {
   options_.max_request_bytes = 1000;
   Start();
-  Error refused = Error::kOk;
-  Propose(RequestKind::kPut, PutBytes("k", std::string(1001, 'v')), &refused);
-  EXPECT_EQ(refused, Error::kRequestTooLarge);
+  Error rejected = Error::kOk;
+  Propose(RequestKind::kPut, PutBytes("k", std::string(1001, 'v')), &rejected);
+  EXPECT_EQ(rejected, Error::kRequestTooLarge);
   EXPECT_EQ(Put("k", std::string(900, 'v')).error, Error::kOk);
 }
 
-// The answers of a real etcd 3.7.1 (etcd-files.md 3), which keeps what each compaction hashed.
-TEST_F(MemberRequestsTest, HashAtACompactionIsTheOneOfBeforeIt) {
+// The expected hashes come from etcd 3.7.1. etcd remembers the hash that it computed before each
+// compaction, and returns it when asked for that revision.
+TEST_F(MemberRequestsTest, HashAtACompactedRevisionIsTheHashBeforeCompaction) {
   Start();
   const auto hash = [&](int64_t revision) {
     const uint64_t call = next_call_++;
@@ -77,31 +77,31 @@ TEST_F(MemberRequestsTest, HashAtACompactionIsTheOneOfBeforeIt) {
     const auto result = std::get<HashKvResult>(Take(call).body);
     return std::tuple(result.hash, result.compact_revision, result.hash_revision);
   };
-  using Answer = std::tuple<uint32_t, int64_t, int64_t>;
+  using Hashed = std::tuple<uint32_t, int64_t, int64_t>;
   ASSERT_EQ(Grant(60, 17).error, Error::kOk);
   Put("foo", "bar");
   Put("k", "v", 17);
   Delete("foo");
   ASSERT_EQ(Compact(3, true).error, Error::kOk);
-  EXPECT_EQ(hash(4), Answer(1078105330u, 3, 4));
-  EXPECT_EQ(hash(3), Answer(1497393236u, -1, 3));
+  EXPECT_EQ(hash(4), Hashed(1078105330u, 3, 4));
+  EXPECT_EQ(hash(3), Hashed(1497393236u, -1, 3));
   ASSERT_EQ(Compact(4, true).error, Error::kOk);
-  EXPECT_EQ(hash(4), Answer(1078105330u, 3, 4));
-  EXPECT_EQ(hash(3), Answer(1497393236u, -1, 3));
-  EXPECT_EQ(hash(0), Answer(2881044257u, 4, 4));
+  EXPECT_EQ(hash(4), Hashed(1078105330u, 3, 4));
+  EXPECT_EQ(hash(3), Hashed(1497393236u, -1, 3));
+  EXPECT_EQ(hash(0), Hashed(2881044257u, 4, 4));
   Put("z", "z");
-  EXPECT_EQ(hash(5), Answer(2018980031u, 4, 5));
+  EXPECT_EQ(hash(5), Hashed(2018980031u, 4, 5));
 }
 
-// A member that is killed again and again must not replay more at each start.
-TEST_F(MemberRequestsTest, AStartThatReplayedMuchIsFollowedByAFlush) {
+// Without the flush, a member that is killed repeatedly would replay more entries at each startup.
+TEST_F(MemberRequestsTest, LongReplayIsFollowedByAFlush) {
   Start();
   for (int i = 0; i < 1500; ++i) {
     Put("k" + std::to_string(i), "v");
   }
   const Index before = backend_->flushed_applied_index();
   CrashAndRestart();
-  EXPECT_EQ(Get("k1499"), "v");  // and it is ready: no time has passed
+  EXPECT_EQ(Get("k1499"), "v");  // The replay finished without any time passing.
   EXPECT_GE(backend_->flushed_applied_index().value(), before.value() + 1500);
 }
 
@@ -112,8 +112,9 @@ TEST_F(MemberRequestsTest, UnknownRequestIsNotSkippedButStopsTheMember) {
   EXPECT_NE(std::string(Message(fatal_)).find("request field 1999"), std::string::npos) << fatal_;
 }
 
-// Entries of a stock etcd in the same cluster, which writes some of its reads into the log.
-TEST_F(MemberRequestsTest, WhatChangesNothingIsPassedOver) {
+// An etcd member in the same cluster writes some read-only requests into the Raft log. Applying
+// them must only advance the applied index.
+TEST_F(MemberRequestsTest, ReadOnlyEntriesFromEtcdAreSkipped) {
   Start();
   Put("a", "1");
   const uint64_t applied = server_->GetStatus().raft_applied_index;
@@ -143,19 +144,19 @@ TEST_F(MemberRequestsTest, LinearizableReadWaitsForAnEntryOfTheTerm) {
   EXPECT_TRUE(server_->ReadBarrierInline());
 }
 
-TEST_F(MemberRequestsTest, StopAnswersWhatWaitsAndRefusesTheRest) {
+TEST_F(MemberRequestsTest, StopCompletesPendingRequestsAndRejectsNewOnes) {
   Start();
   const uint64_t call = Propose(RequestKind::kPut, PutBytes("k", "v"));
   server_->Stop();
-  EXPECT_EQ(Take(call).error, Error::kOk) << "what was under way is finished";
-  Error refused = Error::kOk;
-  Propose(RequestKind::kPut, PutBytes("k", "v"), &refused);
-  EXPECT_EQ(refused, Error::kStopped);
+  EXPECT_EQ(Take(call).error, Error::kOk) << "a request in progress completes";
+  Error rejected = Error::kOk;
+  Propose(RequestKind::kPut, PutBytes("k", "v"), &rejected);
+  EXPECT_EQ(rejected, Error::kStopped);
   server_->ReadBarrier({&sink_, 900});
   EXPECT_EQ(Take(900).error, Error::kStopped);
 }
 
-// ---- compaction
+// ---- Compaction
 
 TEST_F(MemberRequestsTest, CompactionErrorsAndPhysicalWait) {
   Start();
@@ -170,7 +171,7 @@ TEST_F(MemberRequestsTest, CompactionErrorsAndPhysicalWait) {
   EXPECT_EQ(Get("k"), "9");
 }
 
-TEST_F(MemberRequestsTest, PhysicalCompactionWaitsForViewsOfTheTimeBefore) {
+TEST_F(MemberRequestsTest, PhysicalCompactionKeepsOlderViewsReadable) {
   Start();
   for (int i = 0; i < 10; ++i) {
     Put("k", std::to_string(i));
@@ -179,16 +180,17 @@ TEST_F(MemberRequestsTest, PhysicalCompactionWaitsForViewsOfTheTimeBefore) {
   const uint64_t call = Propose(RequestKind::kCompaction, CompactBytes(8, true));
   Run();
   Pass(seconds(2));
-  const bool answered_early = sink_.replies.contains(call);
+  const bool replied_early = sink_.replies.contains(call);
   StatusOr<Buffer> still = old->Get("k", 4);
   EXPECT_TRUE(still.ok()) << "an old view reads what it saw";
   old.reset();
   Pass(seconds(2));
-  EXPECT_TRUE(answered_early || sink_.replies.contains(call));
+  EXPECT_TRUE(replied_early || sink_.replies.contains(call));
   EXPECT_EQ(Take(call).error, Error::kOk);
 }
 
-// C16: revision does not go down when a crash hits a compaction whose newest revisions are deletes.
+// The revision must not go backward if the member crashes while it compacts revisions that end in
+// deletions.
 TEST_F(MemberRequestsTest, C16RevisionSurvivesACrashInCompaction) {
   Start();
   for (int i = 0; i < 300; ++i) {
@@ -212,32 +214,32 @@ TEST_F(MemberRequestsTest, C16RevisionSurvivesACrashInCompaction) {
   EXPECT_EQ(Put("new", "v").revision, revision + 1);
 }
 
-// C22: deleted keys stay deleted over compactions at, below and above their tombstones, and over
-// restarts.
+// Deleted keys must stay deleted across restarts and across compactions below, at and above their
+// tombstones.
 TEST_F(MemberRequestsTest, C22DeletedKeysDoNotComeBack) {
   Start();
   std::set<std::string> model;
-  std::vector<int64_t> marks;
+  std::vector<int64_t> targets;
   for (int i = 0; i < 200; ++i) {
     const std::string key = "k" + std::to_string(1000 + i);
     Put(key, "v");
     const Reply gone = Delete(key);
     if (i % 20 == 0) {
-      marks.push_back(gone.revision - 1);
-      marks.push_back(gone.revision);
+      targets.push_back(gone.revision - 1);
+      targets.push_back(gone.revision);
     }
     if (i % 3 == 0) {
       Put(key, "again");
       model.insert(key);
     }
   }
-  for (const int64_t mark : marks) {
-    EXPECT_EQ(Compact(mark, true).error, Error::kOk);
-    if (mark % 3 == 0) {
+  for (const int64_t target : targets) {
+    EXPECT_EQ(Compact(target, true).error, Error::kOk);
+    if (target % 3 == 0) {
       CrashAndRestart();
     }
     EXPECT_EQ(Keys(), std::vector<std::string>(model.begin(), model.end()))
-        << "after compaction to " << mark;
+        << "after compaction to " << target;
   }
 }
 
@@ -254,13 +256,14 @@ TEST_F(MemberRequestsTest, PeriodicCompactionGoesThroughTheLog) {
   EXPECT_EQ(server_->View().compact_revision(), 6);
 }
 
-// ---- leases
+// ---- Leases
 
 int64_t GrantedId(const Reply& reply) {
   return std::get<LeaseGrantResult>(reply.body).id.value();
 }
 
-// C24: an empty revoke takes no revision; one with keys takes exactly one.
+// Revoking a lease without keys creates no revision. Revoking a lease with keys creates exactly
+// one.
 TEST_F(MemberRequestsTest, C24RevokeTakesARevisionOnlyForKeys) {
   Start();
   const int64_t empty = GrantedId(Grant(60));
@@ -277,7 +280,7 @@ TEST_F(MemberRequestsTest, C24RevokeTakesARevisionOnlyForKeys) {
   EXPECT_EQ(Revoke(lease).error, Error::kLeaseNotFound);
 }
 
-// C25: negative ids live through restarts; limits and duplicates are told apart.
+// This test also checks that a duplicate ID and an excessive TTL give different errors.
 TEST_F(MemberRequestsTest, C25NegativeLeaseIdsSurviveARestart) {
   Start();
   const int64_t lowest = std::numeric_limits<int64_t>::min();
@@ -328,7 +331,7 @@ TEST_F(MemberRequestsTest, UnknownLeaseHasNoTimeToLive) {
   EXPECT_EQ(std::get<LeaseTimeToLiveResult>(reply.body).ttl_s, -1);
 }
 
-// ---- alarms and quota
+// ---- Alarms and the space quota
 
 std::vector<AlarmMember> Alarmed(const Reply& reply) {
   return std::get<AlarmResult>(reply.body).alarms;
@@ -349,7 +352,7 @@ TEST_F(MemberRequestsTest, AlarmsAreReplicatedListedAndSurviveARestart) {
   EXPECT_EQ(Put("k", "v").error, Error::kOk);
 }
 
-TEST_F(MemberRequestsTest, CorruptAlarmRefusesChangesOfKeysAndLeases) {
+TEST_F(MemberRequestsTest, CorruptAlarmRejectsChangesToKeysAndLeases) {
   Start();
   Put("k", "v");
   const int64_t lease = GrantedId(Grant(100));
@@ -360,21 +363,21 @@ TEST_F(MemberRequestsTest, CorruptAlarmRefusesChangesOfKeysAndLeases) {
   EXPECT_EQ(Compact(2).error, Error::kCorrupt);
   EXPECT_EQ(Grant(10).error, Error::kCorrupt);
   EXPECT_EQ(Revoke(lease).error, Error::kCorrupt);
-  EXPECT_EQ(Get("k"), "v") << "reads go on";
+  EXPECT_EQ(Get("k"), "v") << "reads still work";
   AlarmCall(AlarmRequest::DEACTIVATE, 0, etcdserverpb::CORRUPT);
   EXPECT_EQ(Put("k", "w").error, Error::kOk);
 }
 
 class QuotaMemberTest : public MemberTest {
  protected:
-  // Fills the store until a put is refused; gives the refusal.
+  // Writes keys until a put fails, and returns that put's error.
   Error Fill() {
     for (int i = 0; i < 1000; ++i) {
       const std::string bytes = PutBytes("fill" + std::to_string(i), std::string(10000, 'x'));
-      if (const Error refused = server_->CheckQuota(RequestKind::kPut, bytes);
-          refused != Error::kOk) {
+      if (const Error rejected = server_->CheckQuota(RequestKind::kPut, bytes);
+          rejected != Error::kOk) {
         Run();
-        return refused;
+        return rejected;
       }
       if (const Reply reply = Do(RequestKind::kPut, bytes); reply.error != Error::kOk) {
         return reply.error;
@@ -384,9 +387,9 @@ class QuotaMemberTest : public MemberTest {
   }
 };
 
-// C53: with the alarm up, everything that frees space works; compaction and disarm make it writable
-// again.
-TEST_F(QuotaMemberTest, C53NoSpaceIsLeftByCompactionAndDisarm) {
+// While the NOSPACE alarm is active, all requests that free space must work. Writes succeed again
+// after a compaction and disarming the alarm.
+TEST_F(QuotaMemberTest, CompactionAndDisarmRecoverFromNoSpace) {
   options_.quota_backend_bytes = 1 << 20;
   Start();
   const int64_t lease = GrantedId(Grant(1000));
@@ -401,18 +404,18 @@ TEST_F(QuotaMemberTest, C53NoSpaceIsLeftByCompactionAndDisarm) {
   EXPECT_EQ(Do(RequestKind::kTxn, deletes.SerializeAsString()).error, Error::kOk)
       << "a txn of deletes costs nothing";
   EXPECT_EQ(Revoke(lease).error, Error::kOk);
-  Error refused = Error::kOk;
-  Propose(RequestKind::kPut, PutBytes("new", std::string(300000, 'v')), &refused);
-  EXPECT_EQ(refused, Error::kNoSpace);
+  Error rejected = Error::kOk;
+  Propose(RequestKind::kPut, PutBytes("new", std::string(300000, 'v')), &rejected);
+  EXPECT_EQ(rejected, Error::kNoSpace);
   EXPECT_EQ(Delete("fill", "film").error, Error::kOk);
   EXPECT_EQ(Compact(Revision(), true).error, Error::kOk);
 
-  EXPECT_EQ(Put("new", "v").error, Error::kNoSpace) << "the alarm stands until it is disarmed";
+  EXPECT_EQ(Put("new", "v").error, Error::kNoSpace) << "the alarm stays active until it is disarmed";
   EXPECT_EQ(Alarmed(AlarmCall(AlarmRequest::DEACTIVATE, self, etcdserverpb::NOSPACE)).size(), 1u);
   EXPECT_EQ(Put("new", "v").error, Error::kOk);
 }
 
-TEST_F(QuotaMemberTest, C53AlarmIsTakenBackAfterAMinuteBelow) {
+TEST_F(QuotaMemberTest, AlarmClearsAfterAMinuteBelowTheQuota) {
   options_.quota_backend_bytes = 1 << 20;
   Start();
   ASSERT_EQ(Fill(), Error::kNoSpace);
@@ -420,35 +423,35 @@ TEST_F(QuotaMemberTest, C53AlarmIsTakenBackAfterAMinuteBelow) {
   EXPECT_FALSE(server_->GetStatus().alarms.empty()) << "it is still full";
   Delete("fill", "film");
   Compact(Revision(), true);
-  EXPECT_FALSE(server_->GetStatus().alarms.empty()) << "an operator's ritual still finds it";
+  EXPECT_FALSE(server_->GetStatus().alarms.empty()) << "the alarm is still there for an operator to disarm";
   Pass(seconds(70));
   EXPECT_TRUE(server_->GetStatus().alarms.empty());
   EXPECT_EQ(Put("new", "v").error, Error::kOk);
 }
 
-TEST_F(QuotaMemberTest, WriteThatCrossesTheQuotaIsAppliedAndStillAnsweredNoSpace) {
+TEST_F(QuotaMemberTest, WriteThatCrossesTheQuotaIsAppliedButReturnsNoSpace) {
   options_.quota_backend_bytes = 1 << 20;
   Start();
-  // All pass the check before the log, since none is applied yet; the later ones cross the limit at
-  // apply.
+  // All puts pass the quota check before they are proposed, because none has been applied yet. The
+  // later puts exceed the quota when they are applied.
   std::vector<uint64_t> calls;
   for (int i = 0; i < 8; ++i) {
     calls.push_back(
         Propose(RequestKind::kPut, PutBytes("k" + std::to_string(i), std::string(200000, 'x'))));
   }
   Run();
-  int refused = 0;
+  int rejected = 0;
   for (const uint64_t call : calls) {
     const Reply reply = Take(call);
-    refused += reply.error == Error::kNoSpace ? 1 : 0;
+    rejected += reply.error == Error::kNoSpace ? 1 : 0;
   }
-  EXPECT_GT(refused, 0);
+  EXPECT_GT(rejected, 0);
   EXPECT_EQ(Keys().size(), 8u) << "all of them were applied";
   EXPECT_EQ(server_->GetStatus().alarms.size(), 1u);
 }
 
-// C48: reads of alarms move the applied index in the store as well, so a crash never leaves it
-// behind the log's start.
+// Entries that change nothing, such as alarm queries, must also advance the store's applied index.
+// Otherwise, after a crash, the store could be behind the first entry of the truncated WAL.
 TEST_F(MemberRequestsTest, C48AppliedIndexAdvancesForEveryKindOfEntry) {
   options_.snapshot_count = 10;
   options_.snapshot_catchup_entries = 5;
@@ -479,7 +482,7 @@ TEST_F(MemberTest, M44RenewalAfterACheckpointSurvivesARestart) {
   EXPECT_EQ(std::get<LeaseTimeToLiveResult>(left.body).ttl_s, 400);
 }
 
-TEST_F(MemberTest, M45LeaseEndsOneTtlAfterTheLastStart) {
+TEST_F(MemberTest, LeaseExpiresOneTtlAfterARestart) {
   Start();
   ASSERT_EQ(Grant(12, 7).error, Error::kOk);
   ASSERT_EQ(Put("k", "v", 7).error, Error::kOk);
@@ -490,7 +493,7 @@ TEST_F(MemberTest, M45LeaseEndsOneTtlAfterTheLastStart) {
   EXPECT_EQ(std::get<LeaseTimeToLiveResult>(left.body).ttl_s, 12);
   Pass(std::chrono::milliseconds(11900));
   EXPECT_EQ(Get("k"), "v");
-  Pass(std::chrono::milliseconds(700));  // expired leases are collected twice a second
+  Pass(std::chrono::milliseconds(700));  // Expired leases are revoked twice per second.
   EXPECT_EQ(Get("k"), "<none>");
 }
 

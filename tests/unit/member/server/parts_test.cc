@@ -1,5 +1,6 @@
-// Goal: the parts of a member keep their contracts without a member around them.
-// Method: Raft is a script: the test sees each question to it and gives the answer.
+// Tests components of a member in isolation: lease routing, membership changes, downgrades,
+// background jobs on the store, WAL truncation and the state machine. A fake replaces Raft, so each
+// test sees every request to Raft and chooses its result.
 #include <gtest/gtest.h>
 
 #include <deque>
@@ -37,15 +38,16 @@ class ScriptedConsensus : public Consensus {
     open_.emplace_back("transfer", std::move(r));
   }
 
-  // Answers the oldest question and returns what it was.
-  std::string Answer(Error outcome = Error::kOk) {
+  // Completes the oldest pending request with `outcome`. Returns the kind of that request, or
+  // "nothing" if no request is pending.
+  std::string Complete(Error outcome = Error::kOk) {
     if (open_.empty()) {
       return "nothing";
     }
-    auto question = std::move(open_.front());
+    auto pending = std::move(open_.front());
     open_.pop_front();
-    question.second.Send(outcome);
-    return question.first;
+    pending.second.Send(outcome);
+    return pending.first;
   }
 
  private:
@@ -57,28 +59,29 @@ class NoLeases : public mvcc::LeaseLookup {
   bool Exists(LeaseId) const override { return false; }
 };
 
-// Something happens while its space is given back.
+// A backend that runs a callback during garbage collection, and then records whether the collection
+// was canceled.
 class InterruptedBackend : public testing::FileBackend {
  public:
   explicit InterruptedBackend(std::function<void()> meanwhile)
       : FileBackend(PosixFileSystem(), ""), meanwhile_(std::move(meanwhile)) {}
   Status CollectGarbage(const backend::GarbageCollectionJob& job) override {
     meanwhile_();
-    told_to_end = !job.control.Check().ok();
-    return told_to_end ? absl::CancelledError() : absl::OkStatus();
+    was_canceled = !job.control.Check().ok();
+    return was_canceled ? absl::CancelledError() : absl::OkStatus();
   }
-  bool told_to_end = false;
+  bool was_canceled = false;
 
  private:
   const std::function<void()> meanwhile_;
 };
 
-class PartsTest : public ::testing::Test {
+class MemberComponentsTest : public ::testing::Test {
  protected:
   static constexpr MemberId kThis{1}, kOther{2};
   static constexpr LeaseId kLease{7};
 
-  PartsTest() {
+  MemberComponentsTest() {
     options_.strict_reconfig_check = false;
     shared_.accepting = true;
     membership::View view;
@@ -121,24 +124,24 @@ class PartsTest : public ::testing::Test {
   std::optional<Reply> reply_;
 };
 
-TEST(ResponderDeathTest, RequestThatIsNeverAnsweredIsABug) {
+TEST(ResponderDeathTest, RequestWithoutAReplyAborts) {
   EXPECT_DEATH(Responder::Calling([](Reply&&) {}), "every request gets a reply");
   EXPECT_DEATH(Responder::Calling([](Reply&&) {}) = Responder(), "every request gets a reply");
 }
 
-TEST_F(PartsTest, LeaderThatWasPausedAsksAQuorumBeforeItRenews) {
+TEST_F(MemberComponentsTest, PausedLeaderChecksItsQuorumBeforeRenewing) {
   leases_.Renew(kLease, LeaseRouter::From::kClient, Client());
   EXPECT_EQ(RenewedTtl(), 10);
   clock_.Advance(seconds(1));
   leases_.Renew(kLease, LeaseRouter::From::kClient, Client());
-  EXPECT_EQ(raft_.Answer(Error::kTimeout), "barrier");
+  EXPECT_EQ(raft_.Complete(Error::kTimeout), "barrier");
   EXPECT_EQ(Outcome(), Error::kNotPrimaryLessor);
   leases_.Renew(kLease, LeaseRouter::From::kClient, Client());
-  EXPECT_EQ(raft_.Answer(), "barrier");
+  EXPECT_EQ(raft_.Complete(), "barrier");
   EXPECT_EQ(RenewedTtl(), 10);
 }
 
-TEST_F(PartsTest, FollowerPassesOnAClientsCallOnlyAndAnswersItOnceItLeads) {
+TEST_F(MemberComponentsTest, FollowerForwardsOnlyClientCallsAndServesThemOnceItLeads) {
   SetLeader(kOther);
   leases_.TimeToLive(kLease, false, LeaseRouter::From::kMember, Client());
   EXPECT_EQ(Outcome(), Error::kNotPrimaryLessor);
@@ -149,7 +152,7 @@ TEST_F(PartsTest, FollowerPassesOnAClientsCallOnlyAndAnswersItOnceItLeads) {
   EXPECT_EQ(RenewedTtl(), 10);
 }
 
-TEST_F(PartsTest, RenewalOfAnExpiredLeaseWaitsForItsRevocation) {
+TEST_F(MemberComponentsTest, RenewalOfAnExpiredLeaseWaitsForItsRevocation) {
   clock_.Advance(seconds(11));
   SetLeader(kThis);
   leases_.Renew(kLease, LeaseRouter::From::kClient, Client());
@@ -158,33 +161,33 @@ TEST_F(PartsTest, RenewalOfAnExpiredLeaseWaitsForItsRevocation) {
   EXPECT_EQ(RenewedTtl(), 0);
 }
 
-TEST_F(PartsTest, LeaderIsRemovedAfterATransferEvenIfThatFails) {
+TEST_F(MemberComponentsTest, LeaderIsRemovedAfterATransferEvenIfThatFails) {
   changes_.Change({.kind = MemberChange::Kind::kRemove, .id = kThis}, Client());
-  EXPECT_EQ(raft_.Answer(Error::kLeaderTransferTimeout), "transfer");
-  EXPECT_EQ(raft_.Answer(), "change");
+  EXPECT_EQ(raft_.Complete(Error::kLeaderTransferTimeout), "transfer");
+  EXPECT_EQ(raft_.Complete(), "change");
   EXPECT_EQ(Outcome(), Error::kOk);
 }
 
-TEST_F(PartsTest, OnlyVoterIsNotRemovedEvenWithoutTheStrictCheck) {
+TEST_F(MemberComponentsTest, OnlyVoterIsNotRemovedEvenWithoutTheStrictCheck) {
   membership::View view = *cluster_.view();
   view.members[kOther].is_learner = true;
   cluster_.Adopt(view);
   changes_.Change({.kind = MemberChange::Kind::kRemove, .id = kThis}, Client());
-  EXPECT_EQ(raft_.Answer(), "nothing") << "an etcd learner would panic at the entry";
+  EXPECT_EQ(raft_.Complete(), "nothing") << "an etcd learner would panic at the entry";
   EXPECT_EQ(Outcome(), Error::kLastVoter);
 }
 
-TEST_F(PartsTest, DowngradeIsProposedOnlyToTheVersionBefore) {
+TEST_F(MemberComponentsTest, DowngradeIsProposedOnlyToThePreviousVersion) {
   RunDowngrade(cluster_, raft_, Server::DowngradeAction::kEnable, "3.5", Client());
-  EXPECT_EQ(raft_.Answer(), "barrier");
+  EXPECT_EQ(raft_.Complete(), "barrier");
   EXPECT_EQ(Outcome(), Error::kInvalidDowngradeTargetVersion);
   RunDowngrade(cluster_, raft_, Server::DowngradeAction::kEnable, "3.6", Client());
-  EXPECT_EQ(raft_.Answer(), "barrier");
-  EXPECT_EQ(raft_.Answer(), "DowngradeInfoSet");
+  EXPECT_EQ(raft_.Complete(), "barrier");
+  EXPECT_EQ(raft_.Complete(), "DowngradeInfoSet");
   EXPECT_EQ(std::get<DowngradeResult>(reply_.value().body).version, "3.7");
 }
 
-TEST_F(PartsTest, JobThatHasNotBegunIsAnsweredByTheStop) {
+TEST_F(MemberComponentsTest, StopFailsJobsThatHaveNotStarted) {
   StoreJobs jobs({clock_, metrics_, shared_, stores_, *store_, pool_});
   jobs.HashKv(99, Client());
   pool_.Run();
@@ -195,10 +198,10 @@ TEST_F(PartsTest, JobThatHasNotBegunIsAnsweredByTheStop) {
   EXPECT_EQ(Outcome(), Error::kStopped);
 }
 
-TEST_F(PartsTest, JobOnAStoreThatIsReplacedBeginsAgainOnTheNewOne) {
+TEST_F(MemberComponentsTest, JobRestartsWhenItsStoreIsReplaced) {
   StoreJobs jobs({clock_, metrics_, shared_, stores_, *store_, pool_});
-  int reclaims_of_next = 0;
-  const auto next = std::make_shared<InterruptedBackend>([&] { ++reclaims_of_next; });
+  int collections_of_next = 0;
+  const auto next = std::make_shared<InterruptedBackend>([&] { ++collections_of_next; });
   const auto old = std::make_shared<InterruptedBackend>([&] {
     stores_.Replace("next", next, nullptr, nullptr);
     ++shared_.installs;
@@ -207,13 +210,13 @@ TEST_F(PartsTest, JobOnAStoreThatIsReplacedBeginsAgainOnTheNewOne) {
   stores_.Replace("old", old, nullptr, nullptr);
   jobs.Defragment(Client());
   pool_.Run();
-  EXPECT_TRUE(old->told_to_end);
-  EXPECT_FALSE(next->told_to_end);
-  EXPECT_EQ(reclaims_of_next, 1);
+  EXPECT_TRUE(old->was_canceled);
+  EXPECT_FALSE(next->was_canceled);
+  EXPECT_EQ(collections_of_next, 1);
   EXPECT_EQ(Outcome(), Error::kOk);
 }
 
-TEST_F(PartsTest, JobsEndWhenTheStoreTurnsOutFaulty) {
+TEST_F(MemberComponentsTest, JobsFailWhenTheStoreBecomesFaulty) {
   StoreJobs jobs({clock_, metrics_, shared_, stores_, *store_, pool_});
   const auto faulty = std::make_shared<InterruptedBackend>([&] {
     shared_.repair.Advance(RepairEvent::kStoreDiverged);
@@ -222,41 +225,41 @@ TEST_F(PartsTest, JobsEndWhenTheStoreTurnsOutFaulty) {
   stores_.Replace("faulty", faulty, nullptr, nullptr);
   jobs.Defragment(Client());
   pool_.Run();
-  EXPECT_TRUE(faulty->told_to_end);
+  EXPECT_TRUE(faulty->was_canceled);
   EXPECT_EQ(Outcome(), Error::kStoreFault);
   jobs.HashKv(0, Client());
   pool_.Run();
   EXPECT_EQ(Outcome(), Error::kStoreFault);
 }
 
-TEST_F(PartsTest, LogIsReleasedBelowTheFlushAndNotWhereAFollowerNeedsIt) {
+TEST_F(MemberComponentsTest, WalIsReleasedOnlyIfFlushedAndNotNeededByAFollower) {
   options_.snapshot_count = 100;
   options_.snapshot_catchup_entries = 10;
   Index released;
   std::optional<Index> held = Index(50);
-  FlushScheduler upkeep(
+  FlushScheduler scheduler(
       {options_, shared_, stores_,
        [](Index index) { return raft::SnapshotMeta{{}, index, Term(2)}; }, [&] { return held; },
        [&](Index index) { released = index; }, [] { return uint64_t{0}; }, [] { return Index(0); }},
       {}, clock_.Now());
   for (const auto& [applied, expected] : {std::pair{200u, 50u}, {400u, 390u}}) {
     ASSERT_TRUE(stores_.backend()->Write(batch_, {Index(applied), Term(2), {}}).ok());
-    upkeep.Tick(clock_.Now());
+    scheduler.Tick(clock_.Now());
     EXPECT_LT(released.value(), expected) << "not flushed yet";
     ASSERT_TRUE(stores_.backend()->Flush().ok());
-    upkeep.Tick(clock_.Now());
+    scheduler.Tick(clock_.Now());
     EXPECT_EQ(released.value(), expected);
     held.reset();
   }
 }
 
-TEST_F(PartsTest, LargeStoreKeepsALogOfASixteenthOfItsSize) {
+TEST_F(MemberComponentsTest, LargeStoreKeepsALogOfASixteenthOfItsSize) {
   constexpr uint64_t kEntryBytes = 1 << 20;
   options_.snapshot_count = 100;
   options_.snapshot_catchup_entries = 10;
   Index released;
   uint64_t applied = 0;
-  FlushScheduler upkeep({options_, shared_, stores_,
+  FlushScheduler scheduler({options_, shared_, stores_,
                       [](Index index) { return raft::SnapshotMeta{{}, index, Term(2)}; },
                       [] { return std::nullopt; }, [&](Index index) { released = index; },
                       [&] { return applied * kEntryBytes; }, [&] { return Index(applied); }},
@@ -266,7 +269,7 @@ TEST_F(PartsTest, LargeStoreKeepsALogOfASixteenthOfItsSize) {
       applied += 100;
       EXPECT_TRUE(stores_.backend()->Write(batch_, {Index(applied), Term(2), {}}).ok());
       EXPECT_TRUE(stores_.backend()->Flush().ok());
-      upkeep.Tick(clock_.Now());
+      scheduler.Tick(clock_.Now());
     }
     return applied - released.value();
   };
@@ -276,15 +279,15 @@ TEST_F(PartsTest, LargeStoreKeepsALogOfASixteenthOfItsSize) {
   shared_.store_used_bytes = 16 * 500 * kEntryBytes;
   EXPECT_EQ(kept_after(100), 500U);
   shared_.store_used_bytes = 1000 * kEntryBytes;
-  EXPECT_EQ(kept_after(100), 10U) << "a small store keeps what the flag says";
+  EXPECT_EQ(kept_after(100), 10U) << "a small store keeps the configured number of entries";
 }
 
-TEST_F(PartsTest, HashesOfCompactionsDoNotPileUpOnALargeStore) {
+TEST_F(MemberComponentsTest, HashesOfCompactionsDoNotPileUpOnALargeStore) {
   StoreJobs jobs({clock_, metrics_, shared_, stores_, *store_, pool_});
   std::vector<mvcc::LeaseChange> changes;
   const NoLeases leases;
   mvcc::WriteContext context{batch_, leases, changes};
-  const std::string key(256 << 10, 'k');  // counts as a thousand rows
+  const std::string key(256 << 10, 'k');  // Hashing this key costs as much as 1,000 entries.
   for (int i = 0; i < 10; ++i) {
     ASSERT_TRUE(store_->Put({.key = key}, context).ok());
   }
@@ -305,7 +308,7 @@ TEST_F(PartsTest, HashesOfCompactionsDoNotPileUpOnALargeStore) {
   EXPECT_TRUE(jobs.compaction_hashes().Find(4));
 }
 
-TEST_F(PartsTest, ClusterVersionsAreComparedAsNumbers) {
+TEST_F(MemberComponentsTest, ClusterVersionsAreComparedAsNumbers) {
   Alarms alarms(metrics_);
   auth::Store users;
   SeededRandom random(1);
@@ -326,7 +329,7 @@ TEST_F(PartsTest, ClusterVersionsAreComparedAsNumbers) {
   }
 }
 
-TEST_F(PartsTest, PutOverTheQuotaIsAppliedUntilTheAlarmIsRaised) {
+TEST_F(MemberComponentsTest, PutOverTheQuotaIsAppliedUntilTheAlarmIsRaised) {
   Alarms alarms(metrics_);
   auth::Store users;
   SeededRandom random(1);

@@ -1,4 +1,5 @@
-// Goal: each step of a repair comes in its order, and store and log do not disturb each other.
+// Tests that RepairState enforces the order of the steps of a store repair, and that it tracks the
+// store and the WAL independently.
 #include "member/state/repair_state.h"
 
 #include <gtest/gtest.h>
@@ -18,7 +19,7 @@ TEST(RepairStateTest, AStoreIsReplacedWhileTheLogIsMissing) {
     EXPECT_FALSE(state.may_lead_and_apply());
   }
   EXPECT_TRUE(state.Advance(kStoreInstalled));
-  EXPECT_FALSE(state.Advance(kLeadershipEnded)) << "a hand-over that ends late";
+  EXPECT_FALSE(state.Advance(kLeadershipEnded)) << "a leadership transfer that finishes late is ignored";
   EXPECT_TRUE(state.store_ok());
   EXPECT_EQ(state.log(), LogPhase::kMissing);
 }

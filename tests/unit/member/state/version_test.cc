@@ -1,5 +1,5 @@
-// Goal: the version of a cluster follows from those of its members as in etcd (operations 2.5):
-// Method: tables.
+// Tests version parsing, and that the cluster version is derived from the members' versions as in
+// etcd.
 #include "member/state/version.h"
 
 #include <gtest/gtest.h>
@@ -13,7 +13,7 @@ V Minor(int minor) {
   return Version{3, minor};
 }
 
-TEST(VersionTest, ReadsWhatServersSay) {
+TEST(VersionTest, ParsesServerVersions) {
   EXPECT_EQ(ParseServerVersion("3.7.1"), Minor(7));
   EXPECT_EQ(ParseServerVersion("3.8.0-alpha.0"), Minor(8));
   for (const char* bad : {"", "3", "3.7", "3.7.", "v3.7.1", "3.7.1.2", "3.-7.1", "not_decided"}) {
@@ -32,26 +32,27 @@ TEST(VersionTest, DowngradeTargetIsAnySemanticVersion) {
   }
 }
 
-TEST(VersionTest, ClusterRunsWhatItsOldestMemberCan) {
-  struct Row {
+TEST(VersionTest, ClusterVersionFollowsTheOldestMember) {
+  struct Case {
     V current, lowest, downgrade, next;
   };
-  const Row rows[] = {
+  const Case cases[] = {
       {kNone, Minor(7), kNone, Minor(7)},
-      {kNone, kNone, kNone, Minor(0)},  // somebody does not answer
+      {kNone, kNone, kNone, Minor(0)},  // At least one member has not reported its version.
       {Minor(0), Minor(7), kNone, Minor(7)},
       {Minor(6), Minor(7), kNone, Minor(7)},
       {Minor(7), Minor(7), kNone, kNone},
       {Minor(7), kNone, kNone, kNone},
-      {Minor(7), Minor(6), kNone, kNone},  // never lower by itself
+      {Minor(7), Minor(6), kNone, kNone},  // The version never drops without a downgrade.
       {Minor(7), Minor(7), Minor(6), Minor(6)},
-      {Minor(6), Minor(7), Minor(6), kNone},  // done; no way back up while the job runs
+      // The version does not rise while a downgrade is enabled.
+      {Minor(6), Minor(7), Minor(6), kNone},
       {Minor(7), Minor(7), Minor(5), kNone},
       {Minor(7), Version{4, 0}, kNone, kNone},
   };
-  for (const Row& row : rows) {
-    EXPECT_EQ(DecideClusterVersion(row.current, row.lowest, row.downgrade), row.next)
-        << &row - rows;
+  for (const Case& test_case : cases) {
+    EXPECT_EQ(DecideClusterVersion(test_case.current, test_case.lowest, test_case.downgrade), test_case.next)
+        << &test_case - cases;
   }
 }
 

@@ -1,6 +1,6 @@
-// Goal: a takeover of etcd's data directory loses nothing, wherever it is cut off, and what it
-// refuses stays as it was. An export keeps the member's Raft state.
-// Method: a directory that a real etcd 3.5 left after kill -9, on the simulated disk.
+// Tests the takeover of an etcd data directory, and the export back to etcd's format. Neither may
+// lose data, wherever it is interrupted, and a rejected directory must stay unchanged. The input is
+// a directory that a real etcd 3.5 left after kill -9, copied to the simulated disk.
 #include "member/takeover/takeover.h"
 
 #include <gmock/gmock.h>
@@ -39,7 +39,9 @@ using ::testing::HasSubstr;
 
 constexpr char kSnap[] = "/data/member/snap";
 constexpr char kDatabase[] = "/data/member/snap/db";
-// By write_history() in tests/harness/python/harness/member_state.py. The last three are only in the log.
+// The revision of the test data, which write_history() in
+// tests/harness/python/harness/member_state.py wrote. The last three revisions are only in etcd's
+// WAL, not in its database.
 constexpr int64_t kRevision = 17;
 
 class TakeoverTest : public ::testing::Test {
@@ -108,8 +110,9 @@ class TakeoverTest : public ::testing::Test {
     EXPECT_EQ((*member)->Members()->removed.size(), 1u);
     (*member)->Stop();
   }
-  // Starts over with the fixture afterwards.
-  void ExpectRefusal(const std::string& words) {
+  // Checks that the takeover fails with an error that contains `words` and changes no file. Then
+  // resets the disk to the original test data.
+  void ExpectRejected(const std::string& words) {
     const Files before = Below("/data");
     EXPECT_THAT(TakeOver().ToString(), HasSubstr(words));
     EXPECT_TRUE(Below("/data") == before) << words;
@@ -119,18 +122,18 @@ class TakeoverTest : public ::testing::Test {
   }
 
   void EditDatabase(const std::function<void(snapshot::BucketEntries&)>& edit) {
-    snapshot::BucketEntries rows;
+    snapshot::BucketEntries buckets;
     const auto file = disk_->Open(kDatabase, OpenMode::kRead).value();
-    const auto row = [&](std::string_view bucket, std::string_view key, std::string_view value) {
-      rows[std::string(bucket)].emplace(key, value);
+    const auto add_entry = [&](std::string_view bucket, std::string_view key, std::string_view value) {
+      buckets[std::string(bucket)].emplace(key, value);
       return Status();
     };
-    ASSERT_EQ(snapshot::BoltReader::Open(*file)->Walk([](auto) { return Status(); }, row),
+    ASSERT_EQ(snapshot::BoltReader::Open(*file)->Walk([](auto) { return Status(); }, add_entry),
               Status());
-    edit(rows);
+    edit(buckets);
     std::string pages;
     snapshot::BoltWriter writer(&pages);
-    for (const auto& [bucket, pairs] : rows) {
+    for (const auto& [bucket, pairs] : buckets) {
       writer.BeginBucket(bucket);
       for (const auto& [key, value] : pairs) {
         writer.Add(key, value);
@@ -141,9 +144,9 @@ class TakeoverTest : public ::testing::Test {
     disk_->SetContent(kDatabase, first + pages);
   }
   void SetApplied(raft::EntryId id) {
-    EditDatabase([&](snapshot::BucketEntries& rows) {
-      AppendBE64(&rows["meta"]["consistent_index"].erase(), id.index.value());
-      AppendBE64(&rows["meta"]["term"].erase(), id.term.value());
+    EditDatabase([&](snapshot::BucketEntries& buckets) {
+      AppendBE64(&buckets["meta"]["consistent_index"].erase(), id.index.value());
+      AppendBE64(&buckets["meta"]["term"].erase(), id.term.value());
     });
   }
   void AppendRecord(wal::RecordType type, std::string_view data) {
@@ -169,7 +172,8 @@ class TakeoverTest : public ::testing::Test {
     AppendRecord(wal::kEntry, raft::EncodeEntry(entry).view());
   }
 
-  // Appends a committed v2 request. `fields` are its further fields, encoded.
+  // Appends a committed v2 API request to etcd's WAL. `fields` holds additional encoded protobuf
+  // fields.
   void CommitV2(const std::string& method,
                 const std::string& path,
                 const std::string& fields = "") {
@@ -194,7 +198,7 @@ class TakeoverTest : public ::testing::Test {
   SeededRandom random_{1};
 };
 
-TEST_F(TakeoverTest, ThePowerMayGoAtEveryStep) {
+TEST_F(TakeoverTest, SurvivesPowerLossAtEveryStep) {
   const Files snap = Below(kSnap), log = Below(options_.wal_dir);
   ASSERT_EQ(TakeOver(), Status());
   const uint64_t steps = disk_->steps();
@@ -203,7 +207,7 @@ TEST_F(TakeoverTest, ThePowerMayGoAtEveryStep) {
          {sim::Survival::kNothing, sim::Survival::kEverything, sim::Survival::kRandom}) {
       SCOPED_TRACE(fmt::format("step {}, survival {}", step, static_cast<int>(survival)));
       Reset(random_.Below(2) == 0 ? "/wal" : "/data/member/wal");
-      // The second cut hits the start that goes on.
+      // The second power loss interrupts the attempt to resume the takeover.
       for (const uint64_t cut : {step, 1 + random_.Below(steps + 2 - step)}) {
         disk_->PowerOffAt(disk_->steps() + cut);
         const Status status = TakeOver();
@@ -223,7 +227,7 @@ TEST_F(TakeoverTest, ThePowerMayGoAtEveryStep) {
   }
 }
 
-TEST_F(TakeoverTest, EveryStepMayFail) {
+TEST_F(TakeoverTest, SurvivesADiskErrorAtEveryStep) {
   const Files before = Below("/data");
   for (uint64_t step = 1; !HasFailure(); ++step) {
     SCOPED_TRACE(step);
@@ -262,41 +266,41 @@ TEST_F(TakeoverTest, EtcdMayBeStartedAfterAnInterruption) {
   ExpectServes();
 }
 
-TEST_F(TakeoverTest, DamageIsRefusedByName) {
+TEST_F(TakeoverTest, DamagedDirectoryIsRejected) {
   disk_->FlipBit(Segment(), 1000, 1);
-  ExpectRefusal("crc mismatch");
+  ExpectRejected("crc mismatch");
   const size_t sector = disk_->Content(Segment()).find("vvvv") / 512 * 512 + 512;
   disk_->SetContent(Segment(), disk_->Content(Segment()).replace(sector, 512, 512, '\0'));
-  ExpectRefusal("the WAL has a hole");
+  ExpectRejected("the WAL has a hole");
   disk_->SetContent(Segment(), disk_->Content(Segment()).substr(0, 1024));
-  ExpectRefusal("the last entries of the WAL are lost");
+  ExpectRejected("the last entries of the WAL are lost");
   disk_->SetContent(options_.wal_dir + "/" + wal::SegmentName(2, Index(99)), "");
-  ExpectRefusal("the segment before");
+  ExpectRejected("the segment before");
   ASSERT_EQ(disk_->Remove(kDatabase), Status());
-  ExpectRefusal("of the backend is missing");
+  ExpectRejected("of the backend is missing");
   disk_->SetContent(kDatabase, disk_->Content(kDatabase).substr(0, 8192));
-  ExpectRefusal("bbolt");
+  ExpectRejected("bbolt");
   disk_->FlipBit(*std::next(disk_->FilesBelow(kSnap).rbegin()), 100, 1);
-  ExpectRefusal("snap: crc mismatch");
+  ExpectRejected("snap: crc mismatch");
   SetApplied({Term(2), Index(5)});
-  ExpectRefusal("entries between them are missing");
-  EditDatabase([](auto& rows) { rows["key"].begin()->second = "\xff"; });
-  ExpectRefusal("does not decode");
-  EditDatabase([](auto& rows) { rows["lease"].begin()->second = "\xff"; });
-  ExpectRefusal("lease");
+  ExpectRejected("entries between them are missing");
+  EditDatabase([](auto& buckets) { buckets["key"].begin()->second = "\xff"; });
+  ExpectRejected("does not decode");
+  EditDatabase([](auto& buckets) { buckets["lease"].begin()->second = "\xff"; });
+  ExpectRejected("lease");
 }
 
-TEST_F(TakeoverTest, WhatCannotBeServedIsRefusedByName) {
-  EditDatabase([](auto& rows) { rows["meta"].erase("term"); });
-  ExpectRefusal("etcd 3.4 or older");
-  EditDatabase([](auto& rows) { rows["meta"]["storageVersion"] = "3.8.0"; });
-  ExpectRefusal("\"3.8.0\" is not supported");
+TEST_F(TakeoverTest, UnsupportedContentIsRejected) {
+  EditDatabase([](auto& buckets) { buckets["meta"].erase("term"); });
+  ExpectRejected("etcd 3.4 or older");
+  EditDatabase([](auto& buckets) { buckets["meta"]["storageVersion"] = "3.8.0"; });
+  ExpectRejected("\"3.8.0\" is not supported");
   AppendEntry("\x08\x01\x12\x03PUT\x1a\x0a/0/version\x22\0053.4.0");
-  ExpectRefusal("the cluster runs etcd 3.4");
+  ExpectRejected("the cluster runs etcd 3.4");
   AppendEntry("\x08\x01\x12\x03PUT\x1a\x04/1/k\x22\x01v");
-  ExpectRefusal("v2 data, such as the key /1/k");
-  AppendEntry("\x7a\x01x");  // a request in field 15
-  ExpectRefusal("cannot apply");
+  ExpectRejected("v2 data, such as the key /1/k");
+  AppendEntry("\x7a\x01x");  // Field 15 is not a known request type.
+  ExpectRejected("cannot apply");
   std::set<std::string> v2_keys;
   membership::View view;
   view.cluster_version = "3.5.0";
@@ -310,12 +314,12 @@ TEST_F(TakeoverTest, WhatCannotBeServedIsRefusedByName) {
 TEST_F(TakeoverTest, V2KeysAreLeftBehindOnlyOnRequest) {
   constexpr char kKey[] = R"("3":{"Children":{"k":{"Children":null}}})";
   AddToV2Store(kKey);
-  ExpectRefusal("such as the key /3/k");
+  ExpectRejected("such as the key /3/k");
   CommitV2("POST", "/1/queue");
-  ExpectRefusal("--v2-deprecation=write-only-skip-check");
+  ExpectRejected("--v2-deprecation=write-only-skip-check");
   CommitV2("PUT", "/1/k");
-  CommitV2("DELETE", "/1/k", "\x38\x05");  // if its index is 5
-  ExpectRefusal("such as the key /1/k");
+  CommitV2("DELETE", "/1/k", "\x38\x05");  // The deletion is conditional (prevIndex = 5).
+  ExpectRejected("such as the key /1/k");
   AddToV2Store(kKey);
   CommitV2("PUT", "/1/k");
   ASSERT_EQ(TakeOver(V2Data::kLeaveBehind), Status());
@@ -326,23 +330,23 @@ TEST_F(TakeoverTest, DeletedV2KeysAndRolesDoNotCount) {
   AddToV2Store(R"("2":{"Children":{"enabled":{"Value":"false","Children":null},)"
                R"("users":{"Children":{}},"roles":{"Children":{"old":{"Children":null}}}}})");
   CommitV2("DELETE", "/2/roles/old");
-  CommitV2("PUT", "/2/roles/", "\x28\x01");  // a directory
+  CommitV2("PUT", "/2/roles/", "\x28\x01");  // This request creates a directory.
   CommitV2("PUT", "/2/enabled");
   CommitV2("PUT", "/2/roles/new");
   CommitV2("DELETE", "/2/roles/new");
   CommitV2("POST", "/1/queue");
-  CommitV2("DELETE", "/1/queue", "\x60\x01");  // recursive
+  CommitV2("DELETE", "/1/queue", "\x60\x01");  // This deletion is recursive.
   ExpectServes();
 }
 
-TEST_F(TakeoverTest, MembersThatOnlyTheDatabaseKnowsGetNoVote) {
-  const auto add_stale = [](snapshot::BucketEntries& rows) {
-    rows["members"]["7"] = R"({"id":7,"peerURLs":["http://gone:1"]})";
-    rows["meta"]["confState"] = R"({"voters":[7]})";
+TEST_F(TakeoverTest, StaleMembersInTheDatabaseGetNoVote) {
+  const auto add_stale = [](snapshot::BucketEntries& buckets) {
+    buckets["members"]["7"] = R"({"id":7,"peerURLs":["http://gone:1"]})";
+    buckets["meta"]["confState"] = R"({"voters":[7]})";
   };
   EditDatabase(add_stale);
-  EditDatabase([](auto& rows) { rows["meta"]["storageVersion"] = "3.6.0"; });
-  ExpectRefusal("disagree about member 7");
+  EditDatabase([](auto& buckets) { buckets["meta"]["storageVersion"] = "3.6.0"; });
+  ExpectRejected("disagree about member 7");
   EditDatabase(add_stale);
   ExpectServes();
 }
@@ -355,10 +359,12 @@ TEST_F(TakeoverTest, ATornLastRecordIsLeftOut) {
   ExpectServes();
 }
 
-// etcd stores the leader's database, then the snapshot record, then the hard state, and only then
-// renames the database.
+// When etcd receives a snapshot, it first saves the leader's database, then the snapshot record,
+// and then the hard state. Only after that does it rename the database into place.
 TEST_F(TakeoverTest, ALeadersSnapshotCountsOnceTheHardStateCoversIt) {
-  for (const uint64_t ahead : {1u, 100u}) {  // inside a log that disagrees with it, and beyond it
+  // With 1, the snapshot conflicts with an entry in the WAL. With 100, it is beyond the end of the
+  // WAL.
+  for (const uint64_t ahead : {1u, 100u}) {
     Reset();
     const Index commit = Read().value().log.entries.back().index;
     AppendEntry("");
@@ -409,7 +415,7 @@ TEST_F(TakeoverTest, AnExportIsAbsentOrHasTermVoteAndUncommittedEntries) {
   ExpectServes();
 }
 
-TEST_F(TakeoverTest, AnExportInPlaceMayBeCutOffAtEveryStep) {
+TEST_F(TakeoverTest, ExportInPlaceSurvivesPowerLossAtEveryStep) {
   const std::string ready = std::string("/data/member") + server::kExportedDir;
   const auto run = [&]() -> Status {
     if (!disk_->List(ready).ok()) {
@@ -443,7 +449,7 @@ TEST_F(TakeoverTest, AnExportInPlaceMayBeCutOffAtEveryStep) {
   }
 }
 
-TEST_F(TakeoverTest, CommittedEntriesMayStandBeforeTheirSnapshotsRecord) {
+TEST_F(TakeoverTest, CommittedEntriesMayPrecedeTheirSnapshotRecord) {
   const raft::Entry entry{Term(9), Index(101)};
   AppendRecord(wal::kEntry, raft::EncodeEntry(entry).view());
   AppendState({entry.term, raft::kNoMember, entry.index});

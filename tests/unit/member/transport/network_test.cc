@@ -1,5 +1,5 @@
-// Goal: members that talk over real sockets hear each other in order, and hear of each other's end.
-// Method: Networks on loopback ports, with hosts that write down what comes.
+// Tests the peer transport over real loopback sockets: message order, reconnection, peer calls,
+// snapshots and etcd-compatible error responses. A RecordingHost takes the place of each member.
 #include "member/transport/network.h"
 
 #include <gtest/gtest.h>
@@ -29,8 +29,9 @@ using raft::MessageType;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-// What a server says to these bytes, until it closes.
-std::string Converse(int port, const std::string& text) {
+// Sends `text` to the server on `port`, and returns everything that the server sends until it
+// closes the connection.
+std::string RawExchange(int port, const std::string& text) {
   const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
   const sockaddr_in address = Loopback(port);
   EXPECT_EQ(::connect(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address), 0);
@@ -46,7 +47,7 @@ std::string Converse(int port, const std::string& text) {
   return out;
 }
 
-TEST(NetworkTest, ThreeMembersHearEachOtherInOrder) {
+TEST(NetworkTest, ThreeMembersReceiveMessagesInOrder) {
   Node a(1), b(2), c(3);
   const std::vector<Node*> all{&a, &b, &c};
   StartAll(all);
@@ -77,7 +78,7 @@ TEST(NetworkTest, ThreeMembersHearEachOtherInOrder) {
   }
 }
 
-TEST(NetworkTest, TheEndOfAProcessIsToldAndItsReturn) {
+TEST(NetworkTest, ReportsThatAPeerStoppedAndReturned) {
   Node a(1);
   auto b = std::make_unique<Node>(2);
   StartAll({&a, b.get()});
@@ -89,7 +90,7 @@ TEST(NetworkTest, TheEndOfAProcessIsToldAndItsReturn) {
   b = nullptr;
   ASSERT_TRUE(a.host->WaitForEvent(MemberId(2), "disconnected"));
   EXPECT_EQ(a.network->ActiveSince(MemberId(2)), kNever);
-  // What is sent meanwhile is told as undeliverable.
+  // A message sent while the peer is down is reported as undeliverable.
   const size_t before = a.host->CountOf(MemberId(2), "unreachable");
   a.network->Send({{.type = MessageType::kHeartbeat, .to = MemberId(2), .from = a.id}});
   ASSERT_TRUE(a.host->WaitForEvent(MemberId(2), "unreachable", before + 1));
@@ -102,8 +103,8 @@ TEST(NetworkTest, TheEndOfAProcessIsToldAndItsReturn) {
   EXPECT_EQ(a.host->CountOf(b->id, "disconnected"), 1u);
 }
 
-// Half-open: the connections stand, and nothing passes. The reader dials again within the election
-// timeout; the member's process is not called dead.
+// The connections stay open but carry no data. The receiver must reconnect within about an election
+// timeout, and must not report the peer as disconnected.
 TEST(NetworkTest, ASilentLinkIsReplaced) {
   NetworkOptions quick;
   quick.election_timeout = milliseconds(400);
@@ -116,7 +117,7 @@ TEST(NetworkTest, ASilentLinkIsReplaced) {
   const MonoTime frozen_at = SystemClock().Now();
   relay.Freeze();
   ASSERT_TRUE(a.host->WaitForEvent(b.id, "connected", kStreams + 2));
-  // Twice the timeout: the machine that runs the tests may be busy.
+  // Allow twice the timeout, because the test machine may be busy.
   EXPECT_LT(SystemClock().Now() - frozen_at, 2 * quick.election_timeout);
   b.network->Send({Numbered(MessageType::kHeartbeat, b, a, 1)});
   ASSERT_TRUE(a.host->WaitForMessages(1));
@@ -133,11 +134,11 @@ TEST(NetworkTest, EveryUrlOfAMemberIsTried) {
   EXPECT_EQ(a.host->CountOf(b.id, "disconnected"), 0u);
 }
 
-TEST(NetworkTest, AnotherClusterIsNotHeard) {
+TEST(NetworkTest, RejectsMessagesFromAnotherCluster) {
   Node a(1), b(2);
   a.network->Start(*a.host, kCluster, a.id, Of({&a, &b}));
   b.network->Start(*b.host, ClusterId(0xdef), b.id, Of({&a, &b}));
-  // Both ways of a message are refused, and neither member believes that it was removed.
+  // Messages are rejected in both directions, and neither member concludes that it was removed.
   b.network->Send({Numbered(MessageType::kHeartbeat, b, a, 1)});
   ASSERT_TRUE(b.host->WaitForEvent(a.id, "unreachable"));
   a.network->Send({Numbered(MessageType::kHeartbeat, a, b, 1)});
@@ -149,7 +150,7 @@ TEST(NetworkTest, AnotherClusterIsNotHeard) {
   }
 }
 
-TEST(NetworkTest, ARemovedMemberIsToldSo) {
+TEST(NetworkTest, RemovedMemberIsNotified) {
   Node a(1), b(2), c(3);
   StartAll({&a, &b, &c});
   ASSERT_TRUE(AllConnected({&a, &b, &c}));
@@ -157,7 +158,7 @@ TEST(NetworkTest, ARemovedMemberIsToldSo) {
   members.removed = {b.id};
   a.network->SetMembers(members);
   ASSERT_TRUE(b.host->WaitForEvent({}, "removed"));
-  // By POST too.
+  // The member also learns of its removal when it sends messages by POST.
   const size_t before = b.host->CountOf({}, "removed");
   for (uint64_t i = 1; i < 20 && b.host->CountOf({}, "removed") < before + 2; ++i) {
     b.network->Send({Numbered(MessageType::kHeartbeat, b, a, i)});
@@ -167,8 +168,9 @@ TEST(NetworkTest, ARemovedMemberIsToldSo) {
   EXPECT_EQ(a.host->CountOf({}, "removed") + c.host->CountOf({}, "removed"), 0u);
 }
 
-// A member that is behind does not know who joined; it can answer all the same.
-TEST(NetworkTest, AnUnknownSenderIsAnswered) {
+// A lagging member may not know a newly added member yet, but it must still be able to respond to
+// it.
+TEST(NetworkTest, CanRespondToAnUnknownSender) {
   Node a(1);
   NetworkOptions options;
   int port = 0;
@@ -182,18 +184,18 @@ TEST(NetworkTest, AnUnknownSenderIsAnswered) {
   a.network->Send({Numbered(MessageType::kVoteResp, a, b, 2)});
   ASSERT_TRUE(b.host->WaitForMessages(1));
   EXPECT_EQ(b.host->TakeMessages()[0].index, Index(2));
-  // Once it is a member, streams come up.
+  // The streams connect once b is a known member.
   a.network->SetMembers(Of({&a, &b}));
   EXPECT_TRUE(AllConnected({&a, &b}));
 }
 
-TEST(NetworkTest, CallsAreAnsweredOrEndWithAnError) {
+TEST(NetworkTest, CallsGetAResponseOrAnError) {
   Node a(1), b(2);
   a.host->response = [](const Call& call) {
     return CallResponse{.status = 200, .content_type = "text/x", .body = call.path + call.body};
   };
   StartAll({&a, &b});
-  const auto ask = [](Node& from, MemberId to, Call call, std::chrono::nanoseconds timeout) {
+  const auto send_call = [](Node& from, MemberId to, Call call, std::chrono::nanoseconds timeout) {
     auto promise = std::make_shared<std::promise<StatusOr<CallResponse>>>();
     from.network->SendCall(to, std::move(call), timeout, [promise](StatusOr<CallResponse> response) {
       promise->set_value(std::move(response));
@@ -201,25 +203,25 @@ TEST(NetworkTest, CallsAreAnsweredOrEndWithAnError) {
     return promise->get_future();
   };
   const StatusOr<CallResponse> echo =
-      ask(b, a.id, {.method = "POST", .path = "/leases", .body = "xyz"}, seconds(20)).get();
+      send_call(b, a.id, {.method = "POST", .path = "/leases", .body = "xyz"}, seconds(20)).get();
   ASSERT_TRUE(echo.ok()) << echo.status();
   EXPECT_EQ(echo->body, "/leasesxyz");
   EXPECT_EQ(echo->content_type, "text/x");
   EXPECT_EQ(a.host->CountOf(b.id, "POST /leases xyz"), 1u);
   EXPECT_EQ(
-      ask(b, a.id, {.method = "POST", .path = "/x", .body = std::string(70000, 'x')}, seconds(20))
+      send_call(b, a.id, {.method = "POST", .path = "/x", .body = std::string(70000, 'x')}, seconds(20))
           .get()
           ->status,
       413);
-  EXPECT_TRUE(absl::IsUnavailable(ask(b, MemberId(9), {}, seconds(20)).get().status()));
-  // b's host never answers.
+  EXPECT_TRUE(absl::IsUnavailable(send_call(b, MemberId(9), {}, seconds(20)).get().status()));
+  // The host of b never responds to calls.
   EXPECT_TRUE(
-      absl::IsDeadlineExceeded(ask(a, b.id, {.path = "/slow"}, milliseconds(50)).get().status()));
-  auto open = ask(a, b.id, {.path = "/slow"}, seconds(600));
+      absl::IsDeadlineExceeded(send_call(a, b.id, {.path = "/slow"}, milliseconds(50)).get().status()));
+  auto open = send_call(a, b.id, {.path = "/slow"}, seconds(600));
   ASSERT_TRUE(b.host->WaitForEvent(a.id, "GET /slow ", 2));
   a.network->Stop();
   EXPECT_TRUE(absl::IsUnavailable(open.get().status()));
-  EXPECT_TRUE(absl::IsUnavailable(ask(a, b.id, {}, seconds(20)).get().status()));
+  EXPECT_TRUE(absl::IsUnavailable(send_call(a, b.id, {}, seconds(20)).get().status()));
 
   const auto from_outside = CallUrl(b.url(), {.path = "/raft/probing"}, {}, seconds(20));
   ASSERT_TRUE(from_outside.ok()) << from_outside.status();
@@ -228,17 +230,18 @@ TEST(NetworkTest, CallsAreAnsweredOrEndWithAnError) {
   EXPECT_TRUE(absl::IsInvalidArgument(CallUrl("ftp://x", {}, {}, seconds(20)).status()));
 }
 
-// Statuses and texts as a stock etcd's dialler compares them (docs/peer-protocol.md).
-TEST(NetworkTest, RefusalsAreEtcds) {
+// The statuses and texts must match exactly, because etcd peers compare them. See
+// docs/internals/peer-protocol.md.
+TEST(NetworkTest, ErrorResponsesMatchEtcd) {
   Node a(1), b(2);
   Members members = Of({&a, &b});
   members.removed = {MemberId(0x33)};
   a.network->Start(*a.host, kCluster, a.id, members);
   const std::string good =
       "X-Server-Version: 3.6.0\r\nX-Min-Cluster-Version: 3.0.0\r\nX-Etcd-Cluster-ID: abc\r\n";
-  const auto ask = [&](const std::string& line, const std::string& headers,
+  const auto request = [&](const std::string& line, const std::string& headers,
                        const std::string& body = "") {
-    const std::string out = Converse(
+    const std::string out = RawExchange(
         a.port(), fmt::format("{} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{}Content-Length: "
                               "{}\r\n\r\n{}",
                               line, headers, body.size(), body));
@@ -246,22 +249,22 @@ TEST(NetworkTest, RefusalsAreEtcds) {
     return out.size() < 12 ? out : out.substr(9, 3) + " " + out.substr(text + 4);
   };
   const std::string stream = "GET /raft/stream/message/2";
-  EXPECT_EQ(ask("GET /raft", good), "405 Method Not Allowed\n");
-  EXPECT_EQ(ask("POST /raft/stream/message/2", good), "405 Method Not Allowed\n");
-  EXPECT_EQ(ask(stream, ""), "412 incompatible version\n");
-  EXPECT_EQ(ask(stream, "X-Server-Version: junk\r\n"), "412 incompatible version\n");
-  EXPECT_EQ(ask(stream, "X-Server-Version: 4.0.0\r\nX-Min-Cluster-Version: 3.9.0\r\n"),
+  EXPECT_EQ(request("GET /raft", good), "405 Method Not Allowed\n");
+  EXPECT_EQ(request("POST /raft/stream/message/2", good), "405 Method Not Allowed\n");
+  EXPECT_EQ(request(stream, ""), "412 incompatible version\n");
+  EXPECT_EQ(request(stream, "X-Server-Version: junk\r\n"), "412 incompatible version\n");
+  EXPECT_EQ(request(stream, "X-Server-Version: 4.0.0\r\nX-Min-Cluster-Version: 3.9.0\r\n"),
             "412 incompatible version\n");
-  EXPECT_EQ(ask(stream,
+  EXPECT_EQ(request(stream,
                 "X-Server-Version: 3.7.4\r\nX-Min-Cluster-Version: 3.0.0\r\n"
                 "X-Etcd-Cluster-ID: abd\r\n"),
             "412 cluster ID mismatch\n");
-  EXPECT_EQ(ask(stream, good + "X-Raft-To: 7\r\n"), "412 to field mismatch\n");
-  EXPECT_EQ(ask("GET /raft/stream/message/33", good), "410 removed member\n");
-  EXPECT_EQ(ask("GET /raft/stream/message/44", good), "404 error sender not found\n");
-  EXPECT_EQ(ask("GET /raft/stream/message/xyz", good), "404 invalid from\n");
-  EXPECT_EQ(ask("GET /raft/stream/other/2", good), "404 invalid path\n");
-  EXPECT_EQ(ask("GET /members", "X-Etcd-Cluster-ID: abd\r\n"), "412 cluster ID mismatch\n");
+  EXPECT_EQ(request(stream, good + "X-Raft-To: 7\r\n"), "412 to field mismatch\n");
+  EXPECT_EQ(request("GET /raft/stream/message/33", good), "410 removed member\n");
+  EXPECT_EQ(request("GET /raft/stream/message/44", good), "404 error sender not found\n");
+  EXPECT_EQ(request("GET /raft/stream/message/xyz", good), "404 invalid from\n");
+  EXPECT_EQ(request("GET /raft/stream/other/2", good), "404 invalid path\n");
+  EXPECT_EQ(request("GET /members", "X-Etcd-Cluster-ID: abd\r\n"), "412 cluster ID mismatch\n");
 
   const auto encoded = [](const Message& message) {
     std::string out;
@@ -273,42 +276,43 @@ TEST(NetworkTest, RefusalsAreEtcds) {
   removed.from = MemberId(0x33);
   Message astray = vote;
   astray.to = MemberId(9);
-  EXPECT_EQ(ask("POST /raft", good, encoded(vote)), "204 ");
-  EXPECT_EQ(ask("POST /raft", good, "\x0f"), "400 error unmarshalling raft message\n");
-  EXPECT_EQ(ask("POST /raft", good, encoded(removed)),
+  EXPECT_EQ(request("POST /raft", good, encoded(vote)), "204 ");
+  EXPECT_EQ(request("POST /raft", good, "\x0f"), "400 error unmarshalling raft message\n");
+  EXPECT_EQ(request("POST /raft", good, encoded(removed)),
             "403 cannot process message from removed member\n");
-  // 403 would end a stock etcd's server.
-  EXPECT_EQ(ask("POST /raft", good, encoded(astray)).substr(0, 3), "412");
+  // The status must not be 403, because an etcd member shuts down when it receives 403.
+  EXPECT_EQ(request("POST /raft", good, encoded(astray)).substr(0, 3), "412");
   a.host->SetDeaf(true);
-  EXPECT_EQ(ask("POST /raft", good, encoded(vote)), "500 error processing raft message\n");
+  EXPECT_EQ(request("POST /raft", good, encoded(vote)), "500 error processing raft message\n");
 
   const auto framed = [&](const Message& message) {
     std::string out;
     AppendBE64(&out, encoded(message).size());
     return out + encoded(message);
   };
-  EXPECT_EQ(ask("POST /raft/snapshot", good, framed(vote)), "400 wrong raft message type\n");
-  EXPECT_EQ(ask("POST /raft/snapshot", good, std::string(8, '\x7f')).substr(0, 3), "400");
-  EXPECT_EQ(ask("POST /raft/snapshot", good, "abc").substr(0, 3), "400");
+  EXPECT_EQ(request("POST /raft/snapshot", good, framed(vote)), "400 wrong raft message type\n");
+  EXPECT_EQ(request("POST /raft/snapshot", good, std::string(8, '\x7f')).substr(0, 3), "400");
+  EXPECT_EQ(request("POST /raft/snapshot", good, "abc").substr(0, 3), "400");
   EXPECT_EQ(a.host->TakeMessages().size(), 1u);
-  EXPECT_TRUE(Converse(a.port(), std::string(1000, '\xff') + "\n").starts_with("HTTP/1.1 400"));
+  EXPECT_TRUE(RawExchange(a.port(), std::string(1000, '\xff') + "\n").starts_with("HTTP/1.1 400"));
 }
 
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
-constexpr bool kMemoryIsOurs = false;  // freed memory is kept for a while, and shadowed
+constexpr bool kCanMeasureMemory = false;  // Sanitizers retain freed memory and add shadow memory.
 #else
-constexpr bool kMemoryIsOurs = true;
+constexpr bool kCanMeasureMemory = true;
 #endif
 
-// Goal: a snapshot passes through both members in pieces.
+// Both the sender and the receiver must stream a snapshot in chunks instead of holding it in
+// memory.
 TEST(NetworkTest, ASnapshotOf50MegabytesTakesLittleMemory) {
   Node a(1), b(2);
   StartAll({&a, &b});
   ASSERT_TRUE(AllConnected({&a, &b}));
   constexpr size_t kBytes = 50 << 20;
-  auto image = std::make_shared<SpooledFile>(PosixFileSystem(), a.dir + "/image");
+  auto spooled = std::make_shared<SpooledFile>(PosixFileSystem(), a.dir + "/image");
   {
-    std::ofstream out(image->path(), std::ios::binary);
+    std::ofstream out(spooled->path(), std::ios::binary);
     SeededRandom random(5);
     for (size_t i = 0; i < kBytes / 8; ++i) {
       const uint64_t number = random.Next64();
@@ -320,40 +324,42 @@ TEST(NetworkTest, ASnapshotOf50MegabytesTakesLittleMemory) {
                                     .data = Buffer::Copy("members")};
   rusage before{};
   ::getrusage(RUSAGE_SELF, &before);
-  a.network->SendSnapshot(message, ImageOf(*image));
+  a.network->SendSnapshot(message, ImageOf(*spooled));
   ASSERT_TRUE(a.host->WaitForEvent(b.id, "sent"));
   rusage after{};
   ::getrusage(RUSAGE_SELF, &after);
-  if (kMemoryIsOurs) {
+  if (kCanMeasureMemory) {
     EXPECT_LT(after.ru_maxrss - before.ru_maxrss, 24 << 10) << "KiB";
   }
   const auto [got, file] = b.host->TakeSnapshots().at(0);
   EXPECT_EQ(got, message);
-  std::ifstream sent(image->path(), std::ios::binary);
+  std::ifstream sent(spooled->path(), std::ios::binary);
   std::ifstream came(file->path(), std::ios::binary);
   EXPECT_TRUE(std::equal(std::istreambuf_iterator<char>(sent), std::istreambuf_iterator<char>(),
                          std::istreambuf_iterator<char>(came), std::istreambuf_iterator<char>()));
 
-  // The fate of a snapshot that the store does not take, that breaks off, that has no member.
+  // The sender is told of three kinds of failure: the receiver rejects the snapshot, the snapshot
+  // is shorter than announced, or the recipient is not a member.
   b.host->snapshot_answer = Internal("no");
-  a.network->SendSnapshot(message, ImageOf(*image));
+  a.network->SendSnapshot(message, ImageOf(*spooled));
   ASSERT_TRUE(a.host->WaitForEvent(b.id, "not sent"));
-  a.network->SendSnapshot(message, ImageOf(*image, 1));
+  a.network->SendSnapshot(message, ImageOf(*spooled, 1));
   ASSERT_TRUE(a.host->WaitForEvent(b.id, "not sent", 2));
   ASSERT_TRUE(b.host->WaitForEvent(a.id, "sink closed", 3));
   EXPECT_EQ(b.host->CountOf(a.id, "rows"), 3u);
   EXPECT_EQ(b.host->TakeSnapshots().size(), 1u);
   message.to = MemberId(9);
-  a.network->SendSnapshot(message, ImageOf(*image));
+  a.network->SendSnapshot(message, ImageOf(*spooled));
   ASSERT_TRUE(a.host->WaitForEvent(MemberId(9), "not sent"));
   EXPECT_EQ(a.host->CountOf(b.id, "sent"), 1u);
 }
 
-// A member that dials its streams and never reads them costs a bounded queue, and nobody else.
-TEST(NetworkTest, ASlowReaderLosesMessagesAloneAndIsNamed) {
+// A peer opens a stream and never reads from it. The queue for that peer must stay bounded, and
+// other peers must not be affected.
+TEST(NetworkTest, SlowReaderIsReportedAndDoesNotAffectOtherPeers) {
   NetworkOptions options;
   options.queue_bytes_max = 4 << 20;
-  options.election_timeout = seconds(30);  // its kernel acknowledges nothing for a while
+  options.election_timeout = seconds(30);  // The unread stream must not time out in this test.
   Node a(1, options), b(2), c(3);
   StartAll({&a, &c});
   ASSERT_TRUE(AllConnected({&a, &c}));
@@ -367,7 +373,7 @@ TEST(NetworkTest, ASlowReaderLosesMessagesAloneAndIsNamed) {
       "X-Min-Cluster-Version: 3.0.0\r\nX-Etcd-Cluster-ID: abc\r\nX-Raft-To: 1\r\n\r\n";
   ASSERT_EQ(::send(fd, request.data(), request.size(), 0), static_cast<ssize_t>(request.size()));
   ASSERT_TRUE(a.host->WaitForEvent(b.id, "connected"));
-  // A frozen process looks the same: its connection stays open, and nothing comes from it.
+  // The peer counts as inactive because it sends nothing. A frozen process would look the same.
   EXPECT_EQ(a.network->ActiveSince(b.id), kNever);
 
   const Buffer payload = Buffer::Copy(std::string(10000, 'x'));
@@ -383,7 +389,8 @@ TEST(NetworkTest, ASlowReaderLosesMessagesAloneAndIsNamed) {
   ::close(fd);
 }
 
-// A server that answers with what is no stream harms nobody.
+// A peer responds to stream requests with random bytes. The member must survive that, and connect
+// normally afterward.
 TEST(NetworkTest, GarbageOnAStreamEndsTheStreamOnly) {
   Node a(1), b(2);
   int port = 0;

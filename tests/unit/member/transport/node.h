@@ -1,4 +1,5 @@
-// Members without a member: Networks on loopback ports, with hosts that write down what comes.
+// Helpers that run the peer transport on loopback ports without a member behind it. A RecordingHost
+// records what each transport receives.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -18,9 +19,9 @@
 namespace mainstay::transport {
 
 inline constexpr ClusterId kCluster{0xabc};
-inline constexpr size_t kStreams = 4;  // between two members
+inline constexpr size_t kStreams = 4;  // Number of streams between two members.
 
-// One member's links, on a port of its own.
+// The transport of one member, which listens on its own port.
 struct Node {
   explicit Node(uint64_t member, NetworkOptions options = {}, int port = 0) : id(member) {
     char pattern[] = "/tmp/transport-XXXXXX";
@@ -46,13 +47,14 @@ struct Node {
 
   MemberId id;
   std::string dir, scheme;
-  std::vector<std::string> peer_urls;  // as the others know them
+  std::vector<std::string> peer_urls;  // The URLs at which other nodes dial this node.
   MetricRegistry metrics;
   std::unique_ptr<RecordingHost> host;
   std::unique_ptr<WorkPool> pool = NewThreadPool("bg", 2, 100);
   std::unique_ptr<Network> network;
 };
 
+// Returns the member list that consists of `nodes`.
 inline Members Of(const std::vector<Node*>& nodes) {
   Members out;
   for (const Node* node : nodes) {
@@ -60,11 +62,13 @@ inline Members Of(const std::vector<Node*>& nodes) {
   }
   return out;
 }
+// Starts the transports of `nodes` as one cluster.
 inline void StartAll(const std::vector<Node*>& nodes) {
   for (Node* node : nodes) {
     node->network->Start(*node->host, kCluster, node->id, Of(nodes));
   }
 }
+// Waits until all streams between `nodes` are connected. Returns false on a timeout.
 inline bool AllConnected(const std::vector<Node*>& nodes) {
   bool out = true;
   for (Node* node : nodes) {
@@ -75,6 +79,8 @@ inline bool AllConnected(const std::vector<Node*>& nodes) {
   return out;
 }
 
+// Returns a message that carries `number` in its index field, so that a test can check the order of
+// delivery.
 inline raft::Message Numbered(raft::MessageType type,
                               const Node& from,
                               const Node& to,

@@ -1,4 +1,5 @@
-// A member that only writes down what its links tell it, and waits for what a test expects.
+// RecordingHost takes the place of a member in transport tests. It records the messages, snapshots
+// and events that the transport delivers, and lets a test wait for them.
 #pragma once
 
 #include <chrono>
@@ -16,7 +17,8 @@
 
 namespace mainstay::transport {
 
-// The file's bytes in both forms, announced as `missing` bytes more than there are.
+// Returns a snapshot source that yields the bytes of `file` in either snapshot format. The source
+// announces `missing` more bytes than the file has.
 inline SnapshotSource ImageOf(const SpooledFile& file, uint64_t missing = 0) {
   struct FileBytes : ByteStream {
     FileBytes(const SpooledFile& of, uint64_t more)
@@ -40,7 +42,7 @@ class RecordingHost : public Host {
   Status AdmitHistory(MemberId, std::string_view) override { return absl::OkStatus(); }
   bool Refuses(MemberId) const override { return false; }
   bool OnMessage(raft::Message message) override {
-    return Note([&] {
+    return Update([&] {
       if (deaf_) {
         return false;
       }
@@ -48,13 +50,14 @@ class RecordingHost : public Host {
       return true;
     });
   }
-  StatusOr<std::unique_ptr<SnapshotSink>> OnSnapshot(raft::Message message, SnapshotFormat form) override {
-    Event(message.from, form == SnapshotFormat::kEntryStream ? "rows" : "database");
+  StatusOr<std::unique_ptr<SnapshotSink>> OnSnapshot(raft::Message message, SnapshotFormat format) override {
+    Event(message.from, format == SnapshotFormat::kEntryStream ? "rows" : "database");
     return std::make_unique<RecordingSink>(*this, std::move(message));
   }
-  virtual void OnWholeSnapshot(raft::Message message, std::shared_ptr<SpooledFile> image) {
-    Note([&] {
-      snapshots_.emplace_back(std::move(message), std::move(image));
+  // Called when a snapshot has been received completely.
+  virtual void OnWholeSnapshot(raft::Message message, std::shared_ptr<SpooledFile> file) {
+    Update([&] {
+      snapshots_.emplace_back(std::move(message), std::move(file));
       return true;
     });
   }
@@ -70,13 +73,14 @@ class RecordingHost : public Host {
     }
   }
 
-  // ---- for tests, any thread
-  // False if `enough` does not come true in time.
+  // ---- Methods for tests. They are thread-safe.
+  // Waits until `enough()` is true. Returns false if that takes longer than `patience`.
   bool Wait(const std::function<bool()>& enough,
             std::chrono::seconds patience = std::chrono::seconds(20)) {
     MutexLock lock(mu_);
     return changed_.wait_for(mu_, patience, enough);
   }
+  // Waits until the event `what` has occurred `count` times for `peer`. Returns false on a timeout.
   bool WaitForEvent(MemberId peer, const std::string& what, size_t count = 1) {
     return Wait([&] { return events_[{peer, what}] >= count; });
   }
@@ -98,14 +102,17 @@ class RecordingHost : public Host {
   bool WaitForSnapshots(size_t count) {
     return Wait([&] { return snapshots_.size() >= count; });
   }
+  // While `deaf` is true, OnMessage() rejects all messages.
   void SetDeaf(bool deaf) {
     MutexLock lock(mu_);
     deaf_ = deaf;
   }
 
-  // Set before the links start.
+  // Set the following fields before the transport starts. The first is the status with which every
+  // received snapshot finishes.
   Status snapshot_answer;
-  std::function<CallResponse(const Call&)> response;  // none: calls stay open
+  // Computes the response to a peer call. If it is empty, calls never get a response.
+  std::function<CallResponse(const Call&)> response;
 
  private:
   class RecordingSink : public SnapshotSink {
@@ -113,38 +120,38 @@ class RecordingHost : public Host {
     RecordingSink(RecordingHost& host, raft::Message message)
         : host_(host),
           message_(std::move(message)),
-          image_(std::make_shared<SpooledFile>(
+          spooled_(std::make_shared<SpooledFile>(
               PosixFileSystem(), host.spool_dir_ + "/spool-" + std::to_string(++host.spools_))),
-          file_(PosixFileSystem().Open(image_->path(), OpenMode::kCreate).value()) {}
+          file_(PosixFileSystem().Open(spooled_->path(), OpenMode::kCreate).value()) {}
     ~RecordingSink() override { host_.Event(message_.from, "sink closed"); }
-    void Write(std::vector<Buffer> pieces, Done done) override {
+    void Write(std::vector<Buffer> chunks, Done done) override {
       Status status;
-      for (const Buffer& piece : pieces) {
-        status.Update(file_->WriteAt(file_->Size().value(), piece.view()));
+      for (const Buffer& chunk : chunks) {
+        status.Update(file_->WriteAt(file_->Size().value(), chunk.view()));
       }
       done(status);
     }
     void Finish(Done done) override {
-      host_.OnWholeSnapshot(message_, image_);
+      host_.OnWholeSnapshot(message_, spooled_);
       done(host_.snapshot_answer);
     }
 
    private:
     RecordingHost& host_;
     const raft::Message message_;
-    const std::shared_ptr<SpooledFile> image_;
+    const std::shared_ptr<SpooledFile> spooled_;
     const std::unique_ptr<File> file_;
   };
 
   template <class Work>
-  bool Note(Work work) {
+  bool Update(Work work) {
     MutexLock lock(mu_);
     const bool out = work();
     changed_.notify_all();
     return out;
   }
   void Event(MemberId peer, const std::string& what) {
-    Note([&] { return ++events_[{peer, what}] > 0; });
+    Update([&] { return ++events_[{peer, what}] > 0; });
   }
 
   const std::string spool_dir_;

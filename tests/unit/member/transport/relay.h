@@ -1,4 +1,4 @@
-// Relay: a TCP port that leads to another one, until the test has it hold back what passes.
+// A TCP proxy on loopback that lets a test stall connections and count them.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -15,6 +15,7 @@
 
 namespace mainstay::transport {
 
+// Returns the socket address 127.0.0.1:`port`.
 inline sockaddr_in Loopback(int port) {
   sockaddr_in out{};
   out.sin_family = AF_INET;
@@ -23,7 +24,7 @@ inline sockaddr_in Loopback(int port) {
   return out;
 }
 
-// A socket that listens on a port of the kernel's choice.
+// Returns a socket that listens on a free loopback port, and stores that port in `*port`.
 inline int ListenOnLoopback(int* port) {
   const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
   sockaddr_in address = Loopback(0);
@@ -48,12 +49,15 @@ class Relay {
     ::close(listener_);
   }
   int port() const { return port_; }
+  // Starts forwarding the connections that arrive on port() to the loopback port `to`.
   void Start(int to) {
     to_ = to;
     thread_ = std::thread([this] { Run(); });
   }
-  // The connections there are now stay open, and nothing passes any more. New ones are served.
+  // Stops forwarding data on all existing connections, but keeps them open. New connections work
+  // normally.
   void Freeze() { frozen_before_ = accepted_.load(); }
+  // Returns the number of connections that have been forwarded so far.
   int accepted() const { return accepted_; }
 
  private:

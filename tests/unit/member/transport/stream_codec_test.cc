@@ -1,4 +1,5 @@
-// Goal: both stream framings are etcd's, byte for byte, and a decoder takes them in any cut.
+// Tests that both peer stream formats match etcd's byte for byte, and that the decoders accept
+// input that is split at any position.
 #include "member/transport/stream_codec.h"
 
 #include <gtest/gtest.h>
@@ -36,9 +37,9 @@ std::string Encode(StreamEncoder& encoder, const Message& message) {
   return out.ToString();
 }
 
-TEST(MsgAppV2Test, BytesAreEtcds) {
+TEST(MsgAppV2Test, BytesMatchEtcd) {
   const auto encoder = NewStreamEncoder(StreamType::kMsgAppV2);
-  // The first one goes whole: type 2, length, raftpb.Message.
+  // The first message is sent in full: type 2, the length, and a raftpb.Message.
   EXPECT_EQ(Hex(Encode(*encoder, App(5, 4, 7, {At(5, 8, "a")}))),
             "02"
             "0000000000000017"
@@ -53,7 +54,8 @@ TEST(MsgAppV2Test, BytesAreEtcds) {
             "1808"
             "220161"
             "4003");
-  // What follows on it goes as bare entries: type 1, count, { length, Entry }, commit.
+  // A message that continues the previous one is sent in compact form: type 1, the entry count, the
+  // length and bytes of each entry, and the commit index.
   EXPECT_EQ(Hex(Encode(*encoder, App(5, 5, 8, {At(5, 9, "b"), At(5, 10, "")}))),
             "01"
             "0000000000000002"
@@ -65,12 +67,12 @@ TEST(MsgAppV2Test, BytesAreEtcds) {
             "1005"
             "180a"
             "0000000000000003");
-  // An empty one that tells the commit index.
+  // A message without entries only carries the commit index.
   EXPECT_EQ(Hex(Encode(*encoder, App(5, 5, 10, {}))),
             "01"
             "0000000000000000"
             "0000000000000003");
-  // A new term, or another place in the log: whole again.
+  // A message with a new term or a different log position is sent in full again.
   EXPECT_EQ(Encode(*encoder, App(6, 5, 10, {}))[0], 2);
   EXPECT_EQ(Encode(*encoder, App(6, 6, 9, {}))[0], 2);
   BufferChain beat;
@@ -78,7 +80,7 @@ TEST(MsgAppV2Test, BytesAreEtcds) {
   EXPECT_EQ(Hex(beat.ToString()), "00");
 }
 
-TEST(MessageStreamTest, BytesAreEtcds) {
+TEST(MessageStreamTest, BytesMatchEtcd) {
   const auto encoder = NewStreamEncoder(StreamType::kMessage);
   const Message vote{.type = MessageType::kVote,
                      .to = kLocal,
@@ -101,7 +103,7 @@ TEST(MessageStreamTest, BytesAreEtcds) {
             "0808");
 }
 
-TEST(StreamCodecTest, WhatGoesInComesOutInAnyCut) {
+TEST(StreamCodecTest, RoundTripsWithRandomChunkBoundaries) {
   const std::string big(3 * kReferenceBytesMin, 'x');
   std::vector<Message> sent{App(5, 4, 7, {At(5, 8, "a")}),
                             App(5, 5, 8, {At(5, 9, big), At(5, 10, "")}), App(5, 5, 10, {}),
@@ -136,7 +138,7 @@ TEST(StreamCodecTest, BadStreamsAreErrorsAndCostNoMemory) {
   EXPECT_FALSE(take(StreamType::kMsgAppV2, "03"));
   EXPECT_FALSE(take(StreamType::kMsgAppV2,
                     "02"
-                    "0000000020000001"));  // 512 MiB and one byte
+                    "0000000020000001"));  // The length is one byte more than the 512 MiB limit.
   EXPECT_FALSE(take(StreamType::kMsgAppV2,
                     "01"
                     "0000000000000001"
@@ -145,7 +147,7 @@ TEST(StreamCodecTest, BadStreamsAreErrorsAndCostNoMemory) {
   EXPECT_FALSE(take(StreamType::kMessage,
                     "0000000000000002"
                     "0fff"));
-  // 512 MiB are announced and none comes.
+  // A length of 512 MiB is valid. The decoder waits for the data, which never arrives.
   EXPECT_TRUE(take(StreamType::kMessage,
                    "0000000020000000"
                    "00"));

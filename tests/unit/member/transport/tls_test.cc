@@ -1,6 +1,5 @@
-// Goal: members hear only whom their certificates, allow-lists and revocation lists admit, with the
-// files as they are now.
-// Method: two members over mutual TLS; the test's own authority signs, revokes and signs again.
+// Tests mutual TLS between members: trusted CAs, allowed names, revocation lists and the reloading
+// of certificate files. A test CA issues and revokes the certificates of two members, a and b.
 #include "net/io/backoff.h"
 #include "tests/support/authority.h"
 #include "tests/unit/member/transport/node.h"
@@ -23,7 +22,8 @@ class PeerTlsTest : public ::testing::Test {
   }
   ~PeerTlsTest() override { std::filesystem::remove_all(dir_); }
 
-  // As etcd has it with --peer-client-cert-auth; b dials with a certificate of its own.
+  // Returns options that correspond to --peer-client-cert-auth. `serves` and `dials` name the
+  // server certificate and the client certificate.
   NetworkOptions Options(const std::string& serves, const std::string& dials) const {
     NetworkOptions out;
     out.listen_urls = {"https://127.0.0.1:0"};
@@ -36,17 +36,19 @@ class PeerTlsTest : public ::testing::Test {
                       .ca_file = authority_->ca_file()};
     return out;
   }
-  // Starts both. `refused`: a lets no connection of b in, and its own to b stand.
-  void Run(bool refused) {
+  // Starts both members. If `rejected` is true, checks that a rejects the connections from b while
+  // its own connections to b succeed. Otherwise checks that all connections succeed.
+  void Run(bool rejected) {
     a_ = std::make_unique<Node>(1, a_options_);
     b_ = std::make_unique<Node>(2, b_options_);
     StartAll({a_.get(), b_.get()});
-    if (!refused) {
+    if (!rejected) {
       ASSERT_TRUE(AllConnected({a_.get(), b_.get()}));
       return;
     }
     ASSERT_TRUE(a_->host->WaitForEvent(b_->id, "connected", 2));
-    // b hears nothing from a on streams that it cannot dial: that goes by POST.
+    // A call from b to a must fail. The callback signals its completion with an event for the
+    // unused member ID 99.
     b_->network->SendCall(a_->id, {}, seconds(20), [&](const StatusOr<CallResponse>& response) {
       EXPECT_TRUE(absl::IsUnavailable(response.status())) << response.status();
       b_->host->OnUnreachable(MemberId(99));
@@ -71,7 +73,8 @@ TEST_F(PeerTlsTest, MembersOfOneAuthorityTalk) {
       CallUrl(b_->url(), {.path = "/raft/probing"}, a_options_.client_tls, seconds(20));
   ASSERT_TRUE(response.ok()) << response.status();
   EXPECT_EQ(response->response.status, 200);
-  // Without a certificate; at a server of an unknown authority; by a name that it does not have.
+  // The call fails without a client certificate, without trust in the server's CA, and with a
+  // server name that is not in the server's certificate.
   net::ClientTlsOptions other = a_options_.client_tls;
   other.cert_file = other.key_file = "";
   EXPECT_FALSE(CallUrl(b_->url(), {.path = "/raft/probing"}, other, seconds(20)).ok());
@@ -90,12 +93,12 @@ TEST_F(PeerTlsTest, ARevokedMemberComesBackWithANewCertificate) {
   a_options_.server_tls->crl_file = authority_->Revoke(12);
   b_options_ = Options("b", "b-dials");
   Run(true);
-  // Its process goes on: the next connection shows the new files.
+  // The member needs no restart, because its next connection loads the new certificate files.
   authority_->Issue("b-dials", "member", "IP:127.0.0.1", 13);
   EXPECT_TRUE(AllConnected({a_.get(), b_.get()}));
 }
 
-TEST_F(PeerTlsTest, OnlyAllowedCommonNamesAreHeard) {
+TEST_F(PeerTlsTest, OnlyAllowedCommonNamesAreAccepted) {
   authority_->Issue("b-dials", "stranger", "IP:127.0.0.1", 12);
   a_options_ = Options("a", "a");
   a_options_.server_tls->allowed_common_names = {"member"};
@@ -106,17 +109,17 @@ TEST_F(PeerTlsTest, OnlyAllowedCommonNamesAreHeard) {
   EXPECT_TRUE(AllConnected({a_.get(), b_.get()}));
 }
 
-TEST_F(PeerTlsTest, ACertificateMustNameWhereItsClientComesFrom) {
+TEST_F(PeerTlsTest, ClientCertificateMustMatchTheClientAddress) {
   authority_->Issue("b-dials", "member", "IP:192.0.2.1", 12);
   a_options_ = Options("a", "a");
   b_options_ = Options("b", "b-dials");
   Run(true);
-  // A name that leads to the address will do.
+  // A DNS name that resolves to the client's address is also accepted.
   authority_->Issue("b-dials", "member", "IP:192.0.2.1,DNS:localhost", 13);
   EXPECT_TRUE(AllConnected({a_.get(), b_.get()}));
 }
 
-TEST_F(PeerTlsTest, TheAddressIsNotAskedForWhenTheOperatorSaysSo) {
+TEST_F(PeerTlsTest, ClientAddressCheckCanBeDisabled) {
   authority_->Issue("b-dials", "member", "IP:192.0.2.1", 12);
   a_options_ = Options("a", "a");
   a_options_.check_client_san = false;
@@ -124,23 +127,24 @@ TEST_F(PeerTlsTest, TheAddressIsNotAskedForWhenTheOperatorSaysSo) {
   Run(false);
 }
 
-TEST_F(PeerTlsTest, M01ANameWithAZeroByteLeadsToNoAddress) {
-  // The only alternative name is DNS:"localhost\0.x".
+TEST_F(PeerTlsTest, NameWithAZeroByteMatchesNoAddress) {
+  // The only subject alternative name is DNS:"localhost\0.x".
   authority_->Issue("b-dials", "member", "DER:300e820c6c6f63616c686f7374002e78", 12);
   a_options_ = Options("a", "a");
   b_options_ = Options("b", "b-dials");
   Run(true);
 }
 
-TEST_F(PeerTlsTest, M03AnIntermediateIsAnAnchorInBothDirections) {
-  testing::Authority middle(dir_, authority_.get(), {{"middle"}});  // replaces the trusted file
+TEST_F(PeerTlsTest, IntermediateCaIsATrustAnchorInBothDirections) {
+  // This overwrites the trusted CA file.
+  testing::Authority middle(dir_, authority_.get(), {{"middle"}});
   middle.Issue("a", "member", "IP:127.0.0.1", 20);
   a_options_ = b_options_ = Options("a", "a");
   Run(false);
   EXPECT_FALSE(CallUrl(a_->url(), {}, Options("b", "b").client_tls, seconds(20)).ok());
 }
 
-TEST_F(PeerTlsTest, M05TheDiallerSaysWhyItRefusesAServer) {
+TEST_F(PeerTlsTest, DialErrorExplainsWhyTheServerWasRejected) {
   a_options_ = b_options_ = Options("a", "a");
   Run(false);
   const auto error = [&] {
@@ -153,11 +157,12 @@ TEST_F(PeerTlsTest, M05TheDiallerSaysWhyItRefusesAServer) {
   EXPECT_NE(error().find("serial 0a revoked"), std::string::npos);
 }
 
-// Either end may be the one that refuses.
-TEST_F(PeerTlsTest, M06RefusedCertificatesAreRetriedEverLessOften) {
-  for (const bool server_refuses : {true, false}) {
+// The backoff applies both when the server rejects the client and when the client rejects the
+// server.
+TEST_F(PeerTlsTest, RejectedCertificatesAreRetriedWithBackoff) {
+  for (const bool server_rejects : {true, false}) {
     a_options_ = b_options_ = Options("a", "a");
-    (server_refuses ? b_options_.server_tls->allowed_common_names
+    (server_rejects ? b_options_.server_tls->allowed_common_names
                     : a_options_.client_tls.allowed_common_names) = {"another"};
     Relay relay;
     Node a(1, a_options_), b(2, b_options_);
@@ -173,7 +178,7 @@ TEST_F(PeerTlsTest, M06RefusedCertificatesAreRetriedEverLessOften) {
       });
       ASSERT_TRUE(a.host->WaitForEvent(MemberId(99), "unreachable", calls));
     }
-    // After each pause the two streams, the prober and one call may dial.
+    // After each pause, at most four connections are opened: two streams, the prober and one call.
     const int dials = relay.accepted();
     EXPECT_LE(dials, 4 * (12 + (SystemClock().Now() - began) / net::Backoff::kPauseMax));
   }
@@ -202,7 +207,7 @@ TEST_F(PeerTlsTest, M52MembersTalkOverUnixSocketsWithTls) {
   EXPECT_TRUE(AllConnected({&a, &b}));
 }
 
-TEST_F(PeerTlsTest, WhoNamesNoFilesTrustsTheSystemsAuthorities) {
+TEST_F(PeerTlsTest, SystemCasAreTrustedIfNoCaFileIsSet) {
   b_options_ = Options("b", "b-dials");
   b_options_.server_tls->client_auth = false;
   b_options_.server_tls->ca_file = "";

@@ -1,5 +1,5 @@
-// Goal: permissions cover what their union covers, whatever they are cut into.
-// Method: a naive twin that looks at every key of a small alphabet; cases C32 by hand.
+// Tests that a set of permissions covers exactly the union of its key ranges. One test compares
+// random sets with a model that checks each key of a small alphabet.
 #include "store/auth/intervals.h"
 
 #include <gtest/gtest.h>
@@ -24,7 +24,7 @@ Intervals Of(const std::vector<std::pair<std::string, std::string>>& permissions
   return out;
 }
 
-TEST(IntervalsTest, OneKeyIsNotWhatFollowsItC32) {
+TEST(IntervalsTest, PermissionCoversOnlyItsOwnRange) {
   const Intervals k = Of({{"k", ""}});
   EXPECT_TRUE(k.Cover("k", ""));
   EXPECT_FALSE(k.Cover("k", kAll));
@@ -40,7 +40,7 @@ TEST(IntervalsTest, OneKeyIsNotWhatFollowsItC32) {
   EXPECT_FALSE(Of({{"b", kAll}}).Cover("a", kAll));
 }
 
-TEST(IntervalsTest, NeighboursJoinAndGapsStay) {
+TEST(IntervalsTest, AdjacentRangesMergeAndGapsRemain) {
   const Intervals joined = Of({{"c", "e"}, {"a", "c"}, {"b", "d"}});
   EXPECT_TRUE(joined.Cover("a", "e"));
   const Intervals apart = Of({{"a", "c"}, {"d", "e"}});
@@ -48,7 +48,7 @@ TEST(IntervalsTest, NeighboursJoinAndGapsStay) {
   EXPECT_TRUE(apart.Cover("d", "e"));
 }
 
-TEST(IntervalsTest, AgreesWithEveryKeyLookedAtAlone) {
+TEST(IntervalsTest, AgreesWithAPerKeyModel) {
   const std::string letters = "abcdefgh";
   SeededRandom random(7);
   const auto letter = [&] { return std::string(1, letters[random.Below(letters.size())]); };
@@ -68,11 +68,13 @@ TEST(IntervalsTest, AgreesWithEveryKeyLookedAtAlone) {
     if (!to.empty() && to != kAll && to <= from) {
       continue;
     }
-    // "h" is the last letter: only an open end reaches behind it.
+    // The range from a key to the end of the key space can only be covered by a permission that
+    // also has no end.
     bool expected = to != kAll || std::any_of(permissions.begin(), permissions.end(),
                                               [](const auto& p) { return p.second == kAll; });
     for (const char c : letters) {
-      // Letters and what stands between them: "a" alone does not make ["a", "b").
+      // Check each letter and a key between it and the next letter, because a permission for "a"
+      // alone does not cover ["a", "b").
       for (const std::string& key : {std::string(1, c), std::string(1, c) + "x"}) {
         if (!holds(key, from, to)) {
           continue;
