@@ -254,7 +254,7 @@ TEST_F(EtcdTest, TakesUsForOneOfItsOwn) {
 
   // It goes back the way it came: etcd stores it, and ignores what it has already.
   std::swap(message.from, message.to);
-  network_->SendSnapshot(message, ImageOf(*image));
+  network_->SendSnapshot(message, SnapshotSourceOf(*image));
   ASSERT_TRUE(host_->WaitForEvent(etcds_, "sent")) << Log();
 
   const std::string log = Log();

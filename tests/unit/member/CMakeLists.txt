@@ -1,11 +1,11 @@
 # Tests of individual components of a member.
 mainstay_test(server_parts_test
-  SRCS server/auto_compactor_test.cc repair/corruption_test.cc datadir/data_dir_test.cc request/entry_codec_test.cc server/parts_test.cc replication/raft_driver_test.cc
-       state/repair_state_test.cc datadir/rows_test.cc apply/state_hash_test.cc state/version_test.cc request/wait_table_test.cc
+  SRCS server/auto_compactor_test.cc repair/corruption_test.cc datadir/data_dir_test.cc request/entry_codec_test.cc server/member_components_test.cc replication/raft_driver_test.cc
+       state/repair_state_test.cc datadir/conf_state_and_alarms_test.cc apply/state_hash_test.cc state/version_test.cc request/wait_table_test.cc
   DEPS server proto)
 # Tests of complete members, both alone and in clusters.
 mainstay_test(server_member_test
-  SRCS server/cluster_cases_test.cc server/cluster_leases_test.cc server/cluster_members_test.cc server/cluster_test.cc server/cluster_wire_test.cc
+  SRCS server/cluster_consistency_test.cc server/cluster_leases_test.cc server/cluster_members_test.cc server/cluster_test.cc server/cluster_wire_test.cc
        replication/install_test.cc server/member_put_test.cc server/member_requests_test.cc apply/migration_step_test.cc repair/store_repair_test.cc
   DEPS server proto sim_disk TIMEOUT 300)
 # Tests of bootstrap, snapshot restore and the takeover of an etcd data directory.

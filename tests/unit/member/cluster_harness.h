@@ -33,7 +33,7 @@ struct Node {
   backend::MemoryBackend* backend = nullptr;
   std::unique_ptr<transport::Peers> peers;
   Status fatal;
-  int sent_away = 0;  // Number of times the member told its clients to reconnect elsewhere.
+  int drain_count = 0;  // Number of times the member told its clients to reconnect elsewhere.
   bool frozen = false;
   std::unique_ptr<Server> server;
   MemberId id;
@@ -137,7 +137,7 @@ class ClusterTest : public ::testing::Test {
     MS_RETURN_IF_ERROR(opened.status());
     node.server = *std::move(opened);
     node.server->OnFatal([&node](const Status& status) { node.fatal = status; });
-    node.server->OnNotServing([&node] { ++node.sent_away; });
+    node.server->OnNotServing([&node] { ++node.drain_count; });
     node.id = node.server->Header().member_id;
     node.server->Start();
     return absl::OkStatus();
@@ -268,11 +268,11 @@ class ClusterTest : public ::testing::Test {
     start(Responder(&sink_, call));
     return call;
   }
-  bool Answered(uint64_t call) { return sink_.replies.contains(call); }
+  bool HasReply(uint64_t call) { return sink_.replies.contains(call); }
   // Advances the clock until `call` has a reply, and returns the reply. Fails the test if that
   // takes longer than `span`.
   Reply Await(uint64_t call, std::chrono::nanoseconds span = std::chrono::seconds(10)) {
-    EXPECT_TRUE(PassUntil(span, [&] { return Answered(call); })) << "no reply to call " << call;
+    EXPECT_TRUE(PassUntil(span, [&] { return HasReply(call); })) << "no reply to call " << call;
     Reply reply = std::move(sink_.replies[call]);
     sink_.replies.erase(call);
     return reply;

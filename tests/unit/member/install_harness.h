@@ -59,7 +59,7 @@ class TestNet {
       }
     }
     void SendSnapshot(raft::Message message, transport::SnapshotSource source) override {
-      const bool entry_stream = net_.form == transport::SnapshotFormat::kEntryStream;
+      const bool entry_stream = net_.snapshot_format == transport::SnapshotFormat::kEntryStream;
       net_.transfers_.push_back(
           {self_, std::move(message), std::move(entry_stream ? source.entry_stream : source.database)});
     }
@@ -91,16 +91,16 @@ class TestNet {
   void Cut(MemberId member) { cut_.insert(member); }
   void Heal() { cut_.clear(); }
   // The members that respond to peer calls. Calls to all other members fail.
-  std::set<MemberId> answering;
+  std::set<MemberId> responding;
   // Returns the number of snapshots that were transferred completely.
   int snapshots() const { return snapshots_; }
   // While this is true, all snapshot transfers are paused.
-  bool hold_images = false;
-  transport::SnapshotFormat form = transport::SnapshotFormat::kEntryStream;
+  bool pause_snapshots = false;
+  transport::SnapshotFormat snapshot_format = transport::SnapshotFormat::kEntryStream;
   // Called at the start of each snapshot transfer.
   std::function<void(MemberId to)> on_snapshot;
   // Called with each chunk of a snapshot. The callback may modify the chunk.
-  std::function<void(std::string* chunk)> on_piece;
+  std::function<void(std::string* chunk)> on_chunk;
   // Snapshot transfers from this member stall without failing.
   MemberId silent;
   // A Raft message is dropped if this predicate returns true for it.
@@ -116,7 +116,7 @@ class TestNet {
       Deliver(std::move(envelope));
     }
     transfers_.remove_if([&](Transfer& transfer) {
-      if (hold_images || transfer.from == silent || !transfer.result->has_value()) {
+      if (pause_snapshots || transfer.from == silent || !transfer.result->has_value()) {
         return false;
       }
       any = true;
@@ -159,7 +159,7 @@ class TestNet {
     for (const uint64_t number : numbers) {
       OpenCall& call = calls_.at(number);
       call.delivered = true;
-      if (answering.contains(call.to) && Up(call.from, call.to)) {
+      if (responding.contains(call.to) && Up(call.from, call.to)) {
         links_[call.to]->host_->OnCall(
             call.from, call.call,
             [this, number](transport::CallResponse result) { Settle(number, std::move(result)); });
@@ -211,7 +211,7 @@ class TestNet {
         on_snapshot(transfer.message.to);
       }
       MS_ASSIGN_OR_RETURN(transfer.sink,
-                          links_[transfer.message.to]->host_->OnSnapshot(transfer.message, form));
+                          links_[transfer.message.to]->host_->OnSnapshot(transfer.message, snapshot_format));
     }
     std::string chunk;
     MS_RETURN_IF_ERROR(transfer.source->Read(kChunkBytes, &chunk));
@@ -222,8 +222,8 @@ class TestNet {
       ++snapshots_;
       transfer.sink->Finish(done);
     } else {
-      if (on_piece) {
-        on_piece(&chunk);
+      if (on_chunk) {
+        on_chunk(&chunk);
       }
       transfer.sink->Write({Buffer::Copy(chunk)}, done);
     }

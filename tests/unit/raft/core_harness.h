@@ -31,12 +31,12 @@ class CoreHarness {
 
   Core& core() { return core_; }
 
-  // Processes the core's output until there is none. Completes disk writes if disk_at_once is set,
-  // and applies committed entries if apply_at_once is set.
+  // Processes the core's output until there is none. Completes disk writes if auto_persist is set,
+  // and applies committed entries if auto_apply is set.
   void Settle() {
     while (core_.HasOutput()) {
       TakeOne();
-      while (disk_at_once && persisted_ < last_persist_seq_) {
+      while (auto_persist && persisted_ < last_persist_seq_) {
         core_.Persisted(++persisted_);
       }
       core_.CheckInvariants();
@@ -114,7 +114,7 @@ class CoreHarness {
     return message;
   }
   // Returns a vote request from a candidate whose log ends at `last`.
-  static Message AskVote(uint64_t from, uint64_t term, EntryId last, bool pre_vote = false) {
+  static Message VoteRequest(uint64_t from, uint64_t term, EntryId last, bool pre_vote = false) {
     Message message =
         Reply(pre_vote ? MessageType::kPreVote : MessageType::kVote, from, Term(term));
     message.index = last.index;
@@ -133,8 +133,8 @@ class CoreHarness {
     return out;
   }
 
-  bool disk_at_once = true;
-  bool apply_at_once = true;
+  bool auto_persist = true;
+  bool auto_apply = true;
   std::vector<Message> messages;
   std::vector<Entry> committed;
   std::vector<ReadResult> reads;
@@ -182,7 +182,7 @@ class CoreHarness {
     MoveTo(&reads, std::move(out.reads));
     MoveTo(&log_requests, std::move(out.log_requests));
     MoveTo(&snapshot_requests, std::move(out.snapshot_requests));
-    if (apply_at_once) {
+    if (auto_apply) {
       core_.AppliedTo(last);
     }
   }

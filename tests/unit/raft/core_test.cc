@@ -17,7 +17,7 @@ CoreSetup Leading() {
 
 TEST(CorePersistTest, VoteRequestsWaitUntilTheOwnVoteIsOnDisk) {
   Harness member(Leading());
-  member.disk_at_once = false;
+  member.auto_persist = false;
   member.core().Campaign();
   member.Settle();
   EXPECT_TRUE(member.Sent(MessageType::kVote).empty());
@@ -29,7 +29,7 @@ TEST(CorePersistTest, ASoleVoterLeadsOnlyWhenItsVoteIsOnDisk) {
   CoreSetup setup = Leading();
   setup.voters = {1};
   Harness member(setup);
-  member.disk_at_once = false;
+  member.auto_persist = false;
   member.core().Campaign();
   member.Settle();
   EXPECT_EQ(member.core().role(), Role::kCandidate);
@@ -42,10 +42,10 @@ TEST(CorePersistTest, ASoleVoterLeadsOnlyWhenItsVoteIsOnDisk) {
 
 TEST(CorePersistTest, VotesAndAcknowledgmentsWaitForTheDiskButRejectionsDoNot) {
   Harness member(Leading());
-  member.disk_at_once = false;
-  member.Step(Harness::AskVote(2, 1, Id(0, 0)));
+  member.auto_persist = false;
+  member.Step(Harness::VoteRequest(2, 1, Id(0, 0)));
   EXPECT_TRUE(member.Sent(MessageType::kVoteResp).empty());
-  member.Step(Harness::AskVote(3, 1, Id(0, 0)));
+  member.Step(Harness::VoteRequest(3, 1, Id(0, 0)));
   EXPECT_TRUE(member.Sent(MessageType::kVoteResp).at(0).reject);
   member.PersistOne();
   EXPECT_FALSE(member.Sent(MessageType::kVoteResp).at(0).reject);
@@ -59,7 +59,7 @@ TEST(CorePersistTest, VotesAndAcknowledgmentsWaitForTheDiskButRejectionsDoNot) {
 
 TEST(CorePersistTest, ARepeatedAppendIsNotAcknowledgedBeforeTheFirstIsOnDisk) {
   Harness member(Leading());
-  member.disk_at_once = false;
+  member.auto_persist = false;
   member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
   member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
   EXPECT_TRUE(member.Sent(MessageType::kAppResp).empty());
@@ -143,7 +143,7 @@ TEST(CoreEtcdPeerTest, VoteRejectionCarriesTheVotersTerm) {
   setup.term = 4;
   setup.vote = 3;
   Harness member(setup);
-  member.Step(Harness::AskVote(2, 4, Id(9, 9)));
+  member.Step(Harness::VoteRequest(2, 4, Id(9, 9)));
   const Message response = member.Sent(MessageType::kVoteResp).at(0);
   EXPECT_TRUE(response.reject);
   EXPECT_EQ(response.term, Term(4));
@@ -290,10 +290,10 @@ TEST(CoreNetworkTest, HeartbeatCancelsAReportedDisconnect) {
 TEST(CoreNetworkTest, DisconnectedLeaderLosesItsLeaseProtection) {
   Harness member((CoreSetup()));
   member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
-  member.Step(Harness::AskVote(3, 2, Id(1, 1), /*pre_vote=*/true));
+  member.Step(Harness::VoteRequest(3, 2, Id(1, 1), /*pre_vote=*/true));
   EXPECT_TRUE(member.Sent(MessageType::kPreVoteResp).empty());
   member.core().ReportDisconnected(MemberId(2));
-  member.Step(Harness::AskVote(3, 2, Id(1, 1), /*pre_vote=*/true));
+  member.Step(Harness::VoteRequest(3, 2, Id(1, 1), /*pre_vote=*/true));
   EXPECT_FALSE(member.Sent(MessageType::kPreVoteResp).at(0).reject);
 }
 
@@ -303,7 +303,7 @@ TEST(CoreDiskTest, StalledDiskEndsLeadershipAndPreventsCampaigning) {
   setup.options.disk_stall_ticks = 10;
   Harness leader(setup);
   leader.Lead();
-  leader.disk_at_once = false;
+  leader.auto_persist = false;
   leader.Propose("x");
   leader.Tick(9);
   EXPECT_EQ(leader.core().role(), Role::kLeader);
@@ -323,7 +323,7 @@ TEST(CoreDiskTest, SoleVoterKeepsLeadingWithAStalledDisk) {
   setup.options.disk_stall_ticks = 10;
   Harness leader(setup);
   leader.Lead();
-  leader.disk_at_once = false;
+  leader.auto_persist = false;
   leader.Propose("x");
   leader.Tick(50);
   EXPECT_EQ(leader.core().role(), Role::kLeader);
@@ -373,7 +373,7 @@ TEST(CoreStoreTest, MemberThatMayNotLeadStillVotesAndAppends) {
   member.Tick(50);
   EXPECT_EQ(member.core().role(), Role::kFollower);
   EXPECT_TRUE(member.Sent(MessageType::kPreVote).empty());
-  member.Step(CoreHarness::AskVote(2, 2, {Term(1), Index(1)}));
+  member.Step(CoreHarness::VoteRequest(2, 2, {Term(1), Index(1)}));
   const std::vector<Message> votes = member.Sent(MessageType::kVoteResp);
   ASSERT_EQ(votes.size(), 1u);
   EXPECT_FALSE(votes[0].reject);
@@ -391,7 +391,7 @@ TEST(CoreStoreTest, ApplyContinuesAfterAnAdoptedStore) {
   CoreSetup setup{.log = {1, 1, 1, 1, 1, 1}, .term = 1, .commit = 5, .applied = 1};
   setup.options.apply_bytes_max = 1;  // This applies one entry at a time.
   CoreHarness member(setup);
-  member.apply_at_once = false;
+  member.auto_apply = false;
   member.Settle();
   ASSERT_EQ(member.committed.size(), 1u);
   SnapshotMeta meta{.conf_state = {.voters = {MemberId(1), MemberId(2), MemberId(3), MemberId(4)}},
@@ -435,7 +435,7 @@ TEST(CoreConfChangeTest, ChangesBelowASnapshotAreSkipped) {
 TEST(CoreConfChangeTest, NobodyCampaignsWithACommittedChangeUnapplied) {
   CoreSetup setup = Leading();
   Harness member(setup);
-  member.apply_at_once = false;
+  member.auto_apply = false;
   Message append = Harness::Append(2, 1, Id(0, 0), {1}, 1);
   append.entries[0].type = EntryType::kConfChange;
   member.Step(append);
@@ -515,7 +515,7 @@ TEST(CoreRecoveryTest, RecoveringMemberFollowsOnlyALeaderElectedWithoutIt) {
   Harness member({.log = {1}, .term = 1, .commit = 1});
   member.core().BeginRecovery();
   member.Tick(100);
-  member.Step(Harness::AskVote(3, 4, Id(1, 1)));
+  member.Step(Harness::VoteRequest(3, 4, Id(1, 1)));
   member.Step(Harness::Append(2, 4, Id(1, 1), {4}, 2));  // The sender might be a deposed leader.
   EXPECT_TRUE(member.messages.empty());
 
@@ -529,7 +529,7 @@ TEST(CoreRecoveryTest, RecoveringMemberFollowsOnlyALeaderElectedWithoutIt) {
   member.Step(response);
   EXPECT_EQ(member.Sent(MessageType::kAppResp).at(0).term, Term(5));
 
-  member.Step(Harness::AskVote(2, 6, Id(4, 2)));
+  member.Step(Harness::VoteRequest(2, 6, Id(4, 2)));
   EXPECT_TRUE(member.Sent(MessageType::kVoteResp).at(0).reject);
   member.Step(Harness::Append(2, 6, Id(1, 1), {4}, 3));
   EXPECT_TRUE(member.core().recovering());
@@ -542,7 +542,7 @@ TEST(CoreLimitTest, ALeaderWithASlowDiskLimitsWhatItHasNotPersisted) {
   setup.options.uncommitted_bytes_max = 100;
   CoreHarness leader(setup);
   leader.Lead();
-  leader.disk_at_once = false;
+  leader.auto_persist = false;
   const ProposeResult first = leader.Propose(std::string(80, 'x'));
   for (const uint64_t follower : {2U, 3U}) {
     leader.Step(CoreHarness::Acknowledge(follower, leader.core().term(), first.first.value()));

@@ -73,11 +73,11 @@ TEST(RaftPaper52Test, ACandidateRaisesItsTermAndVotesForItself) {
 
 TEST(RaftPaper52Test, AMemberVotesOncePerTermFirstComeFirstServed) {
   Harness member(NoPreVote());
-  member.Step(Harness::AskVote(2, 1, Id(0, 0)));
+  member.Step(Harness::VoteRequest(2, 1, Id(0, 0)));
   EXPECT_FALSE(member.Sent(MessageType::kVoteResp)[0].reject);
-  member.Step(Harness::AskVote(3, 1, Id(0, 0)));
+  member.Step(Harness::VoteRequest(3, 1, Id(0, 0)));
   EXPECT_TRUE(member.Sent(MessageType::kVoteResp)[0].reject);
-  member.Step(Harness::AskVote(2, 1, Id(0, 0)));  // A repeated request is granted again.
+  member.Step(Harness::VoteRequest(2, 1, Id(0, 0)));  // A repeated request is granted again.
   EXPECT_FALSE(member.Sent(MessageType::kVoteResp)[0].reject);
 }
 
@@ -86,7 +86,7 @@ TEST(RaftPaper52Test, AVoteIsRememberedOverARestart) {
   setup.term = 3;
   setup.vote = 2;
   Harness member(setup);
-  member.Step(Harness::AskVote(3, 3, Id(0, 0)));
+  member.Step(Harness::VoteRequest(3, 3, Id(0, 0)));
   EXPECT_TRUE(member.Sent(MessageType::kVoteResp)[0].reject);
 }
 
@@ -208,7 +208,7 @@ TEST(RaftPaper541Test, AVoteGoesOnlyToAnUpToDateLog) {
     setup.log = {1, 2, 2};
     setup.term = 2;
     Harness member(setup);
-    member.Step(Harness::AskVote(2, 9, last));
+    member.Step(Harness::VoteRequest(2, 9, last));
     return member.Sent(MessageType::kVoteResp)[0].reject;
   };
   EXPECT_FALSE(rejects(Id(2, 3)));
@@ -298,7 +298,7 @@ TEST(RaftPaper8Test, ANewLeaderServesNoReadBeforeItCommitsInItsTerm) {
   CoreSetup setup = NoPreVote();
   setup.voters = {1};
   Harness alone(setup);
-  alone.disk_at_once = false;
+  alone.auto_persist = false;
   alone.core().Campaign();
   alone.Settle();
   alone.PersistOne();
@@ -336,7 +336,7 @@ TEST(RaftThesis310Test, TheSuccessorSkipsThePreVote) {
 
 TEST(RaftThesis41Test, ASecondConfChangeBeforeTheFirstIsAppliedBecomesAnEmptyEntry) {
   Harness leader(NoPreVote());
-  leader.apply_at_once = false;
+  leader.auto_apply = false;
   leader.Lead();
   leader.Step(Harness::Acknowledge(2, Term(1), 1));
   leader.core().AppliedTo(Index(1));
@@ -371,17 +371,17 @@ TEST(RaftThesis421Test, ALearnerMayGrantAVote) {
   setup.id = 4;
   setup.learners = {4};
   Harness learner(setup);
-  learner.Step(Harness::AskVote(2, 1, Id(0, 0)));
+  learner.Step(Harness::VoteRequest(2, 1, Id(0, 0)));
   EXPECT_FALSE(learner.Sent(MessageType::kVoteResp)[0].reject);
 }
 
 TEST(RaftThesis423Test, AMemberThatHearsItsLeaderIgnoresCandidates) {
   Harness member(NoPreVote());
   member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
-  member.Step(Harness::AskVote(3, 5, Id(5, 9)));
+  member.Step(Harness::VoteRequest(3, 5, Id(5, 9)));
   EXPECT_TRUE(member.Sent(MessageType::kVoteResp).empty());
   EXPECT_EQ(member.core().term(), Term(1));
-  Message transfer = Harness::AskVote(3, 5, Id(5, 9));
+  Message transfer = Harness::VoteRequest(3, 5, Id(5, 9));
   transfer.context = Buffer::Static(kCampaignTransfer);
   member.Step(transfer);
   EXPECT_FALSE(member.Sent(MessageType::kVoteResp)[0].reject);
@@ -399,7 +399,7 @@ TEST(RaftThesis62Test, ALeaderWithoutAMajorityStepsDown) {
 TEST(RaftThesis96Test, APreVoteChangesNobodysTerm) {
   CoreSetup setup;
   Harness member(setup);
-  member.Step(Harness::AskVote(2, 8, Id(0, 0), /*pre_vote=*/true));
+  member.Step(Harness::VoteRequest(2, 8, Id(0, 0), /*pre_vote=*/true));
   const std::vector<Message> responses = member.Sent(MessageType::kPreVoteResp);
   ASSERT_EQ(responses.size(), 1u);
   EXPECT_FALSE(responses[0].reject);
@@ -419,7 +419,7 @@ TEST(RaftThesis96Test, APreVoteOfAnOldTermIsRejectedWithTheNewTerm) {
   CoreSetup setup;
   setup.term = 5;
   Harness member(setup);
-  member.Step(Harness::AskVote(2, 3, Id(9, 9), /*pre_vote=*/true));
+  member.Step(Harness::VoteRequest(2, 3, Id(9, 9), /*pre_vote=*/true));
   const std::vector<Message> responses = member.Sent(MessageType::kPreVoteResp);
   ASSERT_EQ(responses.size(), 1u);
   EXPECT_TRUE(responses[0].reject);
@@ -431,7 +431,7 @@ TEST(RaftThesis1021Test, ALeaderSendsBeforeItsOwnDiskHasTheEntry) {
   leader.Lead();
   leader.Step(Harness::Acknowledge(2, Term(1), 1));
   leader.messages.clear();
-  leader.disk_at_once = false;
+  leader.auto_persist = false;
   leader.Propose("x");
   EXPECT_FALSE(leader.Sent(MessageType::kApp).empty());
   EXPECT_EQ(leader.core().commit_index(), Index(1));
@@ -441,7 +441,7 @@ TEST(RaftThesis1021Test, AMajorityWithoutTheLeadersDiskCommits) {
   Harness leader(NoPreVote());
   leader.Lead();
   leader.Step(Harness::Acknowledge(2, Term(1), 1));
-  leader.disk_at_once = false;
+  leader.auto_persist = false;
   leader.Propose("x");
   leader.Step(Harness::Acknowledge(2, Term(1), 2));
   EXPECT_EQ(leader.core().commit_index(), Index(1));

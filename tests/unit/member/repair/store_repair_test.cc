@@ -19,7 +19,7 @@ class StoreRepairTest : public DiskClusterTest {
   void StartAllWithPeerCalls() {
     StartAll();
     for (size_t i = 0; i < nodes_.size(); ++i) {
-      net_.answering.insert(Id(i));
+      net_.responding.insert(Id(i));
     }
     Pass(seconds(5));
   }
@@ -117,7 +117,7 @@ TEST_F(StoreRepairTest, DivergedFollowerRejectsClientsUntilItIsRepaired) {
   Lose(bad, "a");
   Pass(seconds(5));
   EXPECT_FALSE(Faulty(bad)) << "no write has touched the lost key yet";
-  net_.hold_images = true;
+  net_.pause_snapshots = true;
   // This put creates version 1 of the key on the diverged member, and version 2 on the others.
   Put(*Leader(), "a", "2");
   Pass(seconds(3));
@@ -143,7 +143,7 @@ TEST_F(StoreRepairTest, DivergedFollowerRejectsClientsUntilItIsRepaired) {
   Pass(seconds(3));
   EXPECT_TRUE(Faulty(bad));
 
-  net_.hold_images = false;
+  net_.pause_snapshots = false;
   Pass(seconds(5));
   ExpectHealthy();
   EXPECT_GE(net_.snapshots(), 1);
@@ -198,7 +198,7 @@ TEST_F(StoreRepairTest, WatchesOnADivergedMemberAreCanceled) {
   Pass(kStep);
   EXPECT_EQ(sink->revisions, std::vector<int64_t>{4}) << "the event wrongly reports that the key was created";
   EXPECT_FALSE(sink->canceled);
-  net_.hold_images = true;
+  net_.pause_snapshots = true;
   Pass(seconds(5));
   ASSERT_TRUE(Faulty(bad)) << "the client does not wait for the new store";
   EXPECT_TRUE(sink->canceled);
@@ -217,7 +217,7 @@ TEST_F(StoreRepairTest, SnapshotFromADivergedStoreIsAborted) {
   Put(bad, "a", "1");
   Lose(bad, "a");
   Pass(seconds(3));
-  net_.hold_images = true;
+  net_.pause_snapshots = true;
   transport::Call call{.method = "POST", .path = kStorePath};
   call.body = EncodeStoreRequest({Id(requester), Index(0)});
   int status = 0;
@@ -230,7 +230,7 @@ TEST_F(StoreRepairTest, SnapshotFromADivergedStoreIsAborted) {
   Put(*Leader(), "a", "2");
   Pass(seconds(3));
   ASSERT_TRUE(Faulty(bad));
-  net_.hold_images = false;
+  net_.pause_snapshots = false;
   Pass(seconds(5));
   ExpectHealthy();
   EXPECT_EQ(net_.snapshots(), 1) << "only the snapshot that repairs the diverged member completes";
@@ -308,7 +308,7 @@ TEST_F(StoreRepairTest, ADisarmedAlarmDoesNotComeBack) {
 TEST_F(StoreRepairTest, MissingReportsAreNotDifferences) {
   StartAllWithPeerCalls();
   const size_t bad = Follower(1);
-  net_.answering = {Id(*Leader())};
+  net_.responding = {Id(*Leader())};
   Put(bad, "a", "1");
   for (int i = 0; i < 100; ++i) {
     Put(bad, "b", std::to_string(i));
@@ -327,7 +327,7 @@ TEST_F(StoreRepairTest, DamagedStoreIsReplacedAtStartup) {
     Put(bad, "k" + std::to_string(i), "v");
   }
   Pass(seconds(3));
-  net_.hold_images = true;
+  net_.pause_snapshots = true;
   Damage(bad);
   Pass(seconds(3));
   EXPECT_TRUE(Faulty(bad));
@@ -351,7 +351,7 @@ TEST_F(StoreRepairTest, DamagedStoreIsReplacedAtStartup) {
   Start(bad);
   Pass(seconds(3));
   EXPECT_TRUE(Faulty(bad));
-  net_.hold_images = false;
+  net_.pause_snapshots = false;
   Pass(seconds(10));
   ExpectHealthy();
   EXPECT_EQ(At(bad).Members()->members.size(), 4u);
@@ -372,11 +372,11 @@ TEST_F(StoreRepairTest, OnlyOneOfTwoConcurrentStoresIsInstalled) {
   const size_t bad = Follower();
   Put(bad, "a", "1");
   Pass(seconds(3));
-  net_.hold_images = true;
+  net_.pause_snapshots = true;
   Damage(bad);
   Pass(seconds(7));  // During this time the member requests a store several times.
   executor_.Hang("apply");
-  net_.hold_images = false;
+  net_.pause_snapshots = false;
   Pass(seconds(1));
   executor_.Hang("");
   Pass(seconds(10));
@@ -390,7 +390,7 @@ TEST_F(StoreRepairTest, FollowerSendsTheStoreIfTheLeaderCannot) {
   const size_t leader = *Leader();
   Put(bad, "a", "1");
   Pass(seconds(3));
-  net_.answering.erase(Id(leader));
+  net_.responding.erase(Id(leader));
   Damage(bad);
   Pass(seconds(15));
   EXPECT_EQ(Leader(), leader);
@@ -405,7 +405,7 @@ TEST_F(StoreRepairTest, PowerLossAtEveryStepOfAReplacement) {
     SCOPED_TRACE(::testing::Message() << "step " << step << " of " << steps);
     nodes_.clear();
     options_.initial_cluster.clear();
-    net_.answering.clear();
+    net_.responding.clear();
     SetUp();
     StartAllWithPeerCalls();
     const size_t bad = Follower();

@@ -197,7 +197,7 @@ TEST_F(InstallTest, NewMemberGetsASnapshotThatListsIt) {
   ASSERT_EQ(net_.snapshots(), 1);
   const size_t leader = *Leader();
   for (const MemberId voter : At(leader).Members()->Voters()) {
-    net_.answering.insert(voter);  // Adding a member first probes the voters.
+    net_.responding.insert(voter);  // Adding a member first probes the voters.
   }
   MemberChange add;
   add.kind = MemberChange::Kind::kAdd;
@@ -231,7 +231,7 @@ TEST_F(InstallTest, LeaderKeepsTheLogForASlowInstallationForAtMostAnHour) {
   for (const auto& [wait, snapshots] :
        {std::pair(std::chrono::minutes(50), 1), std::pair(std::chrono::minutes(61), 3)}) {
     LeaveBehind(lagging);
-    net_.hold_images = true;
+    net_.pause_snapshots = true;
     net_.Heal();
     Pass(seconds(5));
     for (int i = 0; i < 100; ++i) {
@@ -243,7 +243,7 @@ TEST_F(InstallTest, LeaderKeepsTheLogForASlowInstallationForAtMostAnHour) {
       Put(*Leader(), "latest" + std::to_string(i), "x");
     }
     Pass(seconds(65));
-    net_.hold_images = false;
+    net_.pause_snapshots = false;
     Pass(seconds(40));
     EXPECT_EQ(net_.snapshots(), snapshots) << wait.count() << " minutes";
     ExpectEqual();
@@ -254,7 +254,7 @@ TEST_F(InstallTest, TransferThatMakesProgressSurvivesHoursAndCompactions) {
   StartAll();
   const size_t lagging = Follower();
   LeaveBehind(lagging);
-  net_.on_piece = [&](std::string*) { net_.hold_images = true; };
+  net_.on_chunk = [&](std::string*) { net_.pause_snapshots = true; };
   net_.Heal();
   for (int chunk = 0; chunk < 2; ++chunk) {
     Pass(seconds(2));
@@ -264,12 +264,12 @@ TEST_F(InstallTest, TransferThatMakesProgressSurvivesHoursAndCompactions) {
     const int64_t revision = At(*Leader()).View().revision();
     ASSERT_EQ(Do(*Leader(), RequestKind::kCompaction, CompactBytes(revision)).error, Error::kOk);
     Pass(seconds(65));
-    net_.hold_images = false;
+    net_.pause_snapshots = false;
   }
   EXPECT_EQ(net_.snapshots(), 0);
   EXPECT_EQ(Stores(lagging), 2);
   EXPECT_EQ(Spooled(lagging) + Spooled(*Leader()), 0u);
-  net_.on_piece = nullptr;
+  net_.on_chunk = nullptr;
   Pass(seconds(10));
   EXPECT_EQ(net_.snapshots(), 1);
   ExpectEqual();
@@ -279,7 +279,7 @@ TEST_F(InstallTest, LeaderKeepsTheLogForAFollowerThatCatchesUpSlowly) {
   StartAll();
   const size_t lagging = Follower();
   LeaveBehind(lagging);
-  net_.hold_images = true;
+  net_.pause_snapshots = true;
   net_.Heal();
   Pass(seconds(5));
   for (int i = 0; i < 8; ++i) {
@@ -297,7 +297,7 @@ TEST_F(InstallTest, LeaderKeepsTheLogForAFollowerThatCatchesUpSlowly) {
     next = early ? next : clock_.Now() + seconds(20);
     return early;
   };
-  net_.hold_images = false;
+  net_.pause_snapshots = false;
   Pass(seconds(35));
   WriteSome();
   Pass(seconds(65));
@@ -313,14 +313,14 @@ TEST_F(InstallTest, StalledTransferIsReplacedByTheNewLeadersSnapshot) {
   const size_t lagging = Follower();
   LeaveBehind(lagging);
   const MemberId old = Id(*Leader());
-  net_.on_piece = [&](std::string*) { net_.silent = old; };
+  net_.on_chunk = [&](std::string*) { net_.silent = old; };
   net_.Heal();
   Pass(seconds(2));
   ASSERT_EQ(Stores(lagging), 2);
   net_.Cut(old);
   Pass(seconds(20));
   EXPECT_TRUE(Installed(lagging));
-  net_.on_piece = nullptr;
+  net_.on_chunk = nullptr;
   net_.silent = {};
   net_.Heal();
   Pass(seconds(5));
@@ -353,15 +353,15 @@ TEST_F(InstallTest, InterruptedTransferLeavesNoFiles) {
   StartAll();
   const size_t lagging = Follower();
   LeaveBehind(lagging);
-  net_.on_piece = [&](std::string*) { net_.hold_images = true; };
-  for (const auto form : {transport::SnapshotFormat::kEntryStream, transport::SnapshotFormat::kDatabase}) {
-    net_.form = form;
+  net_.on_chunk = [&](std::string*) { net_.pause_snapshots = true; };
+  for (const auto snapshot_format : {transport::SnapshotFormat::kEntryStream, transport::SnapshotFormat::kDatabase}) {
+    net_.snapshot_format = snapshot_format;
     net_.Heal();
     Pass(seconds(5));
     EXPECT_EQ(Stores(lagging), 2);
-    EXPECT_EQ(Spooled(lagging), form == transport::SnapshotFormat::kEntryStream ? 0u : 1u);
+    EXPECT_EQ(Spooled(lagging), snapshot_format == transport::SnapshotFormat::kEntryStream ? 0u : 1u);
     net_.Cut(Id(lagging));
-    net_.hold_images = false;
+    net_.pause_snapshots = false;
     Run();
     EXPECT_EQ(Stores(lagging), 1);
     EXPECT_EQ(Spooled(lagging), 0u);
@@ -396,14 +396,14 @@ TEST_F(InstallTest, SnapshotThatWouldFillTheDiskIsRejected) {
 TEST_F(InstallTest, CorruptSnapshotIsRejectedAndTheNextOneInstalled) {
   StartAll();
   const size_t lagging = Follower();
-  for (const auto form : {transport::SnapshotFormat::kEntryStream, transport::SnapshotFormat::kDatabase}) {
+  for (const auto snapshot_format : {transport::SnapshotFormat::kEntryStream, transport::SnapshotFormat::kDatabase}) {
     LeaveBehind(lagging);
     int transfers = 0;
     int chunks = 0;
-    net_.form = form;
+    net_.snapshot_format = snapshot_format;
     net_.on_snapshot = [&](MemberId) { ++transfers; };
-    net_.on_piece = [&](std::string* chunk) {
-      if (++chunks == 1 && form == transport::SnapshotFormat::kEntryStream) {
+    net_.on_chunk = [&](std::string* chunk) {
+      if (++chunks == 1 && snapshot_format == transport::SnapshotFormat::kEntryStream) {
         chunk->at(chunk->find("aaaa")) = 'b';  // Only the checksum can detect this change.
       } else if (chunks == 1) {
         chunk->at(16 + 16) ^= 8;  // Corrupt the root page number in both bbolt meta pages.

@@ -124,7 +124,7 @@ TEST_F(ClusterLeasesTest, RenewalsByADeposedLeaderAreHonored) {
     bool leads = true;
     while (leads) {
       const uint64_t renewal = StartRenew(old, id);
-      leads = Answered(renewal) && At(old).GetHealth().is_leader;
+      leads = HasReply(renewal) && At(old).GetHealth().is_leader;
       if (leads) {
         ASSERT_EQ(std::get<LeaseRenewResult>(Await(renewal).body).ttl_s, 2);
         renewed = clock_.Now();
@@ -154,8 +154,8 @@ TEST_F(ClusterLeasesTest, LeaderWithASlowDiskDoesNotDenyANewLease) {
   const uint64_t renewal = StartRenew(through, 7);
   const uint64_t own = StartRenew(leader, 7);
   Pass(milliseconds(300));
-  EXPECT_FALSE(Answered(renewal));
-  EXPECT_FALSE(Answered(own));
+  EXPECT_FALSE(HasReply(renewal));
+  EXPECT_FALSE(HasReply(own));
   nodes_.at(leader)->executor.Hang("");
   EXPECT_EQ(std::get<LeaseRenewResult>(Await(renewal, seconds(1)).body).ttl_s, 60);
   EXPECT_EQ(std::get<LeaseRenewResult>(Await(own, seconds(1)).body).ttl_s, 60);
@@ -167,7 +167,7 @@ TEST_F(ClusterLeasesTest, RenewalWithoutALeaderFailsWithNoLeader) {
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return !At(1).has_leader(); }));
   const uint64_t renewal = StartRenew(1, 7);
   Pass(seconds(6));
-  EXPECT_FALSE(Answered(renewal));
+  EXPECT_FALSE(HasReply(renewal));
   EXPECT_EQ(Await(renewal, seconds(2)).error, Error::kNoLeader);
 }
 

@@ -50,12 +50,12 @@ TEST_F(ClusterTest, IsolatedMemberDrainsItsClientsOncePerOutage) {
   for (int times = 1; times <= 2; ++times) {
     network_.Isolate(IdOf(1));
     Pass(seconds(10));
-    EXPECT_EQ(nodes_.at(1)->sent_away, times);
+    EXPECT_EQ(nodes_.at(1)->drain_count, times);
     network_.Heal();
     Pass(seconds(10));
     EXPECT_TRUE(At(1).GetHealth().serving);
   }
-  EXPECT_EQ(nodes_.at(2)->sent_away, 0);
+  EXPECT_EQ(nodes_.at(2)->drain_count, 0);
 }
 
 // A follower forwards writes to the leader. If the leader fails, the forwarded writes time out soon
@@ -72,7 +72,7 @@ TEST_F(ClusterTest, WritesThatWereLostWithALeaderTimeOutSoon) {
     return At(follower).has_leader() && At(follower).GetStatus().leader != IdOf(old);
   }));
   EXPECT_EQ(Put(follower, "other", "v").error, Error::kOk);
-  EXPECT_FALSE(Answered(lost));
+  EXPECT_FALSE(HasReply(lost));
   Pass(seconds(1) + std::chrono::milliseconds(200));
   EXPECT_EQ(Await(lost, seconds(0)).error, Error::kTimeoutDueToLeaderFail);
   EXPECT_EQ(Get(follower, "k"), "v");
@@ -106,7 +106,7 @@ TEST_F(ClusterTest, FailedTransferTimesOutAndTheLeaderKeepsServing) {
   Run();
   const uint64_t write = StartPut(leader, "k", "v");
   Run();
-  EXPECT_FALSE(Answered(write));
+  EXPECT_FALSE(HasReply(write));
   EXPECT_EQ(Await(move, seconds(2)).error, Error::kLeaderTransferTimeout);
   // The write that arrived during the failed transfer was held back and now succeeds.
   EXPECT_EQ(Await(write, seconds(1)).error, Error::kOk);

@@ -324,7 +324,7 @@ TEST(NetworkTest, ASnapshotOf50MegabytesTakesLittleMemory) {
                                     .data = Buffer::Copy("members")};
   rusage before{};
   ::getrusage(RUSAGE_SELF, &before);
-  a.network->SendSnapshot(message, ImageOf(*spooled));
+  a.network->SendSnapshot(message, SnapshotSourceOf(*spooled));
   ASSERT_TRUE(a.host->WaitForEvent(b.id, "sent"));
   rusage after{};
   ::getrusage(RUSAGE_SELF, &after);
@@ -340,16 +340,16 @@ TEST(NetworkTest, ASnapshotOf50MegabytesTakesLittleMemory) {
 
   // The sender is told of three kinds of failure: the receiver rejects the snapshot, the snapshot
   // is shorter than announced, or the recipient is not a member.
-  b.host->snapshot_answer = Internal("no");
-  a.network->SendSnapshot(message, ImageOf(*spooled));
+  b.host->snapshot_status = Internal("no");
+  a.network->SendSnapshot(message, SnapshotSourceOf(*spooled));
   ASSERT_TRUE(a.host->WaitForEvent(b.id, "not sent"));
-  a.network->SendSnapshot(message, ImageOf(*spooled, 1));
+  a.network->SendSnapshot(message, SnapshotSourceOf(*spooled, 1));
   ASSERT_TRUE(a.host->WaitForEvent(b.id, "not sent", 2));
   ASSERT_TRUE(b.host->WaitForEvent(a.id, "sink closed", 3));
   EXPECT_EQ(b.host->CountOf(a.id, "rows"), 3u);
   EXPECT_EQ(b.host->TakeSnapshots().size(), 1u);
   message.to = MemberId(9);
-  a.network->SendSnapshot(message, ImageOf(*spooled));
+  a.network->SendSnapshot(message, SnapshotSourceOf(*spooled));
   ASSERT_TRUE(a.host->WaitForEvent(MemberId(9), "not sent"));
   EXPECT_EQ(a.host->CountOf(b.id, "sent"), 1u);
 }

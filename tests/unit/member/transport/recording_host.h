@@ -19,7 +19,7 @@ namespace mainstay::transport {
 
 // Returns a snapshot source that yields the bytes of `file` in either snapshot format. The source
 // announces `missing` more bytes than the file has.
-inline SnapshotSource ImageOf(const SpooledFile& file, uint64_t missing = 0) {
+inline SnapshotSource SnapshotSourceOf(const SpooledFile& file, uint64_t missing = 0) {
   struct FileBytes : ByteStream {
     FileBytes(const SpooledFile& of, uint64_t more)
         : from(of.files().Open(of.path(), OpenMode::kRead).value()),
@@ -110,7 +110,7 @@ class RecordingHost : public Host {
 
   // Set the following fields before the transport starts. The first is the status with which every
   // received snapshot finishes.
-  Status snapshot_answer;
+  Status snapshot_status;
   // Computes the response to a peer call. If it is empty, calls never get a response.
   std::function<CallResponse(const Call&)> response;
 
@@ -133,7 +133,7 @@ class RecordingHost : public Host {
     }
     void Finish(Done done) override {
       host_.OnWholeSnapshot(message_, spooled_);
-      done(host_.snapshot_answer);
+      done(host_.snapshot_status);
     }
 
    private:

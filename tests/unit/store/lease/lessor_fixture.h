@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "store/lease/lessor.h"
-#include "tests/support/backend_rows.h"
+#include "tests/support/test_backend.h"
 
 namespace mainstay::lease {
 
@@ -56,7 +56,7 @@ class LessorFixture : public testing::Test {
   }
 
   Time now_ = seconds(1000);
-  test::Rows rows_;
+  test::TestBackend rows_;
   std::unique_ptr<MetricRegistry> registry_ = std::make_unique<MetricRegistry>();
   std::unique_ptr<Lessor> lessor_ = std::make_unique<Lessor>(LessorOptions{}, *registry_);
 };

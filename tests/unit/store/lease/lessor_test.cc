@@ -144,7 +144,7 @@ TEST_F(LessorTest, RowsDoNotDependOnTheClock) {
   SCOPED_TRACE(testing::Message() << "seed " << seed);
   MetricRegistry registry;
   Lessor other({}, registry);
-  test::Rows other_rows;
+  test::TestBackend other_rows;
   other.Promote(Term(3), seconds(1), now_);
   SeededRandom random(seed);
   for (int i = 0; i < 3000; ++i) {

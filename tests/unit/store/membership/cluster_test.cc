@@ -9,7 +9,7 @@
 #include <algorithm>
 
 #include "base/env/random.h"
-#include "tests/support/backend_rows.h"
+#include "tests/support/test_backend.h"
 
 namespace mainstay::membership {
 namespace {
@@ -63,7 +63,7 @@ class ClusterTest : public testing::Test {
   const Member& Get(MemberId id) { return *cluster_.view()->Find(id); }
 
   Cluster cluster_{{.learners_max = 1}};
-  test::Rows rows_;
+  test::TestBackend rows_;
 };
 
 TEST_F(ClusterTest, AdoptTakesAllButTheClusterId) {

@@ -12,7 +12,7 @@
 
 namespace mainstay::test {
 
-class Rows {
+class TestBackend {
  public:
   // Calls `fill` with an empty batch, and writes that batch at the next Raft index.
   void Write(const std::function<void(backend::WriteBatch&)>& fill) {
