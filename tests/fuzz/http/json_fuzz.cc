@@ -41,7 +41,7 @@ constexpr size_t kDocumentMax = 256;
 
 // JSON as a fuzzer would need hours to find it: low bytes stand for pieces of it.
 std::string Compose(std::string_view program) {
-  static constexpr std::string_view kPieces[] = {
+  static constexpr std::string_view kTokens[] = {
       "{",
       "}",
       "[",
@@ -114,10 +114,10 @@ std::string Compose(std::string_view program) {
   std::string out;
   for (const char c : program) {
     const auto byte = static_cast<unsigned char>(c);
-    if (byte < std::size(kPieces)) {
-      out += kPieces[byte];
+    if (byte < std::size(kTokens)) {
+      out += kTokens[byte];
     } else {
-      out += static_cast<char>(byte - std::size(kPieces));
+      out += static_cast<char>(byte - std::size(kTokens));
     }
   }
   return out;
@@ -138,12 +138,12 @@ void Transcode(std::string_view type, std::string_view json) {
   }
 }
 
-std::vector<std::string> Split(std::string_view body, size_t piece) {
+std::vector<std::string> Split(std::string_view body, size_t chunk) {
   DocumentSplitter splitter(kDocumentMax);
   std::vector<std::string> out;
   while (!body.empty() && !splitter.too_long()) {
-    splitter.Add(body.substr(0, piece));
-    body.remove_prefix(std::min(piece, body.size()));
+    splitter.Add(body.substr(0, chunk));
+    body.remove_prefix(std::min(chunk, body.size()));
     while (auto document = splitter.Next()) {
       out.push_back(*std::move(document));
     }

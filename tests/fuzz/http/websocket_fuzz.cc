@@ -11,8 +11,8 @@ namespace {
 
 constexpr size_t kMessageMax = 300;
 
-std::string Read(std::string_view bytes, size_t piece) {
-  std::string said;
+std::string Read(std::string_view bytes, size_t chunk) {
+  std::string transcript;
   FrameReader reader(
       kMessageMax,
       {.on_message =
@@ -20,19 +20,19 @@ std::string Read(std::string_view bytes, size_t piece) {
              if (m.size() > kMessageMax) {
                std::abort();
              }
-             said += "m" + std::to_string(m.size()) + std::string(m);
+             transcript += "m" + std::to_string(m.size()) + std::string(m);
            },
-       .on_ping = [&](std::string_view p) { said += "p" + std::string(p); },
-       .on_close = [&](std::string_view c) { said += "c" + std::string(c); },
-       .on_error = [&](CloseCode why) { said += "e" + std::to_string(static_cast<int>(why)); }});
+       .on_ping = [&](std::string_view p) { transcript += "p" + std::string(p); },
+       .on_close = [&](std::string_view c) { transcript += "c" + std::string(c); },
+       .on_error = [&](CloseCode why) { transcript += "e" + std::to_string(static_cast<int>(why)); }});
   while (!bytes.empty()) {
-    reader.Add(bytes.substr(0, piece));
-    bytes.remove_prefix(std::min(piece, bytes.size()));
+    reader.Add(bytes.substr(0, chunk));
+    bytes.remove_prefix(std::min(chunk, bytes.size()));
   }
   if (reader.held_bytes() > kMessageMax + 125 + 14) {
     std::abort();
   }
-  return said;
+  return transcript;
 }
 
 }  // namespace

@@ -164,7 +164,7 @@ inline void DriveHttp1(std::string_view bytes) {
   if (bytes.empty()) {
     return;
   }
-  const size_t piece = static_cast<unsigned char>(bytes[0]) + size_t{1};
+  const size_t chunk = static_cast<unsigned char>(bytes[0]) + size_t{1};
   bytes.remove_prefix(1);
   Host host;
   EchoHandler http;
@@ -174,8 +174,8 @@ inline void DriveHttp1(std::string_view bytes) {
   listener.http = &http;
   const auto session = NewHttp1Session(host, {&options, &listener});
   for (bool open = true; open && !bytes.empty();) {
-    open = session->OnBytes(bytes.substr(0, piece));
-    bytes.remove_prefix(std::min(piece, bytes.size()));
+    open = session->OnBytes(bytes.substr(0, chunk));
+    bytes.remove_prefix(std::min(chunk, bytes.size()));
     open = DropOutput(*session) && open;
   }
   session->OnTick(std::chrono::hours(1));

@@ -8,5 +8,5 @@ mainstay_fuzzer(bolt_fuzz
   LIBS OpenSSL::Crypto)
 
 mainstay_fuzzer(rows_fuzz
-  SRCS rows_fuzz.cc ${CMAKE_SOURCE_DIR}/src/store/snapshot/entry_stream.cc
+  SRCS entry_stream_fuzz.cc ${CMAKE_SOURCE_DIR}/src/store/snapshot/entry_stream.cc
   DEPS common)

@@ -154,16 +154,16 @@ Command ParseCommand(const std::string& line) {
   return command;
 }
 
-void Scenario::Say(const std::string& text) {
+void Scenario::Print(const std::string& text) {
   if (loud_) {
     out_ += text + "\n";
   }
 }
 
-Scenario::Seat& Scenario::At(const Command& command) {
+Scenario::Node& Scenario::At(const Command& command) {
   MS_CHECK_MSG(!command.words.empty(), command.name + " needs a member");
-  const auto at = seats_.find(std::stoull(command.words[0]));
-  MS_CHECK_MSG(at != seats_.end(), "no member " + command.words[0]);
+  const auto at = nodes_.find(std::stoull(command.words[0]));
+  MS_CHECK_MSG(at != nodes_.end(), "no member " + command.words[0]);
   return at->second;
 }
 
@@ -184,7 +184,7 @@ std::string Scenario::Run(const std::string& line) {
 }
 
 void Scenario::MakeCluster(const Command& command) {
-  seats_.clear();
+  nodes_.clear();
   queue_.clear();
   cut_.clear();
   seed_ = command.Number("seed", 1);
@@ -209,7 +209,7 @@ void Scenario::MakeCluster(const Command& command) {
   }
   for (MemberId id : all) {
     options.id = id;
-    seats_[id.value()].member = std::make_unique<TestMember>(options, conf);
+    nodes_[id.value()].member = std::make_unique<TestMember>(options, conf);
   }
 }
 
@@ -230,10 +230,10 @@ void Scenario::FillDisk(const Command& command) {
 bool Scenario::RunDiskCommand(const Command& command) {
   const std::string& name = command.name;
   if (name == "start") {
-    for (auto& [id, seat] : seats_) {
-      seat.member->Start(seed_ * 1000 + id);
-      seat.told = {
-          .role = Role::kFollower, .leader = kNoMember, .term = seat.member->core().term()};
+    for (auto& [id, node] : nodes_) {
+      node.member->Start(seed_ * 1000 + id);
+      node.told = {
+          .role = Role::kFollower, .leader = kNoMember, .term = node.member->core().term()};
     }
     return true;
   }
@@ -276,7 +276,7 @@ bool Scenario::RunNetworkCommand(const Command& command) {
   } else if (name == "queue") {
     Settle();
     for (const Message& message : queue_) {
-      Say("queued " + Describe(message, &rounds_));
+      Print("queued " + Describe(message, &rounds_));
     }
   } else if (name == "cut") {
     cut_.insert(std::stoull(command.words[0]));
@@ -325,7 +325,7 @@ bool Scenario::RunMemberCommand(const Command& command) {
     ShowStatus(&member);
   } else if (name == "log") {
     Settle();
-    Say(fmt::format("{} log: {}", member.id().value(), Describe(member.view())));
+    Print(fmt::format("{} log: {}", member.id().value(), Describe(member.view())));
   } else {
     return false;
   }
@@ -344,7 +344,7 @@ void Scenario::Propose(const Command& command) {
   }
   const ProposeResult result = At(command).member->core().Propose(std::move(proposals));
   if (result.outcome != ProposeOutcome::kAccepted) {
-    Say(fmt::format("{} proposal: {}", command.words[0],
+    Print(fmt::format("{} proposal: {}", command.words[0],
                     kOutcomes[static_cast<size_t>(result.outcome)]));
   }
 }
@@ -391,11 +391,11 @@ void Scenario::Move(const Command& command) {
 }
 
 void Scenario::Deliver(const Message& message, const char* how) {
-  const auto to = seats_.find(message.to.value());
-  const auto from = seats_.find(message.from.value());
+  const auto to = nodes_.find(message.to.value());
+  const auto from = nodes_.find(message.from.value());
   const bool cut = cut_.count(message.to.value()) + cut_.count(message.from.value()) > 0;
-  const bool lost = *how != '\0' || cut || to == seats_.end() || !to->second.member->up();
-  Say(Describe(message, &rounds_) + (lost ? " (lost)" : ""));
+  const bool lost = *how != '\0' || cut || to == nodes_.end() || !to->second.member->up();
+  Print(Describe(message, &rounds_) + (lost ? " (lost)" : ""));
   const bool reports = message.type == MessageType::kSnap && from->second.member->up();
   if (reports) {
     from->second.member->core().ReportSnapshot(message.to, !lost);
@@ -416,75 +416,75 @@ void Scenario::RunToEnd(uint64_t rounds_max) {
 }
 
 void Scenario::Settle() {
-  for (auto& [id, seat] : seats_) {
-    if (seat.member->up()) {
-      Settle(id, &seat);
+  for (auto& [id, node] : nodes_) {
+    if (node.member->up()) {
+      Settle(id, &node);
     }
   }
 }
 
-void Scenario::Settle(uint64_t id, Seat* seat) {
-  TestMember& member = *seat->member;
+void Scenario::Settle(uint64_t id, Node* node) {
+  TestMember& member = *node->member;
   do {
     for (Message& message : member.Pump()) {
       queue_.push_back(std::move(message));
     }
-    Report(id, seat);
-    while (!seat->slow_disk && member.PersistOne()) {
+    Report(id, node);
+    while (!node->slow_disk && member.PersistOne()) {
     }
-    while (!seat->slow_apply && member.applies_pending()) {
+    while (!node->slow_apply && member.applies_pending()) {
       const Index before = member.store().applied.index;
-      ApplyOne(id, seat);
+      ApplyOne(id, node);
       if (member.store().applied.index == before) {
         break;
       }
     }
-    while (member.AnswerLogRequest()) {
-      Say(fmt::format("{} reads its log back from disk", id));
+    while (member.ServeLogRequest()) {
+      Print(fmt::format("{} reads its log back from disk", id));
     }
-    while (member.AnswerSnapshotRequest(true)) {
-      Say(fmt::format("{} makes a snapshot", id));
+    while (member.ServeSnapshotRequest(true)) {
+      Print(fmt::format("{} makes a snapshot", id));
     }
   } while (member.core().HasOutput());
 }
 
-void Scenario::Report(uint64_t id, Seat* seat) {
-  TestMember& member = *seat->member;
+void Scenario::Report(uint64_t id, Node* node) {
+  TestMember& member = *node->member;
   for (const SoftState& soft : std::exchange(member.soft_states, {})) {
     const std::string leader =
         soft.role == Role::kFollower
             ? (soft.leader == kNoMember ? " of nobody" : fmt::format(" of {}", soft.leader.value()))
             : "";
-    Say(fmt::format("{} is {}{}, term {}", id, RoleName(soft.role), leader, soft.term.value()));
+    Print(fmt::format("{} is {}{}, term {}", id, RoleName(soft.role), leader, soft.term.value()));
   }
   for (const ReadResult& read : std::exchange(member.reads, {})) {
     static constexpr std::string_view kOutcomes[] = {"at index", "no leader", "leader changed"};
-    Say(fmt::format(
+    Print(fmt::format(
         "{} read {}: {}{}", id, read.token, kOutcomes[static_cast<size_t>(read.outcome)],
         read.outcome == ReadOutcome::kOk ? fmt::format(" {}", read.index.value()) : ""));
   }
   const std::vector<Entry> written = std::exchange(member.written, {});
-  if (seat->slow_disk && !written.empty()) {
-    Say(fmt::format("{} has to write {}", id, Describe(written)));
+  if (node->slow_disk && !written.empty()) {
+    Print(fmt::format("{} has to write {}", id, Describe(written)));
   }
 }
 
-void Scenario::ApplyOne(uint64_t id, Seat* seat) {
-  seat->member->ApplyOne();
-  for (const Entry& entry : std::exchange(seat->member->applied, {})) {
-    Say(fmt::format("{} applies {}{}", id, Describe(entry),
-                    entry.is_conf_change() ? ": " + Describe(seat->member->store().conf) : ""));
+void Scenario::ApplyOne(uint64_t id, Node* node) {
+  node->member->ApplyOne();
+  for (const Entry& entry : std::exchange(node->member->applied, {})) {
+    Print(fmt::format("{} applies {}{}", id, Describe(entry),
+                    entry.is_conf_change() ? ": " + Describe(node->member->store().conf) : ""));
   }
 }
 
 void Scenario::ShowStatus(TestMember* member) {
   const CoreStatus s = member->core().GetStatus();
-  Say(fmt::format("{} {} term={} leader={} last={} commit={} applied={} persisted={} {}",
+  Print(fmt::format("{} {} term={} leader={} last={} commit={} applied={} persisted={} {}",
                   s.id.value(), RoleName(s.role), s.term.value(), s.leader.value(),
                   Describe(s.last), s.commit.value(), s.applied.value(), s.persisted.value(),
                   Describe(s.conf_state)));
   for (const PeerStatus& peer : s.peers) {
-    Say(fmt::format("  {} {} match={} next={} inflight={}", peer.id.value(), peer.state,
+    Print(fmt::format("  {} {} match={} next={} inflight={}", peer.id.value(), peer.state,
                     peer.match.value(), peer.next.value(), peer.inflight_count));
   }
 }

@@ -58,16 +58,16 @@ class Scenario {
   std::string Run(const std::string& line);
 
  private:
-  struct Seat {
+  struct Node {
     std::unique_ptr<TestMember> member;
     bool slow_disk = false;
     bool slow_apply = false;
     SoftState told;
   };
-  using Seats = std::map<uint64_t, Seat>;
+  using Nodes = std::map<uint64_t, Node>;
 
-  void Say(const std::string& text);
-  Seat& At(const Command& command);
+  void Print(const std::string& text);
+  Node& At(const Command& command);
   void MakeCluster(const Command& command);
   void FillDisk(const Command& command);
   void Change(const Command& command);
@@ -79,12 +79,12 @@ class Scenario {
   void Deliver(const Message& message, const char* how);
   void RunToEnd(uint64_t rounds_max);
   void Settle();
-  void Settle(uint64_t id, Seat* seat);
-  void Report(uint64_t id, Seat* seat);
-  void ApplyOne(uint64_t id, Seat* seat);
+  void Settle(uint64_t id, Node* node);
+  void Report(uint64_t id, Node* node);
+  void ApplyOne(uint64_t id, Node* node);
   void ShowStatus(TestMember* member);
 
-  Seats seats_;
+  Nodes nodes_;
   std::vector<Message> queue_;
   std::set<uint64_t> cut_;
   RoundNames rounds_;

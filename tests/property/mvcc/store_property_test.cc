@@ -14,7 +14,7 @@
 #include "base/common/crc32c.h"
 #include "base/env/random.h"
 #include "store/mvcc/store.h"
-#include "tests/property/mvcc/twin.h"
+#include "tests/property/mvcc/model.h"
 
 namespace mainstay::mvcc {
 namespace {
@@ -22,7 +22,7 @@ namespace {
 std::string DescribeBuffer(const Buffer& kv) {
   Record r;
   EXPECT_TRUE(DecodeRecord(kv.view(), &r));
-  return Describe(TwinKv{std::string(r.key), std::string(r.value), r.create_revision,
+  return Describe(ModelKv{std::string(r.key), std::string(r.value), r.create_revision,
                          r.mod_revision, r.version, r.lease.value()});
 }
 
@@ -224,9 +224,9 @@ class Generator {
   std::vector<std::string> values_;
 };
 
-class TwinLeases : public LeaseLookup {
+class ModelLeases : public LeaseLookup {
  public:
-  bool Exists(LeaseId id) const override { return Twin().LeaseExists(id.value()); }
+  bool Exists(LeaseId id) const override { return Model().LeaseExists(id.value()); }
 };
 
 enum class Engine { kMemory, kRocks };
@@ -238,7 +238,7 @@ class Pair {
     if (engine == Engine::kRocks) {
       std::string name = testing::TempDir() + "mainstay-twin-XXXXXX";
       dir_ = mkdtemp(name.data());
-      saved_index_ = {&PosixFileSystem(), dir_ + "/key-index"};
+      index_checkpoint_ = {&PosixFileSystem(), dir_ + "/key-index"};
     }
     OpenBackend(nullptr);
     OpenStore();
@@ -254,8 +254,8 @@ class Pair {
   void Batch() {
     std::vector<std::pair<TxnResult, std::string>> txns;  // read once the batch is written
     for (uint64_t n = 1 + generator_.Below(4); n > 0; --n) {
-      log_.push_back(generator_.Next(twin_.revision(), twin_.compacted()));
-      const std::string wanted = ApplyToTwin(log_.back());
+      log_.push_back(generator_.Next(model_.revision(), model_.compacted()));
+      const std::string wanted = ApplyToModel(log_.back());
       TxnResult txn;
       const std::string done = Apply(log_.back(), &txn);
       if (done == "txn") {
@@ -263,7 +263,7 @@ class Pair {
       } else {
         ASSERT_EQ(done, wanted);
       }
-      ASSERT_EQ(store_->revision(), twin_.revision());
+      ASSERT_EQ(store_->revision(), model_.revision());
     }
     if (generator_.Below(2) == 0) {
       store_->CompactSome(batch_);
@@ -312,7 +312,7 @@ class Pair {
       }
       Write();
     }
-    ASSERT_EQ(store_->revision(), twin_.revision());
+    ASSERT_EQ(store_->revision(), model_.revision());
     events_.clear();
   }
 
@@ -329,7 +329,7 @@ class Pair {
   void CompareReads(int n) {
     const ReadView view = store_->View();
     for (; n > 0; --n) {
-      const RangeRequest request = generator_.Range(twin_.revision(), twin_.compacted());
+      const RangeRequest request = generator_.Range(model_.revision(), model_.compacted());
       if (CheckRange(request) == Error::kOk) {
         CompareRange(view, request);
       }
@@ -337,7 +337,7 @@ class Pair {
   }
 
   void CompareRange(const ReadView& view, const RangeRequest& request) {
-    const std::optional<TwinRange> wanted = twin_.Range(request);
+    const std::optional<ModelRange> wanted = model_.Range(request);
     const auto found = view.Range(request);
     ASSERT_TRUE(found.ok()) << found.status().ToString();
     ASSERT_EQ(found->ok(), wanted.has_value());
@@ -371,26 +371,26 @@ class Pair {
     FinishCompaction();
     const ReadView view = store_->View();
     const std::string_view zero("\0", 1);
-    const int64_t first = std::max<int64_t>(twin_.compacted(), 1);
-    for (int64_t at = first; at <= twin_.revision(); ++at) {
+    const int64_t first = std::max<int64_t>(model_.compacted(), 1);
+    for (int64_t at = first; at <= model_.revision(); ++at) {
       SCOPED_TRACE(testing::Message() << "revision " << at);
       CompareRange(view, {.key = zero, .range_end = zero, .revision = at});
       const auto hash = view.HashKv(at);
       ASSERT_TRUE(hash.ok() && hash->ok());
-      ASSERT_EQ((*hash)->hash, twin_.Hash(at));
-      ASSERT_EQ((*hash)->compact_revision, twin_.compacted());
+      ASSERT_EQ((*hash)->hash, model_.Hash(at));
+      ASSERT_EQ((*hash)->compact_revision, model_.compacted());
     }
     CompareHistory(view);
-    CompareRows(view);
+    CompareEntries(view);
     store_->CheckInvariants();
-    ASSERT_EQ(store_->logical_bytes(), twin_.LogicalBytes());
-    ASSERT_EQ(store_->published_logical_bytes(), twin_.LogicalBytes());
+    ASSERT_EQ(store_->logical_bytes(), model_.LogicalBytes());
+    ASSERT_EQ(store_->published_logical_bytes(), model_.LogicalBytes());
     std::vector<std::pair<std::string, int64_t>> leased;
     store_->ForEachLeasedKey([&](std::string_view key, LeaseId lease) {
       leased.emplace_back(std::string(key), lease.value());
     });
     std::sort(leased.begin(), leased.end());
-    ASSERT_EQ(leased, twin_.LeasedKeys());
+    ASSERT_EQ(leased, model_.LeasedKeys());
   }
 
  private:
@@ -411,40 +411,40 @@ class Pair {
     backend_ = *std::move(opened);
   }
   void OpenStore() {
-    const bool had_index = std::filesystem::exists(saved_index_.path);
+    const bool had_index = std::filesystem::exists(index_checkpoint_.path);
     auto opened = Store::Open(*backend_, {.record_cache_bytes = 512,
                                           .compaction_batch = 3,
                                           .txn_read_keys_max = 2,
                                           .txn_read_bytes_max = 100,
                                           // Some deferred ranges are read on a newer index.
                                           .held_view_bytes_max = 1000,
-                                          .index_checkpoint = saved_index_});
+                                          .index_checkpoint = index_checkpoint_});
     ASSERT_TRUE(opened.ok()) << opened.status().ToString();
     store_ = *std::move(opened);
-    ASSERT_EQ(std::filesystem::exists(saved_index_.path), had_index) << "it was of no use";
+    ASSERT_EQ(std::filesystem::exists(index_checkpoint_.path), had_index) << "it was of no use";
     store_->CheckInvariants();
   }
 
-  std::string ApplyToTwin(const Change& change) {
+  std::string ApplyToModel(const Change& change) {
     if (const auto* put = std::get_if<PutRequest>(&change)) {
-      return twin_.Put(*put).value_or("error");
+      return model_.Put(*put).value_or("error");
     }
     if (const auto* remove = std::get_if<DeleteRangeRequest>(&change)) {
-      return twin_.DeleteRange(*remove);
+      return model_.DeleteRange(*remove);
     }
     if (const auto* txn = std::get_if<TxnRequest>(&change)) {
-      const auto out = twin_.Txn(*txn);
+      const auto out = model_.Txn(*txn);
       return out ? out->text : "error";
     }
     if (const auto* revoke = std::get_if<Revoke>(&change)) {
-      twin_.DeleteKeys(revoke->keys);
+      model_.DeleteKeys(revoke->keys);
       return "revoke";
     }
-    return twin_.Compact(std::get<CompactOp>(change).revision) ? "compact" : "error";
+    return model_.Compact(std::get<CompactOp>(change).revision) ? "compact" : "error";
   }
 
   // "txn": see `answer`.
-  std::string Apply(const Change& change, TxnResult* answer) {
+  std::string Apply(const Change& change, TxnResult* txn_result) {
     WriteContext context{batch_, leases_, lease_changes_};
     if (const auto* put = std::get_if<PutRequest>(&change)) {
       const auto out = store_->Put(*put, context);
@@ -458,7 +458,7 @@ class Pair {
       if (!out.ok()) {
         return "error";
       }
-      *answer = *std::move(out);
+      *txn_result = *std::move(out);
       return "txn";
     }
     if (const auto* revoke = std::get_if<Revoke>(&change)) {
@@ -492,21 +492,21 @@ class Pair {
     events_.clear();
   }
   void CompareBatch(const EventBatch& batch, bool prev_kv) {
-    if (batch.revision <= twin_.compacted()) {
+    if (batch.revision <= model_.compacted()) {
       return;  // the twin may have forgotten it already
     }
-    const std::vector<TwinRow> rows = twin_.RowsAt(batch.revision);
-    ASSERT_EQ(batch.events.size(), rows.size()) << "revision " << batch.revision;
-    for (size_t i = 0; i < rows.size(); ++i) {
+    const std::vector<ModelEntry> entries = model_.EntriesAt(batch.revision);
+    ASSERT_EQ(batch.events.size(), entries.size()) << "revision " << batch.revision;
+    for (size_t i = 0; i < entries.size(); ++i) {
       const Event& event = batch.events[i];
-      ASSERT_EQ(event.type == Event::Type::kDelete, rows[i].tombstone);
-      ASSERT_EQ(event.key, rows[i].kv.key);
-      if (!rows[i].tombstone) {
-        ASSERT_EQ(DescribeBuffer(event.kv), Describe(rows[i].kv));
-        ASSERT_EQ(event.is_create, rows[i].kv.version == 1);
+      ASSERT_EQ(event.type == Event::Type::kDelete, entries[i].tombstone);
+      ASSERT_EQ(event.key, entries[i].kv.key);
+      if (!entries[i].tombstone) {
+        ASSERT_EQ(DescribeBuffer(event.kv), Describe(entries[i].kv));
+        ASSERT_EQ(event.is_create, entries[i].kv.version == 1);
       }
       if (prev_kv && !event.is_create) {
-        const auto previous = twin_.Before(rows[i]);
+        const auto previous = model_.Before(entries[i]);
         ASSERT_EQ(event.prev_kv.empty(), !previous.has_value());
         if (previous) {
           ASSERT_EQ(DescribeBuffer(event.prev_kv), Describe(*previous));
@@ -518,9 +518,9 @@ class Pair {
   void CompareHistory(const ReadView& view) {
     // With predecessors only what is above the watermark has them all.
     for (const bool prev_kv : {false, true}) {
-      int64_t at = std::max<int64_t>(twin_.compacted() + 1, 2);
-      while (at <= twin_.revision()) {
-        const auto history = view.ReadHistory(at, twin_.revision(), 1 + generator_.Below(300),
+      int64_t at = std::max<int64_t>(model_.compacted() + 1, 2);
+      while (at <= model_.revision()) {
+        const auto history = view.ReadHistory(at, model_.revision(), 1 + generator_.Below(300),
                                               1 + generator_.Below(4), prev_kv);
         ASSERT_TRUE(history.ok()) << history.status().ToString();
         ASSERT_TRUE(history->ok());
@@ -534,39 +534,39 @@ class Pair {
         at = next;
       }
     }
-    if (twin_.compacted() > 1) {
+    if (model_.compacted() > 1) {
       const auto history =
-          view.ReadHistory(twin_.compacted() - 1, twin_.revision(), 1000, 100, false);
+          view.ReadHistory(model_.compacted() - 1, model_.revision(), 1000, 100, false);
       ASSERT_TRUE(history.ok() && !history->ok());
       ASSERT_EQ(history->error(), Error::kCompacted);
     }
   }
 
-  void CompareRows(const ReadView& view) {
-    const std::vector<TwinRow> rows = twin_.Rows();
+  void CompareEntries(const ReadView& view) {
+    const std::vector<ModelEntry> entries = model_.Entries();
     size_t at = 0;
     const Status status =
         view.ForEachRevision([&](std::string_view key, std::string_view record) -> Status {
-          EXPECT_LT(at, rows.size());
-          if (at < rows.size()) {
-            const TwinRow& row = rows[at++];
-            EXPECT_EQ(key, RevisionBytes(row.main, row.sub, row.tombstone));
-            EXPECT_EQ(record, EncodeTwin(row.kv, row.tombstone));
+          EXPECT_LT(at, entries.size());
+          if (at < entries.size()) {
+            const ModelEntry& entry = entries[at++];
+            EXPECT_EQ(key, RevisionBytes(entry.main, entry.sub, entry.tombstone));
+            EXPECT_EQ(record, EncodeModelKv(entry.kv, entry.tombstone));
           }
           return absl::OkStatus();
         });
     ASSERT_TRUE(status.ok()) << status.ToString();
-    ASSERT_EQ(at, rows.size());
+    ASSERT_EQ(at, entries.size());
     // Nothing else is left in the engine.
-    size_t revision_rows = 0;
+    size_t revision_entries = 0;
     for (auto scan = backend_->NewIterator(nullptr, "r", "s"); scan->Valid(); scan->Next()) {
-      ++revision_rows;
+      ++revision_entries;
     }
-    ASSERT_EQ(revision_rows, rows.size());
+    ASSERT_EQ(revision_entries, entries.size());
     ASSERT_EQ(CollectGarbage(*backend_, true), absl::OkStatus());
     uint64_t bytes = 0;
-    for (const TwinRow& row : rows) {
-      bytes += backend::kRecordHeaderBytes + EncodeTwin(row.kv, row.tombstone).size();
+    for (const ModelEntry& entry : entries) {
+      bytes += backend::kRecordHeaderBytes + EncodeModelKv(entry.kv, entry.tombstone).size();
     }
     ASSERT_EQ(backend_->ValueLogBytes(), engine_ == Engine::kRocks ? bytes : 0);
   }
@@ -582,14 +582,14 @@ class Pair {
   const Engine engine_;
   Generator generator_;
   std::string dir_;
-  IndexFile saved_index_;
+  IndexFile index_checkpoint_;
   std::unique_ptr<backend::Backend> backend_;
   std::unique_ptr<Store> store_;
-  Twin twin_;
+  Model model_;
   std::deque<Change> log_;
   uint64_t applied_ = 0;
   backend::WriteBatch batch_;
-  TwinLeases leases_;
+  ModelLeases leases_;
   std::vector<LeaseChange> lease_changes_;
   std::vector<EventBatch> events_;
 };

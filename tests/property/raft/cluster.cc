@@ -64,9 +64,9 @@ void RandomCluster::Step() {
   } else if (dice < 850) {
     member.ApplyOne();
   } else if (dice < 880) {
-    member.AnswerLogRequest();
+    member.ServeLogRequest();
   } else if (dice < 890) {
-    member.AnswerSnapshotRequest(Chance(80));
+    member.ServeSnapshotRequest(Chance(80));
   } else if (dice < 975) {
     StepClient(member);
   } else {
@@ -163,7 +163,7 @@ void RandomCluster::Crash(TestMember& member) {
 
 void RandomCluster::Pump(TestMember& member) {
   for (Message& message : member.Pump()) {
-    CheckPromise(member, message);
+    CheckDurableBeforeSend(member, message);
     network_.push_back(std::move(message));
   }
   while (network_.size() > 400) {
@@ -177,10 +177,10 @@ void RandomCluster::Deliver() {
     return;
   }
   // Mostly in order, so that something gets done.
-  const size_t place = Chance(70) ? 0 : random_.Below(network_.size());
-  const Message message = network_[place];
+  const size_t position = Chance(70) ? 0 : random_.Below(network_.size());
+  const Message message = network_[position];
   if (!Chance(5)) {
-    network_.erase(network_.begin() + static_cast<ptrdiff_t>(place));
+    network_.erase(network_.begin() + static_cast<ptrdiff_t>(position));
   }
   const auto side = [this](MemberId id) { return cut_[id.value() - 1]; };
   if (Chance(7) || !At(message.to).up() || side(message.from) != side(message.to)) {
@@ -240,8 +240,8 @@ void RandomCluster::Heal() {
     for (int i = 0; i < 6; ++i) {
       for (auto& member : members_) {
         Pump(*member);
-        while (member->PersistOne() || member->AnswerLogRequest() ||
-               member->AnswerSnapshotRequest(true) || member->ApplyOne()) {
+        while (member->PersistOne() || member->ServeLogRequest() ||
+               member->ServeSnapshotRequest(true) || member->ApplyOne()) {
           Check(*member);
         }
         Check(*member);
@@ -336,7 +336,7 @@ void RandomCluster::CheckDurable(EntryId id) {
   }
 }
 
-void RandomCluster::CheckPromise(const TestMember& member, const Message& message) {
+void RandomCluster::CheckDurableBeforeSend(const TestMember& member, const Message& message) {
   const HardState& disk = member.disk_hard_state();
   const bool term_is_old = disk.term > message.term;
   const auto voted_for = [&](MemberId id) { return disk.term == message.term && disk.vote == id; };
@@ -379,18 +379,18 @@ void RandomCluster::CheckLeaders(TestMember& member) {
 
 void RandomCluster::CheckReads(TestMember& member) {
   for (const ReadResult& read : std::exchange(member.reads, {})) {
-    const auto asked = reads_.find(read.token);
-    if (asked == reads_.end()) {
+    const auto pending = reads_.find(read.token);
+    if (pending == reads_.end()) {
       Fail("a read answered twice");
       continue;
     }
     if (read.outcome == ReadOutcome::kOk) {
       ++reads_done_;
-      if (read.index < asked->second) {
+      if (read.index < pending->second) {
         Fail("a stale read index (linearizability)");
       }
     }
-    reads_.erase(asked);
+    reads_.erase(pending);
   }
 }
 

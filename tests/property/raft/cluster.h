@@ -69,7 +69,7 @@ class RandomCluster {
   void CheckLeaders(TestMember& member);
   void CheckReads(TestMember& member);
   void CheckDurable(EntryId id);
-  void CheckPromise(const TestMember& member, const Message& message);
+  void CheckDurableBeforeSend(const TestMember& member, const Message& message);
 
   const uint64_t seed_;
   const ClusterPlan plan_;

@@ -25,9 +25,9 @@ void Overwrite(const EntryId& compacted,
                std::vector<Entry>* log) {
   for (const Entry& entry : entries) {
     MS_CHECK_GT(entry.index, compacted.index);
-    const uint64_t place = entry.index - compacted.index.Next();
-    MS_CHECK(place <= log->size());
-    log->resize(place);
+    const uint64_t position = entry.index - compacted.index.Next();
+    MS_CHECK(position <= log->size());
+    log->resize(position);
     log->push_back(entry);
   }
 }
@@ -214,7 +214,7 @@ bool TestMember::ApplyOne() {
   return true;
 }
 
-bool TestMember::AnswerLogRequest() {
+bool TestMember::ServeLogRequest() {
   if (log_requests_.empty()) {
     return false;
   }
@@ -241,7 +241,7 @@ bool TestMember::AnswerLogRequest() {
   return true;
 }
 
-bool TestMember::AnswerSnapshotRequest(bool ok) {
+bool TestMember::ServeSnapshotRequest(bool ok) {
   if (snapshot_requests_.empty()) {
     return false;
   }
@@ -278,8 +278,8 @@ bool TestMember::HasDurably(EntryId id) const {
   if (id.index <= disk_compacted_.index) {
     return id.index < disk_compacted_.index || id == disk_compacted_;
   }
-  const uint64_t place = id.index - disk_compacted_.index.Next();
-  return place < disk_log_.size() && disk_log_[place].id() == id;
+  const uint64_t position = id.index - disk_compacted_.index.Next();
+  return position < disk_log_.size() && disk_log_[position].id() == id;
 }
 
 std::optional<Term> TestMember::ViewTermAt(Index index) const {

@@ -50,8 +50,8 @@ class TestMember {
   // Each does the oldest queued thing of its kind; false if there is none.
   bool PersistOne();
   bool ApplyOne();
-  bool AnswerLogRequest();
-  bool AnswerSnapshotRequest(bool ok);
+  bool ServeLogRequest();
+  bool ServeSnapshotRequest(bool ok);
 
   // The store's state survives a crash from here on.
   void FlushStore() { flushed_ = store_; }

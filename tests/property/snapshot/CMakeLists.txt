@@ -1,4 +1,4 @@
 mainstay_test(snapshot_property_test
-  SRCS round_trip_test.cc ../mvcc/twin.cc
+  SRCS round_trip_test.cc ../mvcc/model.cc
   DEPS mvcc snapshot lease membership sim_disk
   TIMEOUT 300)

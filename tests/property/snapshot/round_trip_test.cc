@@ -17,26 +17,26 @@
 #include "store/snapshot/export.h"
 #include "store/snapshot/import.h"
 #include "store/snapshot/snapshot_status.h"
-#include "tests/property/mvcc/twin.h"
+#include "tests/property/mvcc/model.h"
 #include "tests/sim/disk.h"
 
 namespace mainstay::snapshot {
 namespace {
 
 using mvcc::Describe;
-using mvcc::Twin;
-using mvcc::TwinRow;
+using mvcc::Model;
+using mvcc::ModelEntry;
 
 constexpr char kPath[] = "/image";
 constexpr std::string_view kAll("\0", 1);
 
 class AnyLease : public mvcc::LeaseLookup {
  public:
-  bool Exists(LeaseId id) const override { return Twin().LeaseExists(id.value()); }
+  bool Exists(LeaseId id) const override { return Model().LeaseExists(id.value()); }
 };
 
 // The rows beside the history, as a member keeps them.
-BucketEntries SideRows() {
+BucketEntries NonKeyBuckets() {
   BucketEntries out;
   out["lease"][std::string("\0\0\0\0\0\0\0\7", 8)] = "\x08\x07\x10\x3c";
   out["lease"][std::string("\0\0\0\0\0\0\0\x08", 8)] = "\x08\x08\x10\x3c\x18\x05";
@@ -54,8 +54,8 @@ BucketEntries SideRows() {
 class RoundTrip {
  public:
   explicit RoundTrip(uint64_t seed) : random_(seed) {
-    for (const auto& [bucket, rows] : SideRows()) {
-      for (const auto& [key, value] : rows) {
+    for (const auto& [bucket, entries] : NonKeyBuckets()) {
+      for (const auto& [key, value] : entries) {
         backend::PutBucketEntry(batch_, bucket, key, value);
       }
     }
@@ -63,7 +63,7 @@ class RoundTrip {
     Write();
   }
 
-  void Live(int changes) {
+  void ApplyRandomChanges(int changes) {
     for (int i = 0; i < changes; ++i) {
       Change();
       if (random_.Below(3) == 0) {
@@ -74,17 +74,17 @@ class RoundTrip {
   }
 
   // Out into an image, and into a new store that takes the old one's place.
-  void ThroughImage() {
+  void ExportAndImport() {
     disk_ = std::make_unique<sim::Disk>();
-    BucketEntries rows = SideRows();
-    rows["meta"]["consistent_index"] = std::string("\0\0\0\0\0\0\1\0", 8);
-    rows["meta"]["term"] = std::string("\0\0\0\0\0\0\0\5", 8);
-    ASSERT_TRUE(ExportSnapshotFile(store_->View(), rows, *disk_, kPath).ok());
+    BucketEntries entries = NonKeyBuckets();
+    entries["meta"]["consistent_index"] = std::string("\0\0\0\0\0\0\1\0", 8);
+    entries["meta"]["term"] = std::string("\0\0\0\0\0\0\0\5", 8);
+    ASSERT_TRUE(ExportSnapshotFile(store_->View(), entries, *disk_, kPath).ok());
     const int64_t revision = store_->revision();
     Import();
     EXPECT_EQ(imported_.position, (backend::AppliedPosition{Index(256), Term(5)}));
     EXPECT_EQ(imported_.revision, std::max(revision, int64_t{1}));
-    EXPECT_EQ(imported_.compact_revision, twin_.compacted());
+    EXPECT_EQ(imported_.compact_revision, model_.compacted());
     EXPECT_EQ(imported_.storage_version, "3.7.0");
     applied_ = 256;
   }
@@ -92,16 +92,16 @@ class RoundTrip {
   // An image that is read while the store lives on is that of the moment when it was opened.
   void ReadSlowly() {
     disk_ = std::make_unique<sim::Disk>();
-    ASSERT_TRUE(ExportSnapshotFile(store_->View(), SideRows(), *disk_, kPath).ok());
+    ASSERT_TRUE(ExportSnapshotFile(store_->View(), NonKeyBuckets(), *disk_, kPath).ok());
     const std::string whole = disk_->Content(kPath);
-    const auto image = OpenSnapshot(store_->View(), SideRows());
-    ASSERT_TRUE(image.ok()) << image.status();
-    EXPECT_EQ((*image)->size(), whole.size());
+    const auto stream = OpenSnapshot(store_->View(), NonKeyBuckets());
+    ASSERT_TRUE(stream.ok()) << stream.status();
+    EXPECT_EQ((*stream)->size(), whole.size());
     std::string read;
-    for (std::string piece; read.size() < whole.size(); read += piece) {
-      Live(static_cast<int>(Below(20)));
-      ASSERT_TRUE((*image)->Read(1 + Below(20000), &piece).ok());
-      ASSERT_FALSE(piece.empty());
+    for (std::string chunk; read.size() < whole.size(); read += chunk) {
+      ApplyRandomChanges(static_cast<int>(Below(20)));
+      ASSERT_TRUE((*stream)->Read(1 + Below(20000), &chunk).ok());
+      ASSERT_FALSE(chunk.empty());
       for (int i = 0; store_->compacting(); ++i) {
         ASSERT_LT(i, 100000) << "compactions wait for whoever reads";
         store_->CompactSome(batch_);
@@ -113,28 +113,28 @@ class RoundTrip {
 
   // An image of the same history in which the compaction at `at` was scheduled and some of its rows
   // are gone already.
-  void ThroughHalfCompactedImage(int64_t at) {
-    std::vector<TwinRow> rows = twin_.Rows();
-    const int64_t before = twin_.compacted();
-    ASSERT_TRUE(twin_.Compact(at));
-    const std::vector<TwinRow> kept = twin_.Rows();
-    std::erase_if(rows, [&](const TwinRow& row) {
-      const bool stays = std::any_of(kept.begin(), kept.end(), [&](const TwinRow& k) {
-        return k.main == row.main && k.sub == row.sub;
+  void ImportHalfCompactedSnapshot(int64_t at) {
+    std::vector<ModelEntry> entries = model_.Entries();
+    const int64_t before = model_.compacted();
+    ASSERT_TRUE(model_.Compact(at));
+    const std::vector<ModelEntry> kept = model_.Entries();
+    std::erase_if(entries, [&](const ModelEntry& entry) {
+      const bool stays = std::any_of(kept.begin(), kept.end(), [&](const ModelEntry& k) {
+        return k.main == entry.main && k.sub == entry.sub;
       });
-      return !stays && row.main < at / 2;
+      return !stays && entry.main < at / 2;
     });
     disk_ = std::make_unique<sim::Disk>();
     const std::unique_ptr<File> file = disk_->Open(kPath, OpenMode::kCreate).value();
     std::string pages;
     BoltWriter writer(&pages);
     writer.BeginBucket("key");
-    for (const TwinRow& row : rows) {
-      writer.Add(mvcc::RevisionBytes(row.main, row.sub, row.tombstone),
-                 mvcc::EncodeTwin(row.kv, row.tombstone));
+    for (const ModelEntry& entry : entries) {
+      writer.Add(mvcc::RevisionBytes(entry.main, entry.sub, entry.tombstone),
+                 mvcc::EncodeModelKv(entry.kv, entry.tombstone));
     }
     writer.EndBucket();
-    BucketEntries side = SideRows();
+    BucketEntries side = NonKeyBuckets();
     if (before >= 0) {
       side["meta"]["finishedCompactRev"] = mvcc::RevisionBytes(before, 0, false);
     }
@@ -160,34 +160,34 @@ class RoundTrip {
       store_->CompactSome(batch_);
       Write();
     }
-    ASSERT_EQ(store_->revision(), twin_.revision());
-    ASSERT_EQ(store_->compact_revision(), twin_.compacted());
-    ASSERT_EQ(store_->logical_bytes(), twin_.LogicalBytes());
+    ASSERT_EQ(store_->revision(), model_.revision());
+    ASSERT_EQ(store_->compact_revision(), model_.compacted());
+    ASSERT_EQ(store_->logical_bytes(), model_.LogicalBytes());
     const mvcc::ReadView view = store_->View();
-    for (int64_t at = std::max<int64_t>(twin_.compacted(), 1); at <= twin_.revision(); ++at) {
+    for (int64_t at = std::max<int64_t>(model_.compacted(), 1); at <= model_.revision(); ++at) {
       SCOPED_TRACE(testing::Message() << "revision " << at);
       const mvcc::RangeRequest all{.key = kAll, .range_end = kAll, .revision = at};
       const auto range = view.Range(all);
       ASSERT_TRUE(range.ok() && range->ok());
-      ASSERT_EQ(DescribeRange(**range), Describe(*twin_.Range(all)));
+      ASSERT_EQ(DescribeRange(**range), Describe(*model_.Range(all)));
       const auto hash = view.HashKv(at);
       ASSERT_TRUE(hash.ok() && hash->ok());
-      ASSERT_EQ((*hash)->hash, twin_.Hash(at));
+      ASSERT_EQ((*hash)->hash, model_.Hash(at));
     }
     std::vector<std::pair<std::string, int64_t>> leased;
     store_->ForEachLeasedKey([&](std::string_view key, LeaseId lease) {
       leased.emplace_back(std::string(key), lease.value());
     });
     std::sort(leased.begin(), leased.end());
-    ASSERT_EQ(leased, twin_.LeasedKeys());
-    const size_t rows = twin_.Rows().size();
-    ASSERT_EQ(CountRows("r", "s"), rows);
+    ASSERT_EQ(leased, model_.LeasedKeys());
+    const size_t entries = model_.Entries().size();
+    ASSERT_EQ(CountEntries("r", "s"), entries);
     ASSERT_TRUE(mvcc::CollectGarbage(*backend_, true).ok());
-    ASSERT_EQ(CountRows("v", "w"), rows) << "the records of a backend in memory";
+    ASSERT_EQ(CountEntries("v", "w"), entries) << "the records of a backend in memory";
   }
 
-  void CompareSideRows(bool with_auth) {
-    for (const auto& [bucket, wanted] : SideRows()) {
+  void CompareNonKeyBuckets(bool with_auth) {
+    for (const auto& [bucket, wanted] : NonKeyBuckets()) {
       if (bucket == "meta" || (!with_auth && (bucket.starts_with("auth") || bucket == "cluster"))) {
         continue;
       }
@@ -202,13 +202,13 @@ class RoundTrip {
     }
     std::string conf_state;
     EXPECT_TRUE(*backend_->Get(nullptr, backend::StateKey("meta", "confState"), &conf_state));
-    EXPECT_EQ(conf_state, SideRows()["meta"]["confState"]);
+    EXPECT_EQ(conf_state, NonKeyBuckets()["meta"]["confState"]);
     // The applied mark says these.
     EXPECT_FALSE(
         *backend_->Get(nullptr, backend::StateKey("meta", "consistent_index"), &conf_state));
     EXPECT_FALSE(*backend_->Get(nullptr, backend::StateKey("meta", "term"), &conf_state));
   }
-  const Twin& twin() const { return twin_; }
+  const Model& model() const { return model_; }
   uint64_t Below(uint64_t n) { return random_.Below(n); }
 
  private:
@@ -217,12 +217,12 @@ class RoundTrip {
     for (const Buffer& kv : range.kvs) {
       mvcc::Record r;
       EXPECT_TRUE(mvcc::DecodeRecord(kv.view(), &r));
-      out += Describe(mvcc::TwinKv{std::string(r.key), std::string(r.value), r.create_revision,
+      out += Describe(mvcc::ModelKv{std::string(r.key), std::string(r.value), r.create_revision,
                                    r.mod_revision, r.version, r.lease.value()});
     }
     return out;
   }
-  size_t CountRows(std::string_view lower, std::string_view upper) {
+  size_t CountEntries(std::string_view lower, std::string_view upper) {
     size_t out = 0;
     for (auto scan = backend_->NewIterator(nullptr, lower, upper); scan->Valid(); scan->Next()) {
       ++out;
@@ -260,14 +260,14 @@ class RoundTrip {
         const mvcc::DeleteRangeRequest remove{
             .key = key, .range_end = random_.Below(4) == 0 ? kAll : std::string_view()};
         store_->DeleteRange(remove, context);
-        twin_.DeleteRange(remove);
+        model_.DeleteRange(remove);
         break;
       }
       case 2: {
         const int64_t at =
-            1 + static_cast<int64_t>(random_.Below(static_cast<uint64_t>(twin_.revision()) + 1));
+            1 + static_cast<int64_t>(random_.Below(static_cast<uint64_t>(model_.revision()) + 1));
         if (random_.Below(3) == 0) {
-          EXPECT_EQ(store_->Compact(at, batch_) == Error::kOk, twin_.Compact(at));
+          EXPECT_EQ(store_->Compact(at, batch_) == Error::kOk, model_.Compact(at));
         }
         break;
       }
@@ -280,7 +280,7 @@ class RoundTrip {
         txn.success.push_back({mvcc::DeleteRangeRequest{.key = "z"}});
         if (mvcc::CheckTxn(txn, 128) == Error::kOk) {
           store_->Txn(txn, context).ok();
-          twin_.Txn(txn);
+          model_.Txn(txn);
         }
         break;
       }
@@ -290,7 +290,7 @@ class RoundTrip {
         mvcc::PutRequest put{.key = key, .value = value};
         put.lease = LeaseId(random_.Below(3) == 0 ? 7 + static_cast<int64_t>(random_.Below(2)) : 0);
         EXPECT_TRUE(store_->Put(put, context).ok());
-        twin_.Put(put);
+        model_.Put(put);
       }
     }
   }
@@ -301,7 +301,7 @@ class RoundTrip {
   }
 
   SeededRandom random_;
-  Twin twin_;
+  Model model_;
   AnyLease leases_;
   std::vector<mvcc::LeaseChange> lease_changes_;
   std::unique_ptr<backend::Backend> backend_ = backend::NewMemoryBackend();
@@ -327,13 +327,13 @@ void ForSeeds(uint64_t count, const std::function<void(uint64_t)>& run) {
 TEST(SnapshotRoundTripTest, AnImageIsTheStore) {
   ForSeeds(60, [](uint64_t seed) {
     RoundTrip trip(seed);
-    trip.Live(static_cast<int>(trip.Below(150)));
-    trip.ThroughImage();
+    trip.ApplyRandomChanges(static_cast<int>(trip.Below(150)));
+    trip.ExportAndImport();
     trip.CompareAll();
-    trip.CompareSideRows(true);
-    trip.Live(40);
+    trip.CompareNonKeyBuckets(true);
+    trip.ApplyRandomChanges(40);
     trip.CompareAll();
-    trip.ThroughImage();
+    trip.ExportAndImport();
     trip.CompareAll();
   });
 }
@@ -341,7 +341,7 @@ TEST(SnapshotRoundTripTest, AnImageIsTheStore) {
 TEST(SnapshotRoundTripTest, AnImageIsOfOneMoment) {
   ForSeeds(60, [](uint64_t seed) {
     RoundTrip trip(seed);
-    trip.Live(static_cast<int>(trip.Below(150)));
+    trip.ApplyRandomChanges(static_cast<int>(trip.Below(150)));
     trip.ReadSlowly();
   });
 }
@@ -349,16 +349,16 @@ TEST(SnapshotRoundTripTest, AnImageIsOfOneMoment) {
 TEST(SnapshotRoundTripTest, ACompactionThatWasOnlyScheduledIsFinished) {
   ForSeeds(60, [](uint64_t seed) {
     RoundTrip trip(seed);
-    trip.Live(60);
-    const int64_t low = std::max<int64_t>(trip.twin().compacted() + 1, 1);
-    if (low > trip.twin().revision()) {
+    trip.ApplyRandomChanges(60);
+    const int64_t low = std::max<int64_t>(trip.model().compacted() + 1, 1);
+    if (low > trip.model().revision()) {
       return;
     }
-    const auto room = static_cast<uint64_t>(trip.twin().revision() - low + 1);
-    trip.ThroughHalfCompactedImage(low + static_cast<int64_t>(trip.Below(room)));
+    const auto candidates = static_cast<uint64_t>(trip.model().revision() - low + 1);
+    trip.ImportHalfCompactedSnapshot(low + static_cast<int64_t>(trip.Below(candidates)));
     trip.CompareAll();
-    trip.CompareSideRows(false);
-    trip.Live(40);
+    trip.CompareNonKeyBuckets(false);
+    trip.ApplyRandomChanges(40);
     trip.CompareAll();
   });
 }

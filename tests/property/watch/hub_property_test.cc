@@ -13,13 +13,13 @@
 namespace mainstay::watch {
 namespace {
 
-struct TwinWatch {
+struct ModelWatch {
   CreateRequest request;
   KeyRange range;
   int64_t next = 0;  // first revision not yet covered by what was delivered
   bool dead = false;
   int64_t open_fragment = 0;  // events already seen of the revision `next` in earlier fragments
-  int64_t bookmark = 0;
+  int64_t progress_revision = 0;
 };
 
 class HubProperty : public HubFixture {
@@ -28,7 +28,7 @@ class HubProperty : public HubFixture {
   void RunSeed(uint64_t seed);
 
  private:
-  struct Answer {
+  struct ExpectedResponse {
     bool created = false;
     int64_t id = 0;
     CreateRequest request;
@@ -37,8 +37,8 @@ class HubProperty : public HubFixture {
     TestStream* stream = nullptr;
     std::set<int64_t> ids;  // taken at the hub once all requests so far were handled
     int64_t next_id = 0;
-    std::deque<Answer> answers;            // still to come, in order
-    std::map<int64_t, TwinWatch> watches;  // created and not cancelled, as far as answers came
+    std::deque<ExpectedResponse> expected_responses;            // still to come, in order
+    std::map<int64_t, ModelWatch> watches;  // created and not cancelled, as far as answers came
   };
 
   void Step();
@@ -49,11 +49,11 @@ class HubProperty : public HubFixture {
   void OpenClient();
   void CloseClient(size_t i);
   void Read(Client& client);
-  void OnAnswer(Client& client, const WatchResponse& r);
-  void OnEvents(TwinWatch& watch, const WatchResponse& r);
-  void OnBookmark(TwinWatch& watch, int64_t revision);
-  void CheckEvent(const TwinWatch& watch, const mvccpb::Event& got, const mvcc::Event& want);
-  std::vector<const mvcc::Event*> Matching(const TwinWatch& watch, int64_t revision) const;
+  void OnResponse(Client& client, const WatchResponse& r);
+  void OnEvents(ModelWatch& watch, const WatchResponse& r);
+  void OnProgress(ModelWatch& watch, int64_t revision);
+  void CheckEvent(const ModelWatch& watch, const mvccpb::Event& got, const mvcc::Event& want);
+  std::vector<const mvcc::Event*> Matching(const ModelWatch& watch, int64_t revision) const;
   void Settle();
 
   std::string RandomKey() { return std::string(1, static_cast<char>('a' + rng_->Below(12))); }
@@ -116,29 +116,29 @@ void HubProperty::RandomCreate(Client& client) {
   request.fragment = rng_->Below(2) == 0;
   request.watch_id = rng_->Below(4) == 0 ? static_cast<int64_t>(rng_->Below(20)) : 0;
 
-  Answer answer{.created = true, .id = request.watch_id, .request = request};
+  ExpectedResponse expected{.created = true, .id = request.watch_id, .request = request};
   const bool empty = !request.range_end.empty() && request.range_end != ToEnd() &&
                      (request.key.empty() ? ToEnd() : request.key) >= request.range_end;
   if (request.start_revision < 0 || empty || client.ids.contains(request.watch_id)) {
-    answer.id = request.watch_id == 0 && request.start_revision >= 0 && !empty ? 0 : -1;
+    expected.id = request.watch_id == 0 && request.start_revision >= 0 && !empty ? 0 : -1;
   }
-  if (answer.id == 0) {
+  if (expected.id == 0) {
     while (client.ids.contains(client.next_id)) {
       ++client.next_id;
     }
-    answer.id = client.next_id++;
+    expected.id = client.next_id++;
   }
-  if (answer.id >= 0) {
-    client.ids.insert(answer.id);
+  if (expected.id >= 0) {
+    client.ids.insert(expected.id);
   }
-  client.answers.push_back(std::move(answer));
+  client.expected_responses.push_back(std::move(expected));
   Create(*client.stream, std::move(request));
 }
 
 void HubProperty::RandomCancel(Client& client) {
   const auto id = static_cast<int64_t>(rng_->Below(30));
   if (client.ids.erase(id) > 0) {
-    client.answers.push_back({.created = false, .id = id, .request = {}});
+    client.expected_responses.push_back({.created = false, .id = id, .request = {}});
   }
   Cancel(*client.stream, id);
 }
@@ -185,7 +185,7 @@ void HubProperty::Step() {
     case 2:
     case 3:
     case 4:
-      if (client.ids.size() < 20 && client.answers.size() < 50) {
+      if (client.ids.size() < 20 && client.expected_responses.size() < 50) {
         RandomCreate(client);
       }
       break;
@@ -237,14 +237,14 @@ void HubProperty::Step() {
 
 void HubProperty::Read(Client& client) {
   while (!Quiet(*client.stream) && !HasFailure()) {
-    OnAnswer(client, Next(*client.stream));
+    OnResponse(client, Next(*client.stream));
   }
   Drain(*client.stream);
 }
 
-void HubProperty::OnAnswer(Client& client, const WatchResponse& r) {
+void HubProperty::OnResponse(Client& client, const WatchResponse& r) {
   if (r.compact_revision() > 0) {
-    TwinWatch& watch = client.watches.at(r.watch_id());
+    ModelWatch& watch = client.watches.at(r.watch_id());
     ASSERT_TRUE(r.canceled() && !r.created());
     ASSERT_EQ(r.header().revision(), 0);
     ASSERT_FALSE(watch.dead);
@@ -257,16 +257,16 @@ void HubProperty::OnAnswer(Client& client, const WatchResponse& r) {
   }
   ASSERT_GT(r.header().revision(), 0);
   if (r.created() || r.canceled()) {
-    ASSERT_FALSE(client.answers.empty());
-    const Answer want = std::move(client.answers.front());
-    client.answers.pop_front();
+    ASSERT_FALSE(client.expected_responses.empty());
+    const ExpectedResponse want = std::move(client.expected_responses.front());
+    client.expected_responses.pop_front();
     ASSERT_EQ(r.created(), want.created);
     ASSERT_EQ(r.watch_id(), want.id);
     ASSERT_EQ(r.canceled(), !want.created || want.id == -1);
     if (!r.created()) {
       client.watches.erase(want.id);
     } else if (want.id >= 0) {
-      TwinWatch watch;
+      ModelWatch watch;
       watch.request = want.request;
       watch.range = RangeOf(want.request);
       watch.next = want.request.start_revision == 0 ? r.header().revision() + 1
@@ -282,17 +282,17 @@ void HubProperty::OnAnswer(Client& client, const WatchResponse& r) {
   ASSERT_TRUE(IsProgress(r));
   if (r.watch_id() >= 0) {
     ASSERT_TRUE(client.watches.at(r.watch_id()).request.progress_notify);
-    OnBookmark(client.watches.at(r.watch_id()), r.header().revision());
+    OnProgress(client.watches.at(r.watch_id()), r.header().revision());
     return;
   }
   for (auto& [id, watch] : client.watches) {
     if (!watch.dead) {
-      OnBookmark(watch, r.header().revision());
+      OnProgress(watch, r.header().revision());
     }
   }
 }
 
-std::vector<const mvcc::Event*> HubProperty::Matching(const TwinWatch& watch,
+std::vector<const mvcc::Event*> HubProperty::Matching(const ModelWatch& watch,
                                                       int64_t revision) const {
   std::vector<const mvcc::Event*> out;
   if (revision < 2 || revision > store_.revision()) {
@@ -307,7 +307,7 @@ std::vector<const mvcc::Event*> HubProperty::Matching(const TwinWatch& watch,
   return out;
 }
 
-void HubProperty::CheckEvent(const TwinWatch& watch,
+void HubProperty::CheckEvent(const ModelWatch& watch,
                              const mvccpb::Event& got,
                              const mvcc::Event& want) {
   ASSERT_EQ(got.kv().SerializeAsString(), want.kv.view());
@@ -323,7 +323,7 @@ void HubProperty::CheckEvent(const TwinWatch& watch,
   }
 }
 
-void HubProperty::OnEvents(TwinWatch& watch, const WatchResponse& r) {
+void HubProperty::OnEvents(ModelWatch& watch, const WatchResponse& r) {
   ASSERT_FALSE(watch.dead);
   ASSERT_TRUE(!r.fragment() || watch.request.fragment);
   ASSERT_GE(r.header().revision(), r.events(r.events_size() - 1).kv().mod_revision());
@@ -331,7 +331,7 @@ void HubProperty::OnEvents(TwinWatch& watch, const WatchResponse& r) {
   while (i < r.events_size()) {
     const int64_t revision = r.events(i).kv().mod_revision();
     ASSERT_GE(revision, watch.next);
-    ASSERT_GT(revision, watch.bookmark);
+    ASSERT_GT(revision, watch.progress_revision);
     // Nothing between was skipped.
     for (; watch.next < revision; ++watch.next) {
       ASSERT_EQ(watch.open_fragment, 0);
@@ -353,15 +353,15 @@ void HubProperty::OnEvents(TwinWatch& watch, const WatchResponse& r) {
   }
 }
 
-void HubProperty::OnBookmark(TwinWatch& watch, int64_t revision) {
+void HubProperty::OnProgress(ModelWatch& watch, int64_t revision) {
   ASSERT_FALSE(watch.dead);
   ASSERT_EQ(watch.open_fragment, 0);
-  ASSERT_GE(revision, watch.bookmark) << "bookmarks go back";
+  ASSERT_GE(revision, watch.progress_revision) << "bookmarks go back";
   ASSERT_GE(revision, watch.request.start_revision) << "it still waits for its start";
   for (; watch.next <= revision; ++watch.next) {
     ASSERT_TRUE(Matching(watch, watch.next).empty()) << "bookmark " << revision;
   }
-  watch.bookmark = revision;
+  watch.progress_revision = revision;
 }
 
 // Everybody reads, all work runs; then nothing may be missing.
@@ -381,7 +381,7 @@ void HubProperty::Settle() {
   }
   for (const auto& client : clients_) {
     ASSERT_EQ(client->stream->sink->failed, Error::kOk);
-    ASSERT_TRUE(client->answers.empty());
+    ASSERT_TRUE(client->expected_responses.empty());
     for (auto& [id, watch] : client->watches) {
       for (; !watch.dead && watch.next <= store_.revision(); ++watch.next) {
         ASSERT_TRUE(Matching(watch, watch.next).empty()) << "missing " << watch.next;

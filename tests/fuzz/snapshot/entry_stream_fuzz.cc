@@ -19,25 +19,25 @@ namespace {
 constexpr uint64_t kPairBytesMax = 64;
 
 struct Outcome {
-  std::vector<std::tuple<std::string, std::string, std::string>> rows;
+  std::vector<std::tuple<std::string, std::string, std::string>> entries;
   bool whole = false;
   friend bool operator==(const Outcome&, const Outcome&) = default;
 };
 
-Outcome Read(std::string_view stream, size_t piece_bytes) {
+Outcome Read(std::string_view stream, size_t chunk_bytes) {
   Outcome out;
   EntryStreamReader reader(
       [&](std::string_view bucket, std::string_view key, std::string_view value) {
         MS_CHECK(!bucket.empty() && !key.empty() && key.size() + value.size() <= kPairBytesMax);
-        MS_CHECK(out.rows.empty() ||
-                 std::tie(std::get<0>(out.rows.back()), std::get<1>(out.rows.back())) <
+        MS_CHECK(out.entries.empty() ||
+                 std::tie(std::get<0>(out.entries.back()), std::get<1>(out.entries.back())) <
                      std::tuple(std::string(bucket), std::string(key)));
-        out.rows.emplace_back(bucket, key, value);
+        out.entries.emplace_back(bucket, key, value);
         return absl::OkStatus();
       },
       kPairBytesMax);
-  for (size_t at = 0; at < stream.size(); at += piece_bytes) {
-    if (!reader.Feed(stream.substr(at, piece_bytes)).ok()) {
+  for (size_t at = 0; at < stream.size(); at += chunk_bytes) {
+    if (!reader.Feed(stream.substr(at, chunk_bytes)).ok()) {
       return out;
     }
   }

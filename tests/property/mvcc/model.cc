@@ -1,4 +1,4 @@
-#include "tests/property/mvcc/twin.h"
+#include "tests/property/mvcc/model.h"
 
 #include <algorithm>
 
@@ -15,7 +15,7 @@ bool In(KeyRange range, std::string_view key) {
 }
 
 template <class T>
-bool Judge(CompareResult wanted, const T& a, const T& b) {
+bool Satisfies(CompareResult wanted, const T& a, const T& b) {
   return wanted == CompareResult::kEqual     ? a == b
          : wanted == CompareResult::kGreater ? a > b
          : wanted == CompareResult::kLess    ? a < b
@@ -27,7 +27,7 @@ int Order(const T& a, const T& b) {
   return a < b ? -1 : b < a ? 1 : 0;
 }
 
-int OrderBy(SortTarget target, const TwinKv& a, const TwinKv& b) {
+int OrderBy(SortTarget target, const ModelKv& a, const ModelKv& b) {
   switch (target) {
     case SortTarget::kVersion:
       return Order(a.version, b.version);
@@ -45,14 +45,14 @@ int OrderBy(SortTarget target, const TwinKv& a, const TwinKv& b) {
 
 }  // namespace
 
-std::string Describe(const TwinKv& kv) {
+std::string Describe(const ModelKv& kv) {
   return kv.key + "=" + kv.value + "@" + std::to_string(kv.create) + "," + std::to_string(kv.mod) +
          "," + std::to_string(kv.version) + "," + std::to_string(kv.lease) + " ";
 }
 
-std::string Describe(const TwinRange& range) {
+std::string Describe(const ModelRange& range) {
   std::string out = "range " + std::to_string(range.count) + (range.more ? "+ " : " ");
-  for (const TwinKv& kv : range.kvs) {
+  for (const ModelKv& kv : range.kvs) {
     out += Describe(kv);
   }
   return out;
@@ -70,7 +70,7 @@ std::string RevisionBytes(int64_t main, int64_t sub, bool tombstone) {
   return tombstone ? out + 't' : out;
 }
 
-std::string EncodeTwin(const TwinKv& kv, bool tombstone) {
+std::string EncodeModelKv(const ModelKv& kv, bool tombstone) {
   Record record{.key = kv.key};
   if (!tombstone) {
     record = {kv.key, kv.value, kv.create, kv.mod, kv.version, LeaseId(kv.lease)};
@@ -80,23 +80,23 @@ std::string EncodeTwin(const TwinKv& kv, bool tombstone) {
   return out;
 }
 
-std::optional<TwinKv> Twin::Get(const std::string& key, int64_t at) const {
+std::optional<ModelKv> Model::Get(const std::string& key, int64_t at) const {
   const auto it = keys_.find(key);
   if (it == keys_.end()) {
     return std::nullopt;
   }
-  const TwinRow* newest = nullptr;
-  for (const TwinRow& row : it->second) {
-    if (row.main <= at) {
-      newest = &row;
+  const ModelEntry* newest = nullptr;
+  for (const ModelEntry& entry : it->second) {
+    if (entry.main <= at) {
+      newest = &entry;
     }
   }
   return newest == nullptr || newest->tombstone ? std::nullopt : std::optional(newest->kv);
 }
 
-std::vector<TwinKv> Twin::LiveIn(KeyRange range, int64_t at) const {
-  std::vector<TwinKv> out;
-  for (const auto& [key, rows] : keys_) {
+std::vector<ModelKv> Model::LiveIn(KeyRange range, int64_t at) const {
+  std::vector<ModelKv> out;
+  for (const auto& [key, entries] : keys_) {
     if (In(range, key)) {
       if (const auto kv = Get(key, at)) {
         out.push_back(*kv);
@@ -106,15 +106,15 @@ std::vector<TwinKv> Twin::LiveIn(KeyRange range, int64_t at) const {
   return out;
 }
 
-TwinRange Twin::RangeAt(const RangeRequest& request, int64_t at) const {
-  TwinRange out;
-  std::vector<TwinKv> all = LiveIn({request.key, request.range_end}, at);
+ModelRange Model::RangeAt(const RangeRequest& request, int64_t at) const {
+  ModelRange out;
+  std::vector<ModelKv> all = LiveIn({request.key, request.range_end}, at);
   out.count = static_cast<int64_t>(all.size());
   if (request.count_only) {
     return out;
   }
   if (request.has_filters()) {
-    std::erase_if(all, [&](const TwinKv& kv) {
+    std::erase_if(all, [&](const ModelKv& kv) {
       return (request.min_mod_revision != 0 && kv.mod < request.min_mod_revision) ||
              (request.max_mod_revision != 0 && kv.mod > request.max_mod_revision) ||
              (request.min_create_revision != 0 && kv.create < request.min_create_revision) ||
@@ -126,7 +126,7 @@ TwinRange Twin::RangeAt(const RangeRequest& request, int64_t at) const {
     order = SortOrder::kAscend;
   }
   if (order != SortOrder::kNone) {
-    std::stable_sort(all.begin(), all.end(), [&](const TwinKv& a, const TwinKv& b) {
+    std::stable_sort(all.begin(), all.end(), [&](const ModelKv& a, const ModelKv& b) {
       const int o = OrderBy(request.sort_target, a, b);
       return order == SortOrder::kAscend ? o < 0 : o > 0;
     });
@@ -136,7 +136,7 @@ TwinRange Twin::RangeAt(const RangeRequest& request, int64_t at) const {
     out.more = true;
   }
   if (request.keys_only) {
-    for (TwinKv& kv : all) {
+    for (ModelKv& kv : all) {
       kv.value.clear();
     }
   }
@@ -144,50 +144,50 @@ TwinRange Twin::RangeAt(const RangeRequest& request, int64_t at) const {
   return out;
 }
 
-std::optional<TwinRange> Twin::Range(const RangeRequest& request) const {
+std::optional<ModelRange> Model::Range(const RangeRequest& request) const {
   if (request.revision > revision_ || (request.revision > 0 && request.revision < compacted_)) {
     return std::nullopt;
   }
   return RangeAt(request, request.revision > 0 ? request.revision : revision_);
 }
 
-std::string Twin::PutIn(const PutRequest& request, Writing* w) {
+std::string Model::PutIn(const PutRequest& request, Writing* w) {
   const std::string key(request.key);
-  const std::optional<TwinKv> old = Live(key);
+  const std::optional<ModelKv> old = Live(key);
   if (w->main == 0) {
     w->main = revision_ + 1;
   }
-  TwinRow row;
-  row.main = w->main;
-  row.sub = w->sub++;
-  row.kv = {key,
+  ModelEntry entry;
+  entry.main = w->main;
+  entry.sub = w->sub++;
+  entry.kv = {key,
             // An open-ended delete of the same txn may have taken the key since it was checked.
             request.ignore_value ? (old ? old->value : "") : std::string(request.value),
-            old ? old->create : row.main, row.main, old ? old->version + 1 : 1,
+            old ? old->create : entry.main, entry.main, old ? old->version + 1 : 1,
             request.ignore_lease ? (old ? old->lease : 0) : request.lease.value()};
-  keys_[key].push_back(row);
+  keys_[key].push_back(entry);
   return "put " + (request.prev_kv && old ? Describe(*old) : "");
 }
 
-std::string Twin::DeleteIn(const DeleteRangeRequest& request, Writing* w) {
-  const std::vector<TwinKv> gone = LiveIn({request.key, request.range_end}, revision_ + 1);
+std::string Model::DeleteIn(const DeleteRangeRequest& request, Writing* w) {
+  const std::vector<ModelKv> gone = LiveIn({request.key, request.range_end}, revision_ + 1);
   std::string out = "del " + std::to_string(gone.size()) + " ";
-  for (const TwinKv& kv : gone) {
+  for (const ModelKv& kv : gone) {
     if (w->main == 0) {
       w->main = revision_ + 1;
     }
-    TwinRow row;
-    row.main = w->main;
-    row.sub = w->sub++;
-    row.tombstone = true;
-    row.kv.key = kv.key;
-    keys_[kv.key].push_back(row);
+    ModelEntry entry;
+    entry.main = w->main;
+    entry.sub = w->sub++;
+    entry.tombstone = true;
+    entry.kv.key = kv.key;
+    keys_[kv.key].push_back(entry);
     out += request.prev_kv ? Describe(kv) : "";
   }
   return out;
 }
 
-std::optional<std::string> Twin::Put(const PutRequest& request) {
+std::optional<std::string> Model::Put(const PutRequest& request) {
   if (request.lease.value() != 0 && !LeaseExists(request.lease.value())) {
     return std::nullopt;
   }
@@ -200,14 +200,14 @@ std::optional<std::string> Twin::Put(const PutRequest& request) {
   return out;
 }
 
-std::string Twin::DeleteRange(const DeleteRangeRequest& request) {
+std::string Model::DeleteRange(const DeleteRangeRequest& request) {
   Writing w;
   std::string out = DeleteIn(request, &w);
   Finish(w);
   return out;
 }
 
-void Twin::DeleteKeys(const std::vector<std::string>& keys) {
+void Model::DeleteKeys(const std::vector<std::string>& keys) {
   Writing w;
   for (const std::string& key : keys) {
     DeleteIn({.key = key}, &w);
@@ -215,32 +215,32 @@ void Twin::DeleteKeys(const std::vector<std::string>& keys) {
   Finish(w);
 }
 
-bool Twin::Holds(const Compare& compare) const {
-  std::vector<TwinKv> all = LiveIn({compare.key, compare.range_end}, revision_);
+bool Model::Holds(const Compare& compare) const {
+  std::vector<ModelKv> all = LiveIn({compare.key, compare.range_end}, revision_);
   if (all.empty()) {
     if (compare.target == CompareTarget::kValue) {
       return false;
     }
     all.emplace_back();
   }
-  return std::all_of(all.begin(), all.end(), [&](const TwinKv& kv) {
+  return std::all_of(all.begin(), all.end(), [&](const ModelKv& kv) {
     switch (compare.target) {
       case CompareTarget::kVersion:
-        return Judge(compare.result, kv.version, compare.number);
+        return Satisfies(compare.result, kv.version, compare.number);
       case CompareTarget::kCreate:
-        return Judge(compare.result, kv.create, compare.number);
+        return Satisfies(compare.result, kv.create, compare.number);
       case CompareTarget::kMod:
-        return Judge(compare.result, kv.mod, compare.number);
+        return Satisfies(compare.result, kv.mod, compare.number);
       case CompareTarget::kLease:
-        return Judge(compare.result, kv.lease, compare.number);
+        return Satisfies(compare.result, kv.lease, compare.number);
       case CompareTarget::kValue:
         break;
     }
-    return Judge<std::string_view>(compare.result, kv.value, compare.value);
+    return Satisfies<std::string_view>(compare.result, kv.value, compare.value);
   });
 }
 
-void Twin::Choose(const TxnRequest& request, std::vector<bool>* path) const {
+void Model::Choose(const TxnRequest& request, std::vector<bool>* path) const {
   const bool yes = std::all_of(request.compare.begin(), request.compare.end(),
                                [&](const Compare& c) { return Holds(c); });
   path->push_back(yes);
@@ -251,7 +251,7 @@ void Twin::Choose(const TxnRequest& request, std::vector<bool>* path) const {
   }
 }
 
-bool Twin::Allowed(const TxnRequest& request, const std::vector<bool>& path, size_t* at) const {
+bool Model::Allowed(const TxnRequest& request, const std::vector<bool>& path, size_t* at) const {
   for (const Op& op : path[(*at)++] ? request.success : request.failure) {
     if (const auto* range = std::get_if<RangeRequest>(&op.request)) {
       if (range->revision != 0 && (range->revision > revision_ || range->revision < compacted_)) {
@@ -271,7 +271,7 @@ bool Twin::Allowed(const TxnRequest& request, const std::vector<bool>& path, siz
   return true;
 }
 
-std::string Twin::Run(const TxnRequest& request,
+std::string Model::Run(const TxnRequest& request,
                       const std::vector<bool>& path,
                       size_t* at,
                       Writing* w) {
@@ -293,7 +293,7 @@ std::string Twin::Run(const TxnRequest& request,
   return out;
 }
 
-std::optional<TwinTxn> Twin::Txn(const TxnRequest& request) {
+std::optional<ModelTxn> Model::Txn(const TxnRequest& request) {
   std::vector<bool> path;
   Choose(request, &path);
   size_t at = 0;
@@ -302,107 +302,107 @@ std::optional<TwinTxn> Twin::Txn(const TxnRequest& request) {
   }
   at = 0;
   Writing w;
-  TwinTxn out;
+  ModelTxn out;
   out.succeeded = path[0];
   out.text = Run(request, path, &at, &w);
   Finish(w);
   return out;
 }
 
-bool Twin::Compact(int64_t revision) {
+bool Model::Compact(int64_t revision) {
   if (revision <= compacted_ || revision > revision_) {
     return false;
   }
   compacted_ = revision;
-  for (auto& [key, rows] : keys_) {
+  for (auto& [key, entries] : keys_) {
     // The newest row up to the watermark stays if it is a put, or a tombstone exactly there.
-    size_t newest = rows.size();
-    for (size_t i = 0; i < rows.size(); ++i) {
-      if (rows[i].main <= revision) {
+    size_t newest = entries.size();
+    for (size_t i = 0; i < entries.size(); ++i) {
+      if (entries[i].main <= revision) {
         newest = i;
       }
     }
-    std::vector<TwinRow> kept;
-    for (size_t i = 0; i < rows.size(); ++i) {
-      if (rows[i].main > revision ||
-          (i == newest && (!rows[i].tombstone || rows[i].main == revision))) {
-        kept.push_back(rows[i]);
+    std::vector<ModelEntry> kept;
+    for (size_t i = 0; i < entries.size(); ++i) {
+      if (entries[i].main > revision ||
+          (i == newest && (!entries[i].tombstone || entries[i].main == revision))) {
+        kept.push_back(entries[i]);
       }
     }
-    rows = std::move(kept);
+    entries = std::move(kept);
   }
   std::erase_if(keys_, [](const auto& key) { return key.second.empty(); });
   return true;
 }
 
-std::vector<TwinRow> Twin::Rows() const {
-  std::vector<TwinRow> out;
-  for (const auto& [key, rows] : keys_) {
-    out.insert(out.end(), rows.begin(), rows.end());
+std::vector<ModelEntry> Model::Entries() const {
+  std::vector<ModelEntry> out;
+  for (const auto& [key, entries] : keys_) {
+    out.insert(out.end(), entries.begin(), entries.end());
   }
-  std::sort(out.begin(), out.end(), [](const TwinRow& a, const TwinRow& b) {
+  std::sort(out.begin(), out.end(), [](const ModelEntry& a, const ModelEntry& b) {
     return std::pair(a.main, a.sub) < std::pair(b.main, b.sub);
   });
   return out;
 }
 
-std::vector<TwinRow> Twin::RowsAt(int64_t main) const {
-  std::vector<TwinRow> out = Rows();
-  std::erase_if(out, [&](const TwinRow& row) { return row.main != main; });
+std::vector<ModelEntry> Model::EntriesAt(int64_t main) const {
+  std::vector<ModelEntry> out = Entries();
+  std::erase_if(out, [&](const ModelEntry& entry) { return entry.main != main; });
   return out;
 }
 
-std::optional<TwinKv> Twin::Before(const TwinRow& row) const {
-  std::optional<TwinKv> out;
-  for (const TwinRow& other : keys_.at(row.kv.key)) {
-    if (std::pair(other.main, other.sub) < std::pair(row.main, row.sub)) {
+std::optional<ModelKv> Model::Before(const ModelEntry& entry) const {
+  std::optional<ModelKv> out;
+  for (const ModelEntry& other : keys_.at(entry.kv.key)) {
+    if (std::pair(other.main, other.sub) < std::pair(entry.main, entry.sub)) {
       out = other.tombstone ? std::nullopt : std::optional(other.kv);
     }
   }
   return out;
 }
 
-uint32_t Twin::Hash(int64_t at) const {
+uint32_t Model::Hash(int64_t at) const {
   const bool any_alive =
       !LiveIn({std::string_view("\0", 1), std::string_view("\0", 1)}, at).empty();
   uint32_t crc = Crc32c("key");
-  for (const TwinRow& row : Rows()) {
-    if (row.main > at || (row.main == compacted_ && row.tombstone)) {
+  for (const ModelEntry& entry : Entries()) {
+    if (entry.main > at || (entry.main == compacted_ && entry.tombstone)) {
       continue;
     }
-    if (row.main <= compacted_ && any_alive) {
+    if (entry.main <= compacted_ && any_alive) {
       // Of what a compaction at `at` would leave only the rows that it keeps.
-      const auto kv = Get(row.kv.key, at);
-      if (!kv || kv->mod != row.main || row.tombstone) {
+      const auto kv = Get(entry.kv.key, at);
+      if (!kv || kv->mod != entry.main || entry.tombstone) {
         continue;
       }
       // The same key may have been written twice in a revision.
-      const auto& rows = keys_.at(row.kv.key);
-      const auto later = std::find_if(rows.begin(), rows.end(), [&](const TwinRow& r) {
-        return r.main == row.main && r.sub > row.sub;
+      const auto& entries = keys_.at(entry.kv.key);
+      const auto later = std::find_if(entries.begin(), entries.end(), [&](const ModelEntry& r) {
+        return r.main == entry.main && r.sub > entry.sub;
       });
-      if (later != rows.end()) {
+      if (later != entries.end()) {
         continue;
       }
     }
-    crc = Crc32cExtend(crc, RevisionBytes(row.main, row.sub, row.tombstone));
-    crc = Crc32cExtend(crc, EncodeTwin(row.kv, row.tombstone));
+    crc = Crc32cExtend(crc, RevisionBytes(entry.main, entry.sub, entry.tombstone));
+    crc = Crc32cExtend(crc, EncodeModelKv(entry.kv, entry.tombstone));
   }
   return crc;
 }
 
-int64_t Twin::LogicalBytes() const {
+int64_t Model::LogicalBytes() const {
   int64_t out = 0;
-  for (const TwinRow& row : Rows()) {
-    out += (row.tombstone ? 18 : 17) + 16 +
-           static_cast<int64_t>(EncodeTwin(row.kv, row.tombstone).size());
+  for (const ModelEntry& entry : Entries()) {
+    out += (entry.tombstone ? 18 : 17) + 16 +
+           static_cast<int64_t>(EncodeModelKv(entry.kv, entry.tombstone).size());
   }
   return out;
 }
 
-std::vector<std::pair<std::string, int64_t>> Twin::LeasedKeys() const {
+std::vector<std::pair<std::string, int64_t>> Model::LeasedKeys() const {
   std::vector<std::pair<std::string, int64_t>> out;
-  for (const auto& [key, rows] : keys_) {
+  for (const auto& [key, entries] : keys_) {
     if (const auto kv = Get(key, revision_); kv && kv->lease != 0) {
       out.emplace_back(key, kv->lease);
     }
