@@ -1,3 +1,5 @@
+# Registers all tests with ctest. The first three check the source tree itself: its layering, the
+# opening comments of its headers, and that each header compiles alone.
 add_test(NAME layers COMMAND ${CMAKE_SOURCE_DIR}/tools/check_layers)
 add_test(NAME contracts COMMAND ${CMAKE_SOURCE_DIR}/tools/check_contracts)
 if(NOT MAINSTAY_SANITIZER)

@@ -1,12 +1,13 @@
-# libFuzzer is clang's.
+# Fuzz targets for the code that parses untrusted input. They need libFuzzer, and therefore clang.
 if(NOT MAINSTAY_FUZZERS)
   return()
 endif()
 add_custom_target(fuzzers)
 
-# mainstay_fuzzer(name SRCS x_fuzz.cc the-code-under-test.cc... DEPS our-libraries... LIBS foreign-targets...)
-# The code under test is compiled in, so that the fuzzer sees its branches. The ctest <name> (label fuzz) is a short run;
-# tools/fuzz makes long ones.
+# Defines a fuzz target:
+#   mainstay_fuzzer(name SRCS x_fuzz.cc sources-under-test... DEPS our-libraries... LIBS third-party-targets...)
+# List the code under test in SRCS, so that it gets coverage instrumentation. Each target is also a
+# short ctest with the label "fuzz". Use tools/fuzz for long runs.
 function(mainstay_fuzzer name)
   cmake_parse_arguments(ARG "" "" "SRCS;DEPS;LIBS" ${ARGN})
   add_executable(${name} ${ARG_SRCS})

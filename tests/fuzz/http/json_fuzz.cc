@@ -1,8 +1,9 @@
-// Goal: no JSON of a client and no bytes of a store harm the gateway's transcoding, and it loses
-// nothing: what was read from JSON is printed as JSON that reads as the same bytes.
-// Method: libFuzzer's first byte chooses what the rest is: JSON of one of the gateway's requests,
-// as it is or in pieces to be put together, a protobuf message, a body of several documents in
-// pieces, a query string.
+// Fuzzes the JSON transcoding of the HTTP gateway. No input may crash it, and a message decoded
+// from JSON must survive a round trip through JSON unchanged.
+//
+// The first input byte selects how the input is used: as raw JSON, as JSON assembled from tokens,
+// as a protobuf message, as a query string, or as a body with several documents. The second byte
+// selects the message type.
 #include <algorithm>
 #include <cstdlib>
 #include <string>
@@ -39,7 +40,8 @@ constexpr std::string_view kTypes[] = {
 };
 constexpr size_t kDocumentMax = 256;
 
-// JSON as a fuzzer would need hours to find it: low bytes stand for pieces of it.
+// Builds JSON by replacing each small byte value with a token. The fuzzer would need hours to
+// discover these tokens by itself.
 std::string Compose(std::string_view program) {
   static constexpr std::string_view kTokens[] = {
       "{",
@@ -154,14 +156,14 @@ std::vector<std::string> Split(std::string_view body, size_t chunk) {
 }  // namespace
 }  // namespace mainstay::http
 
-// protobuf writes to stderr whatever it refuses.
+// Silences protobuf, which logs every rejected input to stderr.
 extern "C" int LLVMFuzzerInitialize(int*, char***) {
   google::protobuf::SetLogHandler(nullptr);
   return 0;
 }
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
-  using namespace mainstay::http;  // NOLINT: a fuzzer's only function
+  using namespace mainstay::http;  // NOLINT: the entry point is outside the namespace.
   if (size < 2) {
     return 0;
   }
@@ -175,7 +177,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
       Transcode(type, Compose(rest));
       break;
     case 2:
-      // Whatever a message may hold, the printing of it ends well or with an error.
+      // Converting arbitrary bytes to JSON may fail, but must not crash.
       if (const auto json = BytesToJson(type, rest); json.ok()) {
         JsonToBytes(type, *json).status().IgnoreError();
       }
@@ -188,7 +190,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     default: {
       const std::vector<std::string> whole = Split(rest, rest.size() + 1);
       const std::vector<std::string> cut = Split(rest, data[1] % 16 + size_t{1});
-      // A document that is too long ends a body, sooner if it comes in pieces.
+      // An oversized document ends the body, and is detected earlier when it arrives in chunks. So
+      // `cut` need only be a prefix of `whole`.
       if (cut.size() > whole.size() || !std::equal(cut.begin(), cut.end(), whole.begin())) {
         std::abort();
       }

@@ -1,5 +1,5 @@
-// Goal: no bytes of a peer harm the WebSocket reader, and how they are cut makes no difference.
-// Method: libFuzzer's bytes whole and cut; what the reader says must be the same.
+// Fuzzes the WebSocket frame reader. No input may crash it, and it must produce the same callbacks
+// whether the input arrives all at once or in chunks.
 #include <cstdlib>
 #include <string>
 #include <vector>

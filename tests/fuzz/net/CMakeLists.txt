@@ -11,5 +11,5 @@ foreach(name http1 http2)
     DEPS common env
     LIBS absl::strings absl::flat_hash_map PkgConfig::LIBNGHTTP2 OpenSSL::SSL ZLIB::ZLIB)
 endforeach()
-# The harness builds the frames itself, so recording the operands of comparisons would only cost time.
+# The fuzz target builds the frames itself, so tracing comparison operands would only slow it down.
 target_compile_options(net_http2_fuzz PRIVATE -fno-sanitize-coverage=trace-cmp)

@@ -1,4 +1,5 @@
-// Feeds bytes to a session that has no socket. The first byte says how the rest is cut.
+// Echo handlers and a fake host, which let the HTTP/1 and HTTP/2 fuzzers run a server session
+// without a socket.
 #pragma once
 
 #include <memory>
@@ -15,7 +16,8 @@
 
 namespace mainstay::net::fuzzing {
 
-// One queue serves all inputs: its block is expensive under a sanitizer.
+// Discards the session's pending output and returns true if the session is still open. The queue is
+// static because allocating its buffer is slow under a sanitizer.
 inline bool DropOutput(Session& session) {
   static OutQueue out;
   const bool open = session.FillOutput(&out, 1 << 20);
@@ -55,7 +57,7 @@ class EchoHandler : public Handler {
     Stream& stream_;
     BufferChain body_;
   };
-  // Echoes at once, and ends with the first 'E'.
+  // Echoes the bytes of an upgraded connection, and ends the stream after the first 'E'.
   class Tunnel : public StreamSink {
    public:
     explicit Tunnel(Stream& stream) : stream_(stream) {}
@@ -84,7 +86,8 @@ class EchoHandler : public Handler {
   }
 };
 
-// Echoes messages. Act() does what a handler may do at any time to a call that is alive.
+// Echoes gRPC messages. Act() makes a live call pause, resume, send or finish, as a real handler
+// may do at any time.
 class EchoRouter : public GrpcRouter {
  public:
   class Sink : public GrpcSink {
@@ -92,7 +95,7 @@ class EchoRouter : public GrpcRouter {
     Sink(GrpcCall& call, EchoRouter& router) : call_(&call), router_(router) {
       router_.live.push_back(this);
     }
-    // Whoever holds on to the call was told that it is gone, or ended it.
+    // A sink may be destroyed only after it has finished its call or has received OnGone().
     ~Sink() override {
       MS_CHECK(call_ == nullptr);
       std::erase(router_.live, this);
@@ -160,6 +163,7 @@ class EchoRouter : public GrpcRouter {
   std::vector<Sink*> live;
 };
 
+// Feeds `bytes` to an HTTP/1 session. The first byte sets the chunk size for the rest.
 inline void DriveHttp1(std::string_view bytes) {
   if (bytes.empty()) {
     return;

@@ -1,5 +1,4 @@
-// Goal: no bytes from a peer harm the HTTP/1 session.
-// Method: libFuzzer drives a session without a socket.
+// Fuzzes the HTTP/1 server session, without a socket. No input may crash it.
 #include "tests/fuzz/net/driver.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {

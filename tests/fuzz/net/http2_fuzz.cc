@@ -1,8 +1,9 @@
-// Goal: no frames from a peer harm the HTTP/2 session and the gRPC layer on it.
-// Method: libFuzzer writes a program of frames: after a valid preface each byte chooses a frame
-// that is right but for what the next bytes make of it, raw bytes, or something that the server
-// does (write, pause and go on, answer, tick). Limits are small, so that they are met. Counts at
-// the end must agree.
+// Fuzzes the HTTP/2 server session and the gRPC layer on top of it. No input may crash them, and
+// every call must have ended once the session is closed.
+//
+// The input is interpreted as a program that runs after a valid connection preface. Each operation
+// sends a mostly valid frame, sends raw bytes, or triggers a server action such as a write, a pause
+// or a timer tick. The limits are small, so that inputs reach them often.
 #include <cstdlib>
 
 #include "tests/fuzz/net/driver.h"
@@ -16,7 +17,7 @@ using fuzzing::EchoHandler;
 using fuzzing::EchoRouter;
 using fuzzing::Host;
 using mainstay::fuzzing::Input;
-using namespace mainstay::testing;  // NOLINT: frames by the dozen
+using namespace mainstay::testing;  // NOLINT: this file uses many of its frame helpers.
 
 constexpr size_t kReceiveMax = 4096;
 
@@ -41,7 +42,7 @@ std::string Fields(Input& in) {
       {"content-length", "5"},
       {"connection", "close"},
   };
-  // The usual heads first: a fuzzer should not have to find them.
+  // Offer valid gRPC headers directly, so that the fuzzer does not have to discover them.
   static const std::string kGrpc = HpackRequest("POST", "/a.B/C") +
                                    HpackField("content-type", "application/grpc") +
                                    HpackField("te", "trailers");
@@ -61,9 +62,10 @@ std::string Fields(Input& in) {
     if (which < std::size(kTable)) {
       out += HpackField(kTable[which].first, kTable[which].second);
     } else if (which < 128) {
-      out += static_cast<char>(0x80 | in.Byte());  // of the static or the dynamic table
+      // An indexed field of the HPACK static or dynamic table.
+      out += static_cast<char>(0x80 | in.Byte());
     } else if (which < 160) {
-      // Into the dynamic table.
+      // A literal field that is added to the HPACK dynamic table.
       std::string field = HpackField(in.Text(in.Byte() % 64), in.Text(in.Byte() % 64));
       field[0] = 0x40;
       out += field;
@@ -84,7 +86,7 @@ std::string Data(Input& in) {
   out += Be32(kind % 8 == 1 ? in.Number() : static_cast<uint32_t>(payload.size()));
   out += payload;
   if (kind > 240) {
-    out.append(4000, 'z');  // more than one frame's worth of input for a few bytes of program
+    out.append(4000, 'z');  // This lets a short fuzzer input produce a large frame.
   }
   return out;
 }
@@ -109,7 +111,7 @@ class Program {
     session_->OnTick(std::chrono::hours(1));
     session_->OnClosed();
     session_ = nullptr;
-    // Every call that began has ended, and was told so.
+    // Every call must have ended when the session is destroyed.
     if (!router_.live.empty()) {
       std::abort();
     }
@@ -119,7 +121,7 @@ class Program {
   uint32_t Id() {
     const uint8_t byte = in_.Byte();
     if (byte < 128) {
-      return next_id_ - 2 * (byte % 8) - 2;  // a late one: most are open
+      return next_id_ - 2 * (byte % 8) - 2;  // A recent stream, which is probably still open.
     }
     return byte < 250 ? next_id_ : in_.Number();
   }
@@ -127,7 +129,7 @@ class Program {
     Bytes(Http2Frame(type, flags, id, payload));
   }
   void Bytes(std::string_view bytes) {
-    // Sometimes cut, as the network does.
+    // Sometimes split the bytes into two reads, as the network may.
     const size_t cut = in_.Byte() % 4 == 0 ? std::min<size_t>(in_.Byte(), bytes.size()) : 0;
     open_ = session_->OnBytes(bytes.substr(0, cut)) && session_->OnBytes(bytes.substr(cut));
   }

@@ -1,4 +1,5 @@
-// A fuzzer's bytes, taken apart as numbers and texts. At the end all is zero and empty.
+// Input splits a fuzzer's bytes into numbers and strings. Once the bytes are used up, it returns
+// zeros and empty strings.
 #pragma once
 
 #include <algorithm>

@@ -1,6 +1,6 @@
-// Goal: no bytes from a peer or a damaged log make the raftpb decoders misbehave, and what they
-// understand they can write and understand again.
-// Method: libFuzzer; the first byte chooses the message type.
+// Fuzzes the raftpb decoders, which read bytes from peers and from the WAL. No input may crash
+// them, and a decoded message or entry must survive encoding and decoding unchanged. The first
+// input byte selects the message type.
 #include <cstddef>
 #include <cstdint>
 #include <string>
@@ -35,7 +35,7 @@ void FuzzEntry(const Buffer& bytes) {
 }  // namespace mainstay::raft
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
-  using namespace mainstay;  // NOLINT: a fuzzer's entry stands outside
+  using namespace mainstay;  // NOLINT: the entry point is outside the namespace.
   if (size == 0) {
     return 0;
   }

@@ -7,6 +7,6 @@ mainstay_fuzzer(bolt_fuzz
   DEPS common env
   LIBS OpenSSL::Crypto)
 
-mainstay_fuzzer(rows_fuzz
+mainstay_fuzzer(entry_stream_fuzz
   SRCS entry_stream_fuzz.cc ${CMAKE_SOURCE_DIR}/src/store/snapshot/entry_stream.cc
   DEPS common)

@@ -1,6 +1,7 @@
-// Goal: no content of a snapshot file makes its reader crash, loop or read outside of it.
-// Method: libFuzzer on a file in memory. With an odd first byte the rest is the file. Otherwise the
-//         rest is the pages from the root on, and two valid meta pages are put in front of it.
+// Fuzzes the reader of bbolt snapshot files. No file may make it crash, hang or read out of bounds.
+//
+// If the first input byte is odd, the rest of the input is the whole file. Otherwise the rest
+// supplies the data pages, and two valid meta pages are prepended.
 #include <cstddef>
 #include <cstdint>
 #include <cstring>

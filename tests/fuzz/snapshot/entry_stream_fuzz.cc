@@ -1,7 +1,8 @@
-// Goal: no stream of rows from a peer makes its reader crash or pass on what it must not, and how
-//       the stream is cut into pieces changes nothing.
-// Method: libFuzzer. The first byte is the size of the pieces. With an odd one the right checksum
-//         is put behind the rest, so that whole streams are reached too.
+// Fuzzes EntryStreamReader, which parses snapshots from peers. It must never crash or emit an
+// empty, oversized or out-of-order entry, and its result must not depend on the chunk size.
+//
+// The first input byte sets the chunk size. If the byte is odd, a correct checksum is appended, so
+// that the fuzzer also reaches complete streams.
 #include <cstddef>
 #include <cstdint>
 #include <string>

@@ -1,6 +1,6 @@
-// Goal: no bytes from a member, or from whoever answers in its place, make the readers of streams
-// misbehave; what they understand does not depend on how it was cut.
-// Method: libFuzzer; the first byte chooses the reader, the second where to cut.
+// Fuzzes the decoders of peer streams and the HTTP/1 response parser. No input may crash them, and
+// their result must not depend on how the input is split. The first input byte selects the decoder,
+// and the second selects the split point.
 #include <cstddef>
 #include <cstdint>
 #include <string>
@@ -31,7 +31,7 @@ void FuzzDecoder(StreamType type, std::string_view bytes, size_t cut) {
   if (type == StreamType::kMessage) {
     return;
   }
-  // An encoder's stream of the same messages is understood as them, where they can go on one.
+  // The decoded messages that a msgappv2 stream can carry must survive encoding and decoding.
   const auto encoder = NewStreamEncoder(type);
   BufferChain again;
   std::vector<raft::Message> sent;
@@ -75,7 +75,7 @@ std::string Parse(std::string_view bytes, size_t cut) {
 }  // namespace mainstay::transport
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
-  using namespace mainstay::transport;  // NOLINT: a fuzzer's entry stands outside
+  using namespace mainstay::transport;  // NOLINT: the entry point is outside the namespace.
   if (size < 2) {
     return 0;
   }

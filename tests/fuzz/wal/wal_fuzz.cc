@@ -1,7 +1,9 @@
-// Goal: no content of a segment makes recovery misbehave; what it accepts can be written on and is found again.
-// Method: libFuzzer on the simulated disk. With the first byte odd the rest is a segment as it stands; otherwise it
-//         is cut into records (one byte type, one byte length) that get right length words and checksums, so that the
-//         fuzzer reaches what stands behind them.
+// Fuzzes WAL recovery on a simulated disk. No segment may crash it. If recovery accepts a segment,
+// an entry appended afterward must be found by the next recovery.
+//
+// If the first input byte is odd, the rest of the input is the raw segment. Otherwise the rest is
+// split into records, each with a type byte and a length byte. These get valid framing and
+// checksums, so that the fuzzer reaches the code behind those checks.
 #include <cstddef>
 #include <cstdint>
 #include <string>
@@ -47,7 +49,7 @@ void Fuzz(std::string segment) {
   const Index next =
       entries == 0 ? Index(found->before.index.value() + 1) : found->entries.back().index.Next();
   if (next == Index(0)) {
-    return;  // no index is left
+    return;  // The index has overflowed, so nothing can be appended.
   }
   const raft::Entry entry{Term(1), next, raft::EntryType::kNormal, Buffer::Copy("more")};
   MS_CHECK(found->writer->Append({&entry, 1}, std::nullopt).ok());

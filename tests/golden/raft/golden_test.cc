@@ -1,7 +1,9 @@
-// Goal: what the core does, message by message, is written down and does not change unnoticed.
-// Method: each *.txt here is a scenario: comments and commands, "----", the output, an empty line;
-// several blocks a file share one cluster. MAINSTAY_REWRITE_GOLDEN=1 writes the outputs anew;
-// review reads the diff.
+// Replays the Raft scenarios in this directory's *.txt files and compares their output with the
+// recorded output. Any change in the core's behavior then appears as a diff.
+//
+// A scenario file is a sequence of blocks that share one cluster. A block has comments and
+// commands, a line "----", the expected output, and an empty line. scenario.h lists the commands.
+// Set MAINSTAY_REWRITE_GOLDEN=1 to record new output, and review the diff.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -56,7 +58,7 @@ std::string Replay(const std::string& text) {
 
 class RaftGoldenTest : public testing::TestWithParam<std::string> {};
 
-TEST_P(RaftGoldenTest, OutputIsAsWrittenDown) {
+TEST_P(RaftGoldenTest, OutputMatchesTheGoldenFile) {
   const fs::path path = fs::path(RAFT_GOLDEN_DIR) / (GetParam() + ".txt");
   std::stringstream text;
   text << std::ifstream(path).rdbuf();
@@ -73,7 +75,7 @@ INSTANTIATE_TEST_SUITE_P(Scenarios,
                          testing::ValuesIn(Files()),
                          [](const auto& scenario) { return scenario.param; });
 
-TEST(RaftGoldenFilesTest, ThereAreScenarios) {
+TEST(RaftGoldenFilesTest, ScenarioFilesAreFound) {
   EXPECT_GE(Files().size(), 15u);
 }
 

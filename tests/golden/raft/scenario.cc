@@ -37,7 +37,7 @@ std::string Joined(const std::vector<MemberId>& ids) {
   return out;
 }
 
-// Index before term, as one reads a log: 4/2 is entry 4 of term 2.
+// Formats an entry ID as index/term. For example, 4/2 is the entry at index 4 with term 2.
 std::string Describe(EntryId id) {
   return fmt::format("{}/{}", id.index.value(), id.term.value());
 }
@@ -127,7 +127,7 @@ std::string Describe(const Message& m, RoundNames* rounds) {
   return out;
 }
 
-// ---- commands ---------------------------------------------------------------------------------
+// ---- Commands
 
 uint64_t Command::Number(const std::string& key, uint64_t otherwise) const {
   const auto at = named.find(key);
@@ -366,7 +366,7 @@ void Scenario::Change(const Command& command) {
   At(command).member->core().Propose({{EntryType::kConfChangeV2, EncodeConfChangeV2(change)}});
 }
 
-// ---- what happens -----------------------------------------------------------------------------
+// ---- Message delivery and output
 
 void Scenario::Move(const Command& command) {
   const auto matches = [&command](const Message& m) {

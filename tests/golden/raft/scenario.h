@@ -1,24 +1,25 @@
-// Runs golden scenarios: a few members, a queue of messages, and commands that say what happens
-// next. Everything that happens is a line of output.
+// Scenario interprets the commands of the golden Raft tests. It holds a few members and a queue of
+// messages, and prints a line for each event. The first argument of most commands is a member ID.
 //
 //   cluster voters=1,2,3 [learners=4] [spare=5] [pre-vote=no] [seed=1] [<limit>=n] ...
-//   disk 1 log=1,1,4 [term=5] [vote=2]   Terms of the entries on its disk; before start.
-//   start
+//   disk 1 log=1,1,4 [term=5] [vote=2]   Before `start`, sets the terms of the entries on disk.
+//   start                                Starts all members.
 //   tick 1 [count=n], campaign 1, stepdown 1, transfer 1 to=2
 //   propose 1 a b c, propose 1 bytes=100
 //   change 1 add=4 remove=3 learner=5 joint=explicit, change 1 leave
-//   read 1 7 8, status 1, log 1
-//   run                                  Deliver until nothing is left (at most `max` rounds).
-//   deliver [from=1] [to=2] [type=App] [count=n]   Those of the messages queued now that match.
-//   lose [from=1] ...                    Likewise, but they are gone.
-//   double [from=1] ...                  Likewise, but they stay as well.
-//   queue                                Show what is queued.
-//   cut 3, join 3                        Its messages are lost, or no longer.
-//   slow-disk 1, persist 1 [count=n], fast-disk 1    Its writes wait for `persist`.
-//   slow-apply 1, apply 1, fast-apply 1
+//   read 1 7 8                           Requests a read index for the tokens 7 and 8.
+//   status 1, log 1                      Print the member's state or its log.
+//   run [max=n]                          Delivers messages until none is left, or for n rounds.
+//   deliver [from=1] [to=2] [type=App] [count=n]   Delivers the matching queued messages.
+//   lose [from=1] ...                    Drops the matching messages.
+//   double [from=1] ...                  Delivers the matching messages and keeps them queued.
+//   queue                                Prints the queued messages.
+//   cut 3, join 3                        Disconnect and reconnect a member.
+//   slow-disk 1, persist 1 [count=n], fast-disk 1  A slow disk writes only on `persist`.
+//   slow-apply 1, apply 1, fast-apply 1  A slow state machine applies only on `apply`.
 //   crash 1 [kept=n], restart 1, flush 1, compact 1 to=5
 //   connected 1 peer=2, disconnected 1 peer=2, unreachable 1 peer=2, snapshot-lost 1 peer=2
-//   quiet, loud                          No output between them.
+//   quiet, loud                          Turn the output off and on.
 #pragma once
 
 #include <cstdint>
@@ -34,16 +35,17 @@ namespace mainstay::raft {
 
 struct Command {
   std::string name;
-  std::vector<std::string> words;  // without '='
+  std::vector<std::string> words;  // The positional arguments, which contain no '='.
   std::multimap<std::string, std::string> named;
   uint64_t Number(const std::string& key, uint64_t otherwise) const;
   std::string Text(const std::string& key, const std::string& otherwise) const;
 };
 
-// Splits one line. Words may be separated by spaces only.
+// Parses one line of a scenario. Arguments are separated by whitespace.
 Command ParseCommand(const std::string& line);
 
-// Read round ids are random; they are shown as round#1, round#2, ... in order of first sight.
+// Gives the random ReadIndex round IDs stable names: round#1, round#2 and so on, in order of
+// appearance.
 class RoundNames {
  public:
   std::string Of(const Buffer& context);
@@ -54,7 +56,7 @@ class RoundNames {
 
 class Scenario {
  public:
-  // The output of one command, lines ended by '\n'.
+  // Runs one command and returns its output. Each output line ends with '\n'.
   std::string Run(const std::string& line);
 
  private:
@@ -93,7 +95,7 @@ class Scenario {
   std::string out_;
 };
 
-// "1>2 App t2 after 1/3: 4/2 "x" commit=3"
+// Formats a message for the output, for example: 1>2 App t2 after 3/1: 4/2 "x" commit=3
 std::string Describe(const Message& message, RoundNames* rounds);
 std::string Describe(const ConfState& conf);
 

@@ -161,7 +161,7 @@ std::string Model::PutIn(const PutRequest& request, Writing* w) {
   entry.main = w->main;
   entry.sub = w->sub++;
   entry.kv = {key,
-            // An open-ended delete of the same txn may have taken the key since it was checked.
+            // An earlier delete in the same transaction may have removed the key since the check.
             request.ignore_value ? (old ? old->value : "") : std::string(request.value),
             old ? old->create : entry.main, entry.main, old ? old->version + 1 : 1,
             request.ignore_lease ? (old ? old->lease : 0) : request.lease.value()};
@@ -279,7 +279,7 @@ std::string Model::Run(const TxnRequest& request,
   std::string out = yes ? "yes\n" : "no\n";
   for (const Op& op : yes ? request.success : request.failure) {
     if (const auto* range = std::get_if<RangeRequest>(&op.request)) {
-      // Without a revision a range sees what the txn has done so far.
+      // A range without a revision sees the transaction's earlier writes.
       out += Describe(RangeAt(*range, range->revision > 0 ? range->revision : revision_ + 1));
     } else if (const auto* put = std::get_if<PutRequest>(&op.request)) {
       out += PutIn(*put, w);
@@ -315,7 +315,8 @@ bool Model::Compact(int64_t revision) {
   }
   compacted_ = revision;
   for (auto& [key, entries] : keys_) {
-    // The newest row up to the watermark stays if it is a put, or a tombstone exactly there.
+    // Of the entries up to the compacted revision, only the newest is kept, and only if it is a put
+    // or a tombstone at exactly that revision.
     size_t newest = entries.size();
     for (size_t i = 0; i < entries.size(); ++i) {
       if (entries[i].main <= revision) {
@@ -371,7 +372,7 @@ uint32_t Model::Hash(int64_t at) const {
       continue;
     }
     if (entry.main <= compacted_ && any_alive) {
-      // Of what a compaction at `at` would leave only the rows that it keeps.
+      // Up to the compacted revision, hash only the entries that a compaction at `at` would keep.
       const auto kv = Get(entry.kv.key, at);
       if (!kv || kv->mod != entry.main || entry.tombstone) {
         continue;

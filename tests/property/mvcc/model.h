@@ -1,5 +1,6 @@
-// A naive twin of mvcc::Store: every version of every key in a map, every question answered by a
-// scan. Written from etcd's rules, not from the store's code.
+// Model is a naive reference implementation of mvcc::Store for property tests. It keeps every
+// version of every key in a map and scans the map for each request. It was written from etcd's
+// semantics, independently of the store's code.
 #pragma once
 
 #include <cstdint>
@@ -18,6 +19,7 @@ struct ModelKv {
   friend bool operator==(const ModelKv&, const ModelKv&) = default;
 };
 
+// One entry of etcd's `key` bucket: a put or a tombstone at the revision (main, sub).
 struct ModelEntry {
   int64_t main = 0, sub = 0;
   bool tombstone = false;
@@ -32,14 +34,15 @@ struct ModelRange {
 
 struct ModelTxn {
   bool succeeded = false;
-  // One line for each operation, nested ones in brackets; comparable with Describe() of the store's
-  // result.
+  // The results as text, one line per operation, with nested transactions in brackets. The tests
+  // format the store's results in the same way and compare the two.
   std::string text;
 };
 
 class Model {
  public:
-  // Each returns nothing where the store must answer an error.
+  // The write methods return their result as text. They return std::nullopt or false where the
+  // store must return an error.
   std::optional<std::string> Put(const PutRequest& request);
   std::string DeleteRange(const DeleteRangeRequest& request);
   std::optional<ModelTxn> Txn(const TxnRequest& request);
@@ -49,12 +52,13 @@ class Model {
   int64_t revision() const { return revision_; }
   int64_t compacted() const { return compacted_; }
   std::optional<ModelRange> Range(const RangeRequest& request) const;
-  // Rows in revision order that etcd would have in its `key` bucket after all compactions are done.
+  // Returns the entries that etcd's `key` bucket would hold after compaction, in revision order.
   std::vector<ModelEntry> Entries() const;
   std::vector<ModelEntry> EntriesAt(int64_t main) const;
   std::optional<ModelKv> Get(const std::string& key, int64_t at) const;
-  // What the change at this row replaced, if it was alive.
+  // Returns the key-value that `entry` replaced, or std::nullopt if the key did not exist.
   std::optional<ModelKv> Before(const ModelEntry& entry) const;
+  // Returns the hash that HashKV must return for revision `at`.
   uint32_t Hash(int64_t at) const;
   int64_t LogicalBytes() const;
   std::vector<std::pair<std::string, int64_t>> LeasedKeys() const;
@@ -76,7 +80,7 @@ class Model {
   std::string DeleteIn(const DeleteRangeRequest& request, Writing* w);
   void Finish(const Writing& w) { revision_ += w.main != 0 ? 1 : 0; }
 
-  std::map<std::string, std::vector<ModelEntry>> keys_;  // oldest first
+  std::map<std::string, std::vector<ModelEntry>> keys_;  // The entries of each key, oldest first.
   int64_t revision_ = 1;
   int64_t compacted_ = -1;
 };

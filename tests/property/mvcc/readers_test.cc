@@ -1,8 +1,8 @@
-// Goal: a view never changes while the store does: readers on other threads see one revision,
-// whole. Method: one thread writes and compacts, three read whatever view is newest. Each revision
-// r sets every key of a group
-//         to the same text, so that a mixture of two revisions shows. Under ThreadSanitizer this is
-//         the race test of the index.
+// Tests that a ReadView shows exactly one revision while another thread modifies the store.
+//
+// One thread writes and compacts, and three threads read the newest view. Each revision sets all
+// keys to the same value, so a read that mixes two revisions is detected. Under ThreadSanitizer,
+// this test also detects data races in the index.
 #include <gtest/gtest.h>
 
 #include <atomic>
@@ -42,7 +42,8 @@ void WriteRound(Store& store, backend::Backend& backend, int round, SeededRandom
   }
   ASSERT_TRUE(store.Txn(txn, context).ok());
   if (random.Below(4) == 0) {
-    (void)store.Compact(std::max<int64_t>(store.revision() - 3, 1), batch);  // or compacted already
+    // Fails harmlessly if this revision is already compacted.
+    (void)store.Compact(std::max<int64_t>(store.revision() - 3, 1), batch);
   }
   store.CompactSome(batch);
   ASSERT_TRUE(backend.Write(batch, {Index(static_cast<uint64_t>(round)), Term(1)}).ok());
@@ -76,7 +77,7 @@ void ReadUntil(const Store& store, const std::atomic<bool>& stop, uint64_t seed,
   }
 }
 
-TEST(ReadersTest, EachSeesOneRevisionWhole) {
+TEST(ReadersTest, ConcurrentReadersSeeOneWholeRevision) {
   const auto backend = backend::NewMemoryBackend();
   auto store = Store::Open(*backend, {.record_cache_bytes = 2048, .compaction_batch = 50}).value();
   std::atomic<bool> stop = false;

@@ -1,9 +1,10 @@
-// Goal: whatever is done to the store, it is the naive twin: results, every kept revision, history,
-// hashes, sizes. Method: seeded random histories of puts, deletes, nested transactions, lease
-// revocations and compactions in batches
-//         of random size; the store is closed and opened again, with the index that it saved, an
-//         outdated one or none, or loses what the backend had not flushed and replays its log; on
-//         the in-memory backend and on RocksDB. MVCC_SEED=n repeats one seed.
+// Compares mvcc::Store with a naive reference model on random workloads. The two must agree on
+// results, on every retained revision, and on events, hashes and sizes.
+//
+// A workload consists of puts, deletes, nested transactions, lease revocations and compactions, in
+// batches of random size. At random points the store is reopened with a current, outdated or
+// missing index checkpoint, or it crashes and replays its log. The test runs on the in-memory
+// backend and on RocksDB. Set MVCC_SEED=n to run a single seed.
 #include <gtest/gtest.h>
 
 #include <cstdlib>
@@ -84,7 +85,8 @@ struct CompactOp {
 };
 using Change = std::variant<PutRequest, DeleteRangeRequest, TxnRequest, Revoke, CompactOp>;
 
-// Requests point at strings of this pool, which outlives them.
+// Generates random requests. They point into strings that the Generator owns, so it must outlive
+// them.
 class Generator {
  public:
   explicit Generator(uint64_t seed) : random_(seed) {
@@ -231,12 +233,12 @@ class ModelLeases : public LeaseLookup {
 
 enum class Engine { kMemory, kRocks };
 
-// The store beside its twin, and the log that both were fed from.
+// A store and the reference model, together with the log of changes that both have applied.
 class Pair {
  public:
   Pair(Engine engine, uint64_t seed) : engine_(engine), generator_(seed) {
     if (engine == Engine::kRocks) {
-      std::string name = testing::TempDir() + "mainstay-twin-XXXXXX";
+      std::string name = testing::TempDir() + "mainstay-model-XXXXXX";
       dir_ = mkdtemp(name.data());
       index_checkpoint_ = {&PosixFileSystem(), dir_ + "/key-index"};
     }
@@ -252,7 +254,8 @@ class Pair {
   }
 
   void Batch() {
-    std::vector<std::pair<TxnResult, std::string>> txns;  // read once the batch is written
+    // These results are compared after the batch has been written.
+    std::vector<std::pair<TxnResult, std::string>> txns;
     for (uint64_t n = 1 + generator_.Below(4); n > 0; --n) {
       log_.push_back(generator_.Next(model_.revision(), model_.compacted()));
       const std::string wanted = ApplyToModel(log_.back());
@@ -289,11 +292,11 @@ class Pair {
     OpenStore();
   }
 
-  // What was not flushed is gone; the log brings it back, in batches of other sizes.
+  // Drops all unflushed data and replays it from the log, in batches of different sizes.
   void Crash() {
     store_ = nullptr;
     if (engine_ == Engine::kRocks) {
-      backend_ = nullptr;  // without a flush, as a killed process leaves it
+      backend_ = nullptr;  // Close without a flush, as if the process were killed.
       OpenBackend(nullptr);
     } else {
       OpenBackend(static_cast<backend::MemoryBackend&>(*backend_).AfterCrash());
@@ -318,7 +321,8 @@ class Pair {
 
   void Flush() {
     if (generator_.Below(2) == 0) {
-      WriteIndexCheckpoint();  // is outdated, most likely, when the store is opened
+      // The checkpoint will usually be outdated when the store is reopened.
+      WriteIndexCheckpoint();
     } else if (generator_.Below(2) == 0) {
       ASSERT_EQ(CollectGarbage(*backend_, false), absl::OkStatus());
     } else {
@@ -366,7 +370,7 @@ class Pair {
     }
   }
 
-  // All kept revisions: content, history, hashes; and the sizes.
+  // Compares the content, events and hash of every retained revision, and the store's size.
   void CompareAll() {
     FinishCompaction();
     const ReadView view = store_->View();
@@ -416,12 +420,13 @@ class Pair {
                                           .compaction_batch = 3,
                                           .txn_read_keys_max = 2,
                                           .txn_read_bytes_max = 100,
-                                          // Some deferred ranges are read on a newer index.
+                                          // A small budget makes some deferred ranges read from a
+                                          // newer index.
                                           .held_view_bytes_max = 1000,
                                           .index_checkpoint = index_checkpoint_});
     ASSERT_TRUE(opened.ok()) << opened.status().ToString();
     store_ = *std::move(opened);
-    ASSERT_EQ(std::filesystem::exists(index_checkpoint_.path), had_index) << "it was of no use";
+    ASSERT_EQ(std::filesystem::exists(index_checkpoint_.path), had_index) << "the checkpoint was rejected";
     store_->CheckInvariants();
   }
 
@@ -443,7 +448,8 @@ class Pair {
     return model_.Compact(std::get<CompactOp>(change).revision) ? "compact" : "error";
   }
 
-  // "txn": see `answer`.
+  // Applies `change` to the store and describes the result. For a successful transaction, returns
+  // "txn" and stores the result in `txn_result`.
   std::string Apply(const Change& change, TxnResult* txn_result) {
     WriteContext context{batch_, leases_, lease_changes_};
     if (const auto* put = std::get_if<PutRequest>(&change)) {
@@ -484,7 +490,7 @@ class Pair {
     CompareEvents();
   }
 
-  // What watchers are told is what was written, one batch for a revision.
+  // Checks that the published events match the writes, with one event batch per revision.
   void CompareEvents() {
     for (const EventBatch& batch : events_) {
       CompareBatch(batch, false);
@@ -493,7 +499,7 @@ class Pair {
   }
   void CompareBatch(const EventBatch& batch, bool prev_kv) {
     if (batch.revision <= model_.compacted()) {
-      return;  // the twin may have forgotten it already
+      return;  // The model may have compacted this revision already.
     }
     const std::vector<ModelEntry> entries = model_.EntriesAt(batch.revision);
     ASSERT_EQ(batch.events.size(), entries.size()) << "revision " << batch.revision;
@@ -516,7 +522,7 @@ class Pair {
   }
 
   void CompareHistory(const ReadView& view) {
-    // With predecessors only what is above the watermark has them all.
+    // Start above the compacted revision, because only those events all have a previous value.
     for (const bool prev_kv : {false, true}) {
       int64_t at = std::max<int64_t>(model_.compacted() + 1, 2);
       while (at <= model_.revision()) {
@@ -557,7 +563,7 @@ class Pair {
         });
     ASSERT_TRUE(status.ok()) << status.ToString();
     ASSERT_EQ(at, entries.size());
-    // Nothing else is left in the engine.
+    // The backend must hold no other revision entries.
     size_t revision_entries = 0;
     for (auto scan = backend_->NewIterator(nullptr, "r", "s"); scan->Valid(); scan->Next()) {
       ++revision_entries;
@@ -573,7 +579,7 @@ class Pair {
 
   void FinishCompaction() {
     for (int i = 0; store_->compacting(); ++i) {
-      ASSERT_LT(i, 10'000) << "compaction does not come to its end";
+      ASSERT_LT(i, 10'000) << "compaction does not finish";
       store_->CompactSome(batch_);
       Write();
     }
@@ -637,11 +643,11 @@ void RunSeeds(Engine engine, uint64_t seeds, int batches) {
   }
 }
 
-TEST(StorePropertyTest, IsItsTwinInMemory) {
+TEST(StorePropertyTest, MatchesTheModelInMemory) {
   RunSeeds(Engine::kMemory, 15, 120);
 }
 
-TEST(StorePropertyTest, IsItsTwinOnRocks) {
+TEST(StorePropertyTest, MatchesTheModelOnRocksDb) {
   RunSeeds(Engine::kRocks, 10, 100);
 }
 

@@ -1,4 +1,4 @@
-# The test member is shared with the golden scenarios (tests/golden/raft).
+# TestMember is a library because the golden scenarios in tests/golden/raft use it too.
 add_library(raft_test_member STATIC member.cc)
 target_link_libraries(raft_test_member PUBLIC ms_raft)
 target_include_directories(raft_test_member PUBLIC ${CMAKE_SOURCE_DIR})

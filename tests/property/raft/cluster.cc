@@ -17,7 +17,7 @@ RandomCluster::RandomCluster(uint64_t seed, const ClusterPlan& plan)
   for (size_t i = 1; i <= plan.member_count; ++i) {
     CoreOptions options = plan.options;
     options.id = MemberId(i);
-    // The first configuration stands at index 0 of everybody's log, as bootstrap entries would.
+    // Every member starts with the initial configuration, which replaces the bootstrap entries.
     members_.push_back(std::make_unique<TestMember>(options, first));
     Start(*members_.back());
   }
@@ -40,7 +40,7 @@ std::string RandomCluster::Run() {
   return broken_;
 }
 
-// ---- steps ------------------------------------------------------------------------------------
+// ---- Random steps
 
 void RandomCluster::Step() {
   TestMember& member = Any();
@@ -176,7 +176,7 @@ void RandomCluster::Deliver() {
   if (network_.empty()) {
     return;
   }
-  // Mostly in order, so that something gets done.
+  // Deliver mostly in order, so that the cluster makes progress.
   const size_t position = Chance(70) ? 0 : random_.Below(network_.size());
   const Message message = network_[position];
   if (!Chance(5)) {
@@ -196,7 +196,7 @@ void RandomCluster::DeliverNow(const Message& message) {
     Lose(message);
     return;
   }
-  // Through the wire format.
+  // Encode and decode the message, to test the wire format too.
   const StatusOr<Message> decoded = DecodeMessage(EncodeMessage(message).Flatten());
   MS_CHECK(decoded.ok() && *decoded == message);
   if (message.type == MessageType::kSnap) {
@@ -216,7 +216,7 @@ void RandomCluster::Lose(const Message& message) {
   }
 }
 
-// ---- the end ----------------------------------------------------------------------------------
+// ---- Recovery after the faults
 
 void RandomCluster::Heal() {
   healing_ = true;
@@ -226,7 +226,7 @@ void RandomCluster::Heal() {
       Start(*member);
     }
   }
-  // A proposal must get through, and everybody see it.
+  // A new proposal must commit, and all members must apply it.
   size_t before = states_.size();
   bool proposed = false;
   for (int round = 0; round < 400 && broken_.empty(); ++round) {
@@ -273,7 +273,7 @@ bool RandomCluster::Converged() {
   return true;
 }
 
-// ---- checks -----------------------------------------------------------------------------------
+// ---- Safety checks
 
 void RandomCluster::Check(TestMember& member) {
   CheckWritten(member);
@@ -284,8 +284,7 @@ void RandomCluster::Check(TestMember& member) {
 
 void RandomCluster::CheckWritten(TestMember& member) {
   for (const Entry& entry : std::exchange(member.written, {})) {
-    // The view may have gone on since; what is no longer in it was replaced before it was looked
-    // at.
+    // Skip entries that have been overwritten or compacted since they were written.
     if (member.ViewTermAt(entry.index) != entry.term) {
       continue;
     }
@@ -316,7 +315,7 @@ void RandomCluster::CheckApplied(TestMember& member) {
     return;
   }
   if (index != states_.size()) {
-    Fail("a store jumped ahead of everybody");
+    Fail("a store skipped an index that no member has applied");
     return;
   }
   states_.push_back({.hash = store.hash, .id = store.applied, .seen_in = term});
@@ -341,7 +340,7 @@ void RandomCluster::CheckDurableBeforeSend(const TestMember& member, const Messa
   const bool term_is_old = disk.term > message.term;
   const auto voted_for = [&](MemberId id) { return disk.term == message.term && disk.vote == id; };
   if (message.type == MessageType::kVote && !term_is_old && !voted_for(member.id())) {
-    Fail("asked for votes before its own was on disk");
+    Fail("requested votes before its own vote was on disk");
   }
   if (message.reject || term_is_old) {
     return;
@@ -350,7 +349,7 @@ void RandomCluster::CheckDurableBeforeSend(const TestMember& member, const Messa
     Fail("voted before the vote was on disk");
   }
   if (message.type == MessageType::kAppResp && member.disk_last() < message.index) {
-    Fail("acknowledged what is not on disk");
+    Fail("acknowledged entries that are not on disk");
   }
 }
 
@@ -381,7 +380,7 @@ void RandomCluster::CheckReads(TestMember& member) {
   for (const ReadResult& read : std::exchange(member.reads, {})) {
     const auto pending = reads_.find(read.token);
     if (pending == reads_.end()) {
-      Fail("a read answered twice");
+      Fail("a read completed twice");
       continue;
     }
     if (read.outcome == ReadOutcome::kOk) {

@@ -1,16 +1,19 @@
-// A whole cluster under random faults, from one seed: messages are lost, doubled, reordered and cut
-// off; members crash and lose what they had not synced; configurations change; disks lag, and so do
-// stores. After every step it checks what Raft promises (Raft paper, figure 3):
+// RandomCluster runs several raft::Core instances under random faults that a seed determines.
+// Messages are lost, duplicated and reordered, and the network is partitioned. Members crash and
+// lose unsynced writes, configurations change, and disks and state machines lag.
 //
-//   election safety       One leader a term.
-//   log matching          Entries with the same term and index are equal, and so are all before.
-//   leader completeness   A new leader has everything committed in earlier terms.
-//   state machine safety  Every store goes through the same states.
-//   kept promises         Votes and acknowledgements leave when the disk has what they say.
-//   durable commit        What is applied is on a majority's disks (configuration at rest).
-//   linearizable reads    A read index is never below what was applied anywhere when it was asked.
+// After every step it checks these properties, of which the first four come from figure 3 of the
+// Raft paper:
+// - Election safety: a term has at most one leader.
+// - Log matching: if two logs have an entry with the same index and term, they are equal up to that
+//   entry.
+// - Leader completeness: a new leader has every entry that was committed in earlier terms.
+// - State machine safety: all members go through the same sequence of states.
+// - A vote or an acknowledgment is sent only after the state behind it is on disk.
+// - An applied entry is on the disks of a majority (checked only without configuration changes).
+// - A read index is at least the highest index that any member had applied when the read began.
 //
-// and in the end, with the faults gone, that the cluster comes to one state (liveness).
+// Finally it heals all faults and checks liveness: all members must converge on one state.
 #pragma once
 
 #include <cstdint>
@@ -27,7 +30,7 @@ namespace mainstay::raft {
 
 struct ClusterPlan {
   size_t voter_count = 3;
-  size_t member_count = 3;  // the others join later, if at all
+  size_t member_count = 3;  // Includes members that may join later through a configuration change.
   size_t steps = 1500;
   bool change_configs = false;
   CoreOptions options;
@@ -36,7 +39,7 @@ struct ClusterPlan {
 class RandomCluster {
  public:
   RandomCluster(uint64_t seed, const ClusterPlan& plan);
-  // Runs faults, then heals. Returns what was broken, empty if nothing.
+  // Injects faults and then heals them. Returns the first violation, or an empty string.
   std::string Run();
   Index committed() const { return Index(states_.size() - 1); }
   size_t leader_count() const { return leaders_.size(); }
@@ -76,7 +79,7 @@ class RandomCluster {
   SeededJitter random_;
   std::vector<std::unique_ptr<TestMember>> members_;
   std::vector<Message> network_;
-  std::vector<bool> cut_;  // members that the partition separates from the others
+  std::vector<bool> cut_;  // For each member, the side of the partition that it is on.
   bool healing_ = false;
   std::string broken_;
 
@@ -87,12 +90,13 @@ class RandomCluster {
   struct KnownState {
     uint64_t hash;
     EntryId id;
-    Term seen_in;  // not below the term it was committed in
+    Term seen_in;  // A term at or after the one in which the entry was committed.
   };
   std::map<std::pair<uint64_t, uint64_t>, KnownEntry> entries_;
-  std::vector<KnownState> states_;  // by applied index
+  std::vector<KnownState> states_;  // Indexed by applied index.
   std::map<Term, MemberId> leaders_;
-  std::map<uint64_t, Index> reads_;  // by token: what was applied somewhere when it was asked
+  // Maps a read's token to the highest index that any member had applied when the read began.
+  std::map<uint64_t, Index> reads_;
   uint64_t next_token_ = 1;
   size_t reads_done_ = 0;
   size_t restarts_ = 0;

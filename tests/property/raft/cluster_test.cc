@@ -1,6 +1,7 @@
-// Goal: Raft's promises hold under every fault the algorithm is made for, and the cluster recovers
-// from all of them. Method: seeded clusters of 1-7 cores (cluster.h); a failure prints its seed.
-// RAFT_SEED=n runs that one alone, and RAFT_SEEDS=n that many.
+// Tests Raft's safety and liveness on clusters of 1 to 7 members under random faults. cluster.h
+// lists the faults and the checks.
+//
+// A failure prints its seed. RAFT_SEED=n runs only that seed, and RAFT_SEEDS=n runs n seeds.
 #include "tests/property/raft/cluster.h"
 
 #include <gtest/gtest.h>
@@ -11,7 +12,7 @@
 namespace mainstay::raft {
 namespace {
 
-// Small limits, so that every bound is met often.
+// Derives a cluster's parameters from a seed. The limits are small, so runs reach them often.
 ClusterPlan PlanFor(uint64_t seed) {
   SeededJitter random(seed * 7919 + 1);
   ClusterPlan plan;
@@ -39,10 +40,10 @@ uint64_t FromEnvironment(const char* name, uint64_t otherwise) {
   return text == nullptr ? otherwise : std::strtoull(text, nullptr, 10);
 }
 
-// One seed in some thousands (6180) is known to end without a leader: the leader of two voters
-// removed itself, and the one that is left does not know that this was committed. A server hands
-// over first.
-TEST(RaftClusterTest, PromisesHoldUnderRandomFaults) {
+// About one seed in several thousand, such as 6180, is known to end without a leader. The leader of
+// two voters removes itself, and the remaining voter never learns that the removal was committed.
+// The server avoids this case by transferring leadership first.
+TEST(RaftClusterTest, IsSafeAndLiveUnderRandomFaults) {
   const uint64_t only = FromEnvironment("RAFT_SEED", 0);
   const uint64_t first = only != 0 ? only : 1;
   const uint64_t last = only != 0 ? only : FromEnvironment("RAFT_SEEDS", 2000);
@@ -60,7 +61,7 @@ TEST(RaftClusterTest, PromisesHoldUnderRandomFaults) {
     committed += cluster.committed().value();
   }
   if (only == 0) {
-    // The faults did not keep the cluster from doing anything worth checking.
+    // Make sure that the runs did enough work for the checks to be meaningful.
     const uint64_t runs = last - first + 1;
     EXPECT_GT(committed, runs * 10);
     EXPECT_GT(reads, runs);
@@ -71,7 +72,7 @@ TEST(RaftClusterTest, PromisesHoldUnderRandomFaults) {
   RecordProperty("reads", static_cast<int>(reads));
 }
 
-TEST(RaftClusterTest, OneSeedIsOneRun) {
+TEST(RaftClusterTest, SameSeedProducesSameRun) {
   RandomCluster a(42, PlanFor(42));
   RandomCluster b(42, PlanFor(42));
   EXPECT_EQ(a.Run(), b.Run());

@@ -19,7 +19,7 @@ uint64_t Mix(uint64_t a, uint64_t b) {
   return z ^ z >> 32;
 }
 
-// Appends `entries` to `log`, replacing from the first index that is there already.
+// Appends `entries` to `log`, and first truncates any existing entries at their indexes.
 void Overwrite(const EntryId& compacted,
                const std::vector<Entry>& entries,
                std::vector<Entry>* log) {
@@ -32,7 +32,7 @@ void Overwrite(const EntryId& compacted,
   }
 }
 
-// Cuts everything up to `index` off the front.
+// Removes all entries up to and including `index` from the front of `log`.
 void CutFront(Index index, EntryId* compacted, std::vector<Entry>* log) {
   if (index <= compacted->index) {
     return;
@@ -71,8 +71,8 @@ void TestMember::Start(uint64_t seed, bool omit_applied) {
   store_ = flushed_;
   const Index end = disk_compacted_.index + disk_log_.size();
   if (!HasDurably(store_.applied) || store_.applied.index > end) {
-    // The store is ahead of the log (a snapshot installed, or applied before persisted): it stands
-    // for the log.
+    // The store is ahead of the log, because a snapshot was installed or entries were applied
+    // before they were persisted. The log then restarts at the store's applied index.
     disk_compacted_ = store_.applied;
     disk_log_.clear();
   }
@@ -95,7 +95,7 @@ void TestMember::Start(uint64_t seed, bool omit_applied) {
     }
     CutFront(cut, &front, &initial.entries);
     if (initial.entries.empty()) {
-      // Recovery always hands over the last entry.
+      // WAL recovery always returns the last entry, even if it is applied.
       initial.entries.push_back(disk_log_.back());
       if (initial.term_starts.back().index == disk_log_.back().index) {
         initial.term_starts.pop_back();
@@ -182,7 +182,7 @@ bool TestMember::ApplyOne() {
   if (apply_queue_.empty()) {
     return false;
   }
-  // What follows a snapshot waits until the store has it.
+  // Entries that follow a snapshot must wait until the snapshot is installed.
   const Entry entry = apply_queue_.front();
   if (entry.index > store_.applied.index.Next()) {
     return false;
@@ -201,7 +201,7 @@ bool TestMember::ApplyOne() {
       MS_CHECK_EQ(conf.ok(), core_conf.ok());
       MS_CHECK(!conf.ok() || *conf == *core_conf);
     }
-    // Refused by the rules: every member refuses it alike, which the hash shows.
+    // Hash whether the change was valid, to check that all members accept or reject it alike.
     store_.hash = Mix(store_.hash, conf.ok() ? 1 : 2);
     if (conf.ok()) {
       store_.conf = *conf;
@@ -263,7 +263,7 @@ bool TestMember::ServeSnapshotRequest(bool ok) {
 
 void TestMember::Compact(Index index) {
   index = std::min(index, flushed_.applied.index);
-  // Nothing may be cut that the disk's own log does not reach.
+  // Do not compact beyond the end of the log on disk.
   index = std::min(index, disk_compacted_.index + disk_log_.size());
   if (index <= disk_compacted_.index || index <= view_compacted_.index) {
     return;

@@ -1,8 +1,8 @@
-// A member for tests: a Core with a disk, a store and queues between them, carrying out Outputs as
-// raft/output.h says, each duty as a step that the test takes when it likes. Shared by the golden
-// scenarios and the random cluster.
+// TestMember wraps a raft::Core with an in-memory disk and state machine. It processes the core's
+// Output as src/raft/output.h requires, but queues each write, apply and request so that a test
+// controls when it happens. The golden scenarios and RandomCluster both use it.
 //
-// The disk loses what was not persisted when the member crashes; the store falls back to its last
+// In a crash, the disk loses the writes that were not persisted, and the store reverts to its last
 // flush.
 #pragma once
 
@@ -16,21 +16,22 @@
 
 namespace mainstay::raft {
 
-// The replicated state: a hash chain over everything applied.
+// The state machine of a member. Its content is a hash chain over all applied entries.
 struct StoreState {
   EntryId applied;
   ConfState conf;
   uint64_t hash = 0;
 };
 
+// Extends the hash chain `before` with `entry`.
 uint64_t HashOf(uint64_t before, const Entry& entry);
 
 class TestMember {
  public:
-  // An empty disk and a store that knows the first configuration.
+  // Creates a stopped member with an empty disk and the initial configuration `conf`.
   TestMember(const CoreOptions& options, const ConfState& conf);
 
-  // Puts a log on the disk of a member that is down.
+  // Replaces the hard state and the log on the disk. REQUIRES: !up().
   void SetDisk(const HardState& hard, std::vector<Entry> entries);
 
   bool up() const { return core_ != nullptr; }
@@ -38,39 +39,40 @@ class TestMember {
   MemberId id() const { return options_.id; }
   CoreOptions& options() { return options_; }
 
-  // Starts from disk and store. `omit_applied` leaves applied entries out of what recovery hands
-  // over.
+  // Starts the core from the disk and the flushed store. If `omit_applied` is true, the core's
+  // initial state leaves out the entries that are already applied.
   void Start(uint64_t seed, bool omit_applied = false);
-  // Loses everything volatile; of the writes in flight, the oldest `writes_kept` reached the disk
-  // after all.
+  // Discards all volatile state. Only the oldest `writes_kept` pending writes reach the disk.
   void Crash(size_t writes_kept = 0);
 
-  // Takes one Output and queues its effects; messages are returned.
+  // Takes one Output from the core, queues the work in it, and returns its messages.
   std::vector<Message> Pump();
-  // Each does the oldest queued thing of its kind; false if there is none.
+  // Each of these four methods processes the oldest item in its queue. It returns false if no item
+  // is ready.
   bool PersistOne();
   bool ApplyOne();
   bool ServeLogRequest();
   bool ServeSnapshotRequest(bool ok);
 
-  // The store's state survives a crash from here on.
+  // Makes the store's current state survive a crash.
   void FlushStore() { flushed_ = store_; }
-  // Drops the log up to `index`, or as far as the store has flushed.
+  // Discards the log up to `index`, but not beyond the store's flushed index.
   void Compact(Index index);
 
   const StoreState& store() const { return store_; }
   const HardState& disk_hard_state() const { return disk_hard_; }
   Index disk_last() const { return disk_compacted_.index + disk_log_.size(); }
-  // Whether the entry is durable here, itself or within a snapshot.
+  // Returns true if the entry is on this member's disk, in the log or in a snapshot.
   bool HasDurably(EntryId id) const;
-  // Term of the entry in the log as the core was last told to write it; nothing outside it.
+  // Returns the term at `index` in the log including pending writes, or std::nullopt if the log has
+  // no such index.
   std::optional<Term> ViewTermAt(Index index) const;
   Index view_compacted() const { return view_compacted_.index; }
   const std::vector<Entry>& view() const { return view_; }
 
-  // What happened since the test last looked; the test clears them.
+  // These vectors record the member's output. The test reads and clears them.
   std::vector<ReadResult> reads;
-  std::vector<Entry> written;  // entries in the order they were handed out to be persisted
+  std::vector<Entry> written;  // In the order in which the core submitted them for writing.
   std::vector<Entry> applied;
   std::vector<SoftState> soft_states;
   bool writes_pending() const { return !writes_.empty(); }
@@ -95,13 +97,13 @@ class TestMember {
   std::deque<MemberId> snapshot_requests_;
   StoreState store_;
 
-  // Survives a crash.
+  // These four fields survive a crash.
   StoreState flushed_;
   HardState disk_hard_;
   EntryId disk_compacted_;
   std::vector<Entry> disk_log_;
 
-  // Disk and writes in flight together.
+  // The log as it will be once all pending writes have reached the disk.
   EntryId view_compacted_;
   std::vector<Entry> view_;
 };

@@ -1,6 +1,6 @@
-// Goal: the in-flight window and a follower's progress keep their bounds and never forget or invent
-// an append. Method: 50,000 seeded sequences against naive twins that keep every append in a list;
-// a failure prints its seed.
+// Tests InflightWindow and Progress, the leader's view of a follower, on 50,000 random sequences
+// each. Both must respect their limits and track exactly the appends that were sent. A failure
+// prints its seed.
 #include "raft/progress.h"
 
 #include <gtest/gtest.h>
@@ -18,7 +18,7 @@ struct NaiveAppend {
   size_t bytes;
 };
 
-// What a leader would know if it remembered everything.
+// A reference model of InflightWindow that keeps a list of all unacknowledged appends.
 struct NaiveWindow {
   std::vector<NaiveAppend> out;
   size_t bytes() const {
@@ -57,8 +57,9 @@ void RunWindow(uint64_t seed) {
   }
 }
 
-// A follower whose log agrees with the leader's up to `true_match`, at the other end of a lossless
-// link; whatever happens, the leader's match never exceeds it and comes to it in the end.
+// Replicates over a lossless link to a follower whose log matches the leader's up to `true_match`.
+// The leader's match index must never exceed what the follower has, and must reach the end of the
+// log.
 void RunProgress(uint64_t seed) {
   SeededJitter random(seed);
   const uint64_t log_last = 1 + random.Below(40);
@@ -97,13 +98,13 @@ void RunProgress(uint64_t seed) {
   ASSERT_EQ(progress.match(), Index(log_last)) << "seed " << seed;
 }
 
-TEST(InflightWindowTest, AgreesWithANaiveTwin) {
+TEST(InflightWindowTest, MatchesANaiveModel) {
   for (uint64_t seed = 1; seed <= 50'000 && !testing::Test::HasFatalFailure(); ++seed) {
     RunWindow(seed);
   }
 }
 
-TEST(ProgressTest, FindsTheFollowersLogAndNeverOverstatesIt) {
+TEST(ProgressTest, MatchIndexConvergesAndNeverExceedsTheFollowersLog) {
   for (uint64_t seed = 1; seed <= 50'000 && !testing::Test::HasFatalFailure(); ++seed) {
     RunProgress(seed);
   }

@@ -1,6 +1,6 @@
-// Goal: quorum maths is right for every configuration, plain and joint (Raft paper 5.2, 5.3;
-// thesis 4.3). Method: 50,000 seeded configurations against naive twins that try every index and
-// count; a failure prints its seed.
+// Tests the commit index and the vote result of simple and joint configurations (Raft paper,
+// sections 5.2 and 5.3; Raft thesis, section 4.3). It compares 50,000 random configurations with a
+// brute-force model. A failure prints its seed.
 #include "raft/quorum.h"
 
 #include <gtest/gtest.h>
@@ -22,7 +22,7 @@ bool NaiveHas(const Voters& voters, const Matches& matches, Index index) {
   return voters.empty() || 2 * count > voters.size();
 }
 
-// The largest index that majorities of both halves have, found by trying them from above.
+// Returns the highest index that a majority of both voter sets has, by trying each index in turn.
 Index NaiveCommitted(const JointVoters& voters, const Matches& matches) {
   Index index{20};
   while (
@@ -61,7 +61,7 @@ Voters RandomVoters(SeededJitter* random, size_t count_max) {
   return voters;
 }
 
-TEST(QuorumTest, AgreesWithNaiveTwinsInManyConfigurations) {
+TEST(QuorumTest, MatchesANaiveModelInRandomConfigurations) {
   for (uint64_t seed = 1; seed <= 50'000; ++seed) {
     SeededJitter random(seed);
     const JointVoters voters{RandomVoters(&random, random.Below(8)),

@@ -1,9 +1,10 @@
-// Goal: a store that went through an image is the same store: every kept revision, hashes, history,
-// leases, members, and what the engine holds.
-// Method: seeded random histories in a store and its naive twin; export, import in small batches,
-//         compare; the imported store then lives on beside the twin. A second image is written from
-//         the twin's rows with a compaction that was only scheduled, as etcd may leave it, and must
-//         come to the same after the removal. SNAPSHOT_SEED=n repeats one seed.
+// Tests that exporting a store to a snapshot file and importing it again preserves every retained
+// revision, the hashes, the leases and the members.
+//
+// Each test applies random changes to a store and to the reference model. It then exports and
+// imports the store, compares it with the model, and continues to modify both. One test writes the
+// snapshot from the model with an unfinished compaction, as etcd may leave it. Set SNAPSHOT_SEED=n
+// to run a single seed.
 #include <gtest/gtest.h>
 
 #include <cstdlib>
@@ -35,7 +36,7 @@ class AnyLease : public mvcc::LeaseLookup {
   bool Exists(LeaseId id) const override { return Model().LeaseExists(id.value()); }
 };
 
-// The rows beside the history, as a member keeps them.
+// Returns sample content for all buckets other than `key`.
 BucketEntries NonKeyBuckets() {
   BucketEntries out;
   out["lease"][std::string("\0\0\0\0\0\0\0\7", 8)] = "\x08\x07\x10\x3c";
@@ -73,7 +74,7 @@ class RoundTrip {
     }
   }
 
-  // Out into an image, and into a new store that takes the old one's place.
+  // Exports the store to a snapshot file, and replaces the store with an import of that file.
   void ExportAndImport() {
     disk_ = std::make_unique<sim::Disk>();
     BucketEntries entries = NonKeyBuckets();
@@ -89,7 +90,8 @@ class RoundTrip {
     applied_ = 256;
   }
 
-  // An image that is read while the store lives on is that of the moment when it was opened.
+  // Checks that a snapshot stream keeps the content that it had when it was opened, while the store
+  // is modified and compacted.
   void ReadSlowly() {
     disk_ = std::make_unique<sim::Disk>();
     ASSERT_TRUE(ExportSnapshotFile(store_->View(), NonKeyBuckets(), *disk_, kPath).ok());
@@ -103,7 +105,7 @@ class RoundTrip {
       ASSERT_TRUE((*stream)->Read(1 + Below(20000), &chunk).ok());
       ASSERT_FALSE(chunk.empty());
       for (int i = 0; store_->compacting(); ++i) {
-        ASSERT_LT(i, 100000) << "compactions wait for whoever reads";
+        ASSERT_LT(i, 100000) << "the snapshot reader blocks compaction";
         store_->CompactSome(batch_);
         Write();
       }
@@ -111,8 +113,8 @@ class RoundTrip {
     EXPECT_TRUE(read == whole);
   }
 
-  // An image of the same history in which the compaction at `at` was scheduled and some of its rows
-  // are gone already.
+  // Replaces the store with an import of a snapshot in which a compaction at `at` is scheduled but
+  // has removed only some of its entries.
   void ImportHalfCompactedSnapshot(int64_t at) {
     std::vector<ModelEntry> entries = model_.Entries();
     const int64_t before = model_.compacted();
@@ -183,7 +185,7 @@ class RoundTrip {
     const size_t entries = model_.Entries().size();
     ASSERT_EQ(CountEntries("r", "s"), entries);
     ASSERT_TRUE(mvcc::CollectGarbage(*backend_, true).ok());
-    ASSERT_EQ(CountEntries("v", "w"), entries) << "the records of a backend in memory";
+    ASSERT_EQ(CountEntries("v", "w"), entries) << "value log records of the in-memory backend";
   }
 
   void CompareNonKeyBuckets(bool with_auth) {
@@ -203,7 +205,7 @@ class RoundTrip {
     std::string conf_state;
     EXPECT_TRUE(*backend_->Get(nullptr, backend::StateKey("meta", "confState"), &conf_state));
     EXPECT_EQ(conf_state, NonKeyBuckets()["meta"]["confState"]);
-    // The applied mark says these.
+    // The applied position replaces these two entries, so the import must not store them.
     EXPECT_FALSE(
         *backend_->Get(nullptr, backend::StateKey("meta", "consistent_index"), &conf_state));
     EXPECT_FALSE(*backend_->Get(nullptr, backend::StateKey("meta", "term"), &conf_state));
@@ -324,7 +326,7 @@ void ForSeeds(uint64_t count, const std::function<void(uint64_t)>& run) {
   }
 }
 
-TEST(SnapshotRoundTripTest, AnImageIsTheStore) {
+TEST(SnapshotRoundTripTest, ExportAndImportPreserveTheStore) {
   ForSeeds(60, [](uint64_t seed) {
     RoundTrip trip(seed);
     trip.ApplyRandomChanges(static_cast<int>(trip.Below(150)));
@@ -338,7 +340,7 @@ TEST(SnapshotRoundTripTest, AnImageIsTheStore) {
   });
 }
 
-TEST(SnapshotRoundTripTest, AnImageIsOfOneMoment) {
+TEST(SnapshotRoundTripTest, SnapshotIsUnaffectedByLaterWrites) {
   ForSeeds(60, [](uint64_t seed) {
     RoundTrip trip(seed);
     trip.ApplyRandomChanges(static_cast<int>(trip.Below(150)));

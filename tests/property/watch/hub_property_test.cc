@@ -1,8 +1,10 @@
-// Goal: under random writers, slow readers, compactions, cancels, store replacements and any
-// interleaving of shards and reads, each watch is ordered, unique, gap-free and atomic, its prev_kv
-// and bookmarks are true, and it ends only by a compaction that justifies it.
-// Method: a naive twin per watch: the list of all revisions. One seed = one run; a failure prints
-// it.
+// Tests watch::Hub under random writes, slow readers, compactions, cancellations, snapshot
+// installations and task interleavings.
+//
+// Each watch must receive its events in order, exactly once and in whole revisions, with the
+// correct prev_kv and progress notifications. The hub may cancel a watch only if a compaction
+// removed a revision that it needs. The test checks each watch against the store's full history. A
+// failure prints its seed.
 #include <algorithm>
 #include <cstdlib>
 #include <set>
@@ -16,10 +18,11 @@ namespace {
 struct ModelWatch {
   CreateRequest request;
   KeyRange range;
-  int64_t next = 0;  // first revision not yet covered by what was delivered
+  int64_t next = 0;  // The first revision that has not been delivered yet.
   bool dead = false;
-  int64_t open_fragment = 0;  // events already seen of the revision `next` in earlier fragments
-  int64_t progress_revision = 0;
+  // The number of events of revision `next` that earlier fragments have delivered.
+  int64_t open_fragment = 0;
+  int64_t progress_revision = 0;  // The revision of the last progress notification.
 };
 
 class HubProperty : public HubFixture {
@@ -35,10 +38,12 @@ class HubProperty : public HubFixture {
   };
   struct Client {
     TestStream* stream = nullptr;
-    std::set<int64_t> ids;  // taken at the hub once all requests so far were handled
+    // The watch IDs that will be in use once the hub has handled all requests so far.
+    std::set<int64_t> ids;
     int64_t next_id = 0;
-    std::deque<ExpectedResponse> expected_responses;            // still to come, in order
-    std::map<int64_t, ModelWatch> watches;  // created and not cancelled, as far as answers came
+    std::deque<ExpectedResponse> expected_responses;  // The create and cancel responses still expected, in order.
+    // The watches that are active according to the responses so far.
+    std::map<int64_t, ModelWatch> watches;
   };
 
   void Step();
@@ -79,7 +84,7 @@ KeyRange RangeOf(const CreateRequest& request) {
 void HubProperty::OpenClient() {
   auto client = std::make_unique<Client>();
   client->stream = &Open({.fragment_bytes = 200 + rng_->Below(2000)});
-  client->stream->slow = true;  // drained by steps
+  client->stream->slow = true;  // The stream drains only when a step calls Read().
   clients_.push_back(std::move(client));
 }
 
@@ -157,7 +162,7 @@ void HubProperty::RandomWrite() {
   Write(ops);
 }
 
-// A snapshot from the leader: revisions that were never published here.
+// Simulates a snapshot from the leader, which adds revisions that the hub has never seen.
 void HubProperty::Replace() {
   for (int i = 0; i < 20; ++i) {
     store_.Write({{RandomKey(), "s"}});
@@ -249,7 +254,7 @@ void HubProperty::OnResponse(Client& client, const WatchResponse& r) {
     ASSERT_EQ(r.header().revision(), 0);
     ASSERT_FALSE(watch.dead);
     ASSERT_EQ(watch.open_fragment, 0);
-    // Only what a compaction took may be missed; a prev_kv watch may also fail exactly at it.
+    // The watch must need a compacted revision. With prev_kv, it also needs the one before `next`.
     ASSERT_LE(r.compact_revision(), store_.compacted_revision());
     ASSERT_LT(watch.next, r.compact_revision() + (watch.request.prev_kv ? 1 : 0));
     watch.dead = true;
@@ -332,7 +337,7 @@ void HubProperty::OnEvents(ModelWatch& watch, const WatchResponse& r) {
     const int64_t revision = r.events(i).kv().mod_revision();
     ASSERT_GE(revision, watch.next);
     ASSERT_GT(revision, watch.progress_revision);
-    // Nothing between was skipped.
+    // The revisions before this event must have no matching events.
     for (; watch.next < revision; ++watch.next) {
       ASSERT_EQ(watch.open_fragment, 0);
       ASSERT_TRUE(Matching(watch, watch.next).empty()) << "gap at " << watch.next;
@@ -356,15 +361,15 @@ void HubProperty::OnEvents(ModelWatch& watch, const WatchResponse& r) {
 void HubProperty::OnProgress(ModelWatch& watch, int64_t revision) {
   ASSERT_FALSE(watch.dead);
   ASSERT_EQ(watch.open_fragment, 0);
-  ASSERT_GE(revision, watch.progress_revision) << "bookmarks go back";
-  ASSERT_GE(revision, watch.request.start_revision) << "it still waits for its start";
+  ASSERT_GE(revision, watch.progress_revision) << "the progress revision decreased";
+  ASSERT_GE(revision, watch.request.start_revision) << "progress before the start revision";
   for (; watch.next <= revision; ++watch.next) {
-    ASSERT_TRUE(Matching(watch, watch.next).empty()) << "bookmark " << revision;
+    ASSERT_TRUE(Matching(watch, watch.next).empty()) << "progress revision " << revision;
   }
   watch.progress_revision = revision;
 }
 
-// Everybody reads, all work runs; then nothing may be missing.
+// Runs all tasks and drains all streams, and then checks that no watch is missing an event.
 void HubProperty::Settle() {
   pool_.full = false;
   bool did = true;

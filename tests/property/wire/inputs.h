@@ -1,4 +1,5 @@
-// Random encodings of a protobuf message: canonical, odd but valid, and damaged.
+// RandomInputs generates random encodings of a protobuf message type for wire_test.cc. An encoding
+// may be canonical, unusual but valid, or corrupted.
 #pragma once
 
 #include <cstdint>
@@ -72,7 +73,7 @@ class RandomInputs {
     }
     return out;
   }
-  // `field` is null for an unknown one.
+  // Encodes one field with a random value. A null `field` produces an unknown field.
   std::string Encode(const Field* field, int depth) {
     constexpr uint64_t kWireTypes[] = {0, 1, 2, 3, 5};
     const uint64_t number = field != nullptr ? static_cast<uint64_t>(field->number())

@@ -1,7 +1,10 @@
-// Goal: every decoder accepts what Go's protobuf accepts and finds the same values (M46).
-// Method: random and damaged inputs against C++'s parser. The verdicts may differ only for a reason
-//         in differences.txt. WIRE_INPUTS and WIRE_SEED choose the run; WIRE_DUMP names a file for
-//         its inputs and our results, which tests/conformance/go/wire checks against Go itself.
+// Tests that Mainstay's decoders accept the same inputs as Go's protobuf library, which etcd uses,
+// and decode the same values.
+//
+// The test compares the decoders with the C++ protobuf library on random and corrupted inputs. The
+// two may disagree only for a reason listed in differences.txt. WIRE_INPUTS and WIRE_SEED set the
+// number of inputs and the seed. WIRE_DUMP names a file that receives the inputs and results, which
+// tests/conformance/go/wire then checks against Go itself.
 #include <gtest/gtest.h>
 
 #include <cstdlib>
@@ -30,10 +33,11 @@ using google::protobuf::Descriptor;
 using google::protobuf::Message;
 using google::protobuf::util::MessageDifferencer;
 
-// Finds the features on which parsers are known to differ. Shares no code with WireReader.
+// Scans an input for features on which the parsers are known to differ. It deliberately shares no
+// code with WireReader.
 struct Features {
   bool go_and_cpp_differ = false;
-  bool raft_codec_differs = false;  // raft/codec.h names these
+  bool raft_codec_differs = false;  // src/raft/codec.h lists these differences.
 
   uint64_t Varint(std::string_view* in, bool tag_or_length) {
     uint64_t value = 0;
@@ -79,7 +83,7 @@ struct Features {
   }
 };
 
-// ---- the hand-written decoders' results, as protobuf's classes
+// ---- Conversions from the hand-written decoders' results to generated protobuf classes
 
 void Fill(const mvcc::PutRequest& from, pb::PutRequest* to) {
   to->set_key(std::string(from.key));
@@ -153,7 +157,7 @@ bool Same(const mvcc::TxnRequest& ours, const pb::TxnRequest& theirs) {
          all(ours.failure, theirs.failure());
 }
 
-// `expected` is null if the bytes must be refused.
+// Returns true if a decoder turns `bytes` into `expected`, or rejects them if `expected` is null.
 using DecoderCheck = bool (*)(const std::string& bytes, const Message* expected);
 
 template <class Ours, class Theirs, auto decode>
@@ -174,7 +178,8 @@ bool CheckRaft(const std::string& bytes, const Message* expected) {
   Theirs read;
   const bool ok = read.ParseFromString(again);
   if constexpr (std::is_same_v<Theirs, raftpb::Message>) {
-    read.set_vote(static_cast<const Theirs*>(expected)->vote());  // local to an etcd process
+    // etcd uses `vote` only inside a process, so the Raft codec drops it.
+    read.set_vote(static_cast<const Theirs*>(expected)->vote());
   }
   return ok && MessageDifferencer::Equivalent(read, *expected);
 }
@@ -187,7 +192,7 @@ bool CheckLogEntry(const std::string& bytes, const Message* expected) {
   server::DecodedEntry ours;
   const bool ok = server::DecodeEntry(bytes, &ours) && ours.supported;
   if (ours.header.proposer != 0) {
-    return true;  // it may be an older Mainstay's: see M46OldLogsKeepTheirMeaning
+    return true;  // An older Mainstay may have written this entry. See OldLogsKeepTheirMeaning.
   }
   if (expected == nullptr) {
     // Older versions logged user names that are not UTF-8, so apply does not check them.
@@ -305,7 +310,7 @@ void Compare(const Subject& subject, const Schema& schema, const std::string& by
   }
 }
 
-TEST(WireTest, M46RandomInputsReadAsProtobufReadsThem) {
+TEST(WireTest, RandomInputsDecodeAsInProtobuf) {
   const google::protobuf::LogSilencer quiet;
   const uint64_t total = Setting("WIRE_INPUTS", 80'000);
   RandomInputs inputs(Setting("WIRE_SEED", 1));
@@ -333,7 +338,7 @@ TEST(WireTest, M46RandomInputsReadAsProtobufReadsThem) {
   EXPECT_GE(tally.accepted, total / 2);
 }
 
-TEST(WireTest, M46KnownDifferencesFollowGo) {
+TEST(WireTest, KnownDifferencesFollowGo) {
   const google::protobuf::LogSilencer quiet;
   std::ifstream table(WIRE_TEST_DIR "/differences.txt");
   ASSERT_TRUE(table.is_open());
@@ -349,7 +354,7 @@ TEST(WireTest, M46KnownDifferencesFollowGo) {
   }
 }
 
-// A txn of `depth` messages: TxnRequest and RequestOp in turn.
+// Returns a transaction nested `depth` messages deep, alternating TxnRequest and RequestOp.
 std::string NestedTxn(size_t depth) {
   std::string bytes;
   while (--depth > 0) {
@@ -358,7 +363,7 @@ std::string NestedTxn(size_t depth) {
   return bytes;
 }
 
-TEST(WireTest, M46NestingHasLimits) {
+TEST(WireTest, NestingHasLimits) {
   const Schema& schema = Schema::Of(*pb::TxnRequest::descriptor());
   EXPECT_EQ(Canonicalize(schema, NestedTxn(kDepthMax)).view(), NestedTxn(kDepthMax));
   EXPECT_EQ(schema.Inspect(NestedTxn(kDepthMax)), Form::kCanonical);
@@ -367,7 +372,7 @@ TEST(WireTest, M46NestingHasLimits) {
   EXPECT_EQ(schema.Inspect(NestedTxn(kGoDepthMax + 1)), Form::kRecursionLimit);
 }
 
-TEST(WireTest, M46OldLogsKeepTheirMeaning) {
+TEST(WireTest, OldLogsKeepTheirMeaning) {
   const auto read = [](server::RequestKind kind, const std::string& request, uint64_t proposer) {
     const Buffer entry = server::EncodeEntry({.id = 1, .proposer = proposer},
                                              static_cast<uint32_t>(kind), FromColumn(request));
