@@ -1,7 +1,8 @@
-// Exchange: one HTTP request that may be answered later, after its stream might have gone.
+// An Exchange is one HTTP request and its response. A handler can keep it and respond later. If the
+// client's stream has closed in the meantime, the response is silently dropped.
 //
-// Threads    The stream's loop.
-// Ownership  Shared by the stream's sink and the code that answers.
+// Threads     All methods run on the stream's event loop.
+// Ownership   The stream's sink and the request's handler share the Exchange.
 #pragma once
 
 #include <memory>
@@ -21,27 +22,31 @@ class Exchange {
   Exchange(const Exchange&) = delete;
   Exchange& operator=(const Exchange&) = delete;
 
-  // A field of every answer.
+  // Adds a header field to the response that is sent later.
   void AddField(std::string name, std::string value) {
     fields_.emplace_back(std::move(name), std::move(value));
   }
+  // Returns true until the response is complete or the stream closes. stream() and head() may be
+  // called only while this is true.
   bool alive() const { return stream_ != nullptr; }
   net::Stream& stream() { return *stream_; }
   const net::RequestHead& head() const { return stream_->head(); }
 
-  // The whole answer. Does nothing once the stream is gone or was answered.
+  // Sends a complete response. Does nothing if alive() is false.
   void Respond(int status, const net::FieldList& fields, std::string_view body);
   void RespondChain(int status, const net::FieldList& fields, BufferChain body);
-  // An answer in pieces.
+  // These methods stream a response. Start() sends the header, Write() sends body data, and End()
+  // completes the response. Reset() aborts it.
   void Start(int status, const net::FieldList& fields);
   void Write(BufferChain body);
   void End();
   void Reset();
-  // As Go's http.Error: text, a newline, and nosniff.
+  // Sends `body` and a newline as a plain text response, with the same header fields as Go's
+  // http.Error.
   void Text(int status, std::string_view body);
-  // Returns true for a GET request, and answers any other with 405.
+  // Returns true for a GET request. Otherwise responds with status 405 and returns false.
   bool RequireGet();
-  // The stream is gone.
+  // Must be called when the stream closes.
   void Detach() { stream_ = nullptr; }
 
  private:

@@ -21,7 +21,8 @@ namespace {
 
 constexpr std::string_view kGatewayPrefix = "/v3/";
 constexpr std::string_view kOldPrefix = "/v3beta/";
-// Scrapes share the pool with reads, so they must not fill its queue.
+// Limit on concurrent /metrics requests. They share the worker pool with reads and must not fill
+// its queue.
 constexpr double kScrapesMax = 128;
 
 bool Contains(const std::vector<std::string>& list, std::string_view value) {
@@ -32,7 +33,7 @@ bool StartsWith(std::string_view text, std::string_view prefix) {
   return text.substr(0, prefix.size()) == prefix;
 }
 
-// The host of "host:port", "[::1]:port", "host".
+// Returns the host part of an authority such as "host:port", "[::1]:port" or "host".
 std::string_view HostOf(std::string_view authority) {
   if (!authority.empty() && authority[0] == '[') {
     const size_t end = authority.find(']');
@@ -41,7 +42,7 @@ std::string_view HostOf(std::string_view authority) {
   return authority.substr(0, authority.find(':'));
 }
 
-// A request that is answered without its body, now or later.
+// The sink for endpoints that ignore the request body.
 class EndpointSink : public net::StreamSink {
  public:
   explicit EndpointSink(ExchangePtr exchange) : exchange_(std::move(exchange)) {}
@@ -53,8 +54,8 @@ class EndpointSink : public net::StreamSink {
   const ExchangePtr exchange_;
 };
 
-// Answers once the request is whole: what breaks the protocol behind its head is then answered as
-// that.
+// Responds with 404, but only after the whole request has arrived. A request with a malformed body
+// therefore gets the protocol error instead.
 class NotFoundSink : public EndpointSink {
  public:
   using EndpointSink::EndpointSink;
@@ -71,7 +72,7 @@ void AppendField(std::string* json, std::string_view name, std::string_view raw)
 }
 
 std::string RefusedHostText(std::string_view host) {
-  return "mainstay does not know the host \"" + std::string(host) +
+  return "mainstay does not allow the host \"" + std::string(host) +
          "\" of this request.\n\n"
          "Either use TLS, where every host is allowed, or add the name to --host-whitelist, for "
          "example --host-whitelist=" +
@@ -114,8 +115,9 @@ bool HttpFront::HostAllowed(const net::Stream& stream) const {
   return Contains(options_.host_whitelist, HostOf(stream.head().authority));
 }
 
-// A client whose certificate has a name may take it for its login, which over the gateway it is
-// not.
+// Returns true for a gateway request whose client certificate has a common name while certificate
+// authentication is enabled. The client would expect to be logged in under that name, but the
+// gateway ignores certificates. etcd rejects such requests too.
 bool HttpFront::NameWouldMislead(const net::Stream& stream) const {
   const std::string& path = stream.head().path;
   return services_.options().client_certificates && options_.gateway &&
@@ -123,7 +125,8 @@ bool HttpFront::NameWouldMislead(const net::Stream& stream) const {
          (StartsWith(path, kGatewayPrefix) || StartsWith(path, kOldPrefix));
 }
 
-// True if the request was a preflight, which is answered now.
+// Adds the CORS header fields if the origin is allowed. For a preflight (OPTIONS) request, also
+// sends the response and returns true.
 bool HttpFront::AddCors(Exchange& exchange) const {
   const std::string_view origin = exchange.head().headers.Get("origin");
   const bool any = options_.cors.empty() || Contains(options_.cors, "*");
@@ -205,7 +208,8 @@ bool HttpFront::ServeEndpoint(rpc::Loop& loop, const ExchangePtr& exchange) {
 }
 
 void HttpFront::ServeMetrics(rpc::Loop& loop, const ExchangePtr& exchange) {
-  // Some hundred kilobytes of text: not the loop's work.
+  // Render the metrics on the worker pool, because several hundred kilobytes of text would stall
+  // the event loop.
   auto text = std::make_shared<std::string>();
   scrapes_.in_flight.Add(1);
   const bool gzip = net::AcceptsGzip(exchange->head().headers.Get("accept-encoding"));

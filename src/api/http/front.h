@@ -1,9 +1,10 @@
-// HttpFront: everything on the client port that is not gRPC, and all of --listen-metrics-urls.
+// HttpFront handles all requests on the client port that are not gRPC, and all requests on
+// --listen-metrics-urls.
 //
-// Role        A net::Handler: routes to health endpoints, metrics, version, debug variables and the
-//             JSON gateway.
-// Threads     OnRequest(): any loop that has an rpc::NetLoop.
-// Ownership   Borrows Services; outlives the net::Server.
+// Role        It routes each request to the health endpoints, /metrics, /version, /debug/vars, the
+//             profiler or the JSON gateway.
+// Threads     OnRequest() can run on any event loop that has an rpc::NetLoop.
+// Ownership   Services must outlive the HttpFront, and the HttpFront must outlive the net::Server.
 // Sources     etcd: server/embed/serve.go.
 #pragma once
 
@@ -19,15 +20,16 @@
 namespace mainstay::http {
 
 struct FrontOptions {
-  // A front for --listen-metrics-urls: health endpoints and metrics only, no CORS, no whitelist.
+  // If true, only the health endpoints and /metrics are served, without CORS or the host whitelist.
+  // It is set for --listen-metrics-urls.
   bool metrics_only = false;
-  bool gateway = true;                              // --enable-grpc-gateway
-  bool profiles = false;                            // --enable-pprof
-  std::string mainstay_version{}, commit{};         // for /version
-  std::vector<std::string> cors = {"*"};            // --cors
-  std::vector<std::string> host_whitelist = {"*"};  // --host-whitelist
-  std::vector<std::string> command_line;            // for /debug/vars
-  CertificateCheck certificate_check{};             // for /readyz and /health
+  bool gateway = true;  // Set by --enable-grpc-gateway.
+  bool profiles = false;  // Set by --enable-pprof.
+  std::string mainstay_version{}, commit{};  // Reported by /version.
+  std::vector<std::string> cors = {"*"};  // Set by --cors.
+  std::vector<std::string> host_whitelist = {"*"};  // Set by --host-whitelist.
+  std::vector<std::string> command_line;  // Reported by /debug/vars.
+  CertificateCheck certificate_check{};  // Run by /readyz and /health.
 };
 
 class HttpFront : public net::Handler {
@@ -39,7 +41,8 @@ class HttpFront : public net::Handler {
   bool HostAllowed(const net::Stream& stream) const;
   bool NameWouldMislead(const net::Stream& stream) const;
   bool AddCors(Exchange& exchange) const;
-  // Null: no endpoint of that name.
+  // Serves /metrics, /version, /debug/vars or a health endpoint. Returns false if the path is none
+  // of these.
   bool ServeEndpoint(rpc::Loop& loop, const ExchangePtr& exchange);
   void ServeMetrics(rpc::Loop& loop, const ExchangePtr& exchange);
   std::string VersionJson() const;

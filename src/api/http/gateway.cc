@@ -32,6 +32,7 @@ void RespondStatus(Exchange& exchange, Code code, std::string_view message) {
 
 class GatewaySink;
 
+// Implements rpc::Call on top of an HTTP exchange, and converts the response messages to JSON.
 class GatewayCall : public rpc::Call {
  public:
   GatewayCall(rpc::Loop& loop, const rpc::Method& method, ExchangePtr exchange)
@@ -50,13 +51,15 @@ class GatewayCall : public rpc::Call {
     Throttle();
   }
   bool input_paused() const { return handler_full_ || output_full_; }
-  // The sink that hears when input goes on; null once it is gone.
+  // Sets the sink to notify when the input resumes. The sink resets this to null when it is
+  // destroyed.
   void set_sink(GatewaySink* sink) { sink_ = sink; }
   void Deliver(Buffer request) {
     delivered_bytes_ += request.size();
     Incoming(std::move(request));
   }
-  // Requests delivered since the last answer. The service may still hold them.
+  // Returns the size of the requests delivered since the last response. The handler may still hold
+  // them in memory.
   size_t delivered_bytes() const { return delivered_bytes_; }
   void OnOutputWritten() {
     if (written_ > 0 && exchange_->alive() && exchange_->stream().unsent_bytes() == 0) {
@@ -84,14 +87,15 @@ class GatewayCall : public rpc::Call {
   void DoSendPart(BufferChain part) override {
     const size_t bytes = part.size();
     response_.Append(std::move(part));
-    // It is in memory now, as JSON needs it: the sender may go on, but not from inside this call.
+    // The part is now buffered for the JSON conversion, so the handler may send the next one.
+    // Report that through Post() to avoid reentering the handler.
     loop().Post([self = shared_from_this(), bytes] { self->Written(bytes); });
   }
   void DoFinish(const GrpcStatus& status) override {
     if (method().type != MethodType::kUnary) {
       return EndStream(status);
     }
-    // Making the JSON counts as sending.
+    // Charge the time for the JSON conversion to the sending phase.
     trace().Lap(std::exchange(trace().works_on, rpc::CallPhase::kSending),
                 loop().services().clock().Now());
     BufferChain response = std::exchange(response_, {});
@@ -133,7 +137,7 @@ class GatewayCall : public rpc::Call {
       Throttle();
     }
   }
-  // Tells the stream, and the sink once input goes on.
+  // Pauses or resumes the HTTP stream to match input_paused(), and notifies the sink on resuming.
   void Throttle();
   void StartStream() {
     if (!std::exchange(started_, true)) {
@@ -158,8 +162,9 @@ class GatewayCall : public rpc::Call {
   BufferChain response_;
   size_t delivered_bytes_ = 0;
   bool started_ = false;
-  // Bytes of messages handed to the stream whose JSON has not left: given back when it is empty, as
-  // JSON and message differ in length.
+  // The protobuf size of the messages whose JSON has not been written yet. JSON has a different
+  // length, so these bytes are reported as written all at once, when the stream's output buffer is
+  // empty.
   size_t written_ = 0;
   GatewaySink* sink_ = nullptr;
   bool handler_full_ = false, output_full_ = false, paused_ = false;
@@ -182,7 +187,8 @@ std::optional<std::string_view> GatewayCall::Metadata(std::string_view key) cons
   return value.data() == nullptr ? std::nullopt : std::optional(value);
 }
 
-// A request on a route of the gateway.
+// Receives the body of a gateway request, splits it into JSON documents, and delivers each document
+// to the call as a protobuf message.
 class GatewaySink : public net::StreamSink {
  public:
   GatewaySink(rpc::Services& services, std::shared_ptr<GatewayCall> call, ExchangePtr exchange)
@@ -220,7 +226,7 @@ class GatewaySink : public net::StreamSink {
     exchange_->Detach();
     call_->Gone(Code::kCancelled);
   }
-  // Input was paused and is not any more.
+  // Processes the input that was buffered while the call's input was paused.
   void ResumeInput() {
     Feed();
     if (complete_ && !call_->input_paused()) {
@@ -259,14 +265,16 @@ class GatewaySink : public net::StreamSink {
     }
   }
   bool bidi() const { return call_->method().type == MethodType::kBidiStream; }
-  // Of a call with one request message the first document counts, as in Go's decoder.
+  // Returns true if the call accepts another document. As in grpc-gateway, a call with a single
+  // request uses the first document and ignores the rest.
   bool Wanted() const { return bidi() || !fed_; }
   void OnDocument(std::string_view document) {
     if (Wanted() && !refused_) {
       Message(document);
     }
   }
-  // As in grpc-gateway, a stream is half-closed and the reason is not reported.
+  // Rejects invalid JSON. As in grpc-gateway, a bidirectional stream is only half-closed, and its
+  // client is not told why.
   void Refuse(std::string_view why) {
     if (!bidi()) {
       return call_->Finish({Code::kInvalidArgument, std::string(why)});
@@ -311,7 +319,8 @@ void GatewayCall::Throttle() {
   }
   exchange_->stream().SetInputPaused(paused_);
   if (!paused_) {
-    // Not from here: the handler may be in the middle of its work.
+    // Resume through Post(), because the handler may be in the middle of a method and must not be
+    // reentered.
     loop().Post([self = std::static_pointer_cast<GatewayCall>(shared_from_this())] {
       if (self->sink_ != nullptr) {
         self->sink_->ResumeInput();
@@ -320,14 +329,15 @@ void GatewayCall::Throttle() {
   }
 }
 
-// For answers that need no body.
+// The sink for a request that has already been rejected. It ignores the body.
 class DoneSink : public net::StreamSink {
  public:
   void OnBody(Buffer) override {}
   void OnEnd() override {}
 };
 
-// False: refused.
+// Applies the "grpc-timeout" header to `call`. If the header is invalid, responds with an error and
+// returns false.
 bool SetDeadline(GatewayCall& call, Exchange& exchange) {
   const std::string_view text = exchange.head().headers.Get("grpc-timeout");
   if (text.data() == nullptr) {
@@ -354,7 +364,7 @@ std::unique_ptr<net::StreamSink> StartGateway(rpc::Services& services,
     return std::make_unique<DoneSink>();
   }
   if (exchange->head().method != "POST") {
-    // Not HTTP's 405: grpc-gateway answers so.
+    // As in grpc-gateway, a wrong HTTP method gets status 501 and not 405.
     RespondStatus(*exchange, Code::kUnimplemented, "Method Not Allowed");
     return std::make_unique<DoneSink>();
   }

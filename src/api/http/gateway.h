@@ -1,9 +1,11 @@
-// The JSON gateway: every method of rpc::Services as POST routes. Calls go to the same handlers as
-// gRPC's, through the same gate; no connection to ourselves is made.
+// The JSON gateway offers the RPC methods as HTTP POST routes under /v3/. It converts between JSON
+// and protobuf, and calls the same handlers as gRPC does, with the same admission checks. Unlike
+// etcd's gateway, it opens no connection to its own server.
 //
-// Threads  The stream's loop.
-// Limits   One JSON document: twice the gRPC receive limit. One answer: kGatewayResponseBytesMax.
-// Sources  etcd: server/embed/serve.go, registerGateway.
+// Threads     A request is handled on its stream's event loop.
+// Limits      A JSON request can be twice as large as the gRPC receive limit. A response is limited
+//             to kGatewayResponseBytesMax.
+// Sources     etcd: registerGateway in server/embed/serve.go.
 #pragma once
 
 #include <memory>
@@ -16,10 +18,12 @@ namespace mainstay::http {
 
 inline constexpr std::string_view kJson = "application/json";
 
-// An answer beyond it is refused with kOverloaded: JSON is made in memory.
+// A larger response message fails with kOverloaded, because its JSON form has to be built in
+// memory.
 inline constexpr size_t kGatewayResponseBytesMax = 256 << 20;
 
-// Returns the sink for a request under /v3/. An unknown route is answered with 404.
+// Starts a gateway call for `path`, and returns the sink for the request body. An unknown path gets
+// a 404 response.
 std::unique_ptr<net::StreamSink> StartGateway(rpc::Services& services,
                                               rpc::Loop& loop,
                                               ExchangePtr exchange,

@@ -16,7 +16,7 @@ namespace {
 
 constexpr std::string_view kProtocolField = "sec-websocket-protocol";
 
-// The value of the cookie "token"; null data without one.
+// Returns the value of the cookie "token". If there is no such cookie, the result's data() is null.
 std::string_view TokenCookie(const net::Headers& headers) {
   constexpr std::string_view kName = "token=";
   for (size_t i = 0; i < headers.size(); ++i) {
@@ -33,7 +33,8 @@ std::string_view TokenCookie(const net::Headers& headers) {
   return {};
 }
 
-// Between the socket and the gateway: a sink to the former, a stream to the latter.
+// Adapts a WebSocket to the gateway. It acts as the StreamSink of the client's connection, and as
+// the Stream to which the gateway writes its response.
 class GatewaySocket : public net::StreamSink, public net::Stream {
  public:
   GatewaySocket(net::Stream& outer, size_t message_bytes_max, std::string_view path)
@@ -60,9 +61,9 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
     inner_ = StartGateway(services, loop, std::make_shared<Exchange>(*this), head_.path);
   }
 
-  // ---- net::StreamSink: what the socket says
+  // ---- net::StreamSink methods, which the client's connection calls.
   void OnBody(Buffer data) override { reader_.Add(data.view()); }
-  void OnEnd() override {}  // a tunnel has no end but the connection's
+  void OnEnd() override {}  // A WebSocket has no end of body. It ends when the connection closes.
   void OnWritten(size_t bytes) override {
     if (inner_ != nullptr && !closed_) {
       inner_->OnWritten(bytes);
@@ -82,8 +83,9 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
     Cancel();
   }
 
-  // ---- net::Stream: what the gateway says
-  void SendHead(int, const net::FieldList&) override {}  // the client knows of no status
+  // ---- net::Stream methods, which the gateway calls.
+  // A WebSocket cannot carry an HTTP status or header fields.
+  void SendHead(int, const net::FieldList&) override {}
   void SendBody(BufferChain body) override {
     line_ += body.Flatten().view();
     size_t at = 0;
@@ -114,14 +116,15 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
  private:
   void OnMessage(std::string_view message) {
     inner_->OnBody(Buffer::Copy(message));
-    // Documents that a client cut badly do not run into each other.
+    // Add a newline, so that a number or literal at the end of this message does not merge with the
+    // next message.
     if (!closed_) {
       inner_->OnBody(Buffer::Static("\n"));
     }
   }
   void OnPing(std::string_view payload) { SendFrame(SocketOpcode::kPong, payload); }
   void OnClose(std::string_view payload) {
-    // The code, if there was one, goes back.
+    // Echo the client's close code, if it sent one.
     const std::string_view code = payload.substr(0, 2);
     CloseWith(FrameHead(SocketOpcode::kClose, code.size()) + std::string(code));
   }
@@ -152,7 +155,8 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
       outer_->SetInputPaused(pause);
     }
   }
-  // Says good-bye; the connection ends once that is out.
+  // Sends the close frame `frame` and cancels the call. The connection closes after the frame is
+  // written.
   void CloseWith(const std::string& frame) {
     if (std::exchange(closed_, true) || outer_ == nullptr) {
       return;
@@ -174,13 +178,13 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
   net::Stream* outer_;
   FrameReader reader_;
   std::unique_ptr<net::StreamSink> inner_;
-  std::string line_;  // of the answer, until it is whole
+  std::string line_;  // The incomplete last line of the response.
   bool inner_paused_ = false, output_full_ = false, paused_ = false;
-  bool closed_ = false;  // the close frame is out, or the connection gone
+  bool closed_ = false;  // True after the close frame was sent or the connection was lost.
   bool cancelled_ = false;
 };
 
-// For a handshake that was refused.
+// The sink for a rejected handshake. It ignores all further input.
 class RefusedSink : public net::StreamSink {
  public:
   void OnBody(Buffer) override {}

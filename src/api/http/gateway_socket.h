@@ -1,12 +1,13 @@
-// The JSON gateway over a WebSocket: each message of the client is JSON of the request, each line
-// of the answer a text message, as etcd's grpc-websocket-proxy has it.
+// Serves the JSON gateway over a WebSocket, as etcd does with grpc-websocket-proxy. Each message
+// from the client is a JSON request, and each line of the response is sent as one text message.
 //
-// Role     Any route of the gateway, whatever its kind; meant for streams (/v3/watch).
-// Threads  The stream's loop.
-// Limits   One message of the client: twice the gRPC receive limit, as a JSON document. A client
-//          that leaves more than net::kUnsentPauseBytes unread is not read either.
-// Sources  etcd: server/embed/serve.go, createMux. A token comes in the cookie "token" or in
-//          "sec-websocket-protocol: Bearer, TOKEN".
+// Role        Every gateway route accepts a WebSocket, although it is meant for streams such as
+//             /v3/watch. The client passes its auth token in the cookie "token" or in the header
+//             "sec-websocket-protocol: Bearer, TOKEN".
+// Threads     A socket is handled on its stream's event loop.
+// Limits      A client message can be twice as large as the gRPC receive limit. The input is paused
+//             while the client leaves more than net::kUnsentPauseBytes unread.
+// Sources     etcd: createMux in server/embed/serve.go.
 #pragma once
 
 #include <memory>
@@ -18,14 +19,16 @@
 
 namespace mainstay::http {
 
-// Returns the sink for a request under /v3/ that WantsWebSocket().
+// Performs the WebSocket handshake for a request under /v3/, and returns the sink for the client's
+// frames. REQUIRES: WantsWebSocket() is true for the request.
 std::unique_ptr<net::StreamSink> StartGatewaySocket(rpc::Services& services,
                                                     rpc::Loop& loop,
                                                     net::Stream& stream,
                                                     std::string_view path);
 
-// What the gateway sees of that request: a POST with little of what the client wrote; the token as
-// its "authorization".
+// Converts the handshake request `outer` into the POST request that the gateway handles. Of the
+// client's headers, only Origin and Referer are kept. The auth token becomes the "authorization"
+// header.
 net::RequestHead SocketRequest(const net::RequestHead& outer, std::string_view path);
 
 }  // namespace mainstay::http

@@ -33,7 +33,8 @@ std::string_view HealthAlarmName(server::AlarmType type) {
   return "UNKNOWN";
 }
 
-// Empty text: a linearizable read would be served now. Else why not.
+// Runs a read barrier. Calls `done` with an empty string if a linearizable read is possible, and
+// otherwise with the error message.
 void CheckLinearizableRead(rpc::Loop& loop, Done done) {
   server::Server& server = loop.services().server();
   if (loop.services().starting()) {
@@ -47,11 +48,12 @@ void CheckLinearizableRead(rpc::Loop& loop, Done done) {
   }));
 }
 
-// A reason that is known before asking; empty if there is none.
+// Returns a reason why a linearizable read would fail that is known without a read barrier, or an
+// empty string.
 std::string_view WhyNotLinearizable(const server::HealthInfo& health) {
   return health.store_faulty   ? rpc::ErrorText(Error::kStoreFault)
          : health.migrating    ? kAwaitsHandOver
-         : health.disk_stalled ? "the disk of the log does not answer"
+         : health.disk_stalled ? "the WAL disk is not responding"
          : !health.serving     ? rpc::ErrorText(Error::kNoLeader)
                                : std::string_view();
 }
@@ -60,7 +62,7 @@ std::string_view SerializableRead(const server::HealthInfo& health) {
   return health.fatal ? rpc::ErrorText(Error::kStopped) : std::string_view();
 }
 
-// ---- /health
+// ---- The /health endpoint.
 void RespondHealth(HealthMetrics& metrics, Exchange& exchange, std::string_view reason) {
   const bool ok = reason.empty();
   (ok ? metrics.success : metrics.failures).Add();
@@ -105,13 +107,13 @@ void ServeHealthEndpoint(rpc::Loop& loop,
   });
 }
 
-// ---- /livez, /readyz
+// ---- The /livez and /readyz endpoints.
 constexpr std::string_view kLinearizable = "linearizable_read";
 constexpr std::string_view kCertificate = "tls_certificate";
 
 struct Check {
   std::string_view name;
-  std::string error;  // empty: ok
+  std::string error;  // Empty if the check passed.
 };
 
 std::string SyncCheck(std::string_view name, const server::HealthInfo& health) {
@@ -184,7 +186,8 @@ void RunChecks(rpc::Loop& loop,
       });
 }
 
-// "/readyz" or "/readyz/<check>": the checks to run; empty if there are none such.
+// Returns the checks that `path` selects: all of them for `root` itself (such as "/readyz"), or one
+// for "<root>/<check>". Returns an empty list for any other path.
 std::vector<std::string_view> ChecksOf(std::string_view path,
                                        std::string_view root,
                                        const std::vector<std::string_view>& all) {

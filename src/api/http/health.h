@@ -1,7 +1,7 @@
-// /health, /livez and /readyz.
+// Implements the HTTP health endpoints /health, /livez and /readyz.
 //
-// Threads  The stream's loop.
-// Sources  etcd: server/etcdserver/api/etcdhttp/health.go.
+// Threads     A request is handled on its stream's event loop.
+// Sources     etcd: server/etcdserver/api/etcdhttp/health.go.
 #pragma once
 
 #include <functional>
@@ -15,9 +15,10 @@
 
 namespace mainstay::http {
 
+// The metrics that count the outcomes of health checks.
 struct HealthMetrics {
   explicit HealthMetrics(MetricRegistry& registry);
-  // One check's outcome, of `type` "livez" or "readyz".
+  // Records the outcome of the check `name`. `type` is "livez" or "readyz".
   void Count(std::string_view type, std::string_view name, bool ok);
 
   MetricRegistry& registry;
@@ -25,11 +26,13 @@ struct HealthMetrics {
   Counter& failures;
 };
 
-// Returns why clients or members will refuse this member's certificate, or an empty string. It is
-// null for a member without TLS. Thread-safe.
+// Returns the reason why clients or peers would reject this member's certificate, or an empty
+// string if the certificate is valid. The function must be thread-safe. It is null on a member
+// without TLS.
 using CertificateCheck = std::function<std::string()>;
 
-// True if `path` is one of these endpoints; it will be answered.
+// Returns false if the request's path is not a health endpoint. Otherwise returns true, and
+// responds either immediately or after a read barrier.
 bool ServeHealth(rpc::Loop& loop,
                  HealthMetrics& metrics,
                  const CertificateCheck& certificate,

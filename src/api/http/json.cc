@@ -22,7 +22,7 @@ namespace {
 namespace pb = google::protobuf;
 
 std::unique_ptr<pb::Message> NewMessage(std::string_view type) {
-  // Keeps the descriptors of messages that nothing else uses in the program.
+  // These calls keep the linker from dropping descriptors that no other code refers to.
   v3lockpb::LockRequest::descriptor();
   v3electionpb::LeaderRequest::descriptor();
   etcdserverpb::RangeRequest::descriptor();
@@ -59,7 +59,7 @@ StatusOr<std::string> BytesToJson(std::string_view type, std::string_view bytes)
                               static_cast<int>(bytes.size()));
   in.SetRecursionLimit(kMessageDepthMax);
   if (!message->ParseFromCodedStream(&in) || !in.ConsumedEntireMessage()) {
-    return Internal("an answer does not decode as " + std::string(type));
+    return Internal("the response does not decode as " + std::string(type));
   }
   return EncodeJson(*message);
 }

@@ -1,8 +1,8 @@
-// The gateway's JSON: requests into the bytes of protobuf messages and answers back, by
-// grpc-gateway v2's rules.
+// Converts between the gateway's JSON and encoded protobuf messages, by the rules of grpc-gateway
+// v2.
 //
-// Threads  Pure functions; any.
-// Sources  etcd: server/embed/serve.go, registerGateway.
+// Threads     All functions are thread-safe.
+// Sources     etcd: registerGateway in server/embed/serve.go.
 #pragma once
 
 #include <string>
@@ -16,16 +16,21 @@ namespace mainstay::http {
 
 inline constexpr int kMessageDepthMax = 400;
 
-// JSON of the message called `type` ("etcdserverpb.PutRequest") as its bytes; or why not, in the
-// words of Go's protojson. Proto and lowerCamelCase names; unknown fields and enum names are
-// ignored; empty text is the empty message. Messages nested beyond kMessageDepthMax are left empty:
-// only txns nest, and no server takes so deep a one.
+// Converts `json` to the encoded protobuf message `type`, such as "etcdserverpb.PutRequest".
+// Invalid input returns InvalidArgument with the message of Go's protojson.
+//
+// Fields can use their proto names or lowerCamelCase. Unknown fields and unknown enum names are
+// ignored, and empty input gives an empty message. Messages nested deeper than kMessageDepthMax are
+// left empty. Only transactions can nest, and the default --max-txn-ops rejects them long before
+// that depth.
 StatusOr<std::string> JsonToBytes(std::string_view type, std::string_view json);
-// Proto names, defaults left out, 64-bit numbers as strings, bytes in base64.
+// Converts an encoded message of type `type` to JSON. The output uses proto field names, omits
+// default values, and writes 64-bit integers as strings and bytes as base64.
 StatusOr<std::string> BytesToJson(std::string_view type, std::string_view bytes);
 
-// {"code":3,"message":"..."}.
+// Returns the JSON body of an error response, such as {"code":3,"message":"..."}.
 std::string StatusJson(rpc::Code code, std::string_view message);
+// Returns the HTTP status that grpc-gateway uses for the gRPC status `code`.
 int HttpStatus(rpc::Code code);
 
 }  // namespace mainstay::http

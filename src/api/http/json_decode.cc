@@ -20,21 +20,21 @@ namespace {
 namespace pb = google::protobuf;
 using pb::FieldDescriptor;
 
-// True of what ends a number.
+// Returns true if `c` cannot be part of a number token.
 bool IsDelimiter(char c) {
   return !absl::ascii_isalnum(static_cast<unsigned char>(c)) &&
          std::string_view("-+._").find(c) == std::string_view::npos;
 }
 
-// A number's parts, views into its text.
+// The parts of a JSON number. The views point into the number's text.
 struct Number {
   bool negative = false;
-  std::string_view whole;  // empty for 0
+  std::string_view whole;  // The digits before the decimal point. Empty if they are "0".
   std::string_view fraction;
   std::string_view exponent;
 };
 
-// The number at the head of `text`; nullopt if there is none.
+// Parses the JSON number at the start of `text`. Returns nullopt if there is no valid number.
 std::optional<Number> ParseNumber(std::string_view text) {
   size_t at = 0;
   const auto peek = [&](size_t ahead) {
@@ -85,7 +85,8 @@ std::optional<Number> ParseNumber(std::string_view text) {
   return out;
 }
 
-// "-1200" of "-1.2e3"; nullopt if it is no integer, or longer than any of 64 bits.
+// Returns `number` as a plain decimal integer, for example "-1200" for -1.2e3. Returns nullopt if
+// it is not an integer or has too many digits for 64 bits.
 std::optional<std::string> IntegerText(const Number& number) {
   constexpr int64_t kDigitsMax = 20;
   if (number.whole.empty() && number.fraction.empty()) {
@@ -127,15 +128,17 @@ std::optional<T> ParseInteger(std::string_view text) {
   return digits ? ToInteger<T>(*digits) : std::nullopt;
 }
 
-// Either alphabet, but not both; padding if the length is a multiple of four and none otherwise.
-// Line ends are passed over, though they count in that length.
+// Decodes base64 as Go's protojson does. The text may use the standard or the URL-safe alphabet,
+// but not both. Padding is expected only if the length is a multiple of four. Line breaks are
+// skipped, but they count toward that length.
 std::optional<std::string> ParseBase64(std::string_view text) {
   std::string digits(text);
   const auto has = [text](char c) { return text.find(c) != std::string_view::npos; };
   if ((has('-') || has('_')) && (has('+') || has('/'))) {
     return std::nullopt;
   }
-  // Each of FromBase64()'s forms has one alphabet.
+  // FromBase64() accepts padding only with the standard alphabet, and no padding only with the
+  // URL-safe alphabet. Convert the text to the matching alphabet.
   const bool padded = text.size() % 4 == 0;
   std::replace(digits.begin(), digits.end(), padded ? '-' : '+', padded ? '+' : '-');
   std::replace(digits.begin(), digits.end(), padded ? '_' : '/', padded ? '/' : '_');
@@ -157,25 +160,28 @@ struct Token {
   Kind kind = Kind::kNull;
   size_t at = 0;
   std::string_view raw;
-  std::string text;  // of a string, unescaped
+  std::string text;  // The unescaped content of a string token.
 };
 
-// Walks the document; its syntax is known to be good, except inside of strings.
+// Decodes a JSON document into a protobuf message. JsonScanner must already have checked the
+// syntax, so only the content of strings is validated here.
 class Decoder {
  public:
   explicit Decoder(std::string_view json) : json_(json) {}
-  // False: error() says why.
+  // Decodes the next JSON object into `message`. On failure, returns false and sets error().
   bool Message(pb::Message* message, int depth);
   const std::string& error() const { return error_; }
 
  private:
   bool Next(Token* token);
   bool String(Token* token);
-  // The escape at `at`; moves behind it.
+  // Appends the character of the escape sequence at `*at` to `out`, and advances `*at` past the
+  // sequence. `start` is the string's offset, for error messages.
   bool Escape(size_t start, size_t* at, std::string* out);
-  // First byte of the next token.
+  // Skips white space and separators, and returns the first byte of the next token.
   char Ahead();
-  // One value; or, with something open, all up to its end.
+  // Skips one value if `open` is 0. Otherwise skips to the end of the `open` enclosing objects or
+  // arrays.
   bool Skip(int open);
   bool Field(pb::Message* message, const FieldDescriptor& field, int depth);
   bool List(pb::Message* message, const FieldDescriptor& field, int depth);
@@ -196,11 +202,12 @@ class Decoder {
   std::string error_;
 };
 
-// "(line 1:8)", in characters.
+// Formats the byte offset `at` as "(line 1:8)". The column counts characters and not bytes.
 std::string Decoder::Position(size_t at) const {
   const std::string_view before = json_.substr(0, at);
   const auto lines = std::count(before.begin(), before.end(), '\n');
-  const size_t line_start = before.rfind('\n') + 1;  // 0 if there is none
+  // On the first line, npos + 1 wraps around to 0.
+  const size_t line_start = before.rfind('\n') + 1;
   const auto is_tail = [](char c) { return (c & 0xC0) == 0x80; };
   const std::string_view line = before.substr(line_start);
   const auto tails = std::count_if(line.begin(), line.end(), is_tail);
@@ -276,13 +283,14 @@ bool Decoder::String(Token* token) {
 bool Decoder::Escape(size_t start, size_t* at, std::string* out) {
   constexpr std::string_view kNames = "\"\\/bfnrt";
   constexpr std::string_view kBytes = "\"\\/\b\f\n\r\t";
-  constexpr size_t kUnitBytes = 6;  // of \uXXXX
+  constexpr size_t kUnitBytes = 6;  // The length of a \uXXXX escape.
   if (const char name = json_[*at + 1]; name != 'u') {
     out->push_back(kBytes[kNames.find(name)]);
     *at += 2;
     return true;
   }
-  // 0 if `text` is no \uXXXX, which is no half of a pair either.
+  // Returns the UTF-16 code unit of a \uXXXX escape. Returns 0, which is not a surrogate, for any
+  // other text.
   const auto unit = [](std::string_view text) -> uint32_t {
     return text.starts_with("\\u") ? ToInteger<uint32_t>(text.substr(2), 16).value_or(0) : 0;
   };
@@ -387,8 +395,9 @@ bool Decoder::Field(pb::Message* message, const FieldDescriptor& field, int dept
       depth + 1);
 }
 
-// The text of a number, written as one or as a string; nullopt if it is neither. White space is
-// allowed at neither end, what follows a blank inside is not looked at.
+// Returns the text of a number token, or of a string token that may contain a number. Returns
+// nullopt for other tokens, and for a string that is empty or ends with white space. As in Go's
+// protojson, the caller ignores any text after a space inside the string.
 std::optional<std::string_view> NumberText(const Token& token) {
   constexpr std::string_view kSpaces = " \t\n\v\f\r";
   if (token.kind == Kind::kNumber) {
@@ -407,7 +416,7 @@ bool Decoder::Scalar(pb::Message* message, const FieldDescriptor& field) {
   if (!Next(&token)) {
     return false;
   }
-  // Sets the field, or adds to it.
+  // Sets a singular field, or appends to a repeated field.
   const auto put = [&](auto set, auto add, auto value) {
     (r.*(field.is_repeated() ? add : set))(message, &field, std::move(value));
     return true;
@@ -453,7 +462,7 @@ bool Decoder::Scalar(pb::Message* message, const FieldDescriptor& field) {
       ok = number(uint64_t{}, &R::SetUInt64, &R::AddUInt64);
       break;
     default:
-      MS_CHECK_MSG(false, field.full_name());  // no message of the API has another type
+      MS_CHECK_MSG(false, field.full_name());  // No message of the API has a field of another type.
   }
   return ok || Error(fmt::format("{}: invalid value for {} field {}: {}", Position(token.at),
                                  field.type_name(), field.json_name(), token.raw));

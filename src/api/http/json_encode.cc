@@ -21,7 +21,7 @@ class Encoder {
   std::string TakeText() { return std::move(out_); }
 
  private:
-  // The value, or the one at `index` of a repeated field.
+  // Writes the value of `field`. For a repeated field, writes the element at `index`.
   void Value(const pb::Message& message, const FieldDescriptor& field, int index);
   void Text(const std::string& text);
 
@@ -100,7 +100,7 @@ void Encoder::Value(const pb::Message& message, const FieldDescriptor& field, in
       return;
     }
     default:
-      MS_CHECK_MSG(false, field.full_name());  // no message of the API has a float
+      MS_CHECK_MSG(false, field.full_name());  // No message of the API has a floating-point field.
   }
 }
 
@@ -115,7 +115,7 @@ StatusOr<std::string> EncodeJson(const pb::Message& message) {
   Encoder encoder;
   encoder.Message(message);
   if (!encoder.ok()) {
-    return Internal("a string of the answer is no UTF-8");
+    return Internal("a string field of the response is not valid UTF-8");
   }
   return encoder.TakeText();
 }

@@ -1,7 +1,7 @@
-// Between JSON and protobuf messages, field by field, by the rules of Go's protojson, which are
-// stricter than protobuf C++'s own.
+// Converts between JSON and protobuf message objects. It follows the rules of Go's protojson, which
+// etcd uses and which is stricter than the JSON parser of the C++ protobuf library.
 //
-// Threads  Pure functions; any.
+// Threads     All functions are thread-safe.
 #pragma once
 
 #include <string>
@@ -13,9 +13,10 @@
 
 namespace mainstay::http {
 
-// `json` is one document as DocumentSplitter cuts it.
+// Decodes `json` into `message`, or returns InvalidArgument. REQUIRES: `json` is one document that
+// DocumentSplitter has returned.
 Status DecodeJson(std::string_view json, google::protobuf::Message* message);
-// An error for a string that is no UTF-8.
+// Returns `message` as JSON. Fails if a string field is not valid UTF-8.
 StatusOr<std::string> EncodeJson(const google::protobuf::Message& message);
 
 }  // namespace mainstay::http

@@ -15,7 +15,8 @@ bool IsHex(char c) {
   return IsDigit(c) || (c >= 'a' && c <= 'f') || (c >= 'A' && c <= 'F');
 }
 
-// One byte in single quotes, as Go quotes a character of Latin-1.
+// Returns `c` in single quotes, escaped as in Go's error messages. The byte is treated as a Latin-1
+// character.
 std::string QuotedByte(char c) {
   if (c == '\'' || c == '"') {
     return c == '"' ? R"('"')" : R"('\'')";
@@ -245,11 +246,13 @@ std::optional<std::string> DocumentSplitter::End() {
   return Cut();
 }
 
-// Not after each document: that would move all the others once for each. White space alone is
-// not kept either, as it has no limit.
+// Discards the consumed input once it fills more than half of the buffer. Doing this after every
+// document would take quadratic time. Skipped white space counts as consumed, so it cannot grow the
+// buffer indefinitely.
 void DocumentSplitter::Compact() {
   if (start_ > text_.size() / 2) {
-    text_.substr(start_).swap(text_);  // This also frees the room of a long document.
+    // Copying also frees the capacity that a large document needed.
+    text_.substr(start_).swap(text_);
     at_ -= start_;
     start_ = 0;
   }

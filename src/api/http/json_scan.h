@@ -1,8 +1,9 @@
-// The grammar of JSON, byte by byte: where a document ends, and what is wrong with it in the words
-// of Go's encoding/json.
+// An incremental JSON syntax checker, which finds where each document in a request body ends. Its
+// error messages match those of Go's encoding/json.
 //
-// Threads  Pure; any.
-// Limits   Nesting kJsonDepthMax; a document's bytes are the caller's to bound (too_long()).
+// Threads     The classes are not thread-safe.
+// Limits      Documents can nest kJsonDepthMax levels deep. The caller must limit their size by
+//             checking DocumentSplitter::too_long().
 #pragma once
 
 #include <cstddef>
@@ -19,24 +20,27 @@ inline bool IsDigit(char c) {
   return c >= '0' && c <= '9';
 }
 
+// A state machine that checks the syntax of JSON one byte at a time.
 class JsonScanner {
  public:
   enum class Step : uint8_t {
     kContinue,
-    kEndBefore,  // the document ended before this byte: a number, a literal, a string
-    kEndAfter,   // with this byte: an object, an array
+    kEndBefore,  // The document (a number, literal or string) ended before this byte.
+    kEndAfter,  // The document (an object or array) ended with this byte.
     kError,
   };
+  // Consumes the next byte of the input.
   Step Scan(char c);
-  // Of kError; for good.
+  // Returns the error message after Scan() has returned kError. The scanner does not recover from
+  // an error.
   const std::string& error() const { return error_; }
 
  private:
   enum class State : uint8_t {
     kValue,
-    kFirstItem,  // or the array's end
+    kFirstItem,  // Expects the first element of an array, or ']'.
     kKey,
-    kFirstKey,  // or the object's end
+    kFirstKey,  // Expects the first key of an object, or '}'.
     kString,
     kEscape,
     kHex,
@@ -49,7 +53,7 @@ class JsonScanner {
     kExponentSign,
     kExponentDigits,
     kLiteral,
-    kAfter,  // a key or a value
+    kAfter,  // A key or a value has just ended.
   };
   Step Continue(State state);
   Step Error(char c, std::string_view context);
@@ -62,7 +66,8 @@ class JsonScanner {
   Step ScanAfter(char c);
 
   State state_ = State::kValue;
-  // Where we are in each open object and array: 'k' in a key, 'v' in its value, 'i' in an item.
+  // One character for each open object or array: 'k' while in an object's key, 'v' while in an
+  // object's value, and 'i' while in an array.
   std::string open_;
   std::string_view literal_;
   size_t literal_at_ = 0;
@@ -70,23 +75,25 @@ class JsonScanner {
   std::string error_;
 };
 
-// Cuts JSON documents out of a body that comes in pieces, one after the other, as Go's decoder
-// does.
+// Splits a request body that arrives in chunks into consecutive JSON documents, as Go's
+// json.Decoder does.
 class DocumentSplitter {
  public:
   explicit DocumentSplitter(size_t bytes_max) : bytes_max_(bytes_max) {}
   void Add(std::string_view bytes) { text_.append(bytes); }
-  // The next whole document without the white space around it; nullopt if none is complete yet, or
-  // after an error.
+  // Returns the next complete document without surrounding white space. Returns nullopt if no
+  // document is complete yet, or after a syntax error.
   std::optional<std::string> Next();
-  // After the last bytes: a document that only the end ends.
+  // Must be called at the end of the body. Returns a final document that needs the end of the input
+  // to be complete, such as a bare number.
   std::optional<std::string> End();
-  // Empty, or what is wrong with the bytes after the last document: nothing comes any more.
+  // Returns the syntax error, or an empty string if there is none. No more documents are returned
+  // after an error.
   const std::string& error() const { return scanner_.error(); }
-  // True if something that is no white space waits for its end.
+  // Returns true if the buffer contains the beginning of another document.
   bool pending() const;
   size_t held_bytes() const { return text_.capacity(); }
-  // True if the document that waits is longer than allowed.
+  // Returns true if the buffered input that has not been returned yet exceeds `bytes_max`.
   bool too_long() const { return text_.size() - start_ > bytes_max_; }
 
  private:
@@ -95,8 +102,8 @@ class DocumentSplitter {
   const size_t bytes_max_;
   JsonScanner scanner_;
   std::string text_;
-  size_t start_ = 0;  // of the document
-  size_t at_ = 0;     // scanned up to here
+  size_t start_ = 0;  // Offset of the current document in `text_`.
+  size_t at_ = 0;  // Offset of the next byte to scan.
 };
 
 }  // namespace mainstay::http

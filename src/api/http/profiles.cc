@@ -22,10 +22,12 @@ constexpr std::string_view kProfileIndex =
     "  /debug/pprof/profile?seconds=30   processor time\n"
     "  /debug/pprof/heap                 memory in use";
 
-// The process has one heap, whichever loop is asked for it.
+// True while a heap profile is in progress. The flag is global because all event loops share one
+// heap.
 std::atomic<bool> g_dumping_heap{false};
 
-// Sampling ends with this sink, so a client that gives up does not block the next one.
+// Serves one profile request. CPU sampling stops when the sink is destroyed, so a client that
+// disconnects does not block the next profile.
 class ProfileSink : public net::StreamSink {
  public:
   ProfileSink(rpc::Loop& loop, ExchangePtr exchange)
@@ -50,7 +52,7 @@ class ProfileSink : public net::StreamSink {
   }
 
  private:
-  // pprof prints the text of an error that has this field.
+  // Responds with an error. The x-go-pprof header makes pprof print the error text.
   static void Refuse(Exchange& exchange, int status, std::string_view text) {
     exchange.AddField("x-go-pprof", "1");
     exchange.Text(status, text);
@@ -90,7 +92,8 @@ class ProfileSink : public net::StreamSink {
     }
   }
 
-  // Returns false, after answering, if the pool is full.
+  // Runs `make` on the maintenance pool and responds with the gzipped result. If the pool is full,
+  // responds with 503 and returns false.
   bool RespondFromPool(absl::AnyInvocable<StatusOr<std::string>()> make) {
     const auto body = std::make_shared<StatusOr<std::string>>();
     const bool taken = loop_.RunInPool(

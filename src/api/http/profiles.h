@@ -1,8 +1,9 @@
-// The endpoints under /debug/pprof/, which `go tool pprof URL` reads.
+// Serves CPU and heap profiles under /debug/pprof/, in the format that `go tool pprof URL` reads.
 //
-// Threads  The request's loop. Profiles are encoded on the upkeep pool.
-// Limits   One CPU profile of at most an hour, and one heap profile, are made at a time.
-// Sources  Go: net/http/pprof.
+// Threads     A request is handled on its event loop. Profiles are encoded on the maintenance pool.
+// Limits      Only one CPU profile and one heap profile can be in progress at a time. A CPU profile
+//             lasts at most one hour.
+// Sources     Go: net/http/pprof.
 #pragma once
 
 #include <memory>
@@ -16,7 +17,8 @@ namespace mainstay::http {
 
 inline constexpr std::string_view kProfilesPath = "/debug/pprof";
 
-// REQUIRES: the request's path starts with kProfilesPath.
+// Returns the sink that serves a profile request. REQUIRES: the request's path starts with
+// kProfilesPath.
 std::unique_ptr<net::StreamSink> ServeProfile(rpc::Loop& loop, ExchangePtr exchange);
 
 }  // namespace mainstay::http

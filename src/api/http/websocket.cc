@@ -19,10 +19,11 @@ namespace mainstay::http {
 namespace {
 
 constexpr std::string_view kGuid = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
-constexpr size_t kKeyChars = 24;  // 16 bytes in base64
+constexpr size_t kKeyChars = 24;  // The length of a 16-byte key in base64.
 constexpr uint64_t kControlMax = 125;
 
-// True if one of the fields of that name holds the token in its list.
+// Returns true if a header field called `name` contains `token` in its comma-separated list,
+// ignoring case.
 bool HasToken(const net::Headers& headers, std::string_view name, std::string_view token) {
   for (size_t i = 0; i < headers.size(); ++i) {
     const auto [key, list] = headers.at(i);
@@ -194,7 +195,7 @@ void FrameReader::OnControlFrame(SocketOpcode opcode) {
       stopped_ = true;
       return events_.on_close(payload);
     default:
-      return;  // a pong: nothing was asked
+      return;  // Ignore pongs, because the server never sends a ping.
   }
 }
 

@@ -1,8 +1,10 @@
-// WebSocket (RFC 6455), the server's side: the handshake's rules, and frames by wslay.
+// The server side of the WebSocket protocol (RFC 6455). This file validates the handshake, and
+// reads and writes frames with the wslay library.
 //
-// Threads  Pure, or owned by one.
-// Errors   FrameReader: the close code to send to the peer.
-// Limits   One message: what the reader was made for. Control frames: 125 bytes.
+// Threads     The free functions are thread-safe. FrameReader is not.
+// Errors      FrameReader reports an error as the close code that should be sent to the client.
+// Limits      A message is limited to the size given to FrameReader. A control frame is limited to
+//             125 bytes.
 #pragma once
 
 #include <cstdint>
@@ -27,39 +29,45 @@ enum class SocketOpcode : uint8_t {
   kPong = 10,
 };
 
-// Close codes of RFC 6455 7.4.1.
+// The close codes from section 7.4.1 of RFC 6455.
 enum class CloseCode : uint16_t {
   kNormal = 1000,
   kProtocolError = 1002,
   kTooBig = 1009,
 };
 
-// "connection: upgrade" and "upgrade: websocket", anywhere in their lists.
+// Returns true for an HTTP/1 request whose Connection header lists "upgrade" and whose Upgrade
+// header lists "websocket".
 bool WantsWebSocket(const net::RequestHead& head);
-// 0 if the handshake is in order, else the HTTP status of the refusal.
+// Returns 0 if the handshake request is valid, and otherwise the HTTP status with which to reject
+// it.
 int CheckHandshake(const net::RequestHead& head);
-// Of a "sec-websocket-key" that CheckHandshake() took.
+// Returns the "sec-websocket-accept" value for the client's "sec-websocket-key".
 std::string AcceptKey(std::string_view key);
 
-// The head of an unmasked, final frame for a payload of that size.
+// Returns the header of an unmasked, final frame with a payload of `payload_bytes`.
 std::string FrameHead(SocketOpcode opcode, uint64_t payload_bytes);
+// Returns a complete close frame with `code`.
 std::string CloseFrame(CloseCode code);
 
-// Cuts a peer's bytes into whole messages and control frames.
+// Parses the client's byte stream into complete messages and control frames.
 class FrameReader {
  public:
   struct Events {
-    std::function<void(std::string_view message)> on_message;  // text or binary, all fragments
+    // Receives a complete text or binary message.
+    std::function<void(std::string_view message)> on_message;
     std::function<void(std::string_view payload)> on_ping;
-    std::function<void(std::string_view payload)> on_close;  // nothing is read after it
-    std::function<void(CloseCode why)> on_error;             // nothing is read after it
+    std::function<void(std::string_view payload)> on_close;  // The reader stops after this event.
+    std::function<void(CloseCode why)> on_error;  // The reader stops after this event.
   };
   FrameReader(size_t message_bytes_max, Events events);
   FrameReader(const FrameReader&) = delete;
   FrameReader& operator=(const FrameReader&) = delete;
   ~FrameReader();
+  // Parses `bytes`, and invokes the callbacks for every message and control frame that they
+  // complete.
   void Add(std::string_view bytes);
-  // From here on Add() does nothing.
+  // Makes the reader ignore all further input.
   void Stop() { stopped_ = true; }
   size_t held_bytes() const { return message_.size() + control_.size(); }
 
@@ -72,9 +80,9 @@ class FrameReader {
   const size_t message_bytes_max_;
   const Events events_;
   wslay_frame_context* wslay_ = nullptr;
-  std::string_view input_;     // during Add(), what wslay has not read
-  uint64_t payload_left_ = 0;  // of the current frame
-  bool in_message_ = false;    // fragments came, the last one did not
+  std::string_view input_;  // The part of Add()'s input that wslay has not read yet.
+  uint64_t payload_left_ = 0;  // Payload bytes of the current frame that have not arrived yet.
+  bool in_message_ = false;  // True while a fragmented message waits for its final frame.
   std::string message_;
   std::string control_;
   bool stopped_ = false;

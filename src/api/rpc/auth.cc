@@ -15,7 +15,7 @@ namespace {
 using server::Access;
 using server::RequestKind;
 
-// The answer to each of these requests is only a header.
+// Proposes an auth change and, once it is applied, sends a response that contains only a header.
 template <class Request>
 void ProposeChange(const CallPtr& call, RequestKind kind, Request request) {
   ProposeFor(call, kind, wire::Serialize(request), [](const CallPtr& c, server::Reply&& r) {
@@ -31,10 +31,11 @@ void Change(const CallPtr& call, const Buffer& bytes, RequestKind kind) {
   }
 }
 
-// Puts bcrypt's text in the place of the password, so that the log never sees it.
+// Replaces the plaintext password with its bcrypt hash and then proposes the request, so that the
+// plaintext never reaches the Raft log.
 template <class Request>
 void HashAndPropose(const CallPtr& call, RequestKind kind, Request request) {
-  // The work is for those who may ask for it.
+  // Hashing is expensive, so check the permission before doing it.
   if (!Permitted(call, Access::kAdmin)) {
     return;
   }
@@ -58,7 +59,9 @@ void HashAndPropose(const CallPtr& call, RequestKind kind, Request request) {
       });
 }
 
-// Serves a read after a barrier, to root or to a user that `own` accepts.
+// Serves a read-only auth request after a read barrier. The caller must have the root role, or
+// `own` must return true, which means that the request is about the caller's own user or role.
+// `fill` builds and sends the response.
 template <class Request, class Own, class Fill>
 void Read(const CallPtr& call, const Buffer& bytes, Own own, Fill fill) {
   auto request = std::make_shared<Request>();
@@ -80,7 +83,8 @@ void Read(const CallPtr& call, const Buffer& bytes, Own own, Fill fill) {
 
 constexpr auto kRootOnly = [](const auth::View&, const std::string&, const auto&) { return false; };
 
-// One login from the start; again if users or roles change meanwhile.
+// Checks the password and proposes the login. It is called again if users or roles change while the
+// login is in progress.
 void LogIn(const CallPtr& call,
            const std::shared_ptr<const etcdserverpb::AuthenticateRequest>& request);
 
@@ -89,7 +93,7 @@ void RespondToLogin(const CallPtr& call,
                  const server::LoginResult& result,
                  const Header& header) {
   auto token = std::make_shared<ErrorOr<std::string>>(Error::kInternal);
-  // Signing takes a while, too.
+  // Signing a JWT is slow, so the token is created on the worker pool.
   InPool(
       call,
       [token, login, result, &logins = ServerOf(*call).logins()] {
@@ -109,7 +113,7 @@ void RespondToLogin(const CallPtr& call,
 void ProposeLogin(const CallPtr& call,
                   const std::shared_ptr<const etcdserverpb::AuthenticateRequest>& request,
                   const std::shared_ptr<const server::Logins::Login>& login) {
-  etcdserverpb::InternalAuthenticateRequest entry;  // without the password
+  etcdserverpb::InternalAuthenticateRequest entry;  // The Raft entry never contains the password.
   entry.set_name(login->user);
   entry.set_simple_token(login->letters);
   server::Proposal proposal;
@@ -124,12 +128,14 @@ void ProposeLogin(const CallPtr& call,
       return;
     }
     const auto& result = std::get<server::LoginResult>(reply.body);
-    // A migration replaces all users, and the auth revision may be the same afterwards.
+    // Compare the password hash as well as the auth revision, because a migration replaces all
+    // users and can leave the auth revision unchanged.
     const std::shared_ptr<const auth::View> users = ServerOf(*call).Users();
     const auth::Account* const account = users->Find(login->user);
     if (result.auth_revision != login->auth_revision || account == nullptr ||
         account->user.password != login->password_hash) {
-      return LogIn(call, request);  // the password may have changed since it was looked at
+      // The password may have changed since it was verified, so start over.
+      return LogIn(call, request);
     }
     RespondToLogin(call, *login, result, MakeHeader(*call, reply));
   });
@@ -185,7 +191,7 @@ void Disable(const CallPtr& call, Buffer request) {
 
 void Status(const CallPtr& call, Buffer /*request*/) {
   AfterBarrier(call, [call] {
-    // Open to everybody, but for those with a wrong token.
+    // AuthStatus needs no permission, but a request with an invalid token still fails.
     if (const ErrorOr<server::RequestInfo> who = IdentifyCaller(*call); !who.ok()) {
       return FinishError(call, who.error());
     }
@@ -222,7 +228,7 @@ void UserChangePassword(const CallPtr& call, Buffer request) {
   if (!ParseRequest(call, request, &change)) {
     return;
   }
-  // Without a password, one that the client has hashed counts: as in etcd.
+  // As in etcd, the client's own `hashedPassword` is used if `password` is empty.
   if (!change.password().empty()) {
     return HashAndPropose(call, RequestKind::kAuthUserChangePassword, std::move(change));
   }

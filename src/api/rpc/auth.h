@@ -1,7 +1,10 @@
-// etcdserverpb.Auth: users, roles, permissions and logins.
+// Handlers of the etcdserverpb.Auth service, which manages users, roles, permissions and logins.
+// Each function handles the RPC of the same name in proto/etcdserverpb/rpc.proto, and runs on the
+// call's event loop.
 //
-// Role        Changes go through the log, as in etcd, and are checked when they are applied; what
-//             only reads waits for a read barrier, which promises the same.
+// Role        Changes go through the Raft log, as in etcd, and permissions are checked when the
+//             entry is applied. Read-only methods wait for a read barrier instead, which is also
+//             linearizable.
 // Sources     etcd: server/etcdserver/api/v3rpc/auth.go.
 #pragma once
 

@@ -13,7 +13,8 @@
 namespace mainstay::rpc {
 namespace {
 
-// Smaller requests are limited well enough by the lengths of the queues.
+// Requests up to this size do not count as abandoned bytes, because the queue length limits already
+// bound their memory.
 constexpr size_t kUncountedRequestBytesMax = 1 << 10;
 
 void Count(Counter* counter, double n = 1) {
@@ -22,15 +23,17 @@ void Count(Counter* counter, double n = 1) {
   }
 }
 
-// What etcd answers to a request that is not wire::Readable().
-// A txn may have so many compares and operations in each branch, each of up to 16 fields.
+// Returns the maximum number of protobuf fields in one request. The limit leaves space for a
+// transaction with `txn_ops_max` entries in each of its three lists, and 16 fields per entry.
 size_t RequestFieldsMax(size_t txn_ops_max) {
   return std::max(wire::kRequestFieldsMax, 3 * 16 * std::min<size_t>(txn_ops_max, UINT32_MAX));
 }
 
+// Returns the status for a request that cannot be decoded. The texts match those of etcd.
 GrpcStatus UnreadableStatus(wire::Form form, MethodType type) {
   if (form == wire::Form::kTooComplex) {
-    return ToStatus(Error::kTooManyOps);  // only a txn has a use for that
+    // Only a transaction can legitimately have that many fields.
+    return ToStatus(Error::kTooManyOps);
   }
   const std::string prefix = type == MethodType::kUnary
                                  ? "grpc: error unmarshalling request: "
@@ -64,7 +67,7 @@ Call::Work::~Work() {
   const MonoTime now = services.clock().Now();
   trace.Lap(trace.works_on, now);
   trace.uncharged.busy += now - began_;
-  // A stream may go on for days, so it is charged as it goes.
+  // A stream can stay open for days, so its cost is charged continuously and not only at the end.
   if (call_.ended_ || call_.handler_ != nullptr) {
     call_.loop_.Charge(call_);
   }
@@ -136,7 +139,8 @@ void Call::CountSent(uint64_t bytes) {
   trace_.response_bytes += bytes;
 }
 
-// A call that may last long must not hold on to its connection's input.
+// Replaces the stored request with a short description for the server log, so that a long-lived
+// call does not keep the connection's input buffer alive.
 void Call::ReleaseRequest() {
   trace_.description =
       wire::Describe(*method_.request_schema, std::exchange(trace_.request, {}).view());
@@ -176,7 +180,7 @@ void Call::Finish(GrpcStatus status) {
   if (ended_) {
     return;
   }
-  // The transport may drop its share of this call while it writes the status.
+  // Keep this call alive, because the transport may drop its reference while it writes the status.
   const CallPtr self = shared_from_this();
   const Work work(*this);
   End(status.code);
@@ -278,8 +282,8 @@ void Call::End(Code code) {
     const std::chrono::duration<double> took = loop_.services().clock().Now() - started();
     method_.metrics.seconds->Observe(took.count());
   }
-  // A handler often ends its own call: it must outlive the method of it that runs, and the call the
-  // handler, which refers to it and may be asked for it until then.
+  // Destroy the handler later, because it often ends the call from inside one of its own methods.
+  // The posted task also keeps this call alive, since the handler refers to it.
   if (handler_ != nullptr) {
     handler_->OnEnd();
     loop_.Post(

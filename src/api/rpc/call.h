@@ -1,14 +1,17 @@
-// Call: one RPC in progress, whichever way it came in: a gRPC call (grpc_handler.h) or a request of
-// the JSON gateway (api/http/gateway.h). Services see only this.
+// A Call is one RPC in progress. It hides from the service handlers whether the request arrived
+// over gRPC (grpc_handler.h) or through the JSON gateway (api/http/gateway.h).
 //
-// Role        The transport makes a Call, hands it to Services::Begin() and feeds it: Incoming(),
-//             HalfClosed(), Written(), Gone(). Services answer with Send() and Finish().
-// Invariants  I1 after Finish() or Gone() nothing is sent and the handler gets no more calls.
-//             I2 Finish() counts the call once, on whichever side it ends.
-// Threads     The loop that the call belongs to, for everything.
-// Ownership   Shared by the transport and the slots that wait for an answer; a StreamHandler
-//             belongs to its call.
-// Limits      What was sent and is not written is the sender's to bound: Written() says what left.
+// Role        The transport creates a Call, passes it to Services::Begin(), and reports events with
+//             Incoming(), HalfClosed(), Written() and Gone(). Handlers respond with Send() and
+//             Finish().
+// Invariants  I1 After Finish() or Gone(), nothing is sent and the handler is not called again.
+//             I2 Each call is counted once in the metrics, whether the server or the client ends
+//                it.
+// Threads     All methods must be called on the event loop that the call belongs to.
+// Ownership   The transport and the pending callbacks share the Call. The Call owns its
+//             StreamHandler.
+// Limits      Call does not limit buffered output. A streaming handler must pace itself with
+//             StreamHandler::OnWritten().
 #pragma once
 
 #include <atomic>
@@ -28,26 +31,31 @@ namespace mainstay::rpc {
 class Loop;
 struct Method;
 
-// The server's side of one streaming call. Destroyed when the call is over.
+// Handles the server side of one streaming call. It is destroyed after the call ends.
 class StreamHandler {
  public:
   virtual ~StreamHandler() = default;
-  // One request message, in canonical form. Server-streaming calls get exactly one.
+  // Receives one request message in canonical protobuf encoding. A server-streaming call receives
+  // exactly one message.
   virtual void OnMessage(Buffer message) = 0;
-  // A message was malformed. The call ends with `status` next, unless the handler ends it first.
+  // Reports a malformed request message. The call then ends with `status`, unless this method ends
+  // it first.
   virtual void OnMalformed(const GrpcStatus& status) { (void)status; }
-  // The client sends no more.
+  // Reports that the client will send no more messages.
   virtual void OnHalfClose() {}
-  // `bytes` of what was sent have left this server's memory, in the order of Send().
+  // Reports that another `bytes` of the sent messages have been written to the connection. Messages
+  // are written in the order of Send().
   virtual void OnWritten(size_t bytes) { (void)bytes; }
-  // The call has ended, on either side. No message is sent or received after this.
+  // Reports that the server or the client has ended the call. No message is sent or received
+  // afterwards.
   virtual void OnEnd() {}
 };
 
 class Call : public std::enable_shared_from_this<Call> {
  public:
-  // Measures the loop's work for a call, which must outlive it. Of nested ones the outermost
-  // counts. When that one ends, a call that has ended is charged to its client and logged.
+  // A scope that measures the time that the event loop spends on a call. The call must outlive the
+  // scope. If scopes are nested, only the outermost one measures. If the call has ended when that
+  // scope closes, the call is charged to its client and passed to the RequestLog.
   class Work {
    public:
     explicit Work(Call& call);
@@ -57,68 +65,86 @@ class Call : public std::enable_shared_from_this<Call> {
 
    private:
     Call& call_;
-    MonoTime began_ = kNever;  // stays kNever in a nested one
+    MonoTime began_ = kNever;  // Stays kNever in a nested scope.
   };
 
-  // `common_name` is that of the client's certificate, and is used only in the log.
+  // `address` is the client's address and `common_name` comes from the client's certificate. Both
+  // are used only for logging.
   Call(Loop& loop, const Method& method, std::string_view address, std::string_view common_name);
   Call(const Call&) = delete;
   Call& operator=(const Call&) = delete;
   virtual ~Call();
 
-  // ---- services
-  // The first value of a metadata key (lower case); nullopt if absent. Valid while the call is.
+  // ---- Methods for service handlers.
+  // Returns the first value of the lowercase metadata key `key`, or nullopt if the key is absent.
+  // The result is valid until the call ends.
   virtual std::optional<std::string_view> Metadata(std::string_view key) const = 0;
   virtual std::string_view client_address() const = 0;
-  // The common name of the client's verified certificate; nullopt without one. The gateway's calls
-  // have none: etcd's come with the gateway's own.
+  // Returns the common name of the client's verified certificate, or nullopt if there is none.
+  // Gateway calls always return nullopt, because etcd's gateway does not forward the client's
+  // certificate either.
   virtual std::optional<std::string_view> certificate_name() const = 0;
-  // One whole response message. One above ServicesOptions::response_bytes_max ends the call.
+  // Sends one complete response message. A message larger than ServicesOptions::response_bytes_max
+  // ends the call with ResourceExhausted.
   void Send(BufferChain message);
-  // One response message in parts: its length first, then exactly so many bytes.
+  // Sends one response message incrementally. SendBegin() announces the length in bytes, and the
+  // following SendPart() calls must supply exactly that many bytes.
   void SendBegin(uint64_t length);
   void SendPart(BufferChain part);
-  // True if a message of so many bytes must not be sent; the call has ended then.
+  // If a message of `bytes` bytes exceeds ServicesOptions::response_bytes_max, ends the call with
+  // ResourceExhausted and returns true.
   bool RefusedAsTooLarge(uint64_t bytes);
-  // A unary answer: the message and OK.
+  // Sends the response of a unary call and ends the call with status OK.
   void Reply(BufferChain message);
+  // Ends the call with `status`. Does nothing if the call has already ended.
   void Finish(GrpcStatus status);
-  // Like Finish(), but drops the output that the client has not read; the client then sees a reset
-  // instead of the status. For calls that must release their memory at once.
+  // Like Finish(), but discards output that the client has not read yet. The client then sees a
+  // stream reset instead of the status. Use it when the call must release its memory immediately.
   void FinishUnread(GrpcStatus status);
-  // While paused, the handler gets no message and no half-close, and the client gets no more
-  // flow-control credit. Resuming may call the handler before this returns.
+  // Pauses or resumes the input. While the input is paused, the handler receives no messages and no
+  // half-close, and the client gets no more flow-control credit. Resuming may invoke the handler
+  // before this method returns.
   virtual void SetInputPaused(bool paused) = 0;
-  // Paces large answers by what the client's connection has unsent.
+  // Returns the memory budget of the client's connection, which handlers use to pace large
+  // responses. The default implementation has no limit.
   virtual net::ResponseMemory& memory();
-  // Ends the call as DeadlineExceeded after `timeout`. For a transport that keeps no deadline itself.
+  // Ends the call with DeadlineExceeded after `timeout`. Transports that do not enforce deadlines
+  // themselves use this.
   void SetTimeout(std::chrono::nanoseconds timeout);
-  // The handler's one timer: it replaces the one before, and is cancelled when the call ends.
+  // Runs `work` after `delay`. A call has only one such timer, so this cancels the previous one.
+  // The timer is also canceled when the call ends.
   void After(std::chrono::nanoseconds delay, absl::AnyInvocable<void()> work);
   bool ended() const { return ended_; }
   Loop& loop() { return loop_; }
   const Method& method() const { return method_; }
   MonoTime started() const { return trace_.began; }
   CallTrace& trace() const { return trace_; }
+  // Installs the handler for the call's stream events. Does nothing if the call has ended.
   void set_handler(std::unique_ptr<StreamHandler> handler);
 
-  // ---- the transport
-  // The client's next message, unframed. One that Go's protobuf refuses ends the call; the method
-  // gets any other in canonical form (base/wire/schema.h).
+  // ---- Methods for the transport.
+  // Delivers the client's next message, without its gRPC framing. A message that Go's protobuf
+  // library would reject ends the call. Any other message is converted to canonical encoding
+  // (base/wire/schema.h) and passed to the handler.
   void Incoming(Buffer message);
+  // Reports that the client will send no more messages.
   void HalfClosed();
+  // Reports that another `bytes` of the sent messages have been written to the connection.
   void Written(size_t bytes);
-  // The call is over for a reason of the transport's: the client went away or reset it
-  // (kCancelled), its deadline passed (kDeadlineExceeded). Nothing can be sent any more.
+  // Reports that the transport has ended the call, so nothing more can be sent. `code` is
+  // kCancelled if the client disconnected or reset the stream, and kDeadlineExceeded if the
+  // deadline passed.
   void Gone(Code code);
-  // The transport is about to drop its reference, and the connection's memory budget stops counting
-  // the request. If the call still waits in a queue (for Raft, a read barrier or a pool), its
-  // request counts against ServicesOptions::abandoned_bytes_max until the call is destroyed.
-  // Otherwise a client could fill those queues by sending large requests and canceling them.
+  // Must be called just before the transport drops its reference, when the connection's memory
+  // budget stops counting the request. If the call still waits in a queue (for Raft, a read barrier
+  // or a pool), its request counts against ServicesOptions::abandoned_bytes_max until the call is
+  // destroyed. Otherwise a client could fill those queues by sending large requests and canceling
+  // them.
   void Release();
 
  protected:
-  // Whole message, or a part of one that DoSendBegin() announced.
+  // The transport implements these methods. Each does the I/O for the public method of the same
+  // name without the "Do" prefix.
   virtual void DoSend(BufferChain message) = 0;
   virtual void DoSendBegin(uint64_t length) = 0;
   virtual void DoSendPart(BufferChain part) = 0;
@@ -134,8 +160,9 @@ class Call : public std::enable_shared_from_this<Call> {
   const Method& method_;
   mutable CallTrace trace_;
   std::unique_ptr<StreamHandler> handler_;
-  uint64_t deadline_timer_ = 0, handler_timer_ = 0;       // 0 means none
-  std::shared_ptr<std::atomic<size_t>> abandoned_total_;  // set while this request counts there
+  uint64_t deadline_timer_ = 0, handler_timer_ = 0;  // Timer IDs; 0 means that no timer is set.
+  // The total of abandoned request bytes. It is set only while this request counts toward it.
+  std::shared_ptr<std::atomic<size_t>> abandoned_total_;
   bool started_request_ = false;
   bool ended_ = false;
   bool working_ = false;

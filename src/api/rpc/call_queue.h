@@ -1,8 +1,9 @@
-// CallQueue: lets only a few calls at a time do something expensive. The others wait in the order of
-// their arrival. A call that ends while it waits is skipped.
+// CallQueue limits how many calls run an expensive operation at the same time. The other calls wait
+// in arrival order. A call that ends while it waits is skipped.
 //
-// Threads  Shared by all loops. Enter() and RunInPool() are called on the call's loop.
-// Limits   When `waiting_max` calls wait, further ones fail with kTooManyRequests.
+// Threads     All event loops share one CallQueue. Enter() and RunInPool() must be called on the
+//             call's event loop.
+// Limits      When `waiting_max` calls are waiting, further calls fail with kTooManyRequests.
 #pragma once
 
 #include <deque>
@@ -20,13 +21,14 @@ class CallQueue {
   CallQueue(size_t running_max, size_t waiting_max)
       : running_max_(running_max), waiting_max_(waiting_max) {}
 
-  // Runs `start` on the call's loop when the call has its turn. If `start` runs, the caller must
-  // call Leave() exactly once afterwards.
+  // Runs `start` on the call's event loop as soon as fewer than `running_max` calls are running. If
+  // `start` runs, the caller must call Leave() exactly once afterwards.
   void Enter(const CallPtr& call, Fn start);
-  // Ends a turn, and gives it to the call that has waited longest.
+  // Marks one running call as finished, and starts the call that has waited longest.
   void Leave();
-  // Uses a turn to run `work` on the pool. Then runs `then` on the call's loop, unless the call has
-  // ended. A full pool ends the call with kTooManyRequests.
+  // Waits in the queue, runs `work` on the worker pool, and leaves the queue. Then runs `then` on
+  // the call's event loop, unless the call has ended. If the pool is full, the call ends with
+  // kTooManyRequests.
   void RunInPool(const CallPtr& call, Fn work, Fn then);
 
  private:
@@ -34,7 +36,7 @@ class CallQueue {
     CallPtr call;
     Fn start;
   };
-  void Start(Job job);  // on the loop of its call
+  void Start(Job job);  // Must run on the event loop of the job's call.
 
   const size_t running_max_;
   const size_t waiting_max_;

@@ -1,9 +1,12 @@
-// CallTrace holds what the log may later say of a call: who asked for what, and where the time went.
+// CallTrace collects the facts that the server log may report about a call: which client sent it,
+// which keys it touched, and where its time went.
 //
-// Role        Handlers fill it in. RequestLog and CostTable read it.
-// Invariants  I1 the phases add up to `counted_until - began`.
-// Threads     The call's loop. A pool thread writes the two atomics.
-// Limits      Addresses, names and prefixes are cut after 64 bytes, so that nothing is allocated.
+// Role        The service handlers fill in the trace. RequestLog and CostTable read it.
+// Invariants  I1 The durations in `spent` add up to `counted_until - began`.
+// Threads     The trace is used on the call's event loop. A pool thread writes only the two atomic
+//             fields.
+// Limits      Addresses, user names and key prefixes are truncated to 64 bytes, so that storing
+//             them allocates no memory.
 #pragma once
 
 #include <algorithm>
@@ -20,12 +23,13 @@
 
 namespace mainstay::rpc {
 
+// A string that is stored inline and truncated to kBytesMax bytes.
 class ShortText {
  public:
   static constexpr size_t kBytesMax = 64;
 
   void Set(std::string_view text) { size_ = static_cast<uint8_t>(text.copy(bytes_, kBytesMax)); }
-  // Keeps the part that `text` also starts with.
+  // Shortens the stored string to the prefix that it shares with `text`.
   void KeepCommonPrefix(std::string_view text) {
     if (!text.starts_with(view())) {
       size_ = static_cast<uint8_t>(
@@ -39,15 +43,16 @@ class ShortText {
   char bytes_[kBytesMax] = {};
 };
 
-// Who asks, and for which keys.
+// Identifies the client of a call and the keys that the call touches.
 struct CallSubject {
-  // Narrows `prefix` so that it also covers this key or range.
+  // Shortens `prefix` so that it also covers `key`, or the range [key, range_end).
   void AddKeys(std::string_view key, std::string_view range_end) {
     if (!range_end.empty()) {
       ranges = true;
       const auto [in_key, in_end] =
           std::mismatch(key.begin(), key.end(), range_end.begin(), range_end.end());
-      // All keys of ["a/x", "a0") start with "a/".
+      // Recognize a prefix range. For example, all keys in ["a/x", "a0") start with "a/", because
+      // '0' is the byte after '/'.
       const bool next_byte = in_key != key.end() && range_end.end() - in_end == 1 &&
                              static_cast<uint8_t>(*in_key) + 1 == static_cast<uint8_t>(*in_end);
       const bool open_ended = range_end == std::string_view("\0", 1);
@@ -63,18 +68,20 @@ struct CallSubject {
   }
 
   ShortText address;
-  ShortText user;  // the login, or else the common name of the certificate
-  ShortText prefix;
+  ShortText user;  // The authenticated user, or else the common name of the client's certificate.
+  ShortText prefix;  // The common prefix of all keys that the call touches.
   bool has_keys = false;
-  bool ranges = false;  // false if it asks for single keys only
+  bool ranges = false;  // True if the call touches a key range and not only single keys.
 };
 
+// The resources that a call has used.
 struct CallUsage {
-  uint64_t requests = 0, responses = 0;  // messages
+  uint64_t requests = 0, responses = 0;  // Numbers of messages.
   uint64_t received_bytes = 0, sent_bytes = 0;
-  std::chrono::nanoseconds busy{0};  // how long threads worked for the call
+  std::chrono::nanoseconds busy{0};  // Time that threads spent working on the call.
 };
 
+// The phases among which the duration of a call is divided in the slow request log.
 enum class CallPhase : uint8_t {
   kQueue,
   kReadIndex,
@@ -89,37 +96,41 @@ enum class CallPhase : uint8_t {
 struct CallTrace {
   explicit CallTrace(MonoTime start) : began(start), counted_until(start) {}
 
-  // Gives `phase` the time up to `until` that no phase has yet.
+  // Adds the time between `counted_until` and `until` to `phase`.
   void Lap(CallPhase phase, MonoTime until) {
     if (until > counted_until) {
       spent[static_cast<size_t>(phase)] += until - counted_until;
       counted_until = until;
     }
   }
-  // Marks a range or a txn that writes nothing. `kind` is etcd's name for it.
+  // Marks the call as a range or a read-only transaction. `kind` is the text that etcd logs for
+  // this type of read.
   void SetReadOnly(std::string_view kind) {
     read_kind = kind;
     works_on = CallPhase::kRead;
   }
 
   CallSubject subject;
-  CallUsage uncharged;  // not in the loop's CostTable yet
+  CallUsage uncharged;  // Usage that has not been added to the event loop's CostTable yet.
 
   const MonoTime began;
   MonoTime counted_until;
   std::array<std::chrono::nanoseconds, static_cast<size_t>(CallPhase::kCount)> spent{};
-  CallPhase waits_for = CallPhase::kQueue;  // gets the time until the next Call::Work begins
-  CallPhase works_on = CallPhase::kOther;   // gets the time inside Call::Work and on a pool
+  // The phase that is charged for the time until the next Call::Work scope begins.
+  CallPhase waits_for = CallPhase::kQueue;
+  // The phase that is charged for the time inside Call::Work scopes and on a worker pool.
+  CallPhase works_on = CallPhase::kOther;
   std::atomic<MonoTime> pool_began{};
   std::atomic<std::chrono::nanoseconds> pool_took{};
 
-  // The request is kept until the answer begins. A long answer keeps its description instead.
+  // The encoded request, kept for the server log. A long-lived call releases it and keeps only a
+  // short text in `description`.
   Buffer request;
   std::string description;
   std::string_view read_kind;
   uint64_t request_bytes = 0, response_bytes = 0;
-  int64_t request_count = 0;   // operations that ran in a put or a txn
-  int64_t response_count = 0;  // keys in the range, or keys deleted
+  int64_t request_count = 0;  // Number of operations that a put or a transaction executed.
+  int64_t response_count = 0;  // Number of keys in the range, or number of keys deleted.
   int64_t revision = 0;
   Code code = Code::kOk;
 };

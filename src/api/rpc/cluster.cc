@@ -21,7 +21,8 @@ void Fill(etcdserverpb::Member* to, const membership::Member& from) {
   }
 }
 
-// What all answers of this service have: a header without a revision, and the members by id.
+// Builds the fields that all Cluster responses share: a header with revision 0, and the member list
+// sorted by ID.
 template <class Response>
 Response WithMembers(const CallPtr& call, const membership::View& view) {
   Response response;

@@ -11,13 +11,15 @@
 namespace mainstay::rpc {
 namespace {
 
-// These are round figures for plaintext gRPC.
+// Rough estimates of the CPU time for socket I/O with plaintext gRPC.
 constexpr uint64_t kSocketNsPerMessage = 3000;
 constexpr uint64_t kSocketNsPerByte = 1;
 constexpr int kMinorGroupDivisor = 4;
 constexpr uint64_t kUsedEntryBit = uint64_t{1} << 63;
 
-// Returns the first two parts of a path, or as many as it has.
+// Returns the key's group, which consists of its first two directories. For example, the group of
+// "/registry/pods/a" is "/registry/pods/". A key with fewer directories has a shorter or empty
+// group.
 std::string_view KeyGroupOf(std::string_view key) {
   const size_t first = key.find('/', 1);
   if (first == std::string_view::npos) {
@@ -140,8 +142,9 @@ std::vector<ClientCost> CostTable::Drain() {
 
 std::vector<ClientCost> RankCosts(const std::vector<ClientCost>& entries) {
   std::vector<ClientCost> groups = JoinAndSort(entries);
-  // A connection that reads many folders in turn is one client. Its minor folders stay apart, so that
-  // they do not shorten the prefix.
+  // Merge the key groups of each connection into one entry, because they belong to one client.
+  // Groups that cost less than a quarter of the connection's most expensive group stay separate, so
+  // that they do not shorten the reported prefix.
   std::unordered_map<uint64_t, const ClientCost*> heaviest;
   for (ClientCost& entry : groups) {
     const uint64_t connection = CostEntryId(entry.method, entry.subject, entry.subject.address.view());

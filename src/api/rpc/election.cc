@@ -14,7 +14,8 @@
 namespace mainstay::rpc::election {
 namespace {
 
-// Answers with a header. A txn that did not find the leader's key is `lost`; kOk: all the same.
+// Proposes `txn`, which compares the leader's key, and responds with only a header. If the
+// comparison fails, the call ends with the error `lost`, unless `lost` is kOk.
 template <class Response>
 void RunAsLeader(const CallPtr& call, const etcdserverpb::TxnRequest& txn, Error lost) {
   const std::optional<server::RequestInfo> who = InnerClient(call);
@@ -38,7 +39,7 @@ struct LeaderLookup {
   mvcc::HeldView held;
   int64_t revision = 0;
   Status status;
-  Buffer record;  // empty if there is no leader
+  Buffer record;  // The leader's encoded key-value, or empty if there is no leader.
 
   void Run(const std::string& prefix) {
     const StatusOr<mvcc::ReadView> view = std::exchange(held, {}).Resume();
@@ -50,7 +51,8 @@ struct LeaderLookup {
   }
 };
 
-// `then` gets a LeaderLookup of a state that shows `revision`.
+// Looks up the leader in a linearizable view that includes `revision`, and passes the LeaderLookup
+// to `then`. An error ends the call.
 template <class Then>
 void FindLeader(const CallPtr& call, const std::string& prefix, int64_t revision, Then then) {
   WithFreshView(call, revision, [call, prefix, then](mvcc::ReadView view) {
@@ -95,7 +97,8 @@ class ObserveHandler : public StreamHandler, public HubListener {
                   [this](const LeaderLookup& lookup) { Follow(lookup); });
   }
 
-  // Reports the leader and every change of its key. Without a leader, waits for a key.
+  // Sends the current leader and watches its key. If there is no leader, watches the election's
+  // prefix for the first candidate.
   void Follow(const LeaderLookup& lookup) {
     watch::CreateRequest create;
     create.start_revision = lookup.revision + 1;
@@ -120,7 +123,7 @@ class ObserveHandler : public StreamHandler, public HubListener {
     }
   }
 
-  // Once, even if it is looked at again.
+  // Sends `kv` to the client, unless the same revision of it has already been sent.
   void SendLeader(const Header& header, const mvccpb::KeyValue& kv) {
     if (std::exchange(last_sent_, kv.mod_revision()) == kv.mod_revision()) {
       return;
@@ -143,14 +146,16 @@ class ObserveHandler : public StreamHandler, public HubListener {
       }
       SendLeader(MakeHeader(call_, response.header().revision()), event.kv());
     }
-    if (response.canceled()) {  // compacted: the state now says more
+    // The watch was canceled by a compaction, so read the current leader again.
+    if (response.canceled()) {
       return Refresh(0);
     }
     AcknowledgeIfWritten();
   }
   void OnHubFailed(Error error) override { call_.FinishUnread(InnerStatus(error)); }
 
-  // The hub sends no more than the client takes.
+  // Acknowledges the hub's messages only after all responses have been written, so that the hub
+  // does not send faster than the client reads.
   void AcknowledgeIfWritten() {
     if (unwritten_ == 0 && stream_.has_value()) {
       stream_->DrainedAll();
@@ -160,8 +165,9 @@ class ObserveHandler : public StreamHandler, public HubListener {
   Call& call_;
   std::string prefix_;
   std::optional<HubStream> stream_;
-  bool leads_ = false;     // true: watches the leader's key; false: the whole queue
-  int64_t last_sent_ = 0;  // mod revision of the last message: no two keys of a queue share one
+  // True while the leader's key is watched, and false while the whole prefix is watched.
+  bool leads_ = false;
+  int64_t last_sent_ = 0;  // The mod revision of the last key-value that was sent.
   size_t unwritten_ = 0;
 };
 
@@ -179,7 +185,8 @@ void Campaign(const CallPtr& call, Buffer request) {
          .lease = lease,
          .value = campaign.value(),
          .renew_value = true,
-         // etcd does not look, and lets a candidate win whose lease has ended.
+         // Unlike etcd, fail a candidate whose key was deleted while it waited. etcd lets such a
+         // candidate win.
          .lost = Error::kElectionNotLeader},
         [name = campaign.name(), lease](const CallPtr& c, const QueueEntry& position, const Header&) {
           v3electionpb::CampaignResponse response;

@@ -1,7 +1,8 @@
-// v3electionpb.Election: a queue of keys (lock_queue.h), whose first leads; its value is what the
-// leader proclaims.
+// Handlers of the v3electionpb.Election service (proto/v3electionpb/v3election.proto). An election
+// is a queue of keys (lock_queue.h). The owner of the oldest key is the leader, and the value of
+// that key is the value that the leader has proclaimed. All functions run on the call's event loop.
 //
-// Sources  etcd: server/etcdserver/api/v3election/election.go.
+// Sources     etcd: server/etcdserver/api/v3election/election.go.
 #pragma once
 
 #include <memory>
@@ -15,7 +16,8 @@ void Campaign(const CallPtr& call, Buffer request);
 void Proclaim(const CallPtr& call, Buffer request);
 void Leader(const CallPtr& call, Buffer request);
 void Resign(const CallPtr& call, Buffer request);
-// Tells who leads, each value that is proclaimed, and who leads next.
+// Returns a handler that streams the current leader, each value that it proclaims, and each later
+// leader.
 std::unique_ptr<StreamHandler> Observe(const CallPtr& call);
 
 }  // namespace mainstay::rpc::election

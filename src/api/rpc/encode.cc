@@ -23,7 +23,8 @@ char* PutHeader(char* at, const Header& header) {
   return PutVarintField(at, field::response_header::kRaftTerm, header.raft_term);
 }
 
-// As a field 1, present even when empty.
+// Returns the size of the header including its tag and length. The field is written even if the
+// header is empty.
 size_t HeaderFieldSize(const Header& header) {
   const size_t size = HeaderSize(header);
   return 1 + VarintSize(size) + size;
@@ -45,10 +46,12 @@ bool Shared(const Buffer& record) {
   return record.size() >= kReferenceBytesMin;
 }
 
-// Writes a message of known size as a chain: small parts into one block, big records by reference.
+// Writes a message of known size into a BufferChain. Small fields are copied into one arena block,
+// and large key-values are appended by reference.
 class FieldWriter {
  public:
-  // `size`: of the whole message; `shared`: bytes of it that are referenced.
+  // `size` is the size of the whole message in bytes. `shared` is the number of those bytes that
+  // are not copied.
   FieldWriter(size_t size, size_t shared, BufferArena* arena)
       : arena_(arena), left_(size - shared) {
     start_ = at_ = arena_->Reserve(left_);
@@ -73,7 +76,7 @@ class FieldWriter {
       Record(field, record);
     }
   }
-  // What the cursor reads comes here.
+  // Ends the current TxnPart. The key-values of the cursor `rest` belong at this position.
   void Rest(const std::shared_ptr<mvcc::RangeCursor>& rest) {
     Cut();
     parts_.push_back({std::exchange(chain_, {}), rest});
@@ -89,7 +92,8 @@ class FieldWriter {
   }
 
  private:
-  // Ends the current block. The next Reserve() continues where this one stopped.
+  // Appends the bytes written so far to the chain, and reserves arena space for the remaining
+  // bytes.
   void Cut() {
     const auto used = static_cast<size_t>(at_ - start_);
     MS_CHECK_LE(used, left_);
@@ -114,7 +118,7 @@ size_t SharedBytes(const std::vector<Buffer>& records) {
   return bytes;
 }
 
-// ---- bodies without their header
+// ---- Sizes and writers for the fields that follow a response's header.
 size_t RestSize(const mvcc::RangeResult& r) {
   return r.rest != nullptr ? r.rest->encoded_bytes() : 0;
 }
@@ -150,11 +154,11 @@ void WriteDeleteBody(FieldWriter& w, const mvcc::DeleteResult& r) {
   w.Records(field::delete_response::kPrevKvs, r.prev_kvs);
 }
 
-// Sizes of a txn's nested messages, in the order in which WriteTxnBody() needs them: computed once,
-// bottom up.
+// Computes the sizes of all messages nested in a TxnResponse in one pass. Next() then returns them
+// in the order in which WriteTxnBody() needs them.
 class TxnSizes {
  public:
-  // Size of everything but the header.
+  // Returns the size of the TxnResponse without its header, and records the size of each operation.
   size_t Body(const mvcc::TxnResult& r) {
     size_t size = VarintFieldSize(field::txn_response::kSucceeded, r.succeeded);
     for (const mvcc::OpResult& op : r.responses) {
@@ -162,14 +166,15 @@ class TxnSizes {
       sizes_.push_back(0);
       const size_t inner = std::visit([this](const auto& v) { return Op(v); }, op.result);
       sizes_[position] = inner;
-      // ResponseOp{field: inner}, itself field 3 of the TxnResponse.
+      // Each result is wrapped in a ResponseOp, which is a field of the TxnResponse. Each of the
+      // two levels adds a one-byte tag and a length.
       const size_t response_op = 1 + VarintSize(inner) + inner;
       size += 1 + VarintSize(response_op) + response_op;
     }
     return size;
   }
   size_t Next() { return sizes_[next_++]; }
-  // Bytes that are not copied into the message's own blocks.
+  // Returns the number of bytes that are referenced or streamed instead of copied.
   size_t shared() const { return shared_; }
 
  private:

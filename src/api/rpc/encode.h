@@ -1,8 +1,10 @@
-// Responses of etcdserverpb assembled by hand: a few head bytes of our own and slices of stored
-// records. Nothing of a record is parsed; big ones are shared, small ones copied once.
+// Hand-written protobuf encoders for the frequent responses of the KV and Lease services. The store
+// keeps key-values in their encoded form, so a response is assembled from them without parsing.
+// Large key-values are referenced, and small ones are copied once.
 //
-// Threads  Pure functions; any. `arena` belongs to the caller's thread.
-// Sources  proto/etcdserverpb/rpc.proto; equality with protobuf's own output is a test.
+// Threads     The functions can run on any thread. `arena` must belong to the calling thread.
+// Sources     The messages are defined in proto/etcdserverpb/rpc.proto. Tests check that the output
+//             equals that of the protobuf library.
 #pragma once
 
 #include <cstdint>
@@ -18,7 +20,7 @@
 
 namespace mainstay::rpc {
 
-// etcdserverpb.ResponseHeader.
+// The fields of etcdserverpb.ResponseHeader.
 struct Header {
   uint64_t cluster_id = 0;
   uint64_t member_id = 0;
@@ -26,39 +28,45 @@ struct Header {
   uint64_t raft_term = 0;
 };
 
+// Returns the encoded size of `header` in bytes, without its field tag and length.
 size_t HeaderSize(const Header& header);
 
-// A message that holds nothing but a header as field 1.
+// Encodes a response whose only field is the header (field 1).
 BufferChain EncodeHeaderOnly(const Header& header, BufferArena* arena);
 
+// These functions encode a RangeResponse, a PutResponse and a DeleteRangeResponse.
 BufferChain EncodeRange(const Header& header, const mvcc::RangeResult& result, BufferArena* arena);
 BufferChain EncodePut(const Header& header, const mvcc::PutResult& result, BufferArena* arena);
 BufferChain EncodeDelete(const Header& header,
                          const mvcc::DeleteResult& result,
                          BufferArena* arena);
-// Outer header full, those of operations with the revision only, nested ones present and empty.
-// REQUIRES: every range of it was read.
+// Encodes a TxnResponse. As in etcd, only the outer header is complete. The header of an operation
+// contains just the revision, and the header of a nested transaction is empty.
+// REQUIRES: all ranges in `result` have been read completely.
 BufferChain EncodeTxn(const Header& header, const mvcc::TxnResult& result, BufferArena* arena);
-// The same for one with ranges that go on in a cursor (RangeResult::rest): bytes, then the records
-// of `rest`, piece by piece.
+// One part of an encoded TxnResponse. The part consists of `bytes`, followed by the key-values that
+// the cursor `rest` has yet to read.
 struct TxnPart {
   BufferChain bytes;
-  std::shared_ptr<mvcc::RangeCursor> rest;  // null in the last piece
+  std::shared_ptr<mvcc::RangeCursor> rest;  // Null in the last part.
 };
 struct TxnParts {
-  uint64_t size = 0;  // of the whole message
+  uint64_t size = 0;  // Size of the whole message in bytes.
   std::vector<TxnPart> parts;
 };
+// Like EncodeTxn(), but allows ranges that still have a cursor (RangeResult::rest). The message is
+// split after each such range.
 TxnParts EncodeTxnParts(const Header& header, const mvcc::TxnResult& result, BufferArena* arena);
 
-// RangeResponse in two: what stands before the records (field 1) and after them (fields 3, 4), for
-// answers that are streamed.
+// These functions encode the two ends of a streamed RangeResponse. The head (the header field)
+// precedes the key-values, and the tail (`more` and `count`) follows them.
 Buffer EncodeRangeHead(const Header& header, BufferArena* arena);
 Buffer EncodeRangeTail(bool more, int64_t count, BufferArena* arena);
-// RangeStreamResponse around a RangeResponse's bytes.
+// Wraps an encoded RangeResponse in a RangeStreamResponse.
 BufferChain WrapRangeStream(BufferChain range_response, BufferArena* arena);
 
-// LeaseGrantResponse, LeaseKeepAliveResponse: header, ID = 2, TTL = 3.
+// Encodes a LeaseGrantResponse or a LeaseKeepAliveResponse. Both use the same field numbers for the
+// header, the ID and the TTL.
 BufferChain EncodeLease(const Header& header, LeaseId id, int64_t ttl_s, BufferArena* arena);
 
 }  // namespace mainstay::rpc

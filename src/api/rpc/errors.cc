@@ -14,7 +14,8 @@ struct ErrorEntry {
   std::string_view text;
 };
 
-// In the order of the enum; FindErrorEntry() relies on it and checks it.
+// The entries must be in the order of enum Error, because FindErrorEntry() uses the enum value as
+// an index.
 constexpr ErrorEntry kErrorTable[] = {
     {Error::kOk, Code::kOk, ""},
     {Error::kEmptyKey, Code::kInvalidArgument, "etcdserver: key is not provided"},

@@ -1,9 +1,9 @@
-// The one table of client errors: the gRPC code and the exact text of every Error.
+// Maps each Error to the gRPC status code and the exact message that clients receive.
 //
-// etcd's clients map errors by text (its Go client keeps a table of them), so the text is the
-// contract; the code drives retries.
+// etcd's Go client identifies errors by their message, so the messages must match etcd's byte for
+// byte. Clients use the status code to decide whether to retry.
 //
-// Threads     Pure functions; any.
+// Threads     All functions are thread-safe.
 // Sources     etcd: api/v3rpc/rpctypes/error.go.
 #pragma once
 
@@ -15,12 +15,15 @@
 
 namespace mainstay::rpc {
 
+// Returns the gRPC status code of `error`.
 Code ErrorCode(Error error);
-// Empty for kOk.
+// Returns the message of `error`, which is empty for kOk.
 std::string_view ErrorText(Error error);
+// Returns the status code and the message of `error` together.
 GrpcStatus ToStatus(Error error);
-// Returns what a client is told when reading the store has failed with `cause`. A disk error or a
-// checksum mismatch is Unavailable, which clients retry. Anything else is Error::kInternal.
+// Returns the status for a client whose read from the store failed with `cause`. A transient disk
+// error or a checksum mismatch becomes Unavailable, which clients retry. Any other cause becomes
+// Error::kInternal.
 GrpcStatus ReadFailureStatus(const absl::Status& cause);
 
 }  // namespace mainstay::rpc

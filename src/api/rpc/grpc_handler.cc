@@ -10,7 +10,7 @@
 namespace mainstay::rpc {
 namespace {
 
-// A net::GrpcCall as services see it. `wire_` is gone once the call ended.
+// Implements Call on top of a net::GrpcCall. `wire_` is null after the call has ended.
 class WireCall : public Call {
  public:
   WireCall(Loop& loop, const Method& method, net::GrpcCall& wire)
@@ -27,7 +27,8 @@ class WireCall : public Call {
     return wire_ == nullptr ? std::string_view() : wire_->peer().address;
   }
   std::optional<std::string_view> certificate_name() const override {
-    // A TLS listener that asks for certificates refuses clients without one.
+    // The certificate needs no further check here, because a TLS listener that requires client
+    // certificates has already verified it.
     if (wire_ == nullptr || !wire_->peer().tls) {
       return std::nullopt;
     }
@@ -42,8 +43,9 @@ class WireCall : public Call {
     return wire_ != nullptr ? wire_->memory() : Call::memory();
   }
   void Detach() { wire_ = nullptr; }
-  // Handlers count messages without their prefixes. If those were reported too, a stream that never
-  // catches up would hold five bytes more with each message.
+  // Reports written bytes to the handler, minus the five-byte gRPC prefix of each message. Handlers
+  // count only message bytes, so including the prefixes would let a slow stream buffer five more
+  // bytes with every message.
   void WrittenWithPrefixes(size_t bytes) {
     const size_t prefixes = std::min(bytes, prefix_bytes_);
     prefix_bytes_ -= prefixes;
@@ -73,12 +75,14 @@ class WireCall : public Call {
   }
 
  private:
-  static constexpr size_t kMessagePrefixBytes = 5;  // gRPC's flag and length
+  static constexpr size_t kMessagePrefixBytes = 5;  // A compression flag and a four-byte length.
   net::GrpcCall* wire_;
-  size_t prefix_bytes_ = 0;  // sent, and not yet taken off what was written
+  // Prefix bytes that were sent but not yet subtracted from the written bytes.
+  size_t prefix_bytes_ = 0;
 };
 
-// Finish() may end this sink. A Call holds a share in itself wherever that can happen.
+// Forwards the events of a gRPC stream to its Call. Finish() may destroy this sink, so Call keeps a
+// reference to itself in every method that can reach Finish().
 class WireSink : public net::GrpcSink, public net::InCachedBlock {
  public:
   explicit WireSink(std::shared_ptr<WireCall> call) : call_(std::move(call)) {}
@@ -129,8 +133,9 @@ std::unique_ptr<net::GrpcSink> BeginGrpcCall(Services& services,
 
 std::unique_ptr<net::GrpcSink> GrpcFront::OnCall(net::GrpcCall& call) {
   const Method* method = services_.Find(call.path());
-  // Clients that send this header repeat the call after the error of FinishAsNotReady(). All others
-  // repeat a write only if its stream is refused.
+  // During startup, reject the call in a way that makes the client retry it. Clients that send
+  // "client-api-version" retry after the error from FinishAsNotReady(). Other clients retry a write
+  // only if the HTTP/2 stream is refused.
   if (method != nullptr && services_.RefusesWhileStarting(*method) &&
       call.Metadata("client-api-version").data() == nullptr) {
     call.Refuse();

@@ -1,10 +1,12 @@
-// The way in for gRPC calls: joins net's gRPC engine and its loops with Services.
+// Connects the gRPC server in src/net to the service handlers. GrpcFront turns each incoming gRPC
+// call into an rpc::Call, and NetLoop attaches an rpc::Loop to each network event loop.
 //
-// Role        main makes one NetLoop per net::Loop and one GrpcFront, and gives the latter to
-//             net::NewGrpcHandler().
-// Threads     GrpcFront: any loop. A NetLoop: made before its loop starts.
-// Ownership   All outlives the net::Server; NetLoops also outlive server::Server::Stop() and the
-//             pool.
+// Role        At startup, the process creates one NetLoop for each net::Loop, and one GrpcFront,
+//             which it passes to net::NewGrpcHandler().
+// Threads     GrpcFront can be used from any event loop. A NetLoop must be created before its event
+//             loop starts.
+// Ownership   Both classes must outlive the net::Server. A NetLoop must also outlive
+//             server::Server::Stop() and the worker pools.
 #pragma once
 
 #include <memory>
@@ -17,11 +19,12 @@
 
 namespace mainstay::rpc {
 
-// One net::Loop as Services need it. It is the loop's context().
+// Implements LoopHost on top of a net::Loop. It owns the rpc::Loop and stores it as the context()
+// of the net::Loop.
 class NetLoop : public LoopHost {
  public:
   NetLoop(Services& services, net::Loop& loop);
-  // Of a loop that has a NetLoop.
+  // Returns the rpc::Loop of `loop`. REQUIRES: a NetLoop was created for `loop`.
   static Loop& Of(net::Loop& loop) { return *static_cast<Loop*>(loop.context()); }
 
   void Post(absl::AnyInvocable<void()> work) override { loop_.Post(std::move(work)); }
@@ -37,11 +40,12 @@ class NetLoop : public LoopHost {
   Loop rpc_loop_;
 };
 
-// Begins `call` as one of `method`, and returns the sink for its input.
+// Starts `call` as a call of `method`, and returns the sink that receives its request messages.
 std::unique_ptr<net::GrpcSink> BeginGrpcCall(Services& services,
                                              const Method& method,
                                              net::GrpcCall& call);
 
+// Routes the gRPC calls of the client port to the methods in Services.
 class GrpcFront : public net::GrpcRouter {
  public:
   explicit GrpcFront(Services& services) : services_(services) {}

@@ -56,7 +56,7 @@ void FinishInternalError(const CallPtr& call, const Status& status) {
 }
 
 void FinishSlowReader(Call& call, Error error, std::string_view reason) {
-  MS_LOG(kWarn, "ended a call whose client hardly reads")
+  MS_LOG(kWarn, "ended a call because its client reads too slowly")
       .Str("service", call.method().service)
       .Str("method", call.method().name)
       .Str("remote-addr", call.client_address())
@@ -83,7 +83,8 @@ ErrorOr<server::RequestInfo> IdentifyCaller(const Call& call) {
   server::Server& server = ServerOf(call);
   if (server.authorizer().enabled()) {
     server::Credentials credentials{.token = TokenOf(call), .certificate = std::nullopt};
-    // The certificate of a gateway proxy does not identify the clients behind it.
+    // Ignore the certificate if the request came through a gRPC gateway, because it identifies the
+    // gateway and not the client.
     if (const_cast<Call&>(call).loop().services().options().client_certificates &&
         !call.Metadata("grpcgateway-accept").has_value()) {
       credentials.certificate = call.certificate_name();

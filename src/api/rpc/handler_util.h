@@ -1,6 +1,7 @@
-// Small things that every service does: headers, errors, who asks.
+// Helpers that all service handlers share. They build response headers, end calls with errors,
+// check permissions, and wait for proposals, read barriers and the worker pool.
 //
-// Threads  The call's loop.
+// Threads     All functions must be called on the call's event loop.
 #pragma once
 
 #include <optional>
@@ -23,11 +24,11 @@ inline server::Server& ServerOf(const Call& call) {
   return const_cast<Call&>(call).loop().services().server();
 }
 
-// This member's header with the given revision; term of the last applied entry.
+// Returns a response header with `revision` and the term of this member's last applied entry.
 Header MakeHeader(const Call& call, int64_t revision);
-// With the term at which the answer was made.
+// Returns a response header with the revision and the term of `reply`.
 Header MakeHeader(const Call& call, const server::Reply& reply);
-// With the store's revision now.
+// Returns a response header with the store's current revision.
 Header MakeCurrentHeader(const Call& call);
 
 inline void FinishError(const CallPtr& call, Error error) {
@@ -35,29 +36,36 @@ inline void FinishError(const CallPtr& call, Error error) {
 }
 // Ends the call with the reply's error, and with its ErrorDetail if it has one.
 void FinishError(const CallPtr& call, const server::Reply& reply);
-// Ends a call whose request does not decode. That is our bug: Call::Incoming() has checked it.
+// Ends a call whose request cannot be decoded. This indicates a bug in the server, because
+// Call::Incoming() has already validated the request.
 void FinishMalformed(const CallPtr& call);
-// The store or a file failed in a way that no client caused; the log says what. Only a used-up
-// budget (ResourceExhausted) reaches the client with its own text.
+// Ends a call after a failure of the store or of a file. The cause is logged, and the client
+// receives a generic error. The exception is a ResourceExhausted status, whose message is sent to
+// the client.
 void FinishInternalError(const CallPtr& call, const Status& status);
-// Ends a call whose slow read keeps too much alive, logs `reason`, and counts the call.
+// Ends with `error` a call whose client reads so slowly that it pins old data. Logs `reason` and
+// increments mainstay_readers_ended_total.
 void FinishSlowReader(Call& call, Error error, std::string_view reason);
-// Ends a call whose read from a held view has failed. If the store has revoked the view, the client
-// gets `if_revoked`. Any other status is treated as by FinishInternalError().
+// Ends a call whose read from an mvcc::HeldView has failed. If the store has revoked the view, the
+// client receives `if_revoked`. Any other status is handled by FinishInternalError().
 void FinishFailedRead(const CallPtr& call, const Status& status, Error if_revoked);
 
-// As the client sent it.
+// Returns the auth token from the "token" or "authorization" metadata, or nullopt if the client
+// sent none.
 std::optional<std::string_view> TokenOf(const Call& call);
-// The client by its token or certificate. kInvalidAuthToken: by neither, though it has a token.
+// Identifies the client by its token or its certificate. Returns kInvalidAuthToken if the client
+// sent a token that is not valid.
 ErrorOr<server::RequestInfo> IdentifyCaller(const Call& call);
 
-// What keeps the client from it; kOk: nothing. Costs nothing while authentication is off.
+// Returns kOk if the client may perform all `operations`, and otherwise the error to report. Always
+// returns kOk while authentication is disabled.
 Error CheckPermission(const Call& call, std::span<const server::Operation> operations);
-// False if the caller lacks permission; the call has ended then.
+// Returns true if the client has the permission. Otherwise ends the call with an error and returns
+// false.
 bool Permitted(const CallPtr& call, std::span<const server::Operation> operations);
 bool Permitted(const CallPtr& call, server::Access access);
-// For what `request` reads. Of a view that was taken before: what was allowed to be read then, or
-// is allowed now, is all that the client sees.
+// Like Permitted(), for the keys that `request` reads. Take the read view before calling this
+// function. The client then never sees data that was written after its permission was revoked.
 template <class Request>
 bool MayDo(const CallPtr& call, const Request& request) {
   if (!ServerOf(*call).authorizer().enabled()) {
@@ -68,10 +76,11 @@ bool MayDo(const CallPtr& call, const Request& request) {
   return Permitted(call, operations);
 }
 
-// Tells the trace where a write spent its time.
+// Adds the time that a write spent in each phase (queues, WAL sync, apply) to `trace`.
 void TraceWrite(CallTrace& trace, const server::WriteTimes& times);
 
-// Sends an error to the client, and gives any other reply to `then` unless the call has ended.
+// Returns a reply callback. If the reply is an error, the callback ends the call with that error.
+// Otherwise it invokes `then(call, reply)`, unless the call has already ended.
 template <class Then>
 Loop::ReplyFn OnSuccess(const CallPtr& call, Then then) {
   return [call, then = std::move(then)](server::Reply&& reply) mutable {
@@ -84,12 +93,14 @@ Loop::ReplyFn OnSuccess(const CallPtr& call, Then then) {
     }
   };
 }
+// Like OnSuccess(), but returns a Responder that can be passed to the server.
 template <class Then>
 server::Responder RespondTo(const CallPtr& call, Then then) {
   return call->loop().Await(OnSuccess(call, std::move(then)));
 }
 
-// Queues a write. `then` is as for OnSuccess().
+// Proposes `request` to Raft on behalf of the call's client. When the entry has been applied,
+// invokes `then(call, reply)`. An error ends the call instead.
 template <class Then>
 void ProposeFor(const CallPtr& call, server::RequestKind kind, Buffer request, Then then) {
   ErrorOr<server::RequestInfo> who = IdentifyCaller(*call);
@@ -104,8 +115,8 @@ void ProposeFor(const CallPtr& call, server::RequestKind kind, Buffer request, T
   call->loop().Propose(std::move(proposal), OnSuccess(call, std::move(then)));
 }
 
-// Waits until a view of this member is linearizable; errors go to the client. Runs `then` at once
-// where no wait is needed.
+// Runs `then` once a read on this member is linearizable, which may be immediately. If the read
+// barrier fails, the call ends with its error.
 template <class Then>
 void AfterBarrier(const CallPtr& call, Then then) {
   server::Server& server = ServerOf(*call);
@@ -118,7 +129,8 @@ void AfterBarrier(const CallPtr& call, Then then) {
       call, [then = std::move(then)](const CallPtr&, server::Reply&&) mutable { then(); }));
 }
 
-// Runs `work` on the pool and `then` on the loop; a full pool is the client's kTooManyRequests.
+// Runs `work` on the worker pool, and then runs `then` on the event loop unless the call has ended.
+// If the pool is full, the call ends with kTooManyRequests.
 template <class Work, class Then>
 void InPool(const CallPtr& call, Work work, Then then) {
   const bool taken = call->loop().RunInPool(

@@ -17,7 +17,8 @@ using grpc::health::v1::HealthCheckRequest;
 using grpc::health::v1::HealthCheckResponse;
 using Serving = HealthCheckResponse::ServingStatus;
 
-// etcd always says SERVING, which sends clients to a member that cannot serve them.
+// Returns the health status of `service`. Unlike etcd, which reports SERVING even without a leader,
+// this reports NOT_SERVING when the member cannot serve requests.
 Serving StatusOf(Call& call, std::string_view service) {
   if (!service.empty()) {
     return HealthCheckResponse::SERVICE_UNKNOWN;
@@ -44,7 +45,7 @@ class HealthWatchHandler : public StreamHandler {
   }
 
  private:
-  // Tells the status when it has changed, and looks again once an election timeout.
+  // Sends the status if it has changed, and schedules the next poll after one election timeout.
   void Poll() {
     const Serving status = StatusOf(call_, service_);
     if (status != last_sent_) {
@@ -81,7 +82,8 @@ std::unique_ptr<StreamHandler> HealthWatch(const CallPtr& call) {
 }
 
 void HealthList(const CallPtr& call, Buffer /*request*/) {
-  // Written by hand: under TSan, protobuf's maps have another layout than in Debian's library.
+  // Encode the map by hand. Under ThreadSanitizer, the protobuf headers use a map layout that
+  // differs from the one in Debian's precompiled library.
   std::string entry;
   AppendBytesField(&entry, field::map_entry::kKey, "");
   AppendBytesField(&entry, field::map_entry::kValue, EncodeStatus(StatusOf(*call, "")));

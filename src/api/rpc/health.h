@@ -1,4 +1,5 @@
-// grpc.health.v1.Health and server reflection (v1 and v1alpha).
+// Handlers of gRPC's standard services: grpc.health.v1.Health, and server reflection in versions v1
+// and v1alpha.
 #pragma once
 
 #include <memory>
@@ -8,13 +9,15 @@
 
 namespace mainstay::rpc {
 
-// The empty service name has a status; any other is unknown, as in etcd. NOT_SERVING: clients do
-// better with another member (HealthInfo::serving).
+// Handlers of the Health service. As in etcd, only the empty service name is known. Its status is
+// NOT_SERVING while the member is starting or HealthInfo::serving is false, which tells clients to
+// use another member.
 void HealthCheck(const CallPtr& call, Buffer request);
 std::unique_ptr<StreamHandler> HealthWatch(const CallPtr& call);
 void HealthList(const CallPtr& call, Buffer request);
 
-// Not in etcd. Lets grpcurl and the like find out what is here.
+// Handlers of server reflection, which lets tools such as grpcurl discover the services. etcd does
+// not offer reflection.
 std::unique_ptr<StreamHandler> ReflectionV1(const CallPtr& call);
 std::unique_ptr<StreamHandler> ReflectionV1Alpha(const CallPtr& call);
 

@@ -10,8 +10,8 @@
 
 namespace mainstay::rpc {
 
-// What the hub's shard thread holds on to. Messages go to the loop in the order of Send(), one
-// wake-up for many.
+// Receives messages on the hub's shard thread and forwards them in order to the event loop. One
+// wake-up of the event loop delivers all queued messages.
 class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from_this<Sink> {
  public:
   Sink(Call& call, HubListener& listener, HubStream& stream)
@@ -21,8 +21,8 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
   void Fail(Error error) override { Offer({.error = error}); }
   void OnRequestHandled() override { Offer({.took = true}); }
 
-  // ---- the loop
-  // What comes now can never be written: it is given back at once.
+  // Detaches the sink from its stream. Messages that arrive later are acknowledged to the hub and
+  // dropped. Runs on the event loop.
   void Close() { stream_ = nullptr; }
 
  private:
@@ -69,7 +69,7 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
     }
   }
 
-  // Any of them may close the stream.
+  // Passes one item to the listener, which may close the stream.
   void Dispatch(Item item) {
     if (stream_ == nullptr) {
       if (id_.has_value() && !item.body.empty()) {
@@ -95,7 +95,8 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
   friend class HubStream;
   Loop& loop_;
   watch::Hub& hub_;
-  // ---- the loop; call and listener while `stream_` is set
+  // Only the event loop uses these fields. `call_` and `listener_` are valid only while `stream_`
+  // is not null.
   Call& call_;
   HubListener& listener_;
   HubStream* stream_;
@@ -111,7 +112,8 @@ HubStream::HubStream(Call& call, HubListener& listener)
   const size_t request_max = call.loop().services().options().request_bytes_max;
   id_ = hub_.OpenStream(sink_, {.fragment_bytes = request_max + kGrpcOverheadBytes});
   sink_->id_ = id_;
-  // The call has passed the gate earlier, and the hub may have ended all other streams since.
+  // Check the store again. It may have failed since Services::Begin() admitted the call, and the
+  // hub ends only the streams that were open at the time of the failure.
   if (!ServerOf(call).store_ok()) {
     sink_->Fail(Error::kStoreFault);
   }

@@ -1,9 +1,11 @@
-// HubStream: one stream of the watch hub, delivered on the loop of the call that it serves.
+// HubStream connects a call to one stream of the watch hub (watch::Hub). It moves the hub's
+// messages from the hub's thread to the call's event loop. The Watch, Lock and Election services
+// use it.
 //
-// Threads     The call's loop.
-// Ownership   Part of the call's StreamHandler, which is the listener or holds it.
-// Limits      The hub's. What it sent counts against the stream until Drained() gives it back; the
-//             rest goes back when the stream closes.
+// Threads     All methods and all listener callbacks run on the call's event loop.
+// Ownership   The call's StreamHandler owns the HubStream, and usually is also its listener.
+// Limits      The hub limits the bytes that a stream has in flight. A message counts toward that
+//             limit until Drained() acknowledges it or the stream closes.
 #pragma once
 
 #include <memory>
@@ -16,32 +18,37 @@
 
 namespace mainstay::rpc {
 
+// Receives the output of a HubStream.
 class HubListener {
  public:
   virtual ~HubListener() = default;
-  // One encoded WatchResponse. May close the stream.
+  // Receives one encoded WatchResponse. The listener may destroy the stream inside this call.
   virtual void OnHubMessage(BufferChain body) = 0;
-  // The hub has ended the stream; nothing follows.
+  // Reports that the hub has ended the stream with `error`. No further messages follow.
   virtual void OnHubFailed(Error error) = 0;
-  // The hub ran one more request of the stream.
+  // Reports that the hub has processed one more Create, Cancel or Progress request of this stream.
   virtual void OnHubRequestHandled() {}
 };
 
 class HubStream {
  public:
-  // `call` and `listener` outlive this; the listener hears nothing once the call has ended.
+  // Opens a stream. `call` and `listener` must outlive this object. The listener is not called
+  // after the call has ended.
   HubStream(Call& call, HubListener& listener);
   HubStream(const HubStream&) = delete;
   HubStream& operator=(const HubStream&) = delete;
   ~HubStream();
 
-  // False: the hub has too much to do; the call is to end with kTooManyRequests. The same holds for
-  // requests that are not taken.
+  // Returns false if the hub was too busy to open the stream. The caller must then end the call
+  // with kTooManyRequests.
   bool open() const { return id_.has_value(); }
+  // These methods queue a watch request in the hub. They return false if the hub is too busy, and
+  // the caller must then end the call with kTooManyRequests.
   [[nodiscard]] bool Create(watch::CreateRequest request);
   [[nodiscard]] bool Cancel(int64_t watch_id);
   [[nodiscard]] bool Progress();
-  // So many bytes of its messages have left this server's memory.
+  // Tells the hub that `bytes` of its messages have been written or consumed, so that it can send
+  // more.
   void Drained(size_t bytes);
   void DrainedAll() { Drained(undrained_); }
 

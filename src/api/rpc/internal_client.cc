@@ -9,7 +9,8 @@ namespace mainstay::rpc {
 
 GrpcStatus InnerStatus(Error error) {
   GrpcStatus status = ToStatus(error);
-  // Its client library knows the declared errors, and gives back others as they came.
+  // etcd's in-process client loses the status code of every error that rpctypes declares. Those
+  // errors come first in enum Error.
   if (error < Error::kContextDeadlineExceeded) {
     status.code = Code::kUnknown;
   }
@@ -59,7 +60,7 @@ void ProposeTxn(Loop& loop,
   Buffer bytes = Buffer::Copy(txn.SerializeAsString());
   mvcc::TxnRequest request;
   MS_CHECK(mvcc::DecodeTxn(bytes.view(), &request));
-  // Keys may be the client's.
+  // Validate the transaction, because its keys may come from the client.
   const Error error = mvcc::CheckTxn(request, loop.services().options().txn_ops_max);
   if (error != Error::kOk) {
     server::Reply refused;
@@ -77,7 +78,7 @@ void WithFreshView(const CallPtr& call, int64_t revision, ViewFn then) {
       return then(std::move(view));
     }
   }
-  // A round that begins now waits for all that was committed, and `revision` was.
+  // A new read barrier waits until every committed entry is applied, which includes `revision`.
   server.ReadBarrier(
       call->loop().Await([call, then = std::move(then)](server::Reply&& reply) mutable {
         if (reply.error != Error::kOk) {
@@ -102,7 +103,8 @@ StatusOr<Buffer> FindByCreation(const mvcc::ReadView& view,
   range.max_create_revision = before == 0 ? 0 : before - 1;
   range.keys_only = before != 0;
   MS_ASSIGN_OR_RETURN(ErrorOr<mvcc::RangeResult> found, view.Range(range));
-  MS_CHECK(found.ok());  // the newest revision is always there
+  // A read at the current revision cannot fail as compacted or as a future revision.
+  MS_CHECK(found.ok());
   return found->kvs.empty() ? Buffer() : std::move(found->kvs.front());
 }
 

@@ -1,8 +1,10 @@
-// What Lock and Election need to be clients of this very server. etcd runs them over its own client
-// library, and that shows: an error keeps its text and loses its code.
+// Helpers with which the Lock and Election services read and write keys on behalf of their callers.
+// etcd implements these services with an in-process client, which keeps the message of an error but
+// turns its code into Unknown. The functions with "Inner" in their names reproduce that behavior.
 //
-// Threads  The call's loop; FindByCreation(): any.
-// Sources  etcd: server/etcdserver/api/v3client/v3client.go.
+// Threads     FindByCreation() can run on any thread. All other functions run on the call's event
+//             loop.
+// Sources     etcd: server/etcdserver/api/v3client/v3client.go.
 #pragma once
 
 #include <optional>
@@ -20,42 +22,47 @@
 
 namespace mainstay::rpc {
 
+// Returns the status that the Lock and Election services report for `error`.
 GrpcStatus InnerStatus(Error error);
 inline void FinishInner(const CallPtr& call, Error error) {
   call->Finish(InnerStatus(error));
 }
 
-// The caller's identity. Nullopt if its token is invalid; the call has ended then.
+// Returns the caller's identity. If its token is invalid, ends the call and returns nullopt.
 std::optional<server::RequestInfo> InnerClient(const CallPtr& call);
-// Whether it may read all keys with `prefix`, which ends with a slash.
+// Returns kOk if the caller may read all keys under `prefix`, which must end with a slash.
 Error CheckQueuePermission(const Call& call, const std::string& prefix);
 
-// Lets the txn run only if `key` was created at `revision`; 0: if it is not there.
+// Adds a comparison to `txn` that requires `key` to have the create revision `revision`. A revision
+// of 0 requires that the key does not exist.
 void RequireCreatedAt(const std::string& key, int64_t revision, etcdserverpb::TxnRequest* txn);
 
-// Runs a write. `then` hears every outcome, refusals and what comes after the call's end included.
+// Proposes a write on behalf of `who`. `then` always receives the outcome, even if it is an error
+// or the call has already ended.
 void ProposeInner(Loop& loop,
                   server::RequestInfo who,
                   server::RequestKind kind,
                   Buffer request,
                   Loop::ReplyFn then);
+// Validates `txn` and proposes it like ProposeInner().
 void ProposeTxn(Loop& loop,
                 server::RequestInfo who,
                 const etcdserverpb::TxnRequest& txn,
                 Loop::ReplyFn then);
 
-// Gets a linearizable view that includes `revision`, which may not be published yet. Errors end the
-// call.
+// Passes `then` a linearizable view that includes `revision`. The revision must be committed, but
+// it need not be visible to readers yet. An error ends the call.
 using ViewFn = absl::AnyInvocable<void(mvcc::ReadView)>;
 void WithFreshView(const CallPtr& call, int64_t revision, ViewFn then);
 
-// Of the keys with `prefix`, which ends with a slash: the record that was created first. Or, with
-// `before`, the one created last of those older than that revision, without its value. Empty: none.
+// Returns the encoded key-value with the lowest create revision under `prefix`, which must end with
+// a slash. If `before` is not 0, returns instead the key-value with the highest create revision
+// below `before`, without its value. Returns an empty buffer if there is no such key.
 StatusOr<Buffer> FindByCreation(const mvcc::ReadView& view,
                                 const std::string& prefix,
                                 int64_t before = 0);
 
-// As InPool().
+// Like InPool(), but reports a full pool through FinishInner().
 template <class Work, class Then>
 void InPoolInner(const CallPtr& call, Work work, Then then) {
   const bool taken = call->loop().RunInPool(

@@ -53,7 +53,7 @@ void ServeReadTxn(const CallPtr& call, const std::shared_ptr<ReadTxn>& txn) {
   using Source = net::ResponseMemory::Source;
   const Source source = txn->CanServeFromMemory() ? Source::kMemory : Source::kDisk;
   if (!call->memory().HasCapacity(source)) {
-    txn->view = {};  // A view that waits would hold up compactions.
+    txn->view = {};  // Release the view while waiting, because it would block compactions.
     call->trace().waits_for = CallPhase::kSending;
     call->memory().WhenCapacityAvailable([call, txn] {
       if (!call->ended()) {
@@ -79,7 +79,8 @@ void StartReadTxn(const CallPtr& call, std::shared_ptr<ReadTxn> txn) {
   }
 }
 
-// Returns the result of a txn that names no key at any depth. Returns nothing for any other txn.
+// Returns the result of a transaction that contains nothing but nested empty transactions. Returns
+// nullopt if the transaction names a key at any depth.
 std::optional<mvcc::TxnResult> ResultOfEmptyTxn(const mvcc::TxnRequest& txn) {
   if (!txn.compare.empty()) {
     return std::nullopt;
@@ -101,7 +102,8 @@ std::optional<mvcc::TxnResult> ResultOfEmptyTxn(const mvcc::TxnRequest& txn) {
   return result;
 }
 
-// Responds as the state machine would: only an invalid token or the CORRUPT alarm is an error.
+// Responds to a transaction that names no key. As in the state machine, it fails only because of an
+// invalid token or the CORRUPT alarm.
 void RespondToEmptyTxn(const CallPtr& call, mvcc::TxnResult& result) {
   if (const ErrorOr<server::RequestInfo> who = IdentifyCaller(*call); !who.ok()) {
     return FinishError(call, who.error());
@@ -114,7 +116,8 @@ void RespondToEmptyTxn(const CallPtr& call, mvcc::TxnResult& result) {
   SendTxnResponse(call, MakeCurrentHeader(*call), result, Error::kTimeout);
 }
 
-// The txn is done, whatever comes of its answer: no error here may say that it is not.
+// Sends the response of a transaction that has already been applied. Failures are reported as
+// kTimeout, because any other error would tell the client that the write did not happen.
 void RespondToWriteTxn(const CallPtr& call, server::Reply&& reply) {
   const Header header = MakeHeader(*call, reply);
   const auto result =
@@ -148,7 +151,7 @@ void RespondToWriteTxn(const CallPtr& call, server::Reply&& reply) {
 }  // namespace
 
 void Put(const CallPtr& call, Buffer request) {
-  // etcd tests the quota before it looks at the request.
+  // As in etcd, the quota is checked before the request is validated.
   if (const Error error = ServerOf(*call).CheckQuota(RequestKind::kPut, request.view());
       error != Error::kOk) {
     return FinishError(call, error);
@@ -205,7 +208,8 @@ void Txn(const CallPtr& call, Buffer request) {
     txn->bytes = std::move(request);
     return StartReadTxn(call, std::move(txn));
   }
-  // A txn that names no key needs no permission. Anyone may send it, so it stays out of the WAL.
+  // A transaction that names no key needs no permission, so even an anonymous client can send it.
+  // Serve it locally, so that such clients cannot fill the WAL.
   if (ServerOf(*call).authorizer().enabled()) {
     if (std::optional<mvcc::TxnResult> result = ResultOfEmptyTxn(txn->request)) {
       txn->result = *std::move(result);
@@ -219,7 +223,8 @@ void Compact(const CallPtr& call, Buffer request) {
   if (!Permitted(call, server::Access::kAdmin)) {
     return;
   }
-  // With `physical` the answer comes once the superseded rows are gone.
+  // If the request sets `physical`, the reply arrives only after the compacted revisions have been
+  // removed from the backend.
   ProposeFor(call, RequestKind::kCompaction, std::move(request),
              [](const CallPtr& c, server::Reply&& r) {
                c->Reply(EncodeHeaderOnly(MakeHeader(*c, r), &c->loop().arena()));

@@ -1,6 +1,8 @@
-// etcdserverpb.KV.
+// Handlers of the etcdserverpb.KV service. Each function handles the RPC of the same name in
+// proto/etcdserverpb/rpc.proto, and runs on the call's event loop. Range and RangeStream are
+// implemented in range.cc.
 //
-// Sources  etcd: server/etcdserver/api/v3rpc/key.go.
+// Sources     etcd: server/etcdserver/api/v3rpc/key.go.
 #pragma once
 
 #include <memory>

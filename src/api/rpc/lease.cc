@@ -12,12 +12,13 @@ namespace {
 
 using server::RequestKind;
 
-// Renewals of one stream that wait for an earlier one: with so many the stream's input stands, and
-// goes on with few.
+// A keep-alive stream pauses its input when kRenewalsPendingMax renewals are queued, and resumes it
+// when the queue has shrunk to kRenewalsPendingResume.
 constexpr size_t kRenewalsPendingMax = 64;
 constexpr size_t kRenewalsPendingResume = 16;
 
-// Renews one lease after the other: answers come in the order of the requests.
+// Handles a LeaseKeepAlive stream. It renews one lease at a time, so that the responses are in the
+// order of the requests.
 class KeepAliveHandler : public StreamHandler {
  public:
   explicit KeepAliveHandler(Call& call) : call_(call) {}
@@ -63,12 +64,14 @@ class KeepAliveHandler : public StreamHandler {
     }
     if (paused_ && pending_.size() <= kRenewalsPendingResume) {
       paused_ = false;
-      call_.SetInputPaused(false);  // may come back here through OnMessage(), which finds it busy
+      // This may call OnMessage(), which only queues the request because `busy_` is set.
+      call_.SetInputPaused(false);
       if (call_.ended()) {
         return;
       }
     }
-    // Sampled before renewing: a client never sees a success at or after the lease's end.
+    // Read the revision before renewing, so that a successful response never carries a revision at
+    // which the lease was already revoked.
     const int64_t revision = ServerOf(call_).View().revision();
     const auto on_reply = [this, id, revision](const CallPtr& call, server::Reply&& reply) {
       SendRenewal(*call, id, revision, reply);
@@ -89,7 +92,8 @@ class KeepAliveHandler : public StreamHandler {
   bool half_closed_ = false;
 };
 
-// The keys as the leader named them: this member's own list may be older.
+// Returns true if the caller may read all `keys`, and otherwise ends the call. The keys come from
+// the leader's reply, because this member's own list of the lease's keys may be stale.
 bool MayReadKeys(const CallPtr& call, const std::vector<std::string>& keys) {
   const server::Operation admin{.access = server::Access::kAdmin};
   if (keys.empty() || CheckPermission(*call, {&admin, 1}) == Error::kOk) {

@@ -1,6 +1,7 @@
-// etcdserverpb.Lease.
+// Handlers of the etcdserverpb.Lease service. Grant() handles the RPC LeaseGrant in
+// proto/etcdserverpb/rpc.proto, and so on. All functions run on the call's event loop.
 //
-// Sources  etcd: server/etcdserver/api/v3rpc/lease.go.
+// Sources     etcd: server/etcdserver/api/v3rpc/lease.go.
 #pragma once
 
 #include <memory>

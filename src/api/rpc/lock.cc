@@ -25,7 +25,7 @@ void Lock(const CallPtr& call, Buffer request) {
   });
 }
 
-// Unlock checks no ownership: any client that knows the key may delete it.
+// Unlock does not check who holds the lock. Any client that may write the key can delete it.
 void Unlock(const CallPtr& call, Buffer request) {
   v3lockpb::UnlockRequest unlock;
   if (!ParseRequest(call, request, &unlock)) {

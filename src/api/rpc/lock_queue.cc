@@ -17,8 +17,10 @@ namespace {
 constexpr uint64_t kOwnLeaseTtlSeconds = 60;
 constexpr std::chrono::milliseconds kStorePollInterval(200);
 
+// Deletes the key of a call that ended before it acquired the lock.
 void Leave(Loop& loop, server::RequestInfo who, const QueueEntry& position) {
-  if (who.auth_revision != 0) {  // as of now, since much may have changed while the call waited
+  // Use the current auth revision, because the caller's may have become stale while it waited.
+  if (who.auth_revision != 0) {
     who.auth_revision = loop.services().server().authorizer().revision();
   }
   etcdserverpb::TxnRequest txn;
@@ -26,13 +28,14 @@ void Leave(Loop& loop, server::RequestInfo who, const QueueEntry& position) {
   txn.add_success()->mutable_request_delete_range()->set_key(position.key);
   ProposeTxn(loop, who, txn, [key = position.key](server::Reply&& reply) {
     if (reply.error != Error::kOk) {
-      MS_LOG(kWarn, "the key of a call that ended stays in its queue until its lease ends")
+      MS_LOG(kWarn, "failed to delete the key of an ended call; it stays until its lease expires")
           .Str("key", key)
           .Error(ErrorText(reply.error));
     }
   });
 }
 
+// Waits until the call's key is the oldest key in the queue.
 class TurnHandler : public StreamHandler, public HubListener {
  public:
   TurnHandler(Call& call,
@@ -69,10 +72,11 @@ class TurnHandler : public StreamHandler, public HubListener {
   struct Job {
     mvcc::HeldView held;
     int64_t revision = 0;
-    // ---- after Run()
+    // Run() sets the following fields.
     Status status;
-    bool key_exists = false;     // the own key
-    std::string key_before;  // the youngest older one; empty: none
+    bool key_exists = false;  // True if the call's own key still exists.
+    // The key that precedes the call's key in the queue, or empty if there is none.
+    std::string key_before;
 
     void Run(const std::string& prefix, const QueueEntry& position) { status = Read(prefix, position); }
 
@@ -136,7 +140,8 @@ class TurnHandler : public StreamHandler, public HubListener {
     if (response.events().empty() && !response.canceled()) {
       return;
     }
-    // Cancelled as compacted says nothing, but a newer state does.
+    // Check the queue again after a deletion. Also do so if a compaction canceled the watch,
+    // because a deletion may have been missed.
     const int64_t revision =
         response.events().empty() ? 0 : response.events().rbegin()->kv().mod_revision();
     Recheck(revision);
@@ -147,8 +152,9 @@ class TurnHandler : public StreamHandler, public HubListener {
     }
     FinishInner(call_.shared_from_this(), error);
   }
-  // The call waits while the store is being replaced: if it ended, its key could not be deleted and
-  // would hold up the queue.
+  // Reads the queue again in a view that includes `revision`. While the member's store is being
+  // replaced, this polls instead of failing, because a failed call could not delete its key and
+  // that key would block the queue.
   void Recheck(int64_t revision) {
     stream_.reset();
     if (!ServerOf(call_).store_ok()) {
@@ -165,10 +171,12 @@ class TurnHandler : public StreamHandler, public HubListener {
   const server::RequestInfo who_;
   AcquiredFn first_;
   std::optional<HubStream> stream_;
-  bool settled_ = false;  // first, or without a key: there is nothing to take along
+  // True once the lock is acquired or the key is gone, so that OnEnd() must not delete the key.
+  bool settled_ = false;
 };
 
-// Puts the key there, or finds it; and gives a key that is there its new value.
+// Builds a transaction that creates the candidate's key if it is missing, and otherwise reads it.
+// With `renew_value`, it also updates the value of an existing key.
 etcdserverpb::TxnRequest Entry(const LockRequest& candidate, const std::string& key) {
   etcdserverpb::TxnRequest txn;
   RequireCreatedAt(key, 0, &txn);
@@ -192,7 +200,8 @@ etcdserverpb::TxnRequest Entry(const LockRequest& candidate, const std::string& 
   return txn;
 }
 
-// The create revision of a key that was there; nullopt for bytes that make no sense.
+// Returns the create revision of the existing key that the transaction from Entry() has read, or
+// nullopt if the result cannot be decoded.
 std::optional<int64_t> FoundCreated(const mvcc::TxnResult& result) {
   const auto* range = std::get_if<mvcc::RangeResult>(&result.responses.at(0).result);
   mvcc::Record record;
@@ -237,7 +246,8 @@ void AcquireInOrder(const CallPtr& call, LockRequest candidate, AcquiredFn first
   if (!client.has_value()) {
     return;
   }
-  // Who may not see the queue could never tell whose turn it is.
+  // The client needs read permission for the whole queue, because the response reveals that no
+  // older key exists.
   if (const Error error = CheckQueuePermission(*call, candidate.queue + "/"); error != Error::kOk) {
     return FinishInner(call, error);
   }
@@ -257,7 +267,8 @@ void AcquireInOrder(const CallPtr& call, LockRequest candidate, AcquiredFn first
                position.created = *created;
                position.entered = MakeHeader(*call, reply);
                if (call->ended()) {
-                 // A key that was there before may be another call's.
+                 // Delete the key only if this call created it. An existing key may belong to
+                 // another call.
                  if (result.succeeded) {
                    Leave(call->loop(), who, position);
                  }
@@ -267,7 +278,8 @@ void AcquireInOrder(const CallPtr& call, LockRequest candidate, AcquiredFn first
                    *call, std::move(candidate), std::move(position), who, std::move(first));
                TurnHandler& waiting = *handler;
                call->set_handler(std::move(handler));
-               // What an answer reports is there to read.
+               // The current view contains the key, because a write is visible before its reply is
+               // delivered.
                waiting.CheckPosition(ServerOf(*call).View());
              });
 }

@@ -1,12 +1,15 @@
-// A queue of keys, in the order of their creation: what locks and elections are made of. Each
-// client puts a key below the queue's name, and the oldest key holds the lock.
+// The queue of keys on which locks and elections are built. Each client creates one key under the
+// queue's name. The client whose key has the lowest create revision holds the lock or leads the
+// election.
 //
-// Invariants  I1 a call acquires only if one view, taken after its last wake-up, shows its key and
-//                no older one.
-//             I2 a call that ends before it acquires deletes its key.
-// Threads     The call's loop. No thread waits: a waiter watches its own key and the one just
-//             before it, so that a release wakes one waiter, which reads once.
-// Limits      A waiter is a hub stream with two watchers; there are as many as calls may be open.
+// Invariants  I1 A call acquires the lock only if a single view, taken after the call was last
+//                woken, contains the call's key and no older key.
+//             I2 If a call ends before it acquires the lock, its key is deleted.
+// Threads     All functions run on the call's event loop and never block. A waiting call watches
+//             only its own key and the preceding key, so releasing a lock wakes only the next
+//             waiter.
+// Limits      Each waiting call uses one hub stream with two watchers. Only the limit on open calls
+//             bounds the number of waiters.
 // Sources     etcd: client/v3/concurrency/mutex.go.
 #pragma once
 
@@ -21,28 +24,31 @@
 
 namespace mainstay::rpc {
 
-// If `lease` is 0, grants one as etcd does: for a minute, never renewed.
+// Passes `lease` to `then`. If `lease` is 0, first grants a lease with a TTL of 60 seconds that is
+// never renewed, as etcd does. An error ends the call.
 using LeaseFn = absl::AnyInvocable<void(LeaseId)>;
 void WithLease(const CallPtr& call, LeaseId lease, LeaseFn then);
 
 struct LockRequest {
-  std::string queue;  // its name
-  LeaseId lease;      // an own one; the key is named after it, so that asking again changes nothing
+  std::string queue;  // The name of the lock or election.
+  // The client's lease. The key is named after the lease, so a repeated request finds the same key.
+  LeaseId lease;
   std::string value = {};
-  // A key that is there already gets `value`, too.
+  // If true and the key already exists, its value is updated to `value`.
   bool renew_value = false;
-  // The error for a waiter whose key was deleted.
+  // The error to report if the key is deleted while the call waits.
   Error lost = Error::kSessionExpired;
 };
 
+// A client's key in the queue.
 struct QueueEntry {
   std::string key;
-  int64_t created = 0;  // its create revision
-  Header entered;       // as of the moment when the key was there
+  int64_t created = 0;  // The key's create revision.
+  Header entered;  // The header of the transaction that created or found the key.
 };
 
-// Errors end the call. `first` runs once this call's key is the oldest one; `now` is the state that
-// shows it.
+// Adds the candidate's key to the queue, and calls `first` once that key is the oldest. `now` is
+// the header of the view in which the key was seen to be the oldest. An error ends the call.
 using AcquiredFn = absl::AnyInvocable<void(const CallPtr&, const QueueEntry&, const Header& now)>;
 void AcquireInOrder(const CallPtr& call, LockRequest candidate, AcquiredFn first);
 

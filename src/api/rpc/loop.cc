@@ -13,16 +13,19 @@
 namespace mainstay::rpc {
 namespace {
 
-constexpr int kLeaderlessChecksMax = 3;  // etcd's number
-// Versions beyond so many count as "other": a client must not fill the metrics page.
+constexpr int kLeaderlessChecksMax = 3;  // etcd uses the same number.
+// Further client versions are counted under the label "other", so that a client cannot create an
+// unlimited number of time series.
 constexpr size_t kClientVersionsMax = 64;
 constexpr size_t kClientVersionBytesMax = 128;
-// The producing thread sends up to this many answers itself; more go to the loop's thread.
+// The thread that produced the replies may send up to this many itself. A larger batch wakes the
+// event loop's thread.
 constexpr size_t kInlineRepliesMax = 8;
 constexpr int kReplyRoundsMax = 64;
 
-// Returns the permission error that the state machine would give if the client is not a user, and
-// otherwise kOk. Such a client is anonymous, or its certificate or JWT names no existing user.
+// Rejects a proposal early if its client is not a known user, that is, if the client is anonymous
+// or its certificate or JWT names no existing user. Returns the permission error that the state
+// machine would return, or kOk.
 Error RefusalOfNonUser(const server::Server& server, const server::Proposal& proposal) {
   using enum server::RequestKind;
   if (!server.authorizer().enabled() || server.Users()->Find(proposal.info.username) != nullptr) {
@@ -36,14 +39,14 @@ Error RefusalOfNonUser(const server::Server& server, const server::Proposal& pro
   if (!writes_keys && !changes_auth) {
     return Error::kOk;  // The handlers of all other requests check the permission themselves.
   }
-  // Only users have permissions, so the key does not matter.
+  // The key can be left empty, because a client that is not a user has no permission for any key.
   const server::Operation operation{.access = writes_keys ? server::Access::kWrite
                                                           : server::Access::kAdmin};
   return server.Authorize(proposal.info, {&operation, 1});
 }
 
-// Returns the error that etcd reports for a write without permission. It checks the size and the
-// alarms first, so their errors take precedence over `refusal`.
+// Returns the error that etcd reports for a write without permission. etcd checks the request size
+// and the alarms first, so those errors take precedence over `refusal`.
 Error FirstErrorOf(const server::Server& server, const server::Proposal& proposal, Error refusal) {
   const auto kind = static_cast<uint32_t>(proposal.kind);
   const std::string_view request = proposal.request.view();
@@ -71,7 +74,8 @@ Loop::Loop(Services& services, LoopHost& host)
 
 Loop::~Loop() {
   *alive_ = false;
-  server::ReplyBatch unsent;  // never flushed: no call is left to wake
+  // This batch is never flushed, because no call is left to receive the replies.
+  server::ReplyBatch unsent;
   for (server::Proposal& proposal : proposals_) {
     unsent.Add(proposal.responder, Error::kStopped);
   }
@@ -90,8 +94,9 @@ void Loop::Propose(server::Proposal proposal, ReplyFn then) {
   if (RefusalOfNonUser(server, proposal) == Error::kOk) {
     return enqueue(proposal, then);
   }
-  // The state machine would refuse this write, but only after it has reached every WAL and the
-  // backup target. This member may lag, so it checks again after a read barrier.
+  // Reject the write here, because the state machine would reject it only after it has reached
+  // every WAL and the backup target. This member's list of users may be stale, so check again after
+  // a read barrier.
   server.ReadBarrier(Await([&server, enqueue, proposal = std::move(proposal),
                             then = std::move(then)](server::Reply&& barrier) mutable {
     const Error refusal =
@@ -115,10 +120,13 @@ bool Loop::RunInPool(absl::AnyInvocable<void()> work, WorkFn then, CallPtr call)
 }
 
 bool Loop::RunInPool(WorkPool& pool, absl::AnyInvocable<void()> work, WorkFn then, CallPtr call) {
-  CallTrace* const trace = call != nullptr ? &call->trace() : nullptr;  // The slot keeps it alive.
+  // The entry in `works_` keeps the call and its trace alive.
+  CallTrace* const trace = call != nullptr ? &call->trace() : nullptr;
   if (trace != nullptr) {
-    const Call::Work submitting(*call);  // An earlier wait, as for a lock, ends here.
-    trace->waits_for = trace->works_on;  // in case the call ends before the work does
+    // This scope closes the phase in which the call was waiting, for example for a lock.
+    const Call::Work submitting(*call);
+    // If the call ends before the work finishes, the elapsed time counts as work.
+    trace->waits_for = trace->works_on;
   }
   const uint64_t slot = works_.Add({std::move(then), std::move(call)});
   const bool taken = pool.TrySubmit([this, slot, trace, work = std::move(work)]() mutable {
@@ -163,7 +171,9 @@ void Loop::Charge(const Call& call) {
                 std::exchange(call.trace().uncharged, {}));
 }
 
-// A loop that is later than the others by more than this wait gets a line of its own.
+// Passes this event loop's cost table to the RequestLog. The first event loop to do so waits
+// briefly for the others and then logs the costs. An event loop that misses this wait produces a
+// separate log line.
 void Loop::SubmitCosts() {
   const auto wait = std::min<std::chrono::nanoseconds>(services_.options().log.cost_interval / 4,
                                                        std::chrono::seconds(1));
@@ -213,8 +223,9 @@ void Loop::Flush() {
   }
 }
 
-// A handler may ask again and be answered at once, as a stream of keep-alives does. Further rounds
-// put those answers into the same write.
+// Runs the callbacks of all delivered replies. A callback may issue a request that is completed
+// immediately, as a keep-alive stream does. The extra rounds pick up those replies, so that their
+// responses share one socket write.
 void Loop::DrainReplies() {
   std::vector<Delivered> delivered;
   for (int round = 1; round <= kReplyRoundsMax; ++round) {
@@ -222,7 +233,8 @@ void Loop::DrainReplies() {
       MutexLock lock(mu_);
       drain_scheduled_ = false;
       if (delivered_.empty() || (round > 1 && delivered_.size() > kInlineRepliesMax)) {
-        return;  // each Deliver() is followed by a Flush()
+        // No reply is lost, because the Flush() after each Deliver() schedules another drain.
+        return;
       }
       delivered.swap(delivered_);
     }

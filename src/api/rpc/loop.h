@@ -1,16 +1,16 @@
-// Loop: what one event loop needs to serve calls: answers that are awaited, proposals that wait for
-// the end of the wake-up, work that other threads hand over.
+// rpc::Loop holds the state that one event loop needs to serve calls: callbacks that wait for the
+// server's replies, proposals that are being batched, and work posted by other threads.
 //
-// Role        The transport makes one per event loop and implements LoopHost on its loop. The Loop
-//             is the ReplySink that the server and the pool answer to.
-// Invariants  I1 an awaited answer reaches its call on the loop's thread, once, or never if the
-//                call ended before.
-//             I2 proposals of one wake-up go to the server in one go.
-// Threads     Deliver(), Flush(), Post(): any. All else: the loop's thread.
-// Ownership   Borrows Services and the host; both outlive it. Must outlive Server::Stop() and the
-//             pool.
-// Limits      Answers that wait are bounded by the calls that are open (the transport's limit on
-//             connections and streams) and by the server's own limits.
+// Role        The transport creates one Loop for each event loop and implements LoopHost. The
+//             server delivers its replies to the Loop through the ReplySink interface.
+// Invariants  I1 A reply callback runs at most once, and always on the event loop's thread.
+//             I2 All proposals from one iteration of the event loop reach the server as one batch.
+// Threads     Deliver(), Flush() and Post() are thread-safe. All other methods run on the event
+//             loop.
+// Ownership   Services and the LoopHost must outlive the Loop. The Loop must outlive Server::Stop()
+//             and the worker pools.
+// Limits      The number of waiting callbacks is bounded by the transport's limits on connections
+//             and streams, and by the server's queue limits.
 #pragma once
 
 #include <cstdint>
@@ -37,25 +37,30 @@ namespace mainstay::rpc {
 
 class Services;
 
+// The operations that rpc::Loop needs from the underlying event loop. Only Post() and PostShort()
+// are thread-safe.
 class LoopHost {
  public:
   virtual ~LoopHost() = default;
-  // Runs `work` on the loop soon. Any thread. Dropped if the loop has stopped.
+  // Schedules `work` on the event loop. The work is dropped if the event loop has stopped.
   virtual void Post(absl::AnyInvocable<void()> work) = 0;
-  // The same for work of microseconds: the caller's thread may run the loop for it.
+  // Like Post(), for work that takes only microseconds. The calling thread may run the event loop
+  // itself instead of waking it (docs/internals/inline-execution.md).
   virtual void PostShort(absl::AnyInvocable<void()> work) = 0;
-  // Runs `work` on the loop after `delay`, and returns the timer's id. The loop's thread.
+  // Runs `work` on the event loop after `delay`, and returns the ID of the timer.
   virtual uint64_t After(std::chrono::nanoseconds delay, absl::AnyInvocable<void()> work) = 0;
-  // Does nothing if the timer has run. The loop's thread.
+  // Cancels a timer. Does nothing if the timer has already fired.
   virtual void Cancel(uint64_t timer) = 0;
-  // When the current wake-up began. The loop's thread.
+  // Returns the time at which the current iteration of the event loop began.
   virtual MonoTime woke_at() const = 0;
 };
 
-// Functions that wait for an answer each, found again by a number that is never used twice.
+// Stores pending callbacks under numeric IDs. An ID combines a slot index with a generation
+// counter, so a stale ID does not match a reused slot.
 template <class Fn>
 class SlotTable {
  public:
+  // Stores `fn` and returns its ID.
   uint64_t Add(Fn fn) {
     uint32_t index;
     if (free_.empty()) {
@@ -68,7 +73,7 @@ class SlotTable {
     slots_[index].fn = std::move(fn);
     return uint64_t{slots_[index].generation} << 32 | index;
   }
-  // The function, which leaves the table; empty if `id` is not waited for.
+  // Removes and returns the callback with this ID. Returns an empty callback if the ID is unknown.
   Fn Take(uint64_t id) {
     const auto index = static_cast<uint32_t>(id);
     if (index >= slots_.size() || slots_[index].generation != static_cast<uint32_t>(id >> 32)) {
@@ -101,19 +106,22 @@ class Loop : public server::ReplySink {
 
   Services& services() { return services_; }
   LoopHost& host() { return host_; }
-  // For heads of messages and small bodies.
+  // Returns the arena from which handlers on this event loop allocate small response buffers.
   BufferArena& arena() { return arena_; }
 
-  // `then` runs on the loop, never from inside the call that is given the responder.
+  // Returns a Responder to pass to the server. `then` later receives the reply on the event loop.
+  // It never runs inside the server method that takes the Responder.
   server::Responder Await(ReplyFn then);
-  // Queues a write for OnBatchEnd(). `then` hears the answer, or the refusal as a Reply.
+  // Queues a write, which OnBatchEnd() submits to the server. `then` receives the result or the
+  // error.
   void Propose(server::Proposal proposal, ReplyFn then);
-  // The transport calls this once all input and all posted work of a wake-up was handled.
+  // Submits the queued proposals. The transport calls this at the end of each event loop iteration.
   void OnBatchEnd();
 
-  // Runs `work` on the pool (Services::pool() if none is named), then `then` on the loop. `then`
-  // stays here meanwhile: what it holds never leaves the loop's thread. False: the pool is full.
-  // The time of both counts for `call`, if there is one.
+  // Runs `work` on a worker pool (Services::pool() by default), and then runs `then` on the event
+  // loop. `then` and its captures never leave the event loop's thread. If `call` is given, the time
+  // of both functions is charged to it. Returns false, and runs neither function, if the pool is
+  // full.
   [[nodiscard]] bool RunInPool(absl::AnyInvocable<void()> work,
                                WorkFn then,
                                CallPtr call = nullptr);
@@ -122,21 +130,24 @@ class Loop : public server::ReplySink {
                                WorkFn then,
                                CallPtr call = nullptr);
 
-  // Adds what the call has used since the last time to its client's cost.
+  // Adds the call's usage since the previous Charge() to its client's entry in the cost table.
   void Charge(const Call& call);
 
-  // Any thread: `work` on the loop's thread, joined with other posts of the same moment.
+  // Schedules `work` on the event loop. Work that is posted at about the same time shares one
+  // wake-up.
   void Post(WorkFn work);
 
-  // ---- server::ReplySink
+  // ---- Implementation of server::ReplySink.
   void Deliver(uint64_t slot, server::Reply&& reply) override;
   void Flush() override;
 
-  // Streams with `hasleader` metadata end when no leader was known at three looks in a row, one
-  // each election timeout.
+  // Registers a stream that has the `hasleader` metadata. The Loop checks for a leader once per
+  // election timeout, and ends the stream with kNoLeader after three consecutive checks without a
+  // leader.
   void WatchLeader(const CallPtr& call);
 
-  // etcd_server_client_requests_total of one client-api-version.
+  // Returns the etcd_server_client_requests_total counter for this client API version and call
+  // type.
   Counter& ClientRequests(std::string_view version, bool stream);
 
  private:
@@ -169,7 +180,8 @@ class Loop : public server::ReplySink {
   Mutex mu_;
   std::vector<Delivered> delivered_ ABSL_GUARDED_BY(mu_);
   std::vector<WorkFn> posted_ ABSL_GUARDED_BY(mu_);
-  bool drain_scheduled_ ABSL_GUARDED_BY(mu_) = false;  // DrainReplies() will come
+  // True if a call of DrainReplies() has been posted.
+  bool drain_scheduled_ ABSL_GUARDED_BY(mu_) = false;
   std::shared_ptr<bool> alive_;
 };
 

@@ -20,7 +20,8 @@ std::string AlarmLine(const server::AlarmMember& alarm) {
          " alarm:" + server::AlarmName(alarm.type);
 }
 
-// An alarm of an undefined type can be raised through an etcd member. It must be possible to clear it.
+// Returns true if `type` is a defined alarm type or is currently active. An etcd member in the same
+// cluster can raise an alarm of an undefined type, and clients must be able to clear it.
 bool IsKnownAlarm(const Call& call, etcdserverpb::AlarmType type) {
   return etcdserverpb::AlarmType_IsValid(type) ||
          std::ranges::any_of(

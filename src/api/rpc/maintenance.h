@@ -1,6 +1,8 @@
-// etcdserverpb.Maintenance.
+// Handlers of the etcdserverpb.Maintenance service. Each function handles the RPC of the same name
+// in proto/etcdserverpb/rpc.proto, and runs on the call's event loop. Snapshot is implemented in
+// snapshot.cc.
 //
-// Sources  etcd: server/etcdserver/api/v3rpc/maintenance.go.
+// Sources     etcd: server/etcdserver/api/v3rpc/maintenance.go.
 #pragma once
 
 #include <memory>

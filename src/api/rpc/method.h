@@ -1,4 +1,5 @@
-// Method: one row of the table of everything that can be called, and what runs it.
+// Method describes one RPC that the server offers: its names, its handler, its gateway routes and
+// its metrics. methods.cc lists all methods.
 #pragma once
 
 #include <array>
@@ -18,42 +19,45 @@ namespace mainstay::rpc {
 
 enum class MethodType : uint8_t { kUnary, kServerStream, kBidiStream };
 
-// The metrics of one method, under go-grpc-middleware's names.
+// The gRPC metrics of one method. They have the names that go-grpc-middleware uses in etcd.
 struct MethodMetrics {
   Counter* started = nullptr;
   Counter* received = nullptr;
   Counter* sent = nullptr;
   std::array<Counter*, kCodeCount> handled{};
-  Histogram* seconds = nullptr;  // null unless --metrics=extensive
+  Histogram* seconds = nullptr;  // Null unless --metrics=extensive is set.
 };
 
 using UnaryFn = void (*)(const CallPtr& call, Buffer request);
 using StreamFn = std::unique_ptr<StreamHandler> (*)(const CallPtr& call);
 
 struct Method {
-  std::string_view service;  // "etcdserverpb.KV"
-  std::string_view name;     // "Range"
+  std::string_view service;  // For example "etcdserverpb.KV".
+  std::string_view name;  // For example "Range".
   MethodType type = MethodType::kUnary;
-  // Full names of the messages, for the gateway.
+  // Fully qualified names of the request and response messages.
   std::string_view request_type = {};
   std::string_view response_type = {};
-  // One of both, as the type says.
+  // The handler. `unary` is set for a unary method, and `stream` for a streaming method.
   UnaryFn unary = nullptr;
   StreamFn stream = nullptr;
-  // HTTP routes of the gateway, each POST.
+  // The HTTP paths under which the JSON gateway accepts POST requests for this method.
   std::vector<std::string_view> routes = {};
   bool served_to_learner = false;
-  bool served_without_store = false;  // also while Server::store_ok() is false
-  // Stays out of the metrics until first used (Lock, Election), as in etcd.
+  // If true, the method is served even while Server::store_ok() is false.
+  bool served_without_store = false;
+  // If true, the method's metrics are registered at its first call. etcd does this for Lock and
+  // Election.
   bool metrics_on_use = false;
-  bool waits_for_others = false;  // for other clients, without a limit
+  // If true, a call can wait indefinitely for other clients, so it is never logged as slow.
+  bool waits_for_others = false;
 
-  std::string path = {};  // "/etcdserverpb.KV/Range"
+  std::string path = {};  // For example "/etcdserverpb.KV/Range".
   const wire::Schema* request_schema = nullptr;
   mutable MethodMetrics metrics = {};
 };
 
-// Every method, without metrics.
+// Returns all methods of the client port. Services fills in `path`, `request_schema` and `metrics`.
 std::vector<Method> AllMethods();
 
 }  // namespace mainstay::rpc

@@ -1,6 +1,7 @@
-// The table of all methods: what etcd 3.7 registers on its client port, and reflection.
+// The table of all RPC methods. It contains every method that etcd 3.7 serves on its client port,
+// plus server reflection.
 //
-// Sources  etcd: server/etcdserver/api/v3rpc/grpc.go.
+// Sources     etcd: server/etcdserver/api/v3rpc/grpc.go.
 #include "api/rpc/auth.h"
 #include "api/rpc/cluster.h"
 #include "api/rpc/election.h"
@@ -29,7 +30,8 @@ constexpr std::string_view kLock = "v3lockpb.Lock";
 constexpr std::string_view kElection = "v3electionpb.Election";
 constexpr std::string_view kHealth = "grpc.health.v1.Health";
 
-// "etcdserverpb.RangeRequest" and "etcdserverpb.RangeResponse" of "Range".
+// Expands "Range" to the two type names "etcdserverpb.RangeRequest" and
+// "etcdserverpb.RangeResponse".
 #define MS_TYPES(name) "etcdserverpb." name "Request", "etcdserverpb." name "Response"
 
 void AddKv(std::vector<Method>* to) {
@@ -241,7 +243,8 @@ void AddStandardServices(std::vector<Method>* to) {
   const auto reflection = [to](std::string_view service, std::string_view request,
                                std::string_view response, StreamFn fn) {
     Method method{service, "ServerReflectionInfo", kBidiStream, request, response, nullptr, fn};
-    method.metrics_on_use = true;  // etcd's page does not know it
+    // etcd has no metrics for reflection, so hide them until first use.
+    method.metrics_on_use = true;
     to->push_back(std::move(method));
   };
   reflection("grpc.reflection.v1.ServerReflection", "grpc.reflection.v1.ServerReflectionRequest",

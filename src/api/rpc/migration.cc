@@ -29,7 +29,8 @@ void ServeMigrationStep(const CallPtr& call, Buffer request) {
       RespondToMigrationStep(call, {.state = ServerOf(*call).Members()->migration});
     });
   }
-  // A cluster that serves may have etcd members, so no step may even reach its log.
+  // Reject the step before it reaches the Raft log. A cluster that is not migrating may contain
+  // etcd members, which do not understand this entry type.
   if (!ServerOf(*call).Members()->migrating) {
     return RespondToMigrationStep(call, {.refusal = "the cluster does not wait for a migration"});
   }

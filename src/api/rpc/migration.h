@@ -1,10 +1,14 @@
-// MigrationFront: what is served on --listen-migration-urls.
+// MigrationFront routes the gRPC calls that arrive on --listen-migration-urls, through which
+// `mainstayctl migrate` fills a new cluster (docs/migration/live.md).
 //
-// Role        Routes the steps of `mainstayctl migrate`, which no client port knows, and its login.
-//             Until the hand-over it also routes the two reads that the command needs.
-// Threads     Any loop.
-// Ownership   Borrows the Services, and outlives the net::Server.
-// Errors      A step needs the role root once authentication is on. A refused step is
+// Role        It serves Migration.Step, which the client port does not offer, and
+//             Auth.Authenticate. Until the migration is complete, it also serves Range, HashKV and
+//             Snapshot.
+// Threads     It can be used from any event loop.
+// Ownership   Services must outlive it, and it must outlive the net::Server.
+// Errors      If authentication is enabled, a step requires the root role. A rejected step fails
+//             with FailedPrecondition. A step that would exceed the quota fails with kNoSpace, but
+//             raises no alarm.
 //             FailedPrecondition; one over the quota is kNoSpace, and raises no alarm.
 #pragma once
 

@@ -1,6 +1,7 @@
-// For services whose messages are small and rare: read and written by protobuf.
+// Helpers for handlers that use the generated protobuf classes. The frequent KV and Lease responses
+// use the faster encoders in encode.h instead.
 //
-// Threads  The call's loop.
+// Threads     All functions run on the call's event loop.
 #pragma once
 
 #include "google/protobuf/message.h"
@@ -12,7 +13,8 @@
 
 namespace mainstay::rpc {
 
-// Parses a request that Call::Incoming() has made canonical. False if that ended the call.
+// Parses a request that Call::Incoming() has validated. On failure, ends the call and returns
+// false.
 template <class Request>
 bool ParseRequest(const CallPtr& call, const Buffer& bytes, Request* request) {
   if (request->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
@@ -22,6 +24,7 @@ bool ParseRequest(const CallPtr& call, const Buffer& bytes, Request* request) {
   return false;
 }
 
+// Sends `message` as the response of a unary call, and ends the call with status OK.
 inline void ReplyWith(const CallPtr& call, const google::protobuf::Message& message) {
   call->Reply(BufferChain(wire::Serialize(message)));
 }

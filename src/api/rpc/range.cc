@@ -1,5 +1,5 @@
-// KV.Range and KV.RangeStream: what memory can answer is answered on the loop; all else is read on
-// the pool, and big answers leave in pieces.
+// Handlers of KV.Range and KV.RangeStream. A Range that can be served from memory runs directly on
+// the event loop. All other reads run on a worker pool, and large responses are sent in chunks.
 #include <optional>
 #include <utility>
 
@@ -10,23 +10,27 @@
 namespace mainstay::rpc::kv {
 namespace {
 
-// First chunk of a stream: small, so that a client sees something soon.
+// The first message of a RangeStream is small, so that the client receives its first keys quickly.
 constexpr size_t kFirstChunkBytes = 16 << 10;
 constexpr size_t kChunkBytes = 256 << 10;
 
+// A range read that runs on the worker pool.
 struct RangeJob {
-  Buffer bytes;  // what `request` points into
+  Buffer bytes;  // The encoded request, which `request` points into.
   mvcc::RangeRequest request;
   mvcc::HeldView held;
   size_t whole_bytes_max = 0;
 
-  // ---- after Open()
+  // Open() sets the following fields.
   Error error = Error::kOk;
   Status status;
-  std::optional<mvcc::RangeCursor> cursor;  // detached
-  BufferChain records;                      // all of them, if they fit whole_bytes_max
+  // The cursor is detached from the view, so it can be read later.
+  std::optional<mvcc::RangeCursor> cursor;
+  // All encoded key-values if they fit in `whole_bytes_max`, and otherwise empty.
+  BufferChain records;
 
-  // Releases the request and the view, because the job lives for as long as the client reads.
+  // Opens the cursor. Then releases the request and the view, because the job stays alive for as
+  // long as the client reads.
   void Open() {
     status = OpenCursor();
     held = {};
@@ -56,7 +60,7 @@ void TraceRange(CallTrace& trace, const mvcc::RangeRequest& range) {
   trace.subject.AddKeys(range.key, range.range_end);
 }
 
-// True if the job failed; the call has ended then.
+// If the job has failed, ends the call with its error and returns true.
 bool Failed(const CallPtr& call, const RangeJob& job) {
   if (!job.status.ok()) {
     FinishFailedRead(call, job.status, Error::kCompacted);
@@ -70,7 +74,8 @@ bool Failed(const CallPtr& call, const RangeJob& job) {
   return false;
 }
 
-// The records of an answer too big for one piece, as parts of one message.
+// Reads the next part of a large RangeResponse. The first part starts with `head`, and the last
+// part ends with `tail`.
 ResponseStreamer::Step NextPart(RangeJob& job,
                                 bool* head_sent,
                                 const Buffer& head,
@@ -140,7 +145,7 @@ void ServeInline(const CallPtr& call, StatusOr<ErrorOr<mvcc::RangeResult>> found
   }
 }
 
-// `bytes` hold what `range` points into.
+// Serves a Range from the current view. `bytes` is the encoded request, which `range` points into.
 void Serve(const CallPtr& call, Buffer bytes, const mvcc::RangeRequest& range) {
   const mvcc::ReadView view = ServerOf(*call).View();
   if (!MayDo(call, range)) {
@@ -174,7 +179,8 @@ void Serve(const CallPtr& call, Buffer bytes, const mvcc::RangeRequest& range) {
   InPool(call, [job] { job->Open(); }, [call, job] { SendRangeResponse(call, job); });
 }
 
-// As in etcd, a sort target without a sort order passes. It sorts as it does in Range.
+// Validates a RangeStream request. As in etcd, a sort target without a sort order is accepted. The
+// result is then sorted as it is for Range.
 Error CheckStream(const mvcc::RangeRequest& range) {
   if (const Error error = mvcc::CheckRange(range); error != Error::kOk) {
     return error;
@@ -249,8 +255,8 @@ class RangeStreamHandler : public StreamHandler {
                                           const Buffer& tail,
                                           size_t bytes_max) {
     ResponseStreamer::Step step;
-    // The view would still answer; but it must not hold up a compaction for as long as a slow
-    // client likes.
+    // End the stream once its revision is compacted, as etcd does. The cursor could still read it,
+    // but then a slow client could delay the compaction indefinitely.
     if (server.View().compact_revision() > job.cursor->revision()) {
       step.done = true;
       step.status = ToStatus(Error::kCompacted);

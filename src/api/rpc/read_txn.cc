@@ -8,7 +8,7 @@
 namespace mainstay::rpc {
 namespace {
 
-// A compare reads every key of its interval, and the values only if it compares them.
+// Returns the range that `compare` has to read. Values are read only for a comparison of values.
 mvcc::RangeRequest CompareRange(const mvcc::Compare& compare) {
   mvcc::RangeRequest range;
   range.key = compare.key;
@@ -28,7 +28,7 @@ bool Matches(mvcc::CompareResult wanted, std::strong_ordering found) {
     case mvcc::CompareResult::kNotEqual:
       return found != 0;
   }
-  return true;  // as etcd: an unknown operator holds
+  return true;  // As in etcd, a comparison with an unknown operator succeeds.
 }
 
 std::strong_ordering Order(const mvcc::Compare& compare, const mvcc::Record& record) {
@@ -44,7 +44,7 @@ std::strong_ordering Order(const mvcc::Compare& compare, const mvcc::Record& rec
     case mvcc::CompareTarget::kValue:
       return record.value <=> compare.value;
   }
-  return std::strong_ordering::equal;  // as etcd: an unknown target is equal
+  return std::strong_ordering::equal;  // As in etcd, an unknown target compares as equal.
 }
 
 }  // namespace
@@ -77,11 +77,12 @@ bool ReadTxn::Holds(const mvcc::Compare& compare) {
   }
   mvcc::RangeCursor& kvs = **found;
   if (kvs.done()) {
-    // A value compare of a missing key fails whatever the operator; all else compares with zero.
+    // No key matches. A comparison of values then always fails, and any other target is treated as
+    // 0.
     return compare.target != mvcc::CompareTarget::kValue &&
            Matches(compare.result, Order(compare, {}));
   }
-  while (!kvs.done()) {  // one at a time: the interval may hold the whole store
+  while (!kvs.done()) {  // Read one key at a time, because the range may cover the whole store.
     const StatusOr<Buffer> kv = kvs.ReadOne();
     mvcc::Record record;
     if (!kv.ok() || !mvcc::DecodeRecord(kv->view(), &record)) {
@@ -122,7 +123,8 @@ void ReadTxn::Run() {
   }
   for (const mvcc::Op& op : result.succeeded ? request.success : request.failure) {
     const auto& range = std::get<mvcc::RangeRequest>(op.request);
-    // Inside a txn a negative revision does not mean "newest" (etcd's rule).
+    // As in etcd, a negative revision inside a transaction is checked against the compact revision
+    // instead of selecting the current revision.
     if (range.revision < 0 && range.revision < view.compact_revision()) {
       error = Error::kCompacted;
       return;
@@ -143,7 +145,7 @@ void ReadTxn::Run() {
       return;
     }
     if (result.record_bytes > response_bytes_max) {
-      result.responses.clear();  // it will not be sent
+      result.responses.clear();  // The response is too large to send, so free its memory now.
       return;
     }
     result.responses.push_back({std::move(range_result)});

@@ -1,7 +1,9 @@
-// A read-only transaction, evaluated on one view: it never goes through the log.
+// ReadTxn evaluates a read-only transaction on a single view of the store. Such a transaction does
+// not go through the Raft log.
 //
-// Threads  One at a time: the loop, or the pool.
-// Sources  etcd: server/etcdserver/txn/txn.go.
+// Threads     ReadTxn is not thread-safe. It is used either on the event loop or on the worker
+//             pool.
+// Sources     etcd: server/etcdserver/txn/txn.go.
 #pragma once
 
 #include "base/common/buffer.h"
@@ -13,23 +15,27 @@
 namespace mainstay::rpc {
 
 struct ReadTxn {
-  Buffer bytes;  // what `request` points into
+  Buffer bytes;  // The encoded request, which `request` points into.
   mvcc::TxnRequest request;
   mvcc::ReadView view;
-  mvcc::HeldView held;            // replaces `view` while the txn waits for the pool
-  uint64_t whole_bytes_max = 0;   // up to which Run() reads; beyond it the result has cursors
-  uint64_t response_bytes_max = 0;  // beyond it Run() looks no further
+  mvcc::HeldView held;  // Replaces `view` while the transaction waits for the worker pool.
+  // Run() reads up to this many bytes, and returns cursors for the remaining ranges.
+  uint64_t whole_bytes_max = 0;
+  // Run() stops once the response exceeds this size, because it cannot be sent.
+  uint64_t response_bytes_max = 0;
 
-  // ---- after Run()
+  // Run() sets the following fields. `error` reports a bad request, and `status` a failed read.
   mvcc::TxnResult result;
   Error error = Error::kOk;
   Status status;
 
-  // True if a loop may call Run() itself.
+  // Returns true if the transaction needs no disk access, so that the event loop may call Run()
+  // directly.
   bool CanServeFromMemory() const;
-  // REQUIRES: IsReadOnly(request), CheckTxn() said kOk, `view` is set.
+  // Evaluates the comparisons and executes the ranges of the chosen branch.
+  // REQUIRES: `request` is read-only and has passed CheckTxn(), and `view` is set.
   void Run();
-  // The same with `held` instead of `view`. Releases both.
+  // Like Run(), but reads from `held`. Releases `held` and `view` afterwards.
   void RunHeld();
 
  private:

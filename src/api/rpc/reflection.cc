@@ -1,4 +1,4 @@
-// Server reflection from the descriptors that are linked in.
+// Implements gRPC server reflection from the protobuf descriptors that are linked into the binary.
 #include <set>
 #include <string>
 #include <utility>
@@ -21,7 +21,8 @@ namespace {
 using google::protobuf::DescriptorPool;
 using google::protobuf::FileDescriptor;
 
-// Keeps the descriptors of messages that nothing else uses in the program.
+// Returns the pool of generated descriptors. The descriptor() calls keep the linker from dropping
+// .proto files that no other code refers to.
 const DescriptorPool& Pool() {
   v3lockpb::LockRequest::descriptor();
   v3electionpb::LeaderRequest::descriptor();
@@ -73,7 +74,7 @@ class Handler : public StreamHandler {
     response->mutable_error_response()->set_error_code(static_cast<int>(code));
     response->mutable_error_response()->set_error_message(std::move(text));
   }
-  // The file and all that it imports, itself first.
+  // Adds `file` to the response, followed by all files that it imports directly or indirectly.
   void AddFile(const FileDescriptor* file, const std::string& name, Response* response) {
     if (file == nullptr) {
       return SetError(Code::kNotFound, "not found: " + name, response);
@@ -95,7 +96,7 @@ class Handler : public StreamHandler {
       AddFileAndImports(file->dependency(i), seen, response);
     }
   }
-  // None of our messages has extensions.
+  // Responds with an empty list of extension numbers, because no message of the API has extensions.
   void AddExtensionNumbers(const std::string& type, Response* response) {
     if (Pool().FindMessageTypeByName(type) == nullptr) {
       return SetError(Code::kNotFound, "not found: " + type, response);

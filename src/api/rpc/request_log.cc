@@ -17,7 +17,7 @@ namespace mainstay::rpc {
 namespace {
 
 constexpr size_t kCostliestShown = 3;
-// A member is under load if its clients cost at least a thousandth of one core.
+// Costs are logged only if all clients together use at least 1/1000 of a CPU core.
 constexpr int kLoadDivisor = 1000;
 
 constexpr std::string_view kPhaseFields[] = {"time-queue", "time-read-index", "time-log-sync",
@@ -39,7 +39,7 @@ std::string RequestText(const Method& method, const CallTrace& trace) {
                                : wire::Describe(*method.request_schema, trace.request.view());
 }
 
-// Adds the fields that etcd's lines do not have.
+// Adds the fields that Mainstay logs in addition to etcd's fields.
 void AddTraceFields(const CallTrace& trace, uint64_t suppressed, LogLine& line) {
   line.Str("user", trace.subject.user.view())
       .Str("code", CodeName(trace.code))
@@ -77,7 +77,7 @@ RequestLog::RequestLog(RequestLogOptions options, Clock& clock, MetricRegistry& 
       clock_(clock),
       began_(clock.Now()),
       slow_requests_(metrics.AddCounter("mainstay_slow_requests_total",
-                                        "Requests slower than --warning-unary-request-duration.")),
+                                        "Requests that took longer than --warning-unary-request-duration.")),
       slow_applies_(metrics.AddCounter(
           "etcd_server_slow_apply_total",
           "The total number of slow apply requests (likely overloaded from slow disk).")),
@@ -87,14 +87,15 @@ RequestLog::RequestLog(RequestLogOptions options, Clock& clock, MetricRegistry& 
 void RequestLog::OnCallEnded(const Method& method, const CallTrace& trace) {
   const bool reads = !trace.read_kind.empty();
   if (method.type != MethodType::kUnary && !reads) {
-    return;  // Other streams last for as long as their clients like.
+    return;  // The duration of any other stream depends on the client, so it is never logged.
   }
   const std::chrono::nanoseconds took = trace.counted_until - trace.began;
   const auto without_sending = took - trace.spent[static_cast<size_t>(CallPhase::kSending)];
   if (reads && without_sending > options_.slow_read) {
     LogSlowRead(method, trace, without_sending);
   }
-  // The wait for a lock is not the server's doing, and must not use up the lines.
+  // Time spent waiting for a lock is not server latency, so it must not use up the rate limit for
+  // warnings.
   const bool slow = took > options_.slow_request && !method.waits_for_others;
   if (slow || LogEnabled(LogLevel::kDebug)) {
     LogStats(method, trace, slow);

@@ -1,10 +1,12 @@
-// RequestLog writes the lines about clients: slow requests, each request at level debug, and the
-// clients that cost most (docs/operations.md, "Who makes it slow?").
+// RequestLog writes the server log lines about client requests. It reports slow requests, every
+// request at the debug level, and periodically the most expensive clients
+// (docs/operations/slow-requests.md).
 //
-// Invariants  I1 no line holds a value, a password or a token.
-// Threads     Any loop. A request that gets no line takes no lock.
-// Limits      server::SlowLineLimit bounds each kind of warning.
-// Sources     etcd: server/etcdserver/api/v3rpc/interceptor.go and txn/util.go, for the texts.
+// Invariants  I1 No log line contains a value, a password or a token.
+// Threads     All methods are thread-safe. A request that is not logged takes no lock.
+// Limits      server::SlowLineLimit limits the rate of each type of warning.
+// Sources     The log texts follow etcd: server/etcdserver/api/v3rpc/interceptor.go and
+//             txn/util.go.
 #pragma once
 
 #include <chrono>
@@ -21,21 +23,26 @@
 namespace mainstay::rpc {
 
 struct RequestLogOptions {
+  // A request or a read that takes longer than these thresholds is logged as slow.
   std::chrono::nanoseconds slow_request = std::chrono::milliseconds(300);
   std::chrono::nanoseconds slow_read = std::chrono::milliseconds(100);
-  std::chrono::nanoseconds cost_interval{0};  // 0 means that costs are not counted
+  // How often the most expensive clients are logged; 0 disables cost accounting.
+  std::chrono::nanoseconds cost_interval{0};
 };
 
 class RequestLog {
  public:
   RequestLog(RequestLogOptions options, Clock& clock, MetricRegistry& metrics);
 
+  // Logs a finished call if it was slow, or if the log level is debug.
   void OnCallEnded(const Method& method, const CallTrace& trace);
 
-  // The time until all loops hand in their tables. REQUIRES: cost_interval > 0.
+  // Returns the time until the current cost interval ends. REQUIRES: cost_interval > 0.
   std::chrono::nanoseconds UntilIntervalEnds() const;
-  // Returns true to the first loop, which calls LogCosts() after the others had time to follow.
+  // Collects the cost entries of one event loop. Returns true for the first event loop of an
+  // interval, which must call LogCosts() after giving the other event loops time to submit theirs.
   bool SubmitCosts(const std::vector<ClientCost>& entries);
+  // Logs the most expensive clients among the collected entries, and discards the entries.
   void LogCosts();
 
  private:

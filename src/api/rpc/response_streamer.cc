@@ -50,7 +50,8 @@ bool ResponseStreamer::CountHeld(size_t bytes) {
     return true;
   }
   done_ = true;
-  // The error of a transaction that has written must not say that it was refused.
+  // A transaction that has already written uses kTimeout as its error. Keep that error, because
+  // kOverloaded would tell the client that the write did not happen.
   call_.FinishUnread(
       ToStatus(limit_.error == Error::kTimeout ? Error::kTimeout : Error::kOverloaded));
   return false;
@@ -70,12 +71,12 @@ void ResponseStreamer::CheckProgress() {
     return;
   }
   const size_t enough = call_.loop().services().options().slow_progress_bytes_min;
-  // With nothing unwritten it is `produce` that is slow, not the client.
+  // The client is slow only if output is waiting for it. Otherwise `produce` is the bottleneck.
   const bool slow = std::exchange(written_, 0) < enough && (unwritten_ > 0 || awaits_capacity_);
   pressure_periods_ = limit_.under_pressure() ? pressure_periods_ + 1 : 0;
   if (pressure_periods_ > 0 && (slow || pressure_periods_ == limit_.pressure_periods_max)) {
     done_ = true;
-    // This streamer is destroyed with the call.
+    // Ending the call destroys this streamer, which releases the pinned data.
     return FinishSlowReader(
         call_, limit_.error,
         slow ? "the client read too little of a response that keeps old data alive"
@@ -133,7 +134,8 @@ void ResponseStreamer::OnStep() {
     done_ = true;
     return FinishFailedRead(call_.shared_from_this(), step.read_error, limit_.error);
   }
-  done_ = step.done;  // before sending: what is written at once must not start another step
+  // Set this before sending, because Send() can call OnWritten(), which would start another step.
+  done_ = step.done;
   for (BufferChain& part : step.parts) {
     unwritten_ += part.size();
     if (mode_ == Mode::kMessages) {

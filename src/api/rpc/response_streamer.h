@@ -1,9 +1,12 @@
-// ResponseStreamer: sends what is read on the pool, ahead of the client by a bounded amount only.
+// ResponseStreamer sends a large response with bounded memory. It repeatedly runs a `produce`
+// function on a worker pool and sends the output, but only as fast as the client reads it.
 //
-// Threads     The call's loop; `produce` runs on the pool, never twice at a time.
-// Ownership   Part of the call's StreamHandler. What a running `produce` needs outlives it.
-// Limits      ServicesOptions::read_ahead_bytes_max plus one step, sent and not written. A client
-//             that hardly reads cannot pin the data of `produce` indefinitely: see EndIfSlow().
+// Threads     All methods run on the call's event loop. `produce` runs on the pool, one step at a
+//             time.
+// Ownership   The call's StreamHandler owns the streamer. A running step can outlive the streamer,
+//             so `produce` must own the state that it uses.
+// Limits      At most ServicesOptions::read_ahead_bytes_max bytes plus one step are buffered.
+//             EndIfSlow() keeps a slow client from pinning the data of `produce` indefinitely.
 #pragma once
 
 #include <chrono>
@@ -23,41 +26,47 @@ namespace mainstay::rpc {
 
 class ResponseStreamer {
  public:
+  // The output of one call of `produce`.
   struct Step {
     std::vector<BufferChain> parts;
     bool done = false;
-    GrpcStatus status;  // with `done`
-    // Not OK: a read from the store has failed, and the call ends as FinishFailedRead() decides.
+    GrpcStatus status;  // The final status of the call. It is used only if `done` is true.
+    // The error of a failed read from the store. If it is not OK, FinishFailedRead() ends the call.
     Status read_error = {};
-    size_t held_bytes = 0;  // see Start()
+    size_t held_bytes = 0;  // Memory that `produce` keeps for later steps; see Start().
   };
   using Produce = absl::AnyInvocable<Step()>;
   using UnderPressure = absl::AnyInvocable<bool()>;
-  // kMessages: each part is a message. kParts: parts of the message that SendBegin() announced.
+  // With kMessages, each part is sent as a separate message. With kParts, all parts form the single
+  // message that Call::SendBegin() has announced.
   enum class Mode : uint8_t { kMessages, kParts };
 
-  ResponseStreamer(Call& call, Mode mode, Produce produce);  // on Services::long_response_pool()
+  ResponseStreamer(Call& call, Mode mode, Produce produce);  // Uses Services::long_response_pool().
   ResponseStreamer(Call& call, Mode mode, WorkPool& pool, Produce produce);
   ResponseStreamer(const ResponseStreamer&) = delete;
   ResponseStreamer& operator=(const ResponseStreamer&) = delete;
   ~ResponseStreamer();
-  // `held_bytes` is the memory that `produce` keeps for later steps. It counts in the connection's
-  // memory budget until the next step reports a new value. The call ends if it does not fit.
+  // Starts sending. `held_bytes` is the memory that `produce` keeps for later steps. It counts
+  // toward the connection's memory budget until the next step reports a new value. The call ends if
+  // the budget is exceeded.
   void Start(size_t held_bytes = 0);
-  // From now on, every `period`: if `pressing` says that what is held is missed elsewhere, and the
-  // client took less than ServicesOptions::slow_progress_bytes_min since the last look, the call
-  // ends with `error` and `produce` is let go of.
+  // Checks the client's progress once per `period`. The call ends with `error` if `under_pressure`
+  // returns true and the client has read less than ServicesOptions::slow_progress_bytes_min in that
+  // period. `under_pressure` should report whether the data that `produce` pins needs to be freed.
   void EndIfSlow(std::chrono::nanoseconds period, UnderPressure under_pressure, Error error);
-  // The same where `produce` holds detached cursors that read `read_revision` or later. They are
-  // missed once a compaction waits for them, once they keep a store that has been replaced, or, with
-  // `uses_sort_budget`, once that budget runs short. If they are missed for
-  // ServicesOptions::slow_range_periods_max periods, the call ends however fast its client reads.
+  // Like EndIfSlow(), for a `produce` that holds detached cursors at `read_revision` or later. The
+  // cursors are under pressure if a compaction waits for them, if their store has been replaced, or
+  // if `uses_sort_budget` is true and half of the sort budget is in use. After
+  // ServicesOptions::slow_range_periods_max consecutive periods under pressure, the call ends even
+  // if the client reads quickly.
   void EndIfSlowWithCursors(int64_t read_revision, bool uses_sort_budget, Error error);
+  // The owning handler must forward StreamHandler::OnWritten() to this method.
   void OnWritten(size_t bytes);
 
  private:
   struct Shared {
-    ResponseStreamer* owner;  // null once the streamer is gone; the loop's thread
+    // Null after the streamer is destroyed. Only the event loop uses this field.
+    ResponseStreamer* owner;
     Produce produce;
     Step step;
   };
@@ -65,12 +74,14 @@ class ResponseStreamer {
     std::chrono::nanoseconds period{0};
     UnderPressure under_pressure;
     Error error = Error::kOk;
-    int pressure_periods_max = 0;  // 0: no limit
+    int pressure_periods_max = 0;  // 0 means no limit.
   };
-  // Returns false if the bytes do not fit; the call has ended then.
+  // Reserves `bytes` in the connection's memory budget. If they do not fit, ends the call and
+  // returns false.
   bool CountHeld(size_t bytes);
   void ScheduleProgressCheck();
   void CheckProgress();
+  // Starts the next step, unless a step is running or too much output is buffered.
   void Kick();
   void OnStep();
 
@@ -80,14 +91,16 @@ class ResponseStreamer {
   std::shared_ptr<Shared> shared_;
   Limit limit_;
   size_t unwritten_ = 0;
-  size_t written_ = 0;        // since the last look
-  int pressure_periods_ = 0;  // in a row
+  size_t written_ = 0;  // Bytes written since the last progress check.
+  int pressure_periods_ = 0;  // Number of consecutive periods under pressure.
   bool running_ = false;
-  bool awaits_capacity_ = false;  // in the memory budget of the connection
+  // True while waiting for capacity in the connection's memory budget.
+  bool awaits_capacity_ = false;
   bool done_ = false;
 };
 
-// A handler that is nothing but a streamer: for unary answers that are streamed.
+// A StreamHandler that only wraps a ResponseStreamer. Unary calls use it to send a large response
+// in parts.
 class StreamerHandler : public StreamHandler {
  public:
   StreamerHandler(Call& call, ResponseStreamer::Mode mode, ResponseStreamer::Produce produce)

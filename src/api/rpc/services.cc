@@ -81,9 +81,10 @@ void Services::MakeMetrics() {
   metrics_.keep_alive_send_failures = failures("send", "lease-keepalive");
   metrics_.slow_readers_ended =
       &r.AddCounter("mainstay_readers_ended_total",
-                    "Calls that were ended because their slow reads kept too much alive.");
+                    "Calls that were ended because the client read a large response so slowly "
+                    "that it kept old data from being freed.");
   r.AddGaugeFn("mainstay_abandoned_request_bytes",
-               "Bytes of requests that still wait in a queue although their clients have gone.",
+               "Bytes of requests that still wait in a queue after their clients disconnected.",
                [bytes = abandoned_bytes_] { return static_cast<double>(bytes->load()); });
   ranges_ = &r.AddCounter("etcd_mvcc_range_total", "Total number of ranges seen by this member.");
   for (size_t ok = 0; ok < 2; ++ok) {
@@ -131,7 +132,8 @@ Error Services::CheckGate(Call& call, bool stream) {
   if (!p_.server.store_ok() && !call.method().served_without_store) {
     return Error::kStoreFault;
   }
-  // Of unary calls a learner serves Status and serializable ranges; Range itself looks at which.
+  // A learner serves only Status, Snapshot and serializable ranges. The Range handler rejects
+  // linearizable ranges itself.
   if (p_.server.is_learner() && !call.method().served_to_learner) {
     return Error::kNotSupportedForLearner;
   }
@@ -147,8 +149,8 @@ Error Services::CheckGate(Call& call, bool stream) {
 }
 
 void Services::FinishAsNotReady(Call& call) {
-  // etcd's Go client, which sends this header, repeats a write at another endpoint only after this
-  // exact text. Mainstay's client library and gRPC proxy follow it.
+  // etcd's Go client sends this header, and it retries a write on another endpoint only after this
+  // exact message. Mainstay's client library and gRPC proxy do the same.
   const bool repeats = call.Metadata("client-api-version").has_value();
   call.Finish({Code::kUnavailable,
                std::string(repeats ? "there is no connection available" : kStartingText)});
@@ -180,7 +182,8 @@ void Services::Begin(const CallPtr& call) {
 }
 
 bool Services::MustCatchUp(const Call& call) {
-  // With one voter the view shows every login.
+  // If reads are linearizable without waiting, as with a single voter, every login is already
+  // visible.
   if (!p_.server.authorizer().enabled() || p_.server.ReadBarrierInline() || starting()) {
     return false;
   }
@@ -191,7 +194,7 @@ bool Services::MustCatchUp(const Call& call) {
 void Services::Start(const CallPtr& call) {
   const Method& method = call->method();
   if (method.stream == nullptr) {
-    return;  // the request does it
+    return;  // A unary call starts when its request message arrives.
   }
   call->set_handler(method.stream(call));
   if (!call->ended() && call->Metadata("hasleader") == std::string_view("true")) {

@@ -1,9 +1,10 @@
-// Services: the table of all methods, what they share, and the gate that every call passes.
+// Services is the entry point to all RPC handlers. It holds the method table and the state that the
+// handlers share, and it runs the admission checks for every call.
 //
-// Role        One per process. main makes it from a started server; the transports (grpc_handler.h,
-//             api/http/gateway.h) look methods up and begin calls.
-// Threads     Find(), FindRoute(): any. Begin(): the call's loop.
-// Ownership   Borrows what Params names; all of it outlives this.
+// Role        The process creates one Services object after the server has started. The transports
+//             (grpc_handler.h and api/http/gateway.h) use it to look up methods and to begin calls.
+// Threads     Find() and FindRoute() are thread-safe. Begin() runs on the call's event loop.
+// Ownership   Everything that Params refers to must outlive the Services object.
 // Sources     etcd: server/etcdserver/api/v3rpc/interceptor.go.
 #pragma once
 
@@ -34,56 +35,65 @@
 
 namespace mainstay::rpc {
 
-// The whole state as an etcd snapshot's database image, without its checksum trailer; ends with an
-// error as soon as `control` cancels it. Called and read on the pool.
+// Opens `state` as a byte stream in the format of an etcd snapshot file, without the checksum
+// trailer. The stream fails as soon as `control` cancels it. The function is called, and the stream
+// is read, on a worker pool.
 using SnapshotOpener = std::function<StatusOr<std::unique_ptr<ByteStream>>(
     server::PinnedState state, const WorkControl& control)>;
 
 struct ServicesOptions {
-  size_t txn_ops_max = 128;            // --max-txn-ops
-  size_t request_bytes_max = 1572864;  // --max-request-bytes
-  bool extensive_metrics = false;      // --metrics=extensive
-  bool client_certificates = false;    // --client-cert-auth: they say who a client is
-  // A message or snapshot is read ahead of what was written by at most so much.
+  size_t txn_ops_max = 128;  // Set by --max-txn-ops.
+  size_t request_bytes_max = 1572864;  // Set by --max-request-bytes.
+  bool extensive_metrics = false;  // Set by --metrics=extensive.
+  // Set by --client-cert-auth. If true, a client certificate identifies the user.
+  bool client_certificates = false;
+  // A streamed response stops reading from the store while this many bytes wait to be written to
+  // the client.
   size_t read_ahead_bytes_max = 512 << 10;
-  // A range answer up to this is sent in one piece.
+  // A range response up to this size is built completely in memory. A larger one is streamed.
   size_t whole_response_bytes_max = 256 << 10;
-  // etcd's: more, and the call ends with ResourceExhausted. A gRPC message holds 2^32 - 1 at most.
+  // A larger response message ends the call with ResourceExhausted. etcd has the same limit.
   size_t response_bytes_max = INT32_MAX;
-  // How often a range that is being sent is looked at: if a compaction waits for it and its client
-  // hardly reads, it ends.
+  // How often the progress of a streamed range is checked. The call ends if its client reads slowly
+  // while a compaction waits for it.
   std::chrono::nanoseconds slow_range_period = std::chrono::seconds(30);
-  // After so many such periods in a row, the range ends however fast its client reads.
+  // A streamed range that blocks a compaction for this many consecutive periods ends even if its
+  // client reads quickly.
   int slow_range_periods_max = 10;
-  // The same for snapshots, always: each keeps what is removed meanwhile on the disk. And how many
-  // there may be.
+  // How often the progress of a snapshot download is checked. A slow download always ends, because
+  // it keeps deleted files on the disk.
   std::chrono::nanoseconds slow_snapshot_period = std::chrono::minutes(5);
-  size_t snapshots_max = 8;
-  size_t slow_progress_bytes_min = 8 << 20;  // in a period
-  // The requests that still wait in a queue after their clients have gone; see Call::Release().
+  size_t snapshots_max = 8;  // Maximum number of concurrent snapshot downloads.
+  // A client that reads fewer bytes than this in one period is slow.
+  size_t slow_progress_bytes_min = 8 << 20;
+  // Limit on the total size of requests that still wait in a queue after their clients have
+  // disconnected. See Call::Release().
   size_t abandoned_bytes_max = 128 << 20;
   RequestLogOptions log{};
 };
 
-// Instruments that are no method's own.
+// The metrics that do not belong to a single method.
 struct ServicesMetrics {
   Counter* sent_bytes = nullptr;
   Counter* received_bytes = nullptr;
   Counter* watch_receive_failures = nullptr;
   Counter* watch_send_failures = nullptr;
-  Histogram* watch_send_events = nullptr;  // one hand-over of a stream's messages to its connection
-  Histogram* watch_send_per_event = nullptr;  // its share of one message
-  Histogram* snapshot_seconds = nullptr;      // as long as the state is held
+  // Time to pass one batch of watch responses to the connection.
+  Histogram* watch_send_events = nullptr;
+  // The same time, divided by the number of responses in the batch.
+  Histogram* watch_send_per_event = nullptr;
+  // Time for which a snapshot download pins the store's state.
+  Histogram* snapshot_seconds = nullptr;
   Counter* keep_alive_receive_failures = nullptr;
   Counter* keep_alive_send_failures = nullptr;
   Counter* slow_readers_ended = nullptr;
 };
 
-// Labels `type` of etcd_server_request_duration_seconds that reads have; the server observes those
-// of writes.
+// The values of the `type` label of etcd_server_request_duration_seconds for reads. server::Server
+// records the durations of writes.
 enum class ReadType : uint8_t { kRange, kReadonlyTxn, kCount };
 
-// Why a member does not serve while Services::starting() is set.
+// The error message for requests that are rejected while Services::starting() is true.
 inline constexpr std::string_view kStartingText =
     "mainstay: this member has not caught up with a quorum since it started";
 
@@ -93,9 +103,10 @@ class Services {
     ServicesOptions options;
     server::Server& server;
     Clock& clock;
-    // As server::Environment's.
+    // The general worker pool. It is the same pool as in server::Environment.
     WorkPool& pool;
-    // Answers too long for one piece: many of them must not hold up writes.
+    // The pool that reads streamed responses. It is separate so that many large responses cannot
+    // delay writes.
     WorkPool& long_response_pool;
     WorkPool& maintenance_pool;
     MetricRegistry& metrics;
@@ -106,28 +117,34 @@ class Services {
   Services& operator=(const Services&) = delete;
   ~Services();
 
-  // By path, "/etcdserverpb.KV/Range". Null: no such method.
+  // Returns the method with this gRPC path, such as "/etcdserverpb.KV/Range", or null if there is
+  // none.
   const Method* Find(std::string_view path) const;
-  // By the gateway's HTTP path, "/v3/kv/range".
+  // Returns the method with this gateway path, such as "/v3/kv/range", or null if there is none.
   const Method* FindRoute(std::string_view path) const;
   const std::vector<Method>& methods() const { return methods_; }
-  // A method that is not in the table needs this before its first call.
+  // Registers the metrics of `method`. A method that is not in methods() needs this before its
+  // first call.
   void MakeMethodMetrics(const Method& method);
 
-  // The gate, in etcd's order: learner, client-api-version, hasleader. A unary call then waits for
-  // its message; a stream gets its handler. A refused call is finished at once.
+  // Admits a new call, or ends it with an error. The call is rejected if the member is starting or
+  // its store is faulty. Then etcd's checks follow in etcd's order: learner, `client-api-version`
+  // and `hasleader`. An admitted streaming call gets its handler now, and a unary call runs when
+  // its request arrives.
   void Begin(const CallPtr& call);
 
-  // While this is set, the member accepts connections although it is not ready. It then serves only
-  // Status, a serializable MemberList and the standard gRPC services. Any thread.
+  // While `starting` is true, the member accepts connections but is not ready. It then serves only
+  // Status, a serializable MemberList, and the health and reflection services. Both methods are
+  // thread-safe.
   void set_starting(bool starting) { starting_.store(starting); }
   bool starting() const { return starting_.load(std::memory_order_relaxed); }
-  // Returns true if starting() is set and `method` is not served then.
+  // Returns true if the member is starting and must reject `method`.
   bool RefusesWhileStarting(const Method& method) const {
-    // MemberList refuses a linearizable request itself.
+    // MemberList is admitted because its handler rejects linearizable requests itself.
     return starting() && !method.served_without_store && method.name != "MemberList";
   }
-  // Ends `call` with an Unavailable error that says that the request had no effect.
+  // Ends `call` with an Unavailable error that tells the client that it can safely retry the
+  // request.
   static void FinishAsNotReady(Call& call);
 
   server::Server& server() { return p_.server; }
@@ -140,27 +157,33 @@ class Services {
   const SnapshotOpener& open_snapshot() const { return p_.open_snapshot; }
   ServicesMetrics& metrics() { return metrics_; }
   RequestLog& request_log() { return request_log_; }
-  // Hashing a password takes tens of milliseconds. One at a time leaves the pool to readers.
+  // Returns the queue for password hashing. A hash takes tens of milliseconds, so only one runs at
+  // a time and the rest of the pool stays free for reads.
   CallQueue& passwords() { return passwords_; }
-  // Each list of a lease's keys is a copy of all of them, made before any budget can count it.
+  // Returns the queue for LeaseTimeToLive requests that list keys. Each such request copies all
+  // keys of the lease before a memory budget can count them, so only a few may run at once.
   CallQueue& lease_key_lists() { return lease_key_lists_; }
-  // The sum that ServicesOptions::abandoned_bytes_max limits. A call may outlive this object.
+  // Returns the total that ServicesOptions::abandoned_bytes_max limits. It is shared because a call
+  // may outlive this object.
   const std::shared_ptr<std::atomic<size_t>>& abandoned_bytes() const { return abandoned_bytes_; }
+  // Records the duration and the outcome of a finished read in the metrics.
   void ObserveRead(ReadType type, bool success, MonoTime started);
-  // The right to make a snapshot, until the last copy goes (any thread); null if all are given
-  // away.
+  // Reserves one of the ServicesOptions::snapshots_max slots for a snapshot download, or returns
+  // null if all are in use. The slot is released when the last copy of the pointer is destroyed, on
+  // any thread.
   std::shared_ptr<void> ReserveSnapshotSlot();
 
  private:
   Error CheckGate(Call& call, bool stream);
-  // True if the client logged in through another member, perhaps a moment ago.
+  // Returns true if the client's token may come from a login that this member has not applied yet.
   bool MustCatchUp(const Call& call);
   void Start(const CallPtr& call);
   void MakeMetrics();
 
   Params p_;
   std::vector<Method> methods_;
-  std::vector<std::once_flag> used_;  // of each method with metrics_on_use
+  // One flag per method, which guards the registration of metrics on first use.
+  std::vector<std::once_flag> used_;
   absl::flat_hash_map<absl::string_view, const Method*> by_path_;
   absl::flat_hash_map<absl::string_view, const Method*> by_route_;
   std::atomic<bool> starting_{false};
@@ -173,7 +196,8 @@ class Services {
   Counter* ranges_ = nullptr;
   Histogram* range_seconds_[2] = {};
   Histogram* read_seconds_[static_cast<size_t>(ReadType::kCount)][2] = {};
-  // Its own owner: a step on the pool may end after this.
+  // The number of snapshot downloads in progress. It is shared because a download's last step on
+  // the pool may outlive this object.
   const std::shared_ptr<std::atomic<size_t>> snapshots_ = std::make_shared<std::atomic<size_t>>(0);
 };
 

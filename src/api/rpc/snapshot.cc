@@ -1,6 +1,6 @@
-// Maintenance.Snapshot: the whole state as an etcd snapshot file, made off the loop while the
-// client reads it. Nothing is written: a full disk can be saved too, and syncs of the log have it
-// for themselves.
+// Handler of Maintenance.Snapshot, which streams the member's state as an etcd snapshot file. The
+// file is generated on a worker pool while the client reads it. Nothing is written to disk, so a
+// snapshot works on a full disk and does not slow down WAL syncs.
 #include <algorithm>
 #include <atomic>
 #include <chrono>
@@ -18,16 +18,17 @@
 namespace mainstay::rpc::maintenance {
 namespace {
 
-constexpr size_t kChunkBytes = 32 << 10;  // etcd's
+constexpr size_t kChunkBytes = 32 << 10;  // etcd uses the same chunk size.
 constexpr size_t kChunksPerStep = 8;
 constexpr size_t kUnhashedBytesMax = 8 << 20;
 
 struct EncodedChunk {
   Buffer message;
-  Buffer blob;  // inside it
+  Buffer blob;  // The snapshot bytes, as a slice of `message`.
 };
 
-// Written by hand to save a copy of the blob. It has no header, as in etcd.
+// Encodes a SnapshotResponse by hand, which saves one copy of `blob`. As in etcd, the response has
+// no header.
 EncodedChunk EncodeChunk(uint64_t remaining, std::string_view blob, std::string_view version) {
   using Response = etcdserverpb::SnapshotResponse;
   const size_t size = VarintFieldSize(Response::kRemainingBytesFieldNumber, remaining) +
@@ -41,7 +42,8 @@ EncodedChunk EncodeChunk(uint64_t remaining, std::string_view blob, std::string_
   return {message, message.Within({at - blob.size(), blob.size()})};
 }
 
-// What the pool works on.
+// The state of one snapshot download. Next() runs on the worker pool and produces the next
+// messages.
 class Sending {
  public:
   Sending(Services& services, std::string version)
@@ -57,12 +59,13 @@ class Sending {
     services_.metrics().snapshot_seconds->Observe(took.count());
   }
 
-  // The client has gone: ends Next() early. Any thread.
+  // Makes a running Next() return early because the client has gone. This method is thread-safe.
   void Abandon() { abandoned_.store(true); }
 
   ResponseStreamer::Step Next() {
     ResponseStreamer::Step step;
-    if (!services_.server().store_ok()) {  // a valid digest must not vouch for a diverged store
+    // Never finish a snapshot of a faulty store, because its valid checksum would hide the fault.
+    if (!services_.server().store_ok()) {
       return {.parts = {}, .done = true, .status = ToStatus(Error::kStoreFault)};
     }
     if (KeepsReplacedStoreTooLong()) {
@@ -76,11 +79,11 @@ class Sending {
     for (size_t i = 0; status.ok() && i < kChunksPerStep && sent_ < snapshot_->size(); ++i) {
       status = AddChunk(&step, &blobs);
     }
-    // Beside writes a snapshot takes one core at most.
+    // While clients are writing, hash on this thread, so that the snapshot uses at most one core.
     const bool throttle = OthersWrite();
     digest_.Add(std::move(blobs), throttle ? 0 : kUnhashedBytesMax);
     if (absl::IsCancelled(status)) {
-      step.done = true;  // the client is gone
+      step.done = true;  // The client has gone.
     } else if (!status.ok()) {
       MS_LOG(kError, "failed to make a snapshot").Error(Message(status));
       step.done = true;
@@ -96,8 +99,9 @@ class Sending {
   }
 
  private:
-  // The snapshot keeps the index and the files of its store alive. Once another store has replaced
-  // that one, the client has one more period to finish, however fast it reads.
+  // Returns true if the snapshot's store was replaced more than one slow_snapshot_period ago. The
+  // download must then end even if the client reads quickly, because it keeps the old store's index
+  // and files alive.
   bool KeepsReplacedStoreTooLong() {
     const MonoTime now = services_.clock().Now();
     if (snapshot_ == nullptr || services_.server().stores_installed() == stores_installed_) {
@@ -105,7 +109,8 @@ class Sending {
     }
     return now - current_at_ > services_.options().slow_snapshot_period;
   }
-  // Otherwise what preempts a step is most likely the snapshot's own sending and receiving.
+  // Returns true if the store's revision has changed within about the last second. The snapshot
+  // yields the CPU only then, because otherwise it would most likely yield to its own network I/O.
   bool OthersWrite() {
     const MonoTime now = services_.clock().Now();
     if (const int64_t revision = services_.server().View().revision(); revision != revision_) {
@@ -114,7 +119,8 @@ class Sending {
     }
     return now < throttle_until_;
   }
-  // The state is pinned only now, because a client can delay the first step for minutes.
+  // Pins the store's state and opens the snapshot. This happens in the first step and not earlier,
+  // because a client that does not read can delay that step for minutes.
   mainstay::Status Open() {
     stores_installed_ = services_.server().stores_installed();
     MS_ASSIGN_OR_RETURN(snapshot_, services_.open_snapshot()(services_.server().PinState(),
@@ -136,9 +142,11 @@ class Sending {
   std::unique_ptr<ByteStream> snapshot_;
   std::string blob_;
   uint64_t sent_ = 0;
-  uint64_t stores_installed_ = 0;  // when the state was pinned
-  MonoTime current_at_{0};         // when its store was last seen to be the current one
-  int64_t revision_;               // the newest that was seen
+  // The value of Server::stores_installed() when the state was pinned.
+  uint64_t stores_installed_ = 0;
+  // The last time at which the snapshot's store was still the member's current store.
+  MonoTime current_at_{0};
+  int64_t revision_;  // The latest store revision that OthersWrite() has seen.
   MonoTime throttle_until_{0};
   StreamDigest digest_;
   std::atomic<bool> abandoned_{false};
@@ -166,7 +174,8 @@ class SnapshotHandler : public StreamHandler {
     server::Server& server = ServerOf(call_);
     sending_ =
         std::make_shared<Sending>(call_.loop().services(), server.GetStatus().storage_version);
-    // The place is free again when the state is: a step may still run when the call has ended.
+    // The lambda owns the slot, so the slot stays reserved if a step is still running when the call
+    // ends.
     streamer_.emplace(call_, ResponseStreamer::Mode::kMessages, services.maintenance_pool(),
                       [sending = sending_, slot = std::move(slot)] { return sending->Next(); });
     streamer_->EndIfSlow(

@@ -1,4 +1,4 @@
-// GrpcStatus: how a call ends.
+// GrpcStatus is the final status of a call: a gRPC status code and an error message.
 #pragma once
 
 #include <string>
@@ -8,14 +8,14 @@
 
 namespace mainstay::rpc {
 
-// Abseil's status codes are those of gRPC, with the same numbers.
+// Abseil's status codes have the same names and numbers as gRPC's.
 using Code = absl::StatusCode;
 inline constexpr int kCodeCount = 17;
 
 struct GrpcStatus {
   Code code = Code::kOk;
   std::string message;
-  std::string detail = {};  // if not empty, it is sent in the trailer kErrorDetailKey
+  std::string detail = {};  // If not empty, this text is sent in the trailer named kErrorDetailKey.
 
   bool ok() const { return code == Code::kOk; }
   static GrpcStatus Ok() { return {}; }

@@ -15,7 +15,7 @@ class StreamDigest::Queue {
     bytes_ += chunk.size();
     chunks_.push_back(std::move(chunk));
   }
-  // True if there was no job, and the caller is to start one.
+  // Returns true if no pool job exists. The caller must then submit one, or call EndJob().
   bool ClaimJob() {
     MutexLock lock(mu_);
     return !std::exchange(has_job_, true);
@@ -65,7 +65,8 @@ class StreamDigest::Queue {
   Mutex mu_;
   CondVar hashed_;
   std::deque<BufferChain> chunks_ ABSL_GUARDED_BY(mu_);
-  size_t bytes_ ABSL_GUARDED_BY(mu_) = 0;  // of `chunks_` and of the one being hashed
+  // Total size of `chunks_` and of the chunk that is being hashed.
+  size_t bytes_ ABSL_GUARDED_BY(mu_) = 0;
   bool hashing_ ABSL_GUARDED_BY(mu_) = false;
   bool has_job_ ABSL_GUARDED_BY(mu_) = false;
 };

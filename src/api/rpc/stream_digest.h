@@ -1,11 +1,12 @@
-// StreamDigest: the SHA-256 of a stream, computed on another thread while the stream's next pieces
-// are made. Without the processor's SHA instructions, hashing is half the work of a snapshot.
+// StreamDigest computes the SHA-256 of a byte stream on a second thread, while the caller produces
+// the next chunks. Snapshot downloads use it because hashing is half of their work on CPUs without
+// SHA instructions.
 //
-// Invariants  Pieces are hashed one at a time, in the order in which they were added.
-// Threads     Add() and Finish(): one at a time. They never wait for a job that has not begun, so
-//             they may run on `pool` themselves.
-// Ownership   A job that runs after the destructor finds nothing to do.
-// Limits      What Add() is told may wait, and one piece.
+// Invariants  Chunks are hashed one at a time, in the order in which they were added.
+// Threads     Add() and Finish() must not run concurrently. They never wait for a pool job that has
+//             not started, so they can safely run on `pool` themselves.
+// Ownership   A pool job that starts after the StreamDigest is destroyed does nothing.
+// Limits      At most `waiting_bytes_max` bytes plus one chunk wait to be hashed.
 #pragma once
 
 #include <cstddef>
@@ -21,9 +22,10 @@ class StreamDigest {
  public:
   explicit StreamDigest(WorkPool& pool);
 
-  // Returns when at most `waiting_bytes_max` are not yet hashed. With 0 no other thread is used.
+  // Appends `chunk` to the stream, and blocks until at most `waiting_bytes_max` bytes remain
+  // unhashed. If `waiting_bytes_max` is 0, the calling thread does the hashing.
   void Add(BufferChain chunk, size_t waiting_bytes_max);
-  // The 32 bytes. Once, at the end.
+  // Hashes the remaining chunks and returns the 32-byte digest. Call it only once.
   std::string Finish();
 
  private:

@@ -13,14 +13,15 @@ namespace mainstay::rpc {
 namespace {
 
 constexpr size_t kPartBytes = 256 << 10;
-// About what a detached cursor takes.
+// The approximate memory of one detached cursor.
 constexpr size_t kCursorBytes = 2 << 10;
 
 struct Sending {
   std::vector<TxnPart> parts;
   size_t at = 0;
 
-  // The memory of the pieces that are not sent yet. They can hold the previous values of many keys.
+  // Returns the memory of the parts that have not been sent yet. It can be large, because the parts
+  // may contain the previous values of many keys.
   size_t HeldBytes() const {
     size_t bytes = 0;
     for (size_t i = at; i < parts.size(); ++i) {

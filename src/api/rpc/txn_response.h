@@ -1,8 +1,11 @@
-// How a transaction is answered: its short ranges are in the result, long ones are read on the pool
-// and leave in pieces, so that neither a write nor memory waits for them.
+// Builds and sends the response of a transaction. Small ranges are already part of the result.
+// Large ranges are read on a worker pool and streamed, so that they neither delay other writes nor
+// have to fit in memory.
 //
-// Threads  FinishRange(), ReadDeferred(): any one. SendTxnResponse(): the call's loop.
-// Sources  etcd reads a write txn's ranges while it applies it; the answer is the same.
+// Threads     FinishRange() and ReadDeferred() can run on any thread. SendTxnResponse() runs on the
+//             call's event loop.
+// Sources     etcd reads all ranges of a write transaction while it applies the transaction. The
+//             response is the same.
 #pragma once
 
 #include <cstdint>
@@ -16,24 +19,27 @@
 
 namespace mainstay::rpc {
 
-// Puts an opened range into a txn's answer: its records while the answer is at most `whole_max`
-// bytes, else the detached cursor. Adds to `response_bytes`.
+// Stores the range of `cursor` in `out`, and adds its encoded size to `response_bytes`. If that
+// total is at most `whole_max`, the key-values are read now. Otherwise `out` keeps the detached
+// cursor for streaming.
 Status FinishRange(mvcc::RangeCursor cursor,
                    uint64_t whole_max,
                    uint64_t* response_bytes,
                    mvcc::RangeResult* out);
 
-// True if something of it waits for ReadDeferred().
+// Returns true if `result` contains a range that ReadDeferred() has yet to open.
 bool HasDeferred(const mvcc::TxnResult& result);
-// Opens what the store left unread, nested txns included, until the answer is above `response_max`:
-// it will be refused.
+// Opens the ranges that the store left unread when it applied the transaction, including those in
+// nested transactions, and passes each to FinishRange(). Stops early if the response exceeds
+// `response_max` bytes, because such a response is rejected anyway.
 Status ReadDeferred(uint64_t whole_max,
                     uint64_t response_max,
                     uint64_t* response_bytes,
                     mvcc::TxnResult* result);
 
-// REQUIRES: !HasDeferred(result), unless its record_bytes are too many to be sent. `if_slow` ends
-// a call whose client hardly reads while a compaction waits.
+// Sends `result` as a TxnResponse and ends the call. If the client reads a streamed response so
+// slowly that it blocks a compaction, the call ends with `if_slow`.
+// REQUIRES: HasDeferred(result) is false, unless the response is too large to send.
 void SendTxnResponse(const CallPtr& call,
                const Header& header,
                const mvcc::TxnResult& result,

@@ -28,24 +28,27 @@ watch::CreateRequest ToCreateRequest(etcdserverpb::WatchCreateRequest&& from) {
   return to;
 }
 
-// Requests of one stream that the hub has not run: with so many the stream's input stands, and goes
-// on with few. The hub's own limit on a stream is higher.
+// A stream pauses its input when kPendingRequestsMax of its requests wait in the hub, and resumes
+// it at kPendingRequestsResume. The hub's own limit per stream is higher.
 constexpr size_t kPendingRequestsMax = 256;
 constexpr size_t kPendingRequestsResume = 64;
-// The input also pauses while those requests are larger than this together.
+// The input also pauses while the total size of the pending requests exceeds this limit.
 constexpr size_t kPendingRequestBytesMax = 1 << 20;
 
-// etcd gives the refusal's reason with the prefix of Go's gRPC status.
+// Returns the cancel_reason for a rejected watch. As in etcd, it is formatted like a Go gRPC status
+// error.
 std::string RefusalReason(Error error) {
   return "rpc error: code = " + std::string(CodeName(ErrorCode(error))) +
          " desc = " + std::string(ErrorText(error));
 }
 
-// However the call ends, nothing of it stays behind unread: the hub stops counting it then.
+// Handles a Watch stream. It always ends the call with FinishUnread(), because the hub stops
+// counting the unread events of a closed stream and so they must be freed immediately.
 class WatchHandler : public StreamHandler, public HubListener {
  public:
   explicit WatchHandler(Call& call) : call_(call), stream_(call, *this) {
-    call_.memory().Exempt();  // The hub limits unread events, which streams share.
+    // The hub limits the memory of unread events itself, because streams share those buffers.
+    call_.memory().Exempt();
     if (!stream_.open()) {
       call_.FinishUnread(ToStatus(Error::kTooManyRequests));
     }
@@ -88,7 +91,7 @@ class WatchHandler : public StreamHandler, public HubListener {
       call_.SetInputPaused(true);
     }
   }
-  // A client that sends no more still gets its events.
+  // A half-close does not end the stream. The client keeps receiving events.
   void OnHalfClose() override {}
   void OnWritten(size_t bytes) override { stream_.Drained(bytes); }
 
@@ -96,11 +99,13 @@ class WatchHandler : public StreamHandler, public HubListener {
   void OnHubMessage(BufferChain body) override {
     call_.Send(std::move(body));
     if (pending_bytes_ > 0) {
-      ReservePending();  // The transport counts a request only until the next message is sent.
+      // Sending a message clears the reservation for pending requests, so renew it.
+      ReservePending();
     }
   }
-  // Counts the requests that wait in the hub in the connection's memory budget. They wait for as
-  // long as the client does not read. Returns false if they do not fit; the call has ended then.
+  // Reserves the size of the requests that wait in the hub in the connection's memory budget. They
+  // can wait for as long as the client does not read. If they do not fit, ends the call and returns
+  // false.
   bool ReservePending() {
     if (call_.ended() || call_.memory().Reserve(pending_bytes_)) {
       return true;
@@ -109,7 +114,8 @@ class WatchHandler : public StreamHandler, public HubListener {
     return false;
   }
   void OnHubFailed(Error error) override { call_.FinishUnread(ToStatus(error)); }
-  // May come back here through OnMessage().
+  // Resumes the input once few requests are pending. Resuming may call OnMessage() before this
+  // method returns.
   void OnHubRequestHandled() override {
     pending_bytes_ -= pending_.front();
     pending_.erase(pending_.begin());
@@ -121,11 +127,14 @@ class WatchHandler : public StreamHandler, public HubListener {
       call_.SetInputPaused(false);
     }
   }
+  // Returns the cancel_reason if the client may not read the watched keys, and otherwise an empty
+  // string.
   std::string Refusal(const watch::CreateRequest& create) const {
     if (create.start_revision < 0) {
-      return {};  // refused as compacted, for every user
+      return {};  // The hub rejects a negative revision as compacted, regardless of permissions.
     }
-    // The interval as it was sent: an end of one zero byte is every key from here on (case C32).
+    // Check the range exactly as the client sent it, so that a range_end of "\0" requires
+    // permission for all keys from `key` on.
     const server::Operation read{
         .access = server::Access::kRead,
         .key = create.key.empty() ? std::string_view("\0", 1) : std::string_view(create.key),
@@ -136,7 +145,8 @@ class WatchHandler : public StreamHandler, public HubListener {
 
   Call& call_;
   HubStream stream_;
-  std::vector<size_t> pending_;  // the sizes of the requests, oldest first
+  // Sizes of the requests that the hub has not processed yet, oldest first.
+  std::vector<size_t> pending_;
   size_t pending_bytes_ = 0;
   bool paused_ = false;
 };

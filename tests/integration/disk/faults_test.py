@@ -171,7 +171,7 @@ class DiskFaultTest(TestCase):
         for member in leader, other:
             member.resume()
         self.assertTrue(follower.wait_for_log('the faulty store has been replaced'))
-        self.assertTrue(follower.wait_for_log('ended a call whose client hardly reads'))
+        self.assertTrue(follower.wait_for_log('ended a call because its client reads too slowly'))
         self.assertTrue(follower.wait_for_log('keeping a faulty store for inspection'))
 
     def test_a_truncated_rocksdb_manifest_does_not_cause_sst_files_to_be_deleted(self):

@@ -149,7 +149,7 @@ class MemoryTest(FastTestCase):
             wait_until(lambda: int(member.call('maintenance/status', {})['dbSizeInUse']) < 12 * MIB, member.log)
         self.assertEqual(member.wait_for_entry('canceled reads that delayed a compaction for too long')['reads'], len(calls))
         self.assertEqual([call.read_rest() for call in calls], ['reset', 'reset', 'trailers', 'reset', 'reset'])
-        self.assertIn('delayed a compaction', member.wait_for_entry('ended a call whose client hardly reads')['reason'])
+        self.assertIn('delayed a compaction', member.wait_for_entry('ended a call because its client reads too slowly')['reason'])
         # RangeStream fails with the "compacted" error by itself, as in etcd, so the metric does not count it.
         self.assertEqual(metric(member, 'mainstay_readers_ended_total'), len(calls) - 1)
 
