@@ -83,13 +83,13 @@ struct CallUsage {
 
 // The phases among which the duration of a call is divided in the slow request log.
 enum class CallPhase : uint8_t {
-  kQueue,
-  kReadIndex,
-  kLogSync,
-  kApply,
-  kRead,
-  kSending,
-  kOther,
+  kQueue,      // Waiting in a queue between threads.
+  kReadIndex,  // Waiting for a read barrier.
+  kLogSync,    // Waiting for the Raft entry to be synced, replicated and committed.
+  kApply,      // Applying the Raft entry.
+  kRead,       // Reading from the store.
+  kSending,    // Sending the response, or waiting for the client to read it.
+  kOther,      // Any other work.
   kCount
 };
 

@@ -9,7 +9,6 @@
 // Errors      If authentication is enabled, a step requires the root role. A rejected step fails
 //             with FailedPrecondition. A step that would exceed the quota fails with kNoSpace, but
 //             raises no alarm.
-//             FailedPrecondition; one over the quota is kNoSpace, and raises no alarm.
 #pragma once
 
 #include <memory>
