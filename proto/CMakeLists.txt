@@ -1,5 +1,6 @@
-# ms_proto holds the messages; ms_proto_grpc the client stubs, for the CLI, the client library and tests.
-# Generated headers are included as "proto/<folder>/<name>.pb.h".
+# Generates C++ code from the .proto files. ms_proto contains the message classes. ms_proto_grpc
+# contains the gRPC client stubs, which the command line tools, the client library and the tests use.
+# Include a generated header as "proto/<directory>/<name>.pb.h".
 set(message_files
   authpb/auth.proto etcdserverpb/etcdserver.proto etcdserverpb/raft_internal.proto etcdserverpb/rpc.proto
   grpc/health/v1/health.proto grpc/reflection/v1/reflection.proto grpc/reflection/v1alpha/reflection.proto
@@ -24,7 +25,8 @@ foreach(file ${message_files})
   list(APPEND message_sources ${out}/proto/${stem}.pb.cc)
 endforeach()
 add_library(ms_proto STATIC ${message_sources})
-# protoc gives two static arrays the same names in every file: in the unity file each gets a suffix.
+# protoc defines two static arrays with the same names in every generated file. These macros give the
+# arrays a per-file suffix, so that they do not collide in a unity build.
 set_target_properties(ms_proto PROPERTIES UNITY_BUILD_UNIQUE_ID MS_FILE_ID UNITY_BUILD_CODE_BEFORE_INCLUDE [[
 #include <google/protobuf/generated_message_reflection.h>
 #define MS_PASTE(name, id) name##id
@@ -49,6 +51,6 @@ find_package(gRPC CONFIG REQUIRED)
 list(POP_FRONT service_sources etcd_stubs migration_stubs)
 add_library(ms_proto_grpc STATIC ${etcd_stubs} ${migration_stubs})
 target_link_libraries(ms_proto_grpc PUBLIC ms_proto gRPC::grpc++)
-# Only tests call health, election and lock through stubs.
+# The stubs for the Health, Election and Lock services are separate because only tests use them.
 add_library(ms_proto_grpc_extra STATIC ${service_sources})
 target_link_libraries(ms_proto_grpc_extra PUBLIC ms_proto_grpc)
