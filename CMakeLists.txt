@@ -1,4 +1,5 @@
-# Mainstay's build. Layers and their law: docs/architecture.md; checked by tools/check_layers.
+# The top-level build file of Mainstay. docs/internals/source-layout.md describes the libraries and
+# the dependencies that are allowed between them. tools/check_layers enforces those rules.
 cmake_minimum_required(VERSION 3.25)
 project(mainstay VERSION 0.2.0 LANGUAGES C CXX)
 
@@ -12,16 +13,17 @@ if(NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE RelWithDebInfo)
 endif()
 
-option(MAINSTAY_WERROR "Warnings are errors" OFF)
-option(MAINSTAY_TESTS "Build the tests; without them GoogleTest is not needed" ON)
+option(MAINSTAY_WERROR "Treat compiler warnings as errors" OFF)
+option(MAINSTAY_TESTS "Build the tests (requires GoogleTest)" ON)
 option(MAINSTAY_FUZZERS "Build the libFuzzer targets (clang only)" OFF)
 option(MAINSTAY_BENCH "Build the micro-benchmarks" OFF)
-option(MAINSTAY_PLANTED_FAULTS "Compile in the faults that the simulator must find (preset mutation)" OFF)
-# Reading headers is four fifths of what a source file costs, so each target is compiled as one file. Names with internal
-# linkage must therefore be unique within their folder. -DCMAKE_UNITY_BUILD=OFF gives clangd one command for each file.
-option(CMAKE_UNITY_BUILD "Compile each target as one file" ON)
+option(MAINSTAY_PLANTED_FAULTS "Compile in deliberate bugs to check that the simulator finds them" OFF)
+# Parsing headers takes most of the compile time, so each target is compiled as one translation unit.
+# File-local names must therefore be unique within their directory. For clangd, configure with
+# -DCMAKE_UNITY_BUILD=OFF to get a compile command for each source file.
+option(CMAKE_UNITY_BUILD "Compile each target as one translation unit" ON)
 set(CMAKE_UNITY_BUILD_BATCH_SIZE 0)
-set(MAINSTAY_SANITIZER "" CACHE STRING "address (with undefined), thread, or empty")
+set(MAINSTAY_SANITIZER "" CACHE STRING "Sanitizer to build with: address (includes UBSan), thread, or empty for none")
 
 find_program(CCACHE ccache)
 if(CCACHE)

@@ -1,5 +1,6 @@
 # Registers all tests with ctest. The first three check the source tree itself: its layering, the
 # opening comments of its headers, and that each header compiles alone.
+# Registers the static checks of the source tree as tests, and adds the directory of each test suite.
 add_test(NAME layers COMMAND ${CMAKE_SOURCE_DIR}/tools/check_layers)
 add_test(NAME contracts COMMAND ${CMAKE_SOURCE_DIR}/tools/check_contracts)
 if(NOT MAINSTAY_SANITIZER)
@@ -10,8 +11,8 @@ if(NOT MAINSTAY_SANITIZER)
     COMMAND_EXPAND_LISTS)
   set_tests_properties(headers PROPERTIES TIMEOUT 3600 COST 500)
 endif()
-foreach(folder unit golden property integration conformance package sim fuzz bench regress)
-  if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${folder}/CMakeLists.txt)
-    add_subdirectory(${folder})
+foreach(suite unit golden property integration conformance package sim fuzz bench regress)
+  if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${suite}/CMakeLists.txt)
+    add_subdirectory(${suite})
   endif()
 endforeach()

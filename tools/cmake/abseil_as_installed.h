@@ -1,6 +1,7 @@
-// Comes first in every file that is compiled with AddressSanitizer. Abseil's headers would poison
-// the free slots of hash tables and change their layout, which its installed library knows nothing
-// of: in Debian 13 that library moves the slots, and correct code is reported.
+// This header is force-included in every file that is compiled with AddressSanitizer. It turns off
+// Abseil's own sanitizer support, which poisons the unused slots of hash tables and changes their
+// layout. The installed Abseil library was built without that support, so mixing the two causes
+// false reports on Debian 13.
 #pragma once
 
 #include "absl/base/config.h"

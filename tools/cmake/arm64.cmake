@@ -1,4 +1,5 @@
-# Debian's cross compiler and multi-arch libraries (tools/install_dependencies arm64). ctest runs programs under qemu-user.
+# Toolchain file for cross-compiling to arm64 with Debian's cross compiler and multiarch libraries.
+# Install them with `tools/install_dependencies arm64`. ctest runs the test binaries under qemu-user.
 set(CMAKE_SYSTEM_NAME Linux)
 set(CMAKE_SYSTEM_PROCESSOR aarch64)
 set(CMAKE_C_COMPILER aarch64-linux-gnu-gcc)

@@ -1,8 +1,8 @@
-# Build rules shared by every folder: flags, mainstay_library() and mainstay_test().
+# The compiler flags for all targets, and the functions mainstay_library() and mainstay_test().
 
-# Functions and lines, what a stack trace needs: with variables too, a file takes a third longer to compile.
+# Emit only the debug information that stack traces need. Full debug information slows the build.
 add_compile_options(-g1)
-# Objects do not depend on where the checkout lies, so that checkouts can share a ccache.
+# Keep the path of the checkout out of the object files, so that several checkouts can share a ccache.
 add_compile_options(-ffile-prefix-map=${CMAKE_SOURCE_DIR}/=)
 if(MAINSTAY_PLANTED_FAULTS)
   add_compile_definitions(MAINSTAY_PLANTED_FAULTS)
@@ -25,12 +25,13 @@ target_compile_options(mainstay_flags INTERFACE
 if(CMAKE_CXX_COMPILER_ID MATCHES "Clang")
   target_compile_options(mainstay_flags INTERFACE -Wthread-safety)
 else()
-  # gcc 12 reports these from inside inlined standard library code at -O2, wrongly (GCC bugs 105329, 105651).
+  # At -O2, GCC 12 reports false positives in inlined standard library code (GCC bugs 105329, 105651).
   target_compile_options(mainstay_flags INTERFACE -Wno-restrict -Wno-stringop-overflow)
-  # In a unity build gcc takes each source for a header, where a member of an unnamed namespace would be a mistake.
+  # A unity build includes each source file like a header, so GCC would warn about every class that
+  # has a member whose type is in an unnamed namespace.
   target_compile_options(mainstay_flags INTERFACE -Wno-subobject-linkage)
   if(MAINSTAY_SANITIZER)
-    # The instrumentation hides from gcc that a value was written: its own manual advises against this pair.
+    # Sanitizer instrumentation causes false positives of this warning, as the GCC manual notes.
     target_compile_options(mainstay_flags INTERFACE -Wno-maybe-uninitialized)
   endif()
 endif()
@@ -54,9 +55,10 @@ if(MOLD AND NOT MAINSTAY_SANITIZER AND NOT CMAKE_CROSSCOMPILING AND CMAKE_CXX_CO
   add_link_options(-fuse-ld=mold)
 endif()
 
-# mainstay_library(name SRCS a.cc ... DEPS our-libraries... LIBS foreign-targets...)
-# One folder of src/ is one library. It sees only what it names: <name>_link_test fails to link where a
-# dependency was not declared.
+# mainstay_library(<name> SRCS <file>... DEPS <Mainstay library>... LIBS <external target>...)
+#
+# Defines the static library ms_<name> for one directory of src/. It also adds <name>_link_test, which
+# links the library on its own and so fails if a dependency is missing from DEPS or LIBS.
 function(mainstay_library name)
   cmake_parse_arguments(ARG "" "" "SRCS;DEPS;LIBS" ${ARGN})
   set(target ms_${name})
@@ -66,7 +68,8 @@ function(mainstay_library name)
     target_link_libraries(${target} PUBLIC ms_${dep})
   endforeach()
   target_link_libraries(${target} PUBLIC ${ARG_LIBS})
-  # Tests spend little time in these, and instrumented code takes twice as long to compile when it is optimised.
+  # Do not optimize these libraries in sanitizer builds. Tests spend little time in them, and
+  # optimizing instrumented code doubles the compile time.
   if(MAINSTAY_SANITIZER AND name MATCHES "^(backup|cli|client|ctl|datadir|http|main|proxy|repair|server|session|takeover|utl)$")
     target_compile_options(${target} PRIVATE -O0)
   endif()
@@ -83,10 +86,10 @@ function(mainstay_library name)
   add_test(NAME ${name}_links_alone COMMAND ${name}_link_test)
 endfunction()
 
-# What a sanitizer needs to hear in the ctest `name`.
+# Sets the sanitizer options and suppression files for the ctest test `name`.
 function(mainstay_sanitized name)
   if(MAINSTAY_SANITIZER STREQUAL "thread")
-    # Debian's Abseil, Protobuf and gRPC are not instrumented: what they do between themselves is not ours to judge.
+    # Debian's Abseil, Protobuf and gRPC are not instrumented, so ignore the accesses inside them.
     set_tests_properties(${name} PROPERTIES
       ENVIRONMENT TSAN_OPTIONS=ignore_noninstrumented_modules=1:suppressions=${CMAKE_SOURCE_DIR}/tools/cmake/foreign_races.txt)
   elseif(MAINSTAY_SANITIZER STREQUAL "address")
@@ -95,8 +98,11 @@ function(mainstay_sanitized name)
   endif()
 endfunction()
 
-# mainstay_test(name SRCS x_test.cc ... DEPS our-libraries... LIBS foreign-targets... [LABELS l...] [TIMEOUT s])
-# A GoogleTest program; one ctest per program.
+# mainstay_test(<name> SRCS <file>... DEPS <Mainstay library>... LIBS <external target>...
+#               [LABELS <label>...] [TIMEOUT <seconds>])
+#
+# Defines a GoogleTest binary and registers it as one ctest test. The default timeout is 120 seconds.
+# Sanitizer builds multiply the timeout by ten.
 function(mainstay_test name)
   cmake_parse_arguments(ARG "" "TIMEOUT" "SRCS;DEPS;LIBS;LABELS" ${ARGN})
   if(NOT ARG_TIMEOUT)
@@ -105,7 +111,7 @@ function(mainstay_test name)
   add_executable(${name} ${ARG_SRCS})
   if(MAINSTAY_SANITIZER)
     math(EXPR ARG_TIMEOUT "${ARG_TIMEOUT} * 10")
-    # Optimising instrumented assertions takes longer than running them: this halves the compile.
+    # Optimizing instrumented test code costs more compile time than it saves in run time.
     target_compile_options(${name} PRIVATE -O0)
   endif()
   target_link_libraries(${name} PRIVATE mainstay_flags GTest::gtest GTest::gmock GTest::gtest_main ${ARG_LIBS})
