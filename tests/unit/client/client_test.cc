@@ -246,7 +246,7 @@ TEST_F(ClientTest, RejectionsWithoutSideEffectsAreRetried) {
   EXPECT_EQ(client.LeaseGrant(5).status(), absl::OkStatus());
 }
 
-TEST_F(ClientTest, M56CallsAndStreamsLogInAgain) {
+TEST_F(ClientTest, CallsAndStreamsLogInAgain) {
   std::atomic<int> logins{0};
   auth_.authenticate = [&](const pb::AuthenticateRequest&, pb::AuthenticateResponse&) {
     ++logins;

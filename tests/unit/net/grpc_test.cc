@@ -409,7 +409,7 @@ TEST(PercentEncodeTest, OnlyPrintableAsciiStays) {
   EXPECT_EQ(PercentEncode(""), "");
 }
 
-TEST_F(GrpcTest, M16AHalfSentMessageEndsInAResetAndNeverInTrailers) {
+TEST_F(GrpcTest, AHalfSentMessageEndsInAResetAndNeverInTrailers) {
   const std::pair<GrpcCode, uint32_t> ends[] = {
       {GrpcCode::kDeadlineExceeded, kHttp2Cancel},
       {GrpcCode::kUnavailable, kHttp2Cancel},
@@ -442,7 +442,7 @@ TEST_F(GrpcTest, AnnouncedLengthsAndDeliveredMessagesHoldNoMemory) {
   EXPECT_EQ(sink->held_bytes(), 0u);
 }
 
-TEST_F(GrpcTest, M22QueuedMessagesAreDecodedInLinearTime) {
+TEST_F(GrpcTest, QueuedMessagesAreDecodedInLinearTime) {
   const auto sink = Start();
   for (const size_t count : {1000U, 16000U}) {
     router.received.clear();

@@ -514,7 +514,7 @@ TEST_F(Http2AbuseTest, StalledStreamIsResetUnderMemoryPressure) {
   EXPECT_LT(host.memory().used(), kSmallAccountBytes);
 }
 
-TEST_F(Http2AbuseTest, M22SettingsThatVisitEveryStreamAreLimited) {
+TEST_F(Http2AbuseTest, SettingsThatVisitEveryStreamAreLimited) {
   Open();
   for (uint32_t id = 1; id < 4000; id += 2) {
     Send(Headers(id));

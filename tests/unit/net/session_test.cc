@@ -308,7 +308,7 @@ TEST_F(Http1SessionTest, BodyBeyondTheSharedMemoryBudgetGets429) {
   EXPECT_LT(host.memory().used(), 1000u);
 }
 
-TEST_F(Http1SessionTest, M22WorkGrowsNoFasterThanTheInput) {
+TEST_F(Http1SessionTest, WorkGrowsNoFasterThanTheInput) {
   const std::string get = "GET / HTTP/1.1\r\nHost: x\r\n\r\n";
   const std::string shapes[][3] = {
       {"", "\r\n", get},

@@ -493,14 +493,14 @@ TEST(CoreConflictTest, TwoLeadersInOneTermAreReported) {
   EXPECT_EQ(leader.core().TakeOutput().conflict, Conflict::kTwoLeaders);
 }
 
-TEST(CoreConflictTest, M36ACommitIndexBeyondTheLogIsReported) {
+TEST(CoreConflictTest, ACommitIndexBeyondTheLogIsReported) {
   Harness member({.log = {1, 1}, .term = 1});
   member.core().Step(
       {.type = MessageType::kHeartbeat, .from = MemberId(2), .term = Term(1), .commit = Index(7)});
   EXPECT_EQ(member.core().TakeOutput().conflict, Conflict::kLogIsOlder);
 }
 
-TEST(CoreConflictTest, M38ALeaderWithoutCommittedEntriesIsReported) {
+TEST(CoreConflictTest, ALeaderWithoutCommittedEntriesIsReported) {
   for (const uint64_t compacted : {0u, 4u}) {
     Harness member({.log = {1, 2, 2, 2}, .term = 2, .commit = 4, .applied = 4});
     member.core().CompactLog(Index(compacted));

@@ -281,7 +281,7 @@ TEST(FlagTest, AcceptsUnusualValuesThatEtcdAccepts) {
   EXPECT_EQ(SetLogLevelByName("INFO"), "");
 }
 
-TEST_F(ConfigFileTest, M52ReadsYamlAsEtcdDoes) {
+TEST_F(ConfigFileTest, ReadsYamlAsEtcdDoes) {
   const ParseOutcome out = Load(R"(
 name: first
 Name: second

@@ -101,7 +101,7 @@ class RestoreTest : public ::testing::Test {
   std::unique_ptr<Server> server_;
 };
 
-TEST_F(RestoreTest, M34NoMemberStartsWhileTheSnapshotIsStillFetched) {
+TEST_F(RestoreTest, NoMemberStartsWhileTheSnapshotIsStillFetched) {
   options_.make_snapshot = [this] { return OpenDataDir(files_, options_.member).status(); };
   EXPECT_THAT(RestoreError(), HasSubstr("is a snapshot restore that was interrupted or still runs"));
   EXPECT_FALSE(files_.Exists(options_.member.data_dir));
@@ -157,7 +157,7 @@ TEST_F(RestoreTest, DirectoryWithOnlyLostAndFoundCountsAsEmpty) {
   EXPECT_EQ(RestoreError(), "");
 }
 
-TEST_F(RestoreTest, M34AnInterruptedRestoreStartsNoMemberAndCanBeRunAgain) {
+TEST_F(RestoreTest, AnInterruptedRestoreStartsNoMemberAndCanBeRunAgain) {
   const std::string snapshot_bytes = ReadWholeFile(files_, options_.snapshot, 1 << 20).value();
   options_.member.wal_segment_bytes = 4096;
   for (uint64_t step = 1, done = 0; done < 2; ++step) {

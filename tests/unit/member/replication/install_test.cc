@@ -461,7 +461,7 @@ TEST_F(InstallTest, PowerLossAtEveryStepOfAnInstallation) {
   }
 }
 
-TEST_F(InstallTest, M47MetricsFollowTheSnapshot) {
+TEST_F(InstallTest, MetricsFollowTheSnapshot) {
   StartAll();
   const size_t lagging = Follower();
   net_.Cut(Id(lagging));

@@ -60,7 +60,7 @@ TEST_F(ClusterConsistencyTest, FailedTxnWritesOnNoMember) {
   }
 }
 
-TEST_F(ClusterConsistencyTest, C21EveryWriteHasARevisionOfItsOwn) {
+TEST_F(ClusterConsistencyTest, EveryWriteHasARevisionOfItsOwn) {
   StartThree();
   constexpr int kWrites = 600;
   const int64_t before = At(1).View().revision();
@@ -80,7 +80,7 @@ TEST_F(ClusterConsistencyTest, C21EveryWriteHasARevisionOfItsOwn) {
   ExpectEqualStores();
 }
 
-TEST_F(ClusterConsistencyTest, C25NegativeLeasesAreTheSameOnAllMembersAfterARestart) {
+TEST_F(ClusterConsistencyTest, NegativeLeasesAreTheSameOnAllMembersAfterARestart) {
   StartThree();
   const int64_t ids[] = {-1, std::numeric_limits<int64_t>::min()};
   for (const int64_t id : ids) {

@@ -171,7 +171,7 @@ TEST_F(ClusterLeasesTest, RenewalWithoutALeaderFailsWithNoLeader) {
   EXPECT_EQ(Await(renewal, seconds(2)).error, Error::kNoLeader);
 }
 
-TEST_F(ClusterLeasesTest, M44RenewalClearsTheCheckpointForTheNextLeader) {
+TEST_F(ClusterLeasesTest, RenewalClearsTheCheckpointForTheNextLeader) {
   ASSERT_EQ(Grant(1, 3600, 7).error, Error::kOk);
   etcdserverpb::LeaseCheckpointRequest request;
   request.add_checkpoints()->set_id(7);

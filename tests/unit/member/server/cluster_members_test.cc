@@ -379,7 +379,7 @@ class PeerCallsTest : public ClusterMembersTest {
   transport::CallResponse Call(int i, transport::Call call) {
     std::optional<transport::CallResponse> response;
     PeerCalls(static_cast<Member&>(At(i)))
-        .Answer(raft::kNoMember, call, [&](transport::CallResponse a) { response = std::move(a); });
+        .Handle(raft::kNoMember, call, [&](transport::CallResponse a) { response = std::move(a); });
     EXPECT_TRUE(PassUntil(seconds(10), [&] { return response.has_value(); }));
     return *std::move(response);
   }

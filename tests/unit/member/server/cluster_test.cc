@@ -187,7 +187,7 @@ TEST_F(ClusterTest, LeaderWithAHungDiskIsReplacedAndReportsTheStall) {
   EXPECT_FALSE(At(old).GetHealth().disk_stalled);
 }
 
-TEST_F(ClusterTest, M48LostPublishProposalsAreRepeatedSoon) {
+TEST_F(ClusterTest, LostPublishProposalsAreRepeatedSoon) {
   network_.LoseProposals(4);
   StartCluster(5);
   ASSERT_TRUE(PassUntil(std::chrono::seconds(5), [&] { return Leader() != 0; }));

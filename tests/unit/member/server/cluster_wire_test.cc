@@ -45,7 +45,7 @@ class ClusterWireTest : public ClusterTest {
   }
 };
 
-TEST_F(ClusterWireTest, M46ForwardedProposalsAreMadeCanonicalOrDropped) {
+TEST_F(ClusterWireTest, ForwardedProposalsAreMadeCanonicalOrDropped) {
   const Index before = LastEntry(1).index;
   Forward({
       {.data = Bytes("ff")},
@@ -120,7 +120,7 @@ TEST_F(ClusterWireTest, MalformedCommittedEntriesHaveTheSameEffectAsInEtcd) {
   EXPECT_EQ(At(i).GetStatus().alarms, (std::vector<AlarmMember>{{MemberId(0), AlarmType{300}}}));
 }
 
-TEST_F(ClusterWireTest, M46TermThatWouldOverflowIsDropped) {
+TEST_F(ClusterWireTest, TermThatWouldOverflowIsDropped) {
   network_.Inject({.type = raft::MessageType::kHeartbeat,
                    .to = IdOf(1),
                    .from = IdOf(2),
@@ -129,7 +129,7 @@ TEST_F(ClusterWireTest, M46TermThatWouldOverflowIsDropped) {
   EXPECT_EQ(Put(1, "k", "v").error, Error::kOk);
 }
 
-TEST_F(ClusterWireTest, M46DeepestTxnPassesThroughAFollower) {
+TEST_F(ClusterWireTest, DeepestTxnPassesThroughAFollower) {
   etcdserverpb::TxnRequest txn;
   etcdserverpb::TxnRequest* innermost = &txn;
   for (int level = 0; level < mvcc::kTxnDepthMax; ++level) {

@@ -83,7 +83,7 @@ TEST_F(MemberTest, AcknowledgedWritesSurviveACrash) {
 // Runs the member's tasks in random order, flushes the store at random times, and cuts the power
 // after a random number of steps. Every acknowledged write must survive, and the revision must not
 // go backward.
-TEST_F(MemberTest, C45EveryAcknowledgedWriteSurvivesPowerLossAtAnyStep) {
+TEST_F(MemberTest, EveryAcknowledgedWriteSurvivesPowerLossAtAnyStep) {
   constexpr uint64_t kSeed = 45;
   SCOPED_TRACE(kSeed);
   SeededRandom random(kSeed);

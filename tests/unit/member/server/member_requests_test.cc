@@ -191,7 +191,7 @@ TEST_F(MemberRequestsTest, PhysicalCompactionKeepsOlderViewsReadable) {
 
 // The revision must not go backward if the member crashes while it compacts revisions that end in
 // deletions.
-TEST_F(MemberRequestsTest, C16RevisionSurvivesACrashInCompaction) {
+TEST_F(MemberRequestsTest, RevisionSurvivesACrashInCompaction) {
   Start();
   for (int i = 0; i < 300; ++i) {
     Put("k" + std::to_string(i), "v");
@@ -216,7 +216,7 @@ TEST_F(MemberRequestsTest, C16RevisionSurvivesACrashInCompaction) {
 
 // Deleted keys must stay deleted across restarts and across compactions below, at and above their
 // tombstones.
-TEST_F(MemberRequestsTest, C22DeletedKeysDoNotComeBack) {
+TEST_F(MemberRequestsTest, DeletedKeysDoNotComeBack) {
   Start();
   std::set<std::string> model;
   std::vector<int64_t> targets;
@@ -264,7 +264,7 @@ int64_t GrantedId(const Reply& reply) {
 
 // Revoking a lease without keys creates no revision. Revoking a lease with keys creates exactly
 // one.
-TEST_F(MemberRequestsTest, C24RevokeTakesARevisionOnlyForKeys) {
+TEST_F(MemberRequestsTest, RevokeTakesARevisionOnlyForKeys) {
   Start();
   const int64_t empty = GrantedId(Grant(60));
   EXPECT_GT(empty, 0);
@@ -281,7 +281,7 @@ TEST_F(MemberRequestsTest, C24RevokeTakesARevisionOnlyForKeys) {
 }
 
 // This test also checks that a duplicate ID and an excessive TTL give different errors.
-TEST_F(MemberRequestsTest, C25NegativeLeaseIdsSurviveARestart) {
+TEST_F(MemberRequestsTest, NegativeLeaseIdsSurviveARestart) {
   Start();
   const int64_t lowest = std::numeric_limits<int64_t>::min();
   EXPECT_EQ(GrantedId(Grant(100, -1)), -1);
@@ -452,7 +452,7 @@ TEST_F(QuotaMemberTest, WriteThatCrossesTheQuotaIsAppliedButReturnsNoSpace) {
 
 // Entries that change nothing, such as alarm queries, must also advance the store's applied index.
 // Otherwise, after a crash, the store could be behind the first entry of the truncated WAL.
-TEST_F(MemberRequestsTest, C48AppliedIndexAdvancesForEveryKindOfEntry) {
+TEST_F(MemberRequestsTest, AppliedIndexAdvancesForEveryKindOfEntry) {
   options_.snapshot_count = 10;
   options_.snapshot_catchup_entries = 5;
   Start();
@@ -467,7 +467,7 @@ TEST_F(MemberRequestsTest, C48AppliedIndexAdvancesForEveryKindOfEntry) {
   EXPECT_EQ(Revision(), 2);
 }
 
-TEST_F(MemberTest, M44RenewalAfterACheckpointSurvivesARestart) {
+TEST_F(MemberTest, RenewalAfterACheckpointSurvivesARestart) {
   options_.lease_checkpoint = true;
   Start();
   ASSERT_EQ(Grant(400, 7).error, Error::kOk);
@@ -497,7 +497,7 @@ TEST_F(MemberTest, LeaseExpiresOneTtlAfterARestart) {
   EXPECT_EQ(Get("k"), "<none>");
 }
 
-TEST_F(MemberTest, M43EmptyStoreHasBytesInUse) {
+TEST_F(MemberTest, EmptyStoreHasBytesInUse) {
   Start();
   const MemberStatus empty = server_->GetStatus();
   EXPECT_GT(empty.db_size_in_use_bytes, 0);

@@ -184,7 +184,7 @@ TEST_F(PeerTlsTest, RejectedCertificatesAreRetriedWithBackoff) {
   }
 }
 
-TEST(BackoffTest, M06PausesDoubleUpToTheirLimit) {
+TEST(BackoffTest, PausesDoubleUpToTheirLimit) {
   net::Backoff backoff;
   int attempts = 0;
   for (MonoTime now{}; now < MonoTime{} + seconds(60); now += std::chrono::milliseconds(1)) {
@@ -195,7 +195,7 @@ TEST(BackoffTest, M06PausesDoubleUpToTheirLimit) {
   EXPECT_EQ(backoff.pause(), net::Backoff::kPauseMax);
 }
 
-TEST_F(PeerTlsTest, M52MembersTalkOverUnixSocketsWithTls) {
+TEST_F(PeerTlsTest, MembersTalkOverUnixSocketsWithTls) {
   authority_->Issue("a", "member", "DNS:localhost,DNS:m2", 20);
   a_options_ = b_options_ = Options("a", "a");
   a_options_.listen_urls = {"unixs://" + dir_ + "/socket"};

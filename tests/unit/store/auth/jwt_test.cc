@@ -1,5 +1,5 @@
-// Goal: tokens of every method of RFC 7518 that etcd takes are signed and verified, and nothing
-// else. Method: fresh keys; a token that golang-jwt made, as in etcd.
+// Tests signing and verifying JWTs with the signing methods that etcd supports, and that forged
+// tokens are rejected. The tests generate fresh keys.
 #include "store/auth/jwt.h"
 
 #include <gtest/gtest.h>
@@ -53,7 +53,7 @@ class JwtTest : public ::testing::TestWithParam<const char*> {
   }
 };
 
-TEST_P(JwtTest, SaysWhoSomebodyIsUntilItsEnd) {
+TEST_P(JwtTest, TokenCarriesItsClaimsUntilItExpires) {
   const auto jwt = Open(keys_.public_key, keys_.private_key);
   const ErrorOr<std::string> token = jwt->Sign({"al\"ice", 7}, seconds(1000));
   ASSERT_TRUE(token.ok());
@@ -62,7 +62,7 @@ TEST_P(JwtTest, SaysWhoSomebodyIsUntilItsEnd) {
   EXPECT_EQ(claims->user, "al\"ice");
   EXPECT_EQ(claims->revision, 7u);
   EXPECT_FALSE(jwt->Verify(*token, seconds(1010)).has_value());
-  // Any other byte in it.
+  // Changing a byte of the header, the claims or the signature invalidates the token.
   for (const size_t at : {size_t{30}, token->size() / 2, token->size() - 4}) {
     std::string changed = *token;
     changed[at] = changed[at] == 'A' ? 'B' : 'A';
@@ -74,7 +74,7 @@ TEST_P(JwtTest, SaysWhoSomebodyIsUntilItsEnd) {
 
 TEST_P(JwtTest, APublicKeyOnlyVerifies) {
   if (keys_.public_key.empty()) {
-    GTEST_SKIP() << "one key for both";
+    GTEST_SKIP() << "HMAC methods have no public key";
   }
   const auto signing = Open("", keys_.private_key);
   const auto verifying = Open(keys_.public_key, "");
@@ -96,8 +96,8 @@ std::string Hs256Token(std::string_view head, std::string_view claims, const std
   return text + "." + TokenPart(mac);
 }
 
-// The attacks of RFC 8725, section 2, and of the CVEs named.
-TEST_P(JwtTest, RefusesThePublishedForgeries) {
+// These forgeries come from RFC 8725, section 2, and from the CVEs named below.
+TEST_P(JwtTest, RejectsKnownForgeries) {
   const auto jwt = Open(keys_.public_key, keys_.private_key);
   const std::string good = *jwt->Sign({"root", 1}, seconds(0));
   const std::string text = good.substr(0, good.rfind('.') + 1);
@@ -106,12 +106,13 @@ TEST_P(JwtTest, RefusesThePublishedForgeries) {
   for (const std::string& forged : {
            TokenPart(R"({"alg":"none"})") + "." + TokenPart(claims) + ".",
            TokenPart(R"({"alg":"nOnE"})") + "." + TokenPart(claims) + "." + TokenPart(signature),
-           // The public key as an HMAC secret (CVE-2015-9235).
+           // The public key is used as an HMAC secret (CVE-2015-9235).
            Hs256Token(R"({"alg":"HS256"})", claims, keys_.public_key),
-           // A key that the token brings or names (CVE-2018-0114).
+           // The token contains or names its own key (CVE-2018-0114).
            Hs256Token(R"({"alg":"HS256","jwk":{"kty":"oct","k":"eA"}})", claims, "x"),
            Hs256Token(R"({"alg":"HS256","kid":"/dev/null"})", claims, ""),
-           // A signature of zeros (CVE-2022-21449), none, half of one, and more than one.
+           // The signature is all zeros (CVE-2022-21449), empty, truncated, or followed by extra
+           // bytes.
            text + TokenPart(std::string(signature.size(), '\0')),
            text,
            text + TokenPart(signature.substr(0, signature.size() / 2)),
@@ -136,7 +137,7 @@ TEST(JwtMethodTest, ClaimsMustHaveTheirTypes) {
   }
 }
 
-TEST(JwtMethodTest, M05AnEncryptedKeyIsRefusedWithoutAPrompt) {
+TEST(JwtMethodTest, EncryptedKeyIsRejectedWithoutAPrompt) {
   EVP_PKEY* const key = EVP_EC_gen("P-256");
   BIO* const pem = BIO_new(BIO_s_mem());
   char phrase[] = "secret";
@@ -151,7 +152,8 @@ INSTANTIATE_TEST_SUITE_P(
     JwtTest,
     ::testing::Values("HS256", "HS512", "RS256", "PS384", "ES256", "ES384", "ES512", "EdDSA"));
 
-// {"alg":"none"} and another method than ours, even if signed with a key that we know.
+// A token must be rejected if its "alg" is "none" or differs from the configured method, even if it
+// was signed with the right key.
 TEST(JwtMethodTest, TheTokenDoesNotChooseItsMethod) {
   const auto jwt = *Jwt::Open({"HS256", "", "secret", seconds(10)});
   const auto other = *Jwt::Open({"HS512", "", "secret", seconds(10)});
@@ -162,7 +164,8 @@ TEST(JwtMethodTest, TheTokenDoesNotChooseItsMethod) {
   EXPECT_FALSE(jwt->Verify(bare, seconds(0)).has_value());
 }
 
-// The header and claims are Go's, byte for byte; the sum was made with Python's hmac.
+// The header and the claims match golang-jwt's byte for byte. The expected signature was computed
+// with Python's hmac module.
 TEST(JwtMethodTest, SignsWhatGolangJwtSigns) {
   const auto jwt = *Jwt::Open({"HS256", "", "secret", seconds(300)});
   const ErrorOr<std::string> token = jwt->Sign({"root", 2}, seconds(1700000000));
@@ -172,7 +175,7 @@ TEST(JwtMethodTest, SignsWhatGolangJwtSigns) {
             "zo0TwZHCliuDo8b8MquTQLU7YCBHvOUFyIWEmyNSHzc");
 }
 
-TEST(JwtMethodTest, SaysWhatIsWrongWithTheOptions) {
+TEST(JwtMethodTest, ReportsInvalidOptions) {
   const Pems keys = Generate("ES256");
   const Pems others = Generate("ES256");
   const auto text = [](JwtOptions options) {

@@ -1,5 +1,5 @@
-// Goal: hashes that etcd made are understood, and ours are what etcd would have made.
-// Method: a vector of golang.org/x/crypto/bcrypt's tests, whose texts lie in etcd's stores.
+// Tests that password hashes are compatible with etcd's bcrypt hashes. The known hash is a test
+// vector of golang.org/x/crypto/bcrypt, the library that etcd uses.
 #include "store/auth/password.h"
 
 #include <gtest/gtest.h>
@@ -9,7 +9,7 @@ namespace {
 
 const std::string kAllMine = "$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga";
 
-TEST(PasswordTest, KnowsEtcdsHashes) {
+TEST(PasswordTest, VerifiesEtcdsHashes) {
   EXPECT_TRUE(VerifyPassword("allmine", kAllMine));
   EXPECT_FALSE(VerifyPassword("allmin", kAllMine));
   EXPECT_FALSE(VerifyPassword("allmine", kAllMine.substr(0, 59) + "b"));
@@ -17,7 +17,7 @@ TEST(PasswordTest, KnowsEtcdsHashes) {
   EXPECT_FALSE(VerifyPassword("x", std::string(60, 'x')));
 }
 
-TEST(PasswordTest, HashesHaveEtcdsFormAndAreTheirPasswords) {
+TEST(PasswordTest, HashesHaveEtcdsFormatAndVerify) {
   const Salt salt{'s', 'a', 'l', 't'};
   for (const std::string password : {"", "pass",
                                      "\xff\xa3"
@@ -32,7 +32,7 @@ TEST(PasswordTest, HashesHaveEtcdsFormAndAreTheirPasswords) {
   }
 }
 
-TEST(PasswordTest, RefusesWhatWouldCountOnlyInPart) {
+TEST(PasswordTest, RejectsPasswordsThatBcryptWouldTruncate) {
   EXPECT_TRUE(HashPassword(std::string(72, 'x'), kCostMin, {}).ok());
   EXPECT_EQ(HashPassword(std::string(73, 'x'), kCostMin, {}).error(), Error::kPasswordTooLong);
   EXPECT_EQ(HashPassword(std::string_view("a\0b", 3), kCostMin, {}).error(), Error::kAuthFailed);

@@ -1,6 +1,5 @@
-// Goal: what users, roles and permissions become is what etcd makes of the same requests, down to
-// the bytes in the store; a store that is read back says the same.
-// Method: an in-memory engine; etcd's messages by protobuf. tests/conformance/go asks a real etcd.
+// Tests that users, roles and permissions behave as in etcd and are stored in etcd's encoding, and
+// that they load back unchanged. tests/conformance/go compares the behavior with a real etcd.
 #include "store/auth/store.h"
 
 #include <gtest/gtest.h>
@@ -15,11 +14,12 @@ const std::string kToTheEnd(1, '\0');
 
 class StoreTest : public ::testing::Test {
  protected:
-  // One entry's worth of change.
+  // Applies `change` as one Raft entry. Checks that it writes to the backend only if it succeeds
+  // and `expects_writes_` is true.
   Error Do(const std::function<Error(backend::WriteBatch&)>& change) {
     backend::WriteBatch batch;
     const Error error = change(batch);
-    EXPECT_EQ(batch.empty(), error != Error::kOk || !expects_rows_);
+    EXPECT_EQ(batch.empty(), error != Error::kOk || !expects_writes_);
     index_ = index_.Next();
     EXPECT_TRUE(backend_->Write(batch, {index_, Term(1)}).ok());
     return error;
@@ -36,7 +36,7 @@ class StoreTest : public ::testing::Test {
   Error Permit(const std::string& role, const Permission& permission) {
     return Do([&](auto& batch) { return store_.GrantPermission(role, permission, batch); });
   }
-  std::string Row(std::string_view bucket, std::string_view key) {
+  std::string ReadEntry(std::string_view bucket, std::string_view key) {
     std::string value;
     EXPECT_TRUE(backend_->Get(nullptr, backend::StateKey(bucket, key), &value).ok());
     return value;
@@ -56,10 +56,10 @@ class StoreTest : public ::testing::Test {
   std::unique_ptr<backend::MemoryBackend> backend_ = backend::NewMemoryBackend();
   Store store_;
   Index index_;
-  bool expects_rows_ = true;
+  bool expects_writes_ = true;
 };
 
-TEST_F(StoreTest, RowsAreEtcdsMessages) {
+TEST_F(StoreTest, EntriesAreEtcdsMessages) {
   ASSERT_EQ(AddUser("alice", "$2a$10$x"), Error::kOk);
   ASSERT_EQ(AddRole("r"), Error::kOk);
   ASSERT_EQ(Grant("alice", "r"), Error::kOk);
@@ -71,7 +71,7 @@ TEST_F(StoreTest, RowsAreEtcdsMessages) {
   user.set_password("$2a$10$x");
   user.add_roles("r");
   user.mutable_options();
-  EXPECT_EQ(Row("authUsers", "alice"), user.SerializeAsString());
+  EXPECT_EQ(ReadEntry("authUsers", "alice"), user.SerializeAsString());
   authpb::Role role;
   role.set_name("r");
   authpb::Permission* first = role.add_keypermission();
@@ -81,12 +81,12 @@ TEST_F(StoreTest, RowsAreEtcdsMessages) {
   second->set_permtype(authpb::Permission::READWRITE);
   second->set_key("b");
   second->set_range_end("c");
-  EXPECT_EQ(Row("authRoles", "r"), role.SerializeAsString());
-  EXPECT_EQ(Row("auth", "authRevision"), std::string("\0\0\0\0\0\0\0\6", 8));
-  EXPECT_EQ(Row("auth", "authEnabled"), "");
+  EXPECT_EQ(ReadEntry("authRoles", "r"), role.SerializeAsString());
+  EXPECT_EQ(ReadEntry("auth", "authRevision"), std::string("\0\0\0\0\0\0\0\6", 8));
+  EXPECT_EQ(ReadEntry("auth", "authEnabled"), "");
 }
 
-TEST_F(StoreTest, AStoreThatIsReadBackSaysTheSame) {
+TEST_F(StoreTest, ReloadedStoreGrantsTheSamePermissions) {
   ASSERT_EQ(AddUser("root"), Error::kOk);
   ASSERT_EQ(Grant("root", "root"), Error::kOk);
   ASSERT_EQ(AddUser("alice"), Error::kOk);
@@ -112,7 +112,7 @@ TEST_F(StoreTest, AStoreThatIsReadBackSaysTheSame) {
   }
 }
 
-TEST_F(StoreTest, ARoleThatChangesOrGoesChangesWhatItsHoldersMay) {
+TEST_F(StoreTest, ChangingOrDeletingARoleAffectsItsUsers) {
   ASSERT_EQ(AddUser("alice"), Error::kOk);
   ASSERT_EQ(AddRole("r"), Error::kOk);
   ASSERT_EQ(Grant("alice", "r"), Error::kOk);
@@ -128,14 +128,14 @@ TEST_F(StoreTest, ARoleThatChangesOrGoesChangesWhatItsHoldersMay) {
   EXPECT_TRUE(may());
   ASSERT_EQ(Do([&](auto& batch) { return store_.DeleteRole("r", batch); }), Error::kOk);
   EXPECT_FALSE(may());
-  EXPECT_EQ(DecodeUser(Row("authUsers", "alice"))->roles, std::vector<std::string>());
+  EXPECT_EQ(DecodeUser(ReadEntry("authUsers", "alice"))->roles, std::vector<std::string>());
 }
 
-TEST_F(StoreTest, WhatChangesNothingTakesNoRevision) {
+TEST_F(StoreTest, NoOpDoesNotIncreaseTheAuthRevision) {
   ASSERT_EQ(AddUser("root"), Error::kOk);
   ASSERT_EQ(Grant("root", "root"), Error::kOk);
   EXPECT_EQ(store_.view()->revision, 3u);
-  expects_rows_ = false;
+  expects_writes_ = false;
   EXPECT_EQ(Grant("root", "root"), Error::kOk);
   EXPECT_EQ(AddUser("root"), Error::kUserAlreadyExist);
   EXPECT_EQ(Grant("root", "r"), Error::kRoleNotFound);
@@ -147,10 +147,10 @@ TEST_F(StoreTest, WhatChangesNothingTakesNoRevision) {
   EXPECT_EQ(store_.view()->revision, 3u);
 }
 
-TEST_F(StoreTest, UsersWithoutAPasswordStaySo) {
+TEST_F(StoreTest, UserWithoutAPasswordCannotGetOne) {
   ASSERT_EQ(Do([&](auto& batch) { return store_.AddUser("c", "hash", true, batch); }), Error::kOk);
   ASSERT_EQ(Do([&](auto& batch) { return store_.ChangePassword("c", "hash", batch); }), Error::kOk);
-  const std::optional<User> user = DecodeUser(Row("authUsers", "c"));
+  const std::optional<User> user = DecodeUser(ReadEntry("authUsers", "c"));
   EXPECT_EQ(user->password, "");
   EXPECT_EQ(user->no_password, true);
   EXPECT_EQ(Do([&](auto& batch) { return store_.AddUser("d", std::nullopt, false, batch); }),

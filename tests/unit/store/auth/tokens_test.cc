@@ -1,3 +1,4 @@
+// Tests the table of simple auth tokens: expiry, revocation, size limits and the token format.
 #include "store/auth/tokens.h"
 
 #include <gtest/gtest.h>
@@ -7,7 +8,7 @@ namespace {
 
 using std::chrono::seconds;
 
-TEST(TokensTest, EachUseGivesATokenItsWholeTimeAgain) {
+TEST(TokensTest, EachUseRestartsTheTokensTtl) {
   Tokens tokens(seconds(10));
   tokens.Add("a", "alice", seconds(0));
   tokens.Add("b", "bob", seconds(1));
@@ -17,7 +18,7 @@ TEST(TokensTest, EachUseGivesATokenItsWholeTimeAgain) {
   EXPECT_EQ(tokens.Use("a", seconds(28)), std::nullopt);
 }
 
-TEST(TokensTest, UsersAndAllCanBeDropped) {
+TEST(TokensTest, DropsTheTokensOfOneUserOrAll) {
   Tokens tokens(seconds(10));
   tokens.Add("a", "alice", seconds(0));
   tokens.Add("b", "alice", seconds(0));
@@ -30,7 +31,7 @@ TEST(TokensTest, UsersAndAllCanBeDropped) {
   EXPECT_EQ(tokens.Use("c", seconds(1)), std::nullopt);
 }
 
-TEST(TokensTest, TheFullTableForgetsTheOneThatEndsFirst) {
+TEST(TokensTest, FullTableEvictsTheTokenThatExpiresFirst) {
   Tokens tokens(seconds(10));
   for (size_t i = 0; i <= kTokensMax; ++i) {
     tokens.Add(std::to_string(i), "u", seconds(1));
@@ -39,7 +40,7 @@ TEST(TokensTest, TheFullTableForgetsTheOneThatEndsFirst) {
   EXPECT_EQ(tokens.Use("1", seconds(1)), "u");
 }
 
-TEST(TokensTest, ParsesWhatEtcdGivesOut) {
+TEST(TokensTest, ParsesEtcdsTokenFormat) {
   const std::optional<SimpleToken> token = ParseToken("cvJhMvXqzQfRLtkb.1234");
   ASSERT_TRUE(token.has_value());
   EXPECT_EQ(token->letters, "cvJhMvXqzQfRLtkb");

@@ -1,6 +1,6 @@
-// Goal: the engine reads the same from our table in memory as from its own skip list.
-// Method: two stores get the same random changes; iterators of both make the same random moves.
-// Then readers beside a writer.
+// Tests Mainstay's custom RocksDB memtable against RocksDB's default skip list. Two databases get
+// the same random writes and iterator moves, and must return the same results. A second test runs
+// readers concurrently with a writer.
 #include "store/backend/memtable.h"
 
 #include <gtest/gtest.h>
@@ -20,7 +20,7 @@
 namespace mainstay::backend {
 namespace {
 
-// A store whose rows stay in memory: nothing is flushed but by Flush().
+// A RocksDB database whose entries stay in the memtable until the test calls Flush().
 class MemoryOnly {
  public:
   MemoryOnly(const std::string& name, std::shared_ptr<rocksdb::MemTableRepFactory> tables)
@@ -56,13 +56,14 @@ class MemoryOnly {
   std::unique_ptr<rocksdb::DB> db_;
 };
 
-using RowIterator = std::unique_ptr<rocksdb::Iterator>;
+using IteratorPtr = std::unique_ptr<rocksdb::Iterator>;
 
-std::string Shown(const rocksdb::Iterator& it) {
+std::string Describe(const rocksdb::Iterator& it) {
   return it.Valid() ? it.key().ToString(true) + " = " + it.value().ToString() : "the end";
 }
 
-// Keys that share much or little, end early, hold zeros, or come in order.
+// Generates a mix of keys: sequential keys, keys with a long shared prefix, very short keys, and
+// keys that contain zero bytes.
 class Keys {
  public:
   explicit Keys(SeededRandom& random) : random_(random) {}
@@ -112,7 +113,7 @@ TEST(MemtableTest, ReadsAsTheSkipListDoes) {
     SeededRandom random(seed);
     Keys keys(random);
     const MemoryOnly ours("ours", NewMemtables());
-    const MemoryOnly twin("twin", nullptr);
+    const MemoryOnly reference("twin", nullptr);
     for (int round = 0; round < 60; ++round) {
       rocksdb::WriteBatch batch;
       for (uint64_t left = 1 + random.Below(random.Below(4) == 0 ? 2000 : 20); left > 0; --left) {
@@ -122,44 +123,44 @@ TEST(MemtableTest, ReadsAsTheSkipListDoes) {
                                           : batch.Put(key, std::to_string(random.Next64()));
         ASSERT_TRUE(added.ok());
       }
-      // Before the batch: must not show what it holds.
-      const RowIterator older(ours->NewIterator({}));
-      const RowIterator older_twin(twin->NewIterator({}));
+      // These iterators are created before the batch is written, so they must not see it.
+      const IteratorPtr older(ours->NewIterator({}));
+      const IteratorPtr older_reference(reference->NewIterator({}));
       ours.Write(batch);
-      twin.Write(batch);
-      const RowIterator newer(ours->NewIterator({}));
-      const RowIterator newer_twin(twin->NewIterator({}));
+      reference.Write(batch);
+      const IteratorPtr newer(ours->NewIterator({}));
+      const IteratorPtr newer_reference(reference->NewIterator({}));
       for (int moves = 0; moves < 200; ++moves) {
         const uint64_t move = random.Below(16);
         const std::string to = keys.Next();
         Move(*older, move, to);
-        Move(*older_twin, move, to);
-        ASSERT_EQ(Shown(*older), Shown(*older_twin)) << round << " " << moves;
+        Move(*older_reference, move, to);
+        ASSERT_EQ(Describe(*older), Describe(*older_reference)) << round << " " << moves;
         Move(*newer, move, to);
-        Move(*newer_twin, move, to);
-        ASSERT_EQ(Shown(*newer), Shown(*newer_twin)) << round << " " << moves;
+        Move(*newer_reference, move, to);
+        ASSERT_EQ(Describe(*newer), Describe(*newer_reference)) << round << " " << moves;
         std::string value;
-        std::string value_twin;
-        ASSERT_EQ(ours->Get({}, to, &value).code(), twin->Get({}, to, &value_twin).code());
-        ASSERT_EQ(value, value_twin);
+        std::string reference_value;
+        ASSERT_EQ(ours->Get({}, to, &value).code(), reference->Get({}, to, &reference_value).code());
+        ASSERT_EQ(value, reference_value);
       }
     }
     for (const bool flushed : {false, true}) {
       if (flushed) {
         ASSERT_TRUE(ours->Flush({}).ok());
       }
-      const RowIterator all(ours->NewIterator({}));
-      const RowIterator all_twin(twin->NewIterator({}));
+      const IteratorPtr all(ours->NewIterator({}));
+      const IteratorPtr all_reference(reference->NewIterator({}));
       all->SeekToFirst();
-      for (all_twin->SeekToFirst(); all_twin->Valid(); all_twin->Next(), all->Next()) {
-        ASSERT_EQ(Shown(*all), Shown(*all_twin));
+      for (all_reference->SeekToFirst(); all_reference->Valid(); all_reference->Next(), all->Next()) {
+        ASSERT_EQ(Describe(*all), Describe(*all_reference));
       }
       EXPECT_FALSE(all->Valid());
     }
   }
 }
 
-TEST(MemtableTest, ReadersSeeWholeBatchesBesideTheWriter) {
+TEST(MemtableTest, ConcurrentReadersSeeWholeBatches) {
   const MemoryOnly store("readers", NewMemtables());
   std::atomic<int> reads = 0;
   std::atomic<bool> done = false;
@@ -170,7 +171,7 @@ TEST(MemtableTest, ReadersSeeWholeBatchesBesideTheWriter) {
       while (!done) {
         size_t left = 0;
         size_t right = 0;
-        const RowIterator it(store->NewIterator({}));
+        const IteratorPtr it(store->NewIterator({}));
         for (it->SeekToFirst(); it->Valid(); it->Next()) {
           ++(it->key()[0] == 'l' ? left : right);
         }

@@ -1,6 +1,6 @@
-// Goal: records that durable rows name are there after any power cut or failed call, and damage is
-// never taken for a record.
-// Method: random appends, removals and packing on the simulated disk, beside a map.
+// Tests that every value log record that flushed backend entries point to survives power losses and
+// disk errors, and that a damaged record is never returned. The tests run random appends, deletions
+// and garbage collections on the simulated disk, and compare the log with a map.
 #include "store/backend/value_log.h"
 
 #include <gtest/gtest.h>
@@ -14,58 +14,59 @@
 namespace mainstay::backend {
 namespace {
 
-class ModelledLog {
+// A value log on a simulated disk, together with a model of the records that it must contain.
+class ModeledLog {
  public:
-  explicit ModelledLog(uint64_t seed) : random(seed) {
+  explicit ModeledLog(uint64_t seed) : random(seed) {
     EXPECT_TRUE(disk.MakeDirs("/store").ok());
     EXPECT_EQ(Open(), absl::OkStatus());
   }
-  // What was not durable is forgotten.
+  // Reopens the log at the last flushed state, as after a crash, and verifies all records.
   Status Open(uint64_t store_id = 7) {
-    rows = durable;
+    model = durable;
     log.emplace(ValueLogDir{disk, "/store", store_id}, 2000);
-    MS_RETURN_IF_ERROR(log->Open(rows.end, rows.index));
+    MS_RETURN_IF_ERROR(log->Open(model.end, model.index));
     MS_RETURN_IF_ERROR(ReadAll());
     return log->RemoveCoveredSegments();
   }
   void Append(size_t bytes) {
-    std::string& record = rows.records[rows.end];
+    std::string& record = model.records[model.end];
     while (record.size() < bytes) {
       record.push_back(static_cast<char>(random.Next64()));
     }
-    const NewRecord added{rows.end, Crc32c(record), Buffer::Copy(record)};
+    const NewRecord added{model.end, Crc32c(record), Buffer::Copy(record)};
     log->Append({&added, 1});
-    rows.end = added.ref().end();
+    model.end = added.ref().end();
   }
   Status Flush() {
     MS_RETURN_IF_ERROR(log->Sync());
-    rows.index = rows.index.Next();
-    durable = rows;
+    model.index = model.index.Next();
+    durable = model;
     return absl::OkStatus();
   }
   Status CollectGarbage(bool everything) {
     log->Seal();
     MS_RETURN_IF_ERROR(Flush());
     WriteBatch batch;
-    for (const auto& [address, record] : rows.records) {
-      std::string row = "r";
-      AppendBE64(&row, address);
-      batch.Put(row, row + record);
+    for (const auto& [address, record] : model.records) {
+      std::string entry = "r";
+      AppendBE64(&entry, address);
+      batch.Put(entry, entry + record);
     }
-    const auto engine = NewMemoryBackend();
-    MS_RETURN_IF_ERROR(engine->Write(batch, {}));
-    const auto decode = [](std::string_view row) {
+    const auto backend = NewMemoryBackend();
+    MS_RETURN_IF_ERROR(backend->Write(batch, {}));
+    const auto decode = [](std::string_view entry) {
       return std::optional(
-          RecordRef{LoadBE64(row.data() + 1), static_cast<uint32_t>(row.size() - 9)});
+          RecordRef{LoadBE64(entry.data() + 1), static_cast<uint32_t>(entry.size() - 9)});
     };
-    return log->CollectGarbage({"r", "s", decode, everything}, *engine->NewIterator(nullptr, "r", "s"),
-                        rows.end, rows.index, {});
+    return log->CollectGarbage({"r", "s", decode, everything}, *backend->NewIterator(nullptr, "r", "s"),
+                        model.end, model.index, {});
   }
   Status Step() {
     for (uint64_t n = random.Below(8); n > 0; --n) {
       Append(random.Below(400));
     }
-    std::erase_if(rows.records, [&](const auto&) { return random.Below(12) == 0; });
+    std::erase_if(model.records, [&](const auto&) { return random.Below(12) == 0; });
     const uint64_t what = random.Below(6);
     return what < 2    ? CollectGarbage(what == 0)
            : what == 2 ? Flush()
@@ -74,33 +75,33 @@ class ModelledLog {
   }
   Status ReadAll() const {
     std::vector<RecordRef> refs;
-    for (const auto& [address, record] : rows.records) {
+    for (const auto& [address, record] : model.records) {
       refs.push_back({address, static_cast<uint32_t>(record.size()), Crc32c(record), UINT32_MAX});
     }
     size_t visited = 0;
     MS_RETURN_IF_ERROR(log->Read(nullptr, refs, [&](size_t i, std::string_view record) {
       EXPECT_EQ(i, visited++);
-      EXPECT_EQ(record, rows.records.at(refs[i].address));
+      EXPECT_EQ(record, model.records.at(refs[i].address));
     }));
     EXPECT_EQ(visited, refs.size());
     return absl::OkStatus();
   }
 
-  struct Rows {
+  struct Model {
     std::map<uint64_t, std::string> records;
     uint64_t end = 0;
     Index index;
   };
-  Rows rows, durable;
+  Model model, durable;
   SeededRandom random;
   sim::Disk disk;
   std::optional<ValueLog> log;
 };
 
-TEST(RecordLogTest, SurvivesPowerCutsAndFailedCalls) {
+TEST(ValueLogTest, SurvivesPowerCutsAndFailedCalls) {
   for (uint64_t seed = 1; seed <= 300; ++seed) {
     SCOPED_TRACE(seed);
-    ModelledLog m(seed);
+    ModeledLog m(seed);
     for (int cut = 0; cut < 10; ++cut) {
       m.disk.PowerOffAt(m.disk.steps() + 1 + m.random.Below(80));
       if (m.Open().ok()) {
@@ -126,10 +127,10 @@ TEST(RecordLogTest, SurvivesPowerCutsAndFailedCalls) {
   }
 }
 
-TEST(RecordLogTest, DamageIsFoundAndNamed) {
+TEST(ValueLogTest, DamageIsDetectedAndTheErrorNamesTheFile) {
   for (uint64_t seed = 1; seed <= 600; ++seed) {
     SCOPED_TRACE(seed);
-    ModelledLog m(seed);
+    ModeledLog m(seed);
     for (int i = 0; i < 20; ++i) {
       ASSERT_EQ(m.Step(), absl::OkStatus());
     }
@@ -137,51 +138,52 @@ TEST(RecordLogTest, DamageIsFoundAndNamed) {
     const std::vector<std::string> files = m.disk.FilesBelow("/store");
     const std::string path = files[m.random.Below(files.size())];
     m.disk.Damage(path, static_cast<sim::DamageKind>(seed % sim::kDamageKindCount), m.random);
-    // Open() reads all live records and compares them with the model. Damage in others is harmless.
+    // Open() reads all live records and compares them with the model. Damage to garbage records is
+    // harmless, so Open() may also succeed.
     const Status found = m.Open();
     EXPECT_TRUE(found.ok() || Message(found).find("/store") != std::string::npos) << found;
   }
 }
 
-TEST(RecordLogTest, FilesOfAnotherStoreOrALaterStateAreRefused) {
-  ModelledLog m(1);
+TEST(ValueLogTest, SegmentsOfAnotherStoreOrALaterStateAreRejected) {
+  ModeledLog m(1);
   m.Append(10);
   ASSERT_TRUE(m.Flush().ok());
   EXPECT_TRUE(absl::IsDataLoss(m.Open(8)));
   ASSERT_TRUE(m.Open().ok());
-  const ModelledLog::Rows earlier = m.durable;
-  m.rows.records.clear();
+  const ModeledLog::Model earlier = m.durable;
+  m.model.records.clear();
   ASSERT_TRUE(m.CollectGarbage(true).ok());
   m.durable = earlier;
   EXPECT_TRUE(absl::IsDataLoss(m.Open()));
 }
 
-TEST(RecordLogTest, APackedFileOfADivergedCopyIsRefusedAndCostsNoFile) {
-  ModelledLog own(1), copy(2);
-  for (ModelledLog* m : {&own, &copy}) {
+TEST(ValueLogTest, CompactedSegmentOfADivergedCopyIsRejectedAndNothingIsDeleted) {
+  ModeledLog own(1), copy(2);
+  for (ModeledLog* m : {&own, &copy}) {
     m->Append(10);
     m->Append(10);
-    m->rows.records.erase(0);
+    m->model.records.erase(0);
   }
   ASSERT_TRUE(own.Flush().ok() && copy.CollectGarbage(true).ok());
-  const std::string packed = copy.disk.FilesBelow("/store").front();
-  own.disk.SetContent(packed, copy.disk.Content(packed));
+  const std::string compacted = copy.disk.FilesBelow("/store").front();
+  own.disk.SetContent(compacted, copy.disk.Content(compacted));
   EXPECT_TRUE(absl::IsDataLoss(own.Open()));
-  ASSERT_TRUE(own.disk.Remove(packed).ok());
+  ASSERT_TRUE(own.disk.Remove(compacted).ok());
   EXPECT_EQ(own.Open(), absl::OkStatus());
 }
 
-TEST(RecordLogTest, SpaceAndFilesStayInProportion) {
-  ModelledLog m(1);
+TEST(ValueLogTest, GarbageCollectionBoundsSpaceAndSegmentCount) {
+  ModeledLog m(1);
   m.Append(1);
-  m.Append(600'000);  // longer than what is copied at a time
-  m.rows.records.erase(0);
+  m.Append(600'000);  // This record is larger than the garbage collector's copy buffer.
+  m.model.records.erase(0);
   ASSERT_EQ(m.CollectGarbage(true), absl::OkStatus());
   for (int i = 0; i < 1000; ++i) {
     m.Append(20);
-    const uint64_t dead = m.rows.end;
+    const uint64_t garbage = m.model.end;
     m.Append(3000);
-    m.rows.records.erase(dead);
+    m.model.records.erase(garbage);
     if (i % 10 == 0) {
       ASSERT_EQ(m.CollectGarbage(false), absl::OkStatus());
     }

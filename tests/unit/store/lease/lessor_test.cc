@@ -1,5 +1,5 @@
-// Goal: the replicated lease table and its rows follow etcd's rules and depend on no clock.
-// Method: grants, revokes and attachments as they are applied; restarts from the rows.
+// Tests the replicated part of the lessor: grants, revocations, attached keys, and the lease
+// entries in the backend. These must follow etcd's rules and must not depend on the clock.
 #include "store/lease/lessor.h"
 
 #include <gmock/gmock.h>
@@ -17,7 +17,7 @@ using testing::ElementsAre;
 
 class LessorTest : public LessorFixture {};
 
-std::string RowKey(int64_t id) {
+std::string LeaseKey(int64_t id) {
   std::string out;
   AppendBE64(&out, static_cast<uint64_t>(id));
   return out;
@@ -34,7 +34,7 @@ TEST_F(LessorTest, GrantRules) {
   EXPECT_EQ(*Grant(7, 60), 60);
   EXPECT_EQ(Grant(7, 60).error(), Error::kLeaseExist);
   EXPECT_EQ(Grant(7, kTtlMaxSeconds + 1).error(), Error::kLeaseTtlTooLarge)
-      << "tested before exists";
+      << "the TTL is checked before the ID";
   EXPECT_EQ(*Grant(8, kTtlMaxSeconds), kTtlMaxSeconds);
   EXPECT_EQ(*Grant(9, 1), 2);
   EXPECT_EQ(*Grant(10, 0), 2);
@@ -42,27 +42,27 @@ TEST_F(LessorTest, GrantRules) {
   EXPECT_EQ(lessor_->EffectiveTtl(-5), 2);
 }
 
-TEST_F(LessorTest, RowIsEtcdsBytes) {
+TEST_F(LessorTest, EntryMatchesEtcdsEncoding) {
   MustGrant(300, 60);
-  EXPECT_EQ(rows_.Get("lease", RowKey(300)), std::string("\x08\xAC\x02\x10\x3C", 5));
+  EXPECT_EQ(backend_.Get("lease", LeaseKey(300)), std::string("\x08\xAC\x02\x10\x3C", 5));
   ApplyCheckpoint(300, 17);
-  EXPECT_EQ(rows_.Get("lease", RowKey(300)), std::string("\x08\xAC\x02\x10\x3C\x18\x11", 7));
+  EXPECT_EQ(backend_.Get("lease", LeaseKey(300)), std::string("\x08\xAC\x02\x10\x3C\x18\x11", 7));
   ApplyCheckpoint(300, 9, /*persist=*/false);
-  EXPECT_EQ(rows_.Get("lease", RowKey(300)), std::string("\x08\xAC\x02\x10\x3C\x18\x11", 7));
+  EXPECT_EQ(backend_.Get("lease", LeaseKey(300)), std::string("\x08\xAC\x02\x10\x3C\x18\x11", 7));
   MustRevoke(300);
-  EXPECT_EQ(rows_.Get("lease", RowKey(300)), std::nullopt);
+  EXPECT_EQ(backend_.Get("lease", LeaseKey(300)), std::nullopt);
 }
 
-TEST_F(LessorTest, AdoptGoesOnWithTheLeasesOfASnapshot) {
+TEST_F(LessorTest, AdoptReplacesTheLeasesWithThoseOfASnapshot) {
   MustGrant(1, 60);
   Attach("old", 1);
   lessor_->Promote(Term(3), seconds(0), now_);
   Lessor loaded({}, *registry_);
-  rows_.ForEach("lease", [&](std::string_view key, std::string_view value) {
+  backend_.ForEach("lease", [&](std::string_view key, std::string_view value) {
     ASSERT_TRUE(loaded.LoadEntry(key, value).ok());
   });
   loaded.LoadAttachment("new", LeaseId(1));
-  MustGrant(2, 60);  // not in the snapshot
+  MustGrant(2, 60);  // This lease is not in the snapshot.
   lessor_->Adopt(loaded);
   EXPECT_THAT(lessor_->Leases(), ElementsAre(LeaseId(1)));
   EXPECT_THAT(lessor_->Keys(LeaseId(1)), ElementsAre("new"));
@@ -71,8 +71,8 @@ TEST_F(LessorTest, AdoptGoesOnWithTheLeasesOfASnapshot) {
   EXPECT_TRUE(Expired().empty()) << "no deadline is left over";
 }
 
-// C25: negative ids are as good as others, through a restart too (etcd-io/etcd#12535).
-TEST_F(LessorTest, C25NegativeIdsSurviveARestart) {
+// Negative lease IDs must work like positive ones, including after a restart (etcd-io/etcd#12535).
+TEST_F(LessorTest, NegativeIdsSurviveARestart) {
   ASSERT_TRUE(Grant(-1, 60).ok());
   ASSERT_TRUE(Grant(INT64_MIN, 60).ok());
   EXPECT_EQ(Grant(-1, 60).error(), Error::kLeaseExist);
@@ -89,8 +89,9 @@ TEST_F(LessorTest, C25NegativeIdsSurviveARestart) {
   EXPECT_THAT(*Revoke(-1), ElementsAre("k"));
 }
 
-// C24: the keys that a revoke deletes are what decides on a revision.
-TEST_F(LessorTest, C24RevokeGivesTheKeysThatAreLeftAscending) {
+// Revoke() returns the keys that are still attached. The caller creates a revision only if there
+// are any.
+TEST_F(LessorTest, RevokeReturnsTheAttachedKeysInOrder) {
   MustGrant(1, 60);
   EXPECT_TRUE((*Revoke(1)).empty());
   EXPECT_EQ(Revoke(1).error(), Error::kLeaseNotFound);
@@ -100,10 +101,11 @@ TEST_F(LessorTest, C24RevokeGivesTheKeysThatAreLeftAscending) {
   Attach("a", 2);
   lessor_->Detach("b", LeaseId(2));
   EXPECT_THAT(*Revoke(2), ElementsAre("a", "c"));
-  lessor_->Detach("a", LeaseId(2));  // the deletes of the revoke report it again
+  // Deleting the revoked lease's keys detaches them again, which is harmless.
+  lessor_->Detach("a", LeaseId(2));
 }
 
-TEST_F(LessorTest, AKeyHangsOnItsNewestLeaseOnly) {
+TEST_F(LessorTest, KeyIsAttachedOnlyToItsNewestLease) {
   MustGrant(1, 60);
   MustGrant(2, 60);
   lessor_->Reattach("k", LeaseId(0), LeaseId(1));
@@ -125,12 +127,12 @@ TEST_F(LessorTest, LoadRaisesShortTtlsAndIgnoresStrayAttachments) {
   EXPECT_EQ(got->remaining_ttl_seconds, 0);
 }
 
-TEST_F(LessorTest, MalformedRowsAreDataLoss) {
-  EXPECT_FALSE(lessor_->LoadEntry(RowKey(1), "\x08").ok());
-  EXPECT_FALSE(lessor_->LoadEntry(RowKey(1), "\x08\x02\x10\x3C").ok())
+TEST_F(LessorTest, MalformedEntriesAreRejected) {
+  EXPECT_FALSE(lessor_->LoadEntry(LeaseKey(1), "\x08").ok());
+  EXPECT_FALSE(lessor_->LoadEntry(LeaseKey(1), "\x08\x02\x10\x3C").ok())
       << "the key names another lease";
   EXPECT_FALSE(lessor_->LoadEntry("short", "\x08\x01\x10\x3C").ok());
-  EXPECT_FALSE(lessor_->LoadEntry(RowKey(0), "\x10\x3C").ok());
+  EXPECT_FALSE(lessor_->LoadEntry(LeaseKey(0), "\x10\x3C").ok());
 }
 
 TEST_F(LessorTest, TimeToLiveOfUnknownLease) {
@@ -138,13 +140,14 @@ TEST_F(LessorTest, TimeToLiveOfUnknownLease) {
   EXPECT_FALSE(lessor_->GetTimeToLive(LeaseId(1), true, now_, &primary).has_value());
 }
 
-// Invariant I1: what is applied does not depend on who leads or when.
-TEST_F(LessorTest, RowsDoNotDependOnTheClock) {
+// The stored state must not depend on the time or on which member is the leader (invariant I1 in
+// lessor.h).
+TEST_F(LessorTest, EntriesDoNotDependOnTheClock) {
   const uint64_t seed = SystemRandom().Next64();
   SCOPED_TRACE(testing::Message() << "seed " << seed);
   MetricRegistry registry;
   Lessor other({}, registry);
-  test::TestBackend other_rows;
+  test::TestBackend other_backend;
   other.Promote(Term(3), seconds(1), now_);
   SeededRandom random(seed);
   for (int i = 0; i < 3000; ++i) {
@@ -154,7 +157,7 @@ TEST_F(LessorTest, RowsDoNotDependOnTheClock) {
     switch (random.Below(4)) {
       case 0: {
         const auto mine = Grant(id, static_cast<int64_t>(random.Below(100)));
-        other_rows.Write([&](backend::WriteBatch& batch) {
+        other_backend.Write([&](backend::WriteBatch& batch) {
           const auto theirs = other.Grant(LeaseId(id), mine.ok() ? *mine : 1, now_ * 2, batch);
           EXPECT_EQ(mine.error(), theirs.error());
         });
@@ -162,7 +165,7 @@ TEST_F(LessorTest, RowsDoNotDependOnTheClock) {
       }
       case 1: {
         const auto mine = Revoke(id);
-        other_rows.Write([&](backend::WriteBatch& batch) {
+        other_backend.Write([&](backend::WriteBatch& batch) {
           const auto theirs = other.Revoke(LeaseId(id), batch);
           ASSERT_EQ(mine.error(), theirs.error());
           if (mine.ok()) {
@@ -186,8 +189,8 @@ TEST_F(LessorTest, RowsDoNotDependOnTheClock) {
       out->push_back(Hex(key) + "=" + Hex(value));
     };
   };
-  rows_.ForEach("lease", list(&mine));
-  other_rows.ForEach("lease", list(&theirs));
+  backend_.ForEach("lease", list(&mine));
+  other_backend.ForEach("lease", list(&theirs));
   EXPECT_EQ(mine, theirs);
   EXPECT_FALSE(mine.empty());
 }

@@ -1,5 +1,5 @@
-// Goal: deadlines, renewals and checkpoints of a leader, by monotonic time alone.
-// Method: a fake clock moved by hand.
+// Tests the primary lessor, which runs on the leader: lease expiry, renewals and TTL checkpoints.
+// The tests pass in a fake monotonic time.
 #include <gmock/gmock.h>
 
 #include <algorithm>
@@ -21,7 +21,7 @@ class PrimaryTest : public LessorFixture {
   void Lead() { lessor_->Promote(Term(5), Time::zero(), now_); }
 };
 
-TEST(DeadlinesTest, FiresAtTheFirstBorderAtOrAfter) {
+TEST(DeadlinesTest, FiresAtTheNextSlotBoundary) {
   Deadlines wheel;
   wheel.Add({LeaseId(1), 0}, milliseconds(250));
   wheel.Add({LeaseId(2), 0}, milliseconds(200));
@@ -34,7 +34,7 @@ TEST(DeadlinesTest, FiresAtTheFirstBorderAtOrAfter) {
   EXPECT_TRUE(wheel.empty());
 }
 
-TEST_F(PrimaryTest, FollowersExpireNothingAndRefuseRenewals) {
+TEST_F(PrimaryTest, FollowersExpireNothingAndRejectRenewals) {
   MustGrant(1, 10);
   now_ += seconds(100'000);
   EXPECT_THAT(Expired(), ElementsAre());
@@ -50,7 +50,7 @@ TEST_F(PrimaryTest, ExpiresAfterItsTtlAndNotBefore) {
   EXPECT_EQ(Remaining(1), 0) << "whole seconds, truncated";
   now_ += milliseconds(101);
   EXPECT_THAT(Expired(), ElementsAre(LeaseId(1)));
-  EXPECT_THAT(Expired(), ElementsAre()) << "its revocation is on the way";
+  EXPECT_THAT(Expired(), ElementsAre()) << "its revocation is in progress";
   now_ += milliseconds(6999);
   EXPECT_THAT(Expired(), ElementsAre()) << "less than a slot before the retry";
   now_ += milliseconds(100);
@@ -60,8 +60,8 @@ TEST_F(PrimaryTest, ExpiresAfterItsTtlAndNotBefore) {
   EXPECT_THAT(Expired(), ElementsAre());
 }
 
-// C29: an hour forward or back on the wall is no time at all; only the monotonic clock is asked.
-TEST_F(PrimaryTest, C29OnlyMonotonicTimeCounts) {
+// The remaining TTL follows the monotonic time alone, so a jump of the wall clock cannot affect it.
+TEST_F(PrimaryTest, OnlyMonotonicTimeCounts) {
   Lead();
   MustGrant(1, 60);
   for (int s = 0; s <= 60; ++s) {
@@ -73,7 +73,7 @@ TEST_F(PrimaryTest, C29OnlyMonotonicTimeCounts) {
   EXPECT_EQ(Remaining(1), 0) << "never negative";
 }
 
-TEST_F(PrimaryTest, RenewGivesTheGrantedTtlAndMovesTheEnd) {
+TEST_F(PrimaryTest, RenewReturnsTheGrantedTtlAndMovesTheDeadline) {
   Lead();
   MustGrant(1, 10);
   for (int i = 0; i < 100; ++i) {
@@ -106,7 +106,7 @@ TEST_F(PrimaryTest, RenewOfAnExpiredLeaseWaitsForItsRevocation) {
   EXPECT_EQ(called, 11);
 }
 
-TEST_F(PrimaryTest, DemotionTellsThoseWhoWait) {
+TEST_F(PrimaryTest, DemotionWakesWaiters) {
   Lead();
   MustGrant(1, 10);
   int called = 0;
@@ -147,7 +147,7 @@ TEST_F(PrimaryTest, PromotionTakesTheCheckpointedRemainder) {
   EXPECT_THAT(Expired(), ElementsAre(LeaseId(1)));
 }
 
-TEST_F(PrimaryTest, ReusedIdDoesNotInheritTheOldEnd) {
+TEST_F(PrimaryTest, ReusedIdDoesNotInheritTheOldDeadline) {
   Lead();
   MustGrant(1, 10);
   MustRevoke(1);
@@ -172,7 +172,7 @@ TEST_F(PrimaryTest, RoundsAreBoundedAndEarliestComeFirst) {
   EXPECT_EQ(Expired().size(), 0U);
 }
 
-TEST_F(PrimaryTest, PileUpIsSpreadBelowTheRevokeRate) {
+TEST_F(PrimaryTest, MassExpiryIsSpreadBelowTheRevokeRate) {
   for (int i = 1; i <= 3000; ++i) {
     MustGrant(i, 10);
   }
@@ -193,7 +193,7 @@ TEST_F(PrimaryTest, PileUpIsSpreadBelowTheRevokeRate) {
   EXPECT_EQ(all, 3000U);
 }
 
-TEST_F(PrimaryTest, LeasesComeByTimeLeft) {
+TEST_F(PrimaryTest, LeasesAreListedByRemainingTime) {
   Lead();
   MustGrant(1, 30);
   MustGrant(2, 10);
@@ -207,7 +207,7 @@ TEST_F(PrimaryTest, LeasesComeByTimeLeft) {
   EXPECT_THAT(lessor_->Leases(), ElementsAre(LeaseId(1), LeaseId(2), LeaseId(3)));
 }
 
-TEST_F(PrimaryTest, CheckpointsOnlyBehindTheGate) {
+TEST_F(PrimaryTest, CheckpointsAreOffByDefault) {
   Lead();
   MustGrant(1, 10'000);
   now_ += seconds(1000);
@@ -230,7 +230,8 @@ TEST_F(PrimaryTest, CheckpointsEveryIntervalForLongLeases) {
   ApplyCheckpoint(1, 700);
   now_ += seconds(300);
   EXPECT_EQ(lessor_->DueCheckpoints(now_, 1000).size(), 1U);
-  // A renewal puts the next one off; the clear that goes before it is applied like any checkpoint.
+  // A renewal postpones the next checkpoint. Before the renewal, a checkpoint with TTL 0 clears the
+  // stored remaining TTL.
   ApplyCheckpoint(1, 0);
   lessor_->Renew(LeaseId(1), now_);
   now_ += seconds(299);
@@ -239,48 +240,48 @@ TEST_F(PrimaryTest, CheckpointsEveryIntervalForLongLeases) {
   EXPECT_EQ(lessor_->DueCheckpoints(now_, 1000).size(), 1U);
 }
 
-// A twin that keeps each deadline in a map and looks at all of them.
-TEST_F(PrimaryTest, RandomLifeEqualsANaiveTwin) {
+// Compares the lessor with a model that keeps all deadlines in a map.
+TEST_F(PrimaryTest, RandomOperationsMatchAModel) {
   const uint64_t seed = SystemRandom().Next64();
   SCOPED_TRACE(testing::Message() << "seed " << seed);
   SeededRandom random(seed);
   Lead();
-  std::map<int64_t, std::pair<int64_t, Time>> twin;  // id -> TTL, deadline
+  std::map<int64_t, std::pair<int64_t, Time>> model;  // Maps each lease ID to its TTL and deadline.
   for (int step = 0; step < 20'000; ++step) {
     now_ += milliseconds(random.Below(300));
     const auto id = static_cast<int64_t>(random.Below(100)) - 50;
     if (id == 0) {
       continue;
     }
-    const bool known = twin.contains(id);
+    const bool known = model.contains(id);
     if (random.Below(3) == 0) {
       const auto ttl = static_cast<int64_t>(2 + random.Below(20));
       ASSERT_EQ(Grant(id, ttl).ok(), !known);
       if (!known) {
-        twin[id] = {ttl, now_ + seconds(ttl)};
+        model[id] = {ttl, now_ + seconds(ttl)};
       }
     } else if (known) {
-      const bool expired = twin[id].second <= now_;
+      const bool expired = model[id].second <= now_;
       const RenewResult result = lessor_->Renew(LeaseId(id), now_);
       ASSERT_EQ(result.outcome, expired ? Outcome::kExpiredWaiting : Outcome::kRenewed);
       if (!expired) {
-        twin[id].second = now_ + seconds(twin[id].first);
+        model[id].second = now_ + seconds(model[id].first);
       }
     }
     for (const LeaseId due : lessor_->ExpiredLeases(now_, 1000)) {
-      ASSERT_TRUE(twin.contains(due.value()));
-      ASSERT_LE(twin[due.value()].second, now_) << "never early";
+      ASSERT_TRUE(model.contains(due.value()));
+      ASSERT_LE(model[due.value()].second, now_) << "never early";
       MustRevoke(due.value());
-      twin.erase(due.value());
+      model.erase(due.value());
     }
     lessor_->CheckInvariants();
-    for (const auto& [other, state] : twin) {
+    for (const auto& [other, state] : model) {
       ASSERT_GT(state.second, now_ - Deadlines::kSlot) << "late by less than a slot";
     }
   }
 }
 
-TEST_F(PrimaryTest, M44RenewalWaitsForACheckpointThatIsStillOnItsWay) {
+TEST_F(PrimaryTest, RenewalWaitsForACheckpointInFlight) {
   Restart({.checkpoints = true});
   Lead();
   MustGrant(1, 1000);
@@ -288,7 +289,8 @@ TEST_F(PrimaryTest, M44RenewalWaitsForACheckpointThatIsStillOnItsWay) {
   ASSERT_EQ(lessor_->DueCheckpoints(now_, 1000).size(), 1U);
   RenewResult result = lessor_->Renew(LeaseId(1), now_);
   ASSERT_EQ(result.outcome, Outcome::kClearCheckpoint);
-  ApplyCheckpoint(1, 0);  // overtook the checkpoint
+  // The request that clears the checkpoint is applied before the checkpoint itself.
+  ApplyCheckpoint(1, 0);
   lessor_->OnCheckpointsProposed();
   result = lessor_->Renew(LeaseId(1), now_, result.checkpoint_round);
   ASSERT_EQ(result.outcome, Outcome::kClearCheckpoint);

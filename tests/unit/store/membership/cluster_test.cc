@@ -1,6 +1,5 @@
-// Goal: the member list changes as etcd's does, and the rows always say the same as the view.
-// Method: changes as they come from the log; after each test the rows are loaded into a second
-// cluster, whose view must equal the first one's.
+// Tests that membership changes are validated and applied as in etcd. After each test, the fixture
+// loads the backend entries into a second Cluster and checks that both have the same state.
 #include "store/membership/cluster.h"
 
 #include <gmock/gmock.h>
@@ -24,7 +23,7 @@ class ClusterTest : public testing::Test {
     Cluster again({.learners_max = 1});
     again.SetClusterId(ClusterId(77));
     for (const char* bucket : {"members", "members_removed", "cluster"}) {
-      rows_.ForEach(bucket, [&](std::string_view key, std::string_view value) {
+      backend_.ForEach(bucket, [&](std::string_view key, std::string_view value) {
         ASSERT_TRUE(again.LoadEntry(bucket, key, value).ok()) << bucket << " " << key;
       });
     }
@@ -41,7 +40,7 @@ class ClusterTest : public testing::Test {
     const Change change{.type = type, .id = id, .context = context};
     const Error error = cluster_.Validate(change);
     if (error == Error::kOk) {
-      rows_.Write([&](backend::WriteBatch& batch) { cluster_.Apply(change, batch); });
+      backend_.Write([&](backend::WriteBatch& batch) { cluster_.Apply(change, batch); });
     }
     return error;
   }
@@ -63,7 +62,7 @@ class ClusterTest : public testing::Test {
   const Member& Get(MemberId id) { return *cluster_.view()->Find(id); }
 
   Cluster cluster_{{.learners_max = 1}};
-  test::TestBackend rows_;
+  test::TestBackend backend_;
 };
 
 TEST_F(ClusterTest, AdoptTakesAllButTheClusterId) {
@@ -86,10 +85,10 @@ TEST_F(ClusterTest, AddsAndListsById) {
   EXPECT_THAT(cluster_.view()->Voters(), ElementsAre(kA, kB));
   EXPECT_TRUE(Get(kA).IsStarted());
   EXPECT_FALSE(Get(kB).IsStarted());
-  EXPECT_EQ(rows_.Get("members", "a1"), R"({"id":161,"peerURLs":["http://a:1"],"name":"a"})");
+  EXPECT_EQ(backend_.Get("members", "a1"), R"({"id":161,"peerURLs":["http://a:1"],"name":"a"})");
 }
 
-TEST_F(ClusterTest, AddIsRefusedForUsedIdUrlAndRemovedId) {
+TEST_F(ClusterTest, AddRejectsAUsedIdAUsedUrlAndARemovedId) {
   Add(kA, "http://a:1");
   Add(kB, "http://b:1");
   EXPECT_EQ(Add(kA, "http://x:1"), Error::kMemberExist);
@@ -97,8 +96,8 @@ TEST_F(ClusterTest, AddIsRefusedForUsedIdUrlAndRemovedId) {
   EXPECT_EQ(Remove(kB), Error::kOk);
   EXPECT_EQ(Add(kB, "http://b:1"), Error::kMemberNotFound);
   EXPECT_EQ(Add(kC, "http://b:1"), Error::kOk) << "the URL is free again, the id never";
-  EXPECT_EQ(rows_.Get("members_removed", "b2"), "removed");
-  EXPECT_EQ(rows_.Get("members", "b2"), std::nullopt);
+  EXPECT_EQ(backend_.Get("members_removed", "b2"), "removed");
+  EXPECT_EQ(backend_.Get("members", "b2"), std::nullopt);
 }
 
 TEST_F(ClusterTest, RemoveOfUnknownOrRemovedIsNotFound) {
@@ -108,8 +107,8 @@ TEST_F(ClusterTest, RemoveOfUnknownOrRemovedIsNotFound) {
   EXPECT_EQ(Remove(kA), Error::kMemberNotFound);
 }
 
-// Etcd lost the learner flag in the list when a learner's URLs were changed (etcd-io/etcd#21694).
-TEST_F(ClusterTest, C40UpdateKeepsTheLearnerFlag) {
+// In etcd-io/etcd#21694, updating a learner's peer URLs cleared its learner flag.
+TEST_F(ClusterTest, UpdateKeepsTheLearnerFlag) {
   Add(kA, "http://a:1", "a");
   EXPECT_EQ(Add(kB, "http://b:1", "", true), Error::kOk);
   EXPECT_EQ(Update(kB, "http://b:2"), Error::kOk);
@@ -121,7 +120,7 @@ TEST_F(ClusterTest, C40UpdateKeepsTheLearnerFlag) {
   EXPECT_EQ(Add(kC, "http://c:1", "", true), Error::kOk);
 }
 
-TEST_F(ClusterTest, UpdateKeepsNameAndRefusesForeignUrls) {
+TEST_F(ClusterTest, UpdateKeepsTheNameAndRejectsAnotherMembersUrl) {
   Add(kA, "http://a:1", "a");
   Add(kB, "http://b:1", "b");
   EXPECT_EQ(Update(kA, "http://b:1"), Error::kPeerUrlExist);
@@ -136,14 +135,14 @@ TEST_F(ClusterTest, PromoteNeedsALearner) {
   EXPECT_EQ(Promote(kB), Error::kMemberNotFound);
 }
 
-TEST_F(ClusterTest, ContextOfAnotherIdOrNoJsonIsRefused) {
+TEST_F(ClusterTest, ContextWithAnotherIdOrInvalidJsonIsRejected) {
   EXPECT_EQ(Try(ChangeType::kAddNode, kA, "nonsense"), Error::kMemberBadUrls);
   EXPECT_EQ(Try(ChangeType::kAddNode, kA, MemberToJson({.id = kB})), Error::kMemberBadUrls);
 }
 
-TEST_F(ClusterTest, AttributesOfMembersOnly) {
+TEST_F(ClusterTest, AttributesCanBeSetOnlyForMembers) {
   Add(kA, "http://a:1");
-  rows_.Write([&](backend::WriteBatch& batch) {
+  backend_.Write([&](backend::WriteBatch& batch) {
     EXPECT_EQ(cluster_.SetAttributes(kA, "infra0", {"http://a:2379"}, batch), Error::kOk);
     EXPECT_EQ(cluster_.SetAttributes(kB, "x", {}, batch), Error::kMemberNotFound);
   });
@@ -152,15 +151,15 @@ TEST_F(ClusterTest, AttributesOfMembersOnly) {
   EXPECT_EQ(cluster_.view()->Find(kB), nullptr);
 }
 
-TEST_F(ClusterTest, VersionAndDowngradeRows) {
-  rows_.Write([&](backend::WriteBatch& batch) {
+TEST_F(ClusterTest, StoresVersionAndDowngrade) {
+  backend_.Write([&](backend::WriteBatch& batch) {
     cluster_.SetClusterVersion("3.7.0", batch);
     cluster_.SetDowngrade({.enabled = true, .target_version = "3.6.0"}, batch);
   });
-  EXPECT_EQ(rows_.Get("cluster", "clusterVersion"), "3.7.0");
-  EXPECT_EQ(rows_.Get("cluster", "downgrade"), R"({"target-version":"3.6.0","enabled":true})");
-  rows_.Write([&](backend::WriteBatch& batch) { cluster_.SetDowngrade({}, batch); });
-  EXPECT_EQ(rows_.Get("cluster", "downgrade"), R"({"target-version":"","enabled":false})");
+  EXPECT_EQ(backend_.Get("cluster", "clusterVersion"), "3.7.0");
+  EXPECT_EQ(backend_.Get("cluster", "downgrade"), R"({"target-version":"3.6.0","enabled":true})");
+  backend_.Write([&](backend::WriteBatch& batch) { cluster_.SetDowngrade({}, batch); });
+  EXPECT_EQ(backend_.Get("cluster", "downgrade"), R"({"target-version":"","enabled":false})");
 }
 
 TEST_F(ClusterTest, ViewsDoNotChangeUnderTheReader) {
@@ -171,7 +170,7 @@ TEST_F(ClusterTest, ViewsDoNotChangeUnderTheReader) {
   EXPECT_EQ(before->cluster_id, ClusterId(77));
 }
 
-TEST_F(ClusterTest, MalformedRowsAreDataLoss) {
+TEST_F(ClusterTest, MalformedEntriesAreRejected) {
   EXPECT_FALSE(cluster_.LoadEntry("members", "zz", R"({"id":1})").ok());
   EXPECT_FALSE(cluster_.LoadEntry("members", "1", R"({"id":2})").ok());
   EXPECT_FALSE(cluster_.LoadEntry("members_removed", "0", "removed").ok());
@@ -192,8 +191,9 @@ TEST_F(ClusterTest, StrictChecksCountStartedMembers) {
   EXPECT_TRUE(cluster_.view()->ReadyToPromote(kD)) << "the learner counts as started: 3 of 4";
 }
 
-// C43 in small: adds, removals, promotions and updates in random order equal a naive twin.
-TEST_F(ClusterTest, RandomChangesEqualANaiveTwin) {
+// Applies random additions, removals, promotions and updates, and compares the result with a simple
+// model.
+TEST_F(ClusterTest, RandomChangesMatchAModel) {
   const uint64_t seed = SystemRandom().Next64();
   SCOPED_TRACE(testing::Message() << "seed " << seed);
   SeededRandom random(seed);

@@ -1,5 +1,4 @@
-// Goal: ids and JSON come out as etcd's, byte for byte.
-// Method: the computed vectors of the reference page; rows as etcd writes them.
+// Tests that member IDs, cluster IDs and the JSON encoding of members match etcd's byte for byte.
 #include "store/membership/member.h"
 
 #include <gtest/gtest.h>
@@ -63,7 +62,7 @@ TEST(MemberJsonTest, EscapesAsGoDoes) {
   EXPECT_EQ(json,
             "{\"id\":1,\"peerURLs\":null,\"name\":\"a\\u003cb\\u003e\\u0026\\\"\\\\\\n\\u0001\x7F"
             "\\ufffdé\\u2028\"}");
-  // The byte that was no UTF-8 is gone for good; all else comes back.
+  // The invalid UTF-8 byte becomes U+FFFD. All other characters survive the round trip.
   EXPECT_EQ(MemberFromJson(json)->name, "a<b>&\"\\\n\x01\x7F\uFFFDé\u2028");
 }
 
@@ -78,7 +77,7 @@ TEST(MemberJsonTest, ReadsBackAnyOrderAndUnknownFields) {
                              .client_urls = {}}));
 }
 
-TEST(MemberJsonTest, ListOfThePeerPort) {
+TEST(MemberJsonTest, ParsesTheMemberListOfThePeerApi) {
   const auto members =
       MembersFromJson("[{\"id\":1,\"peerURLs\":[\"http://a:1\"],\"name\":\"a,]\"} , {\"id\":2}]\n");
   ASSERT_TRUE(members.ok()) << members.status();
@@ -91,7 +90,7 @@ TEST(MemberJsonTest, ListOfThePeerPort) {
   }
 }
 
-TEST(MemberJsonTest, MalformedTextIsRefused) {
+TEST(MemberJsonTest, MalformedTextIsRejected) {
   for (
       const char* bad :
       {"", "{", "[]", "{}x", R"({"id":})", R"({"id":-1})", R"({"id":18446744073709551616})",

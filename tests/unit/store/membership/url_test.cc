@@ -26,7 +26,7 @@ TEST(ParseInitialClusterTest, GroupsByName) {
   EXPECT_TRUE(ParseInitialCluster("")->empty());
 }
 
-TEST(ParseInitialClusterTest, BadUrlIsNamed) {
+TEST(ParseInitialClusterTest, ErrorNamesTheInvalidUrl) {
   const auto parsed = ParseInitialCluster("a=http://10.0.0.1:2380,b=10.0.0.2");
   EXPECT_THAT(std::string(Message(parsed.status())), testing::HasSubstr("10.0.0.2"));
   EXPECT_FALSE(ParseInitialCluster("a").ok());

@@ -1,6 +1,5 @@
-// Goal: an index that was saved is the one that comes back, or none does.
-// Method: a tree with keys, versions and numbers of all sizes; then every way in which the file may
-// not be what was written.
+// Tests that an index checkpoint loads back as exactly the index that was written, and that a
+// damaged or truncated checkpoint, or one from another store, is rejected.
 #include "store/mvcc/index_checkpoint.h"
 
 #include <gtest/gtest.h>
@@ -16,9 +15,9 @@ namespace {
 constexpr uint64_t kStoreId = 17;
 constexpr IndexTotals kTotals{.next_address = uint64_t{1} << 56, .next_removal = 987};
 
-class SavedIndexTest : public testing::Test {
+class IndexCheckpointTest : public testing::Test {
  protected:
-  SavedIndexTest() {
+  IndexCheckpointTest() {
     std::filesystem::remove(path_);
     Garbage garbage;
     while (keys_.size() < 20'000) {
@@ -43,11 +42,11 @@ class SavedIndexTest : public testing::Test {
       keys_[key] = std::move(versions);
     }
   }
-  ~SavedIndexTest() override {
+  ~IndexCheckpointTest() override {
     DestroyTree(tree_.root());
     std::filesystem::remove(path_);
   }
-  // Of any length in bits.
+  // Returns a random non-negative number with a random bit length.
   int64_t Number() { return static_cast<int64_t>(random_.Next64() >> (1 + random_.Below(63))); }
   Status Save() { return Save(tree_.root()); }
   Status Save(const Node* root) {
@@ -89,14 +88,14 @@ class SavedIndexTest : public testing::Test {
                             testing::UnitTest::GetInstance()->current_test_info()->name();
   SeededRandom random_{5};
   TreeEditor tree_{nullptr};
-  std::map<std::string, std::vector<KeyVersion>> keys_;  // newest first
+  std::map<std::string, std::vector<KeyVersion>> keys_;  // The versions of each key, newest first.
 };
 
-TEST_F(SavedIndexTest, ComesBackAsItWas) {
+TEST_F(IndexCheckpointTest, RoundTrips) {
   ASSERT_TRUE(Save().ok());
   const StatusOr<LoadedIndex> index = ReadIndex(files_, path_, kStoreId);
   ASSERT_TRUE(index.ok()) << index.status();
-  EXPECT_GT(index->keys.size(), 2U) << "several blocks were meant";
+  EXPECT_GT(index->keys.size(), 2U) << "the test needs several blocks";
   EXPECT_EQ(index->place.records_end, kTotals.next_address);
   EXPECT_EQ(index->place.removals_from, kTotals.next_removal);
   TreeEditor loaded(nullptr);
@@ -105,25 +104,26 @@ TEST_F(SavedIndexTest, ComesBackAsItWas) {
   DestroyTree(loaded.root());
 }
 
-TEST_F(SavedIndexTest, MayBeEmpty) {
+TEST_F(IndexCheckpointTest, MayBeEmpty) {
   ASSERT_TRUE(Save(nullptr).ok());
   const StatusOr<LoadedIndex> index = ReadIndex(files_, path_, kStoreId);
   ASSERT_TRUE(index.ok()) << index.status();
   EXPECT_TRUE(index->keys.empty());
 }
 
-TEST_F(SavedIndexTest, IsOfNoUseForAnotherStore) {
+TEST_F(IndexCheckpointTest, IsRejectedForAnotherStore) {
   EXPECT_TRUE(absl::IsNotFound(Load()));
   ASSERT_TRUE(Save().ok());
   EXPECT_TRUE(absl::IsFailedPrecondition(ReadIndex(files_, path_, kStoreId + 1).status()));
 }
 
-TEST_F(SavedIndexTest, DamageAndTornEndsAreSeen) {
+TEST_F(IndexCheckpointTest, DamageAndTruncationAreDetected) {
   ASSERT_TRUE(Save().ok());
   const StatusOr<std::string> good = ReadWholeFile(files_, path_, 1 << 30);
   ASSERT_TRUE(good.ok());
   for (int i = 0; i < 100; ++i) {
-    // The first bytes and the last are the most special.
+    // The first 40 rounds damage the start and the end of the file, where the format has special
+    // fields.
     uint64_t at = random_.Below(good->size());
     if (i < 40) {
       at = i < 20 ? static_cast<uint64_t>(i) : good->size() - static_cast<uint64_t>(i - 19);

@@ -1,5 +1,5 @@
-// Tests behavior that appears only with many keys, on RocksDB: index checkpoints of many blocks,
-// and lists that do not fit into the cache.
+// Tests the MVCC store on RocksDB with many keys: index checkpoints of many blocks, ranges that do
+// not fit into the cache, garbage collection, and the detection of damaged files.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -46,14 +46,14 @@ class ManyKeysTest : public testing::Test {
     backend_ = *std::move(backend);
     auto store = Store::Open(*backend_, {.record_cache_bytes = 4 << 20,
                                          .sort_bytes_max = sort_bytes_max_,
-                                         .index_checkpoint = saved_index_});
+                                         .index_checkpoint = checkpoint_file_});
     ASSERT_TRUE(store.ok()) << store.status();
     store_ = *std::move(store);
   }
   void Put(const std::string& key, size_t value_bytes) {
     std::string value(value_bytes, ' ');
     for (char& c : value) {
-      c = static_cast<char>(random_.Below(256));  // nothing to compress
+      c = static_cast<char>(random_.Below(256));  // Random bytes do not compress.
     }
     WriteContext context{batch_, leases_, changes_};
     ASSERT_TRUE(store_->Put({.key = key, .value = value}, context).ok());
@@ -67,7 +67,8 @@ class ManyKeysTest : public testing::Test {
     batch_.Clear();
     store_->Publish({});
   }
-  // Some keys with a zero in them, with many versions, or with a big value.
+  // Writes `keys` keys. Some contain zero bytes, some have many versions, and some have large
+  // values.
   void Fill(uint64_t keys) {
     for (uint64_t i = 0; i < keys; ++i) {
       std::string key = "/objects/" + std::to_string(i * 7919 % keys + 1'000'000);
@@ -81,6 +82,7 @@ class ManyKeysTest : public testing::Test {
     }
     EndBatch();
   }
+  // Reads all keys in chunks of `chunk_bytes`, and compares them with values_.
   void ExpectAll(size_t chunk_bytes) {
     auto opened = store_->View().OpenRange({.key = "/", .range_end = "0"});
     ASSERT_TRUE(opened.ok() && opened->ok());
@@ -108,7 +110,7 @@ class ManyKeysTest : public testing::Test {
     EXPECT_EQ(expected, values_.end());
   }
 
-  // Changes and deletes some keys, and compacts all history away.
+  // Updates and deletes random keys, and then compacts the whole history.
   void Churn() {
     for (int i = 0; i < 300; ++i) {
       const std::string key = "/objects/" + std::to_string(1'000'000 + random_.Below(31'000));
@@ -147,8 +149,8 @@ class ManyKeysTest : public testing::Test {
     }
   }
 
-  // As the engine's newest file of options says.
-  bool EngineCompacts() const {
+  // Returns true if RocksDB's newest OPTIONS file shows that automatic compactions are enabled.
+  bool AutoCompactionEnabled() const {
     std::filesystem::path newest;
     for (const auto& file : std::filesystem::directory_iterator(dir_)) {
       if (file.path().filename().string().starts_with("OPTIONS-")) {
@@ -165,7 +167,7 @@ class ManyKeysTest : public testing::Test {
       std::filesystem::temp_directory_path() /
       ("mainstay-many-keys-" +
        std::string(testing::UnitTest::GetInstance()->current_test_info()->name()));
-  const IndexFile saved_index_{&PosixFileSystem(), dir_ + "/key-index"};
+  const IndexFile checkpoint_file_{&PosixFileSystem(), dir_ + "/key-index"};
   std::unique_ptr<backend::Backend> backend_;
   std::unique_ptr<Store> store_;
   backend::WriteBatch batch_;
@@ -177,8 +179,8 @@ class ManyKeysTest : public testing::Test {
   uint64_t puts_ = 0;
 };
 
-TEST_F(ManyKeysTest, M20SortedRangesShareABudget) {
-  sort_bytes_max_ = 24'000;  // 1,500 selected keys
+TEST_F(ManyKeysTest, SortedRangesShareABudget) {
+  sort_bytes_max_ = 24'000;  // This is enough for 1,500 keys.
   Open();
   Fill(1000);
   RangeRequest range{.key = "/", .range_end = "0"};
@@ -195,10 +197,10 @@ TEST_F(ManyKeysTest, M20SortedRangesShareABudget) {
   range.sort_target = SortTarget::kValue;
   EXPECT_TRUE(absl::IsResourceExhausted(store_->View().OpenRange(range).status()));
   range.sort_target = SortTarget::kMod;
-  EXPECT_TRUE(store_->View().OpenRange(range).ok()) << "all of it was given back";
+  EXPECT_TRUE(store_->View().OpenRange(range).ok()) << "the whole budget was released";
 }
 
-TEST_F(ManyKeysTest, WithoutASavedIndexAllRowsAreRead) {
+TEST_F(ManyKeysTest, WithoutACheckpointAllEntriesAreRead) {
   Fill(30'000);
   Churn();
   Churn();
@@ -209,7 +211,7 @@ TEST_F(ManyKeysTest, WithoutASavedIndexAllRowsAreRead) {
   EXPECT_FALSE(removals->Valid()) << "only the last removal entry is needed";
 }
 
-TEST_F(ManyKeysTest, TheIndexIsSavedWhileKeysChangeAndAreCompacted) {
+TEST_F(ManyKeysTest, CheckpointIsWrittenWhileKeysChangeAndAreCompacted) {
   Fill(30'000);
   int blocks = 0;
   ASSERT_EQ(store_->WriteIndexCheckpoint(WorkControl::While([&] {
@@ -226,22 +228,22 @@ TEST_F(ManyKeysTest, TheIndexIsSavedWhileKeysChangeAndAreCompacted) {
   }
 }
 
-TEST_F(ManyKeysTest, ASavedIndexIsNotUsedOnceItsRemovalRowsAreGone) {
+TEST_F(ManyKeysTest, CheckpointIsNotUsedOnceItsRemovalEntriesAreGone) {
   Fill(3'000);
   ASSERT_TRUE(store_->WriteIndexCheckpoint().ok());
   std::atomic<bool> canceled = true;
   EXPECT_TRUE(absl::IsCancelled(store_->WriteIndexCheckpoint(WorkControl(canceled))));
-  EXPECT_TRUE(std::filesystem::exists(saved_index_.path));
-  EXPECT_FALSE(std::filesystem::exists(saved_index_.path + ".tmp"));
+  EXPECT_TRUE(std::filesystem::exists(checkpoint_file_.path));
+  EXPECT_FALSE(std::filesystem::exists(checkpoint_file_.path + ".tmp"));
   Churn();
   ExpectSameAfterOpen();
-  EXPECT_FALSE(std::filesystem::exists(saved_index_.path));
+  EXPECT_FALSE(std::filesystem::exists(checkpoint_file_.path));
 }
 
-TEST_F(ManyKeysTest, AnImageOutlivesCompactionAndDefragmentation) {
+TEST_F(ManyKeysTest, SnapshotOutlivesCompactionAndDefragmentation) {
   Fill(3'000);
   size_t left = 0;
-  RevisionSnapshot image = RevisionSnapshot::Open(store_->View(), [&](std::string_view, size_t bytes) {
+  RevisionSnapshot snapshot = RevisionSnapshot::Open(store_->View(), [&](std::string_view, size_t bytes) {
                           if (std::exchange(left, left + bytes) == 0) {
                             Churn();
                           }
@@ -250,7 +252,7 @@ TEST_F(ManyKeysTest, AnImageOutlivesCompactionAndDefragmentation) {
   const uint64_t before = backend_->ValueLogBytes();
   ASSERT_TRUE(CollectGarbage(*backend_, true).ok());
   EXPECT_LT(backend_->ValueLogBytes(), before);
-  EXPECT_FALSE(image
+  EXPECT_FALSE(snapshot
                    .Read(SIZE_MAX,
                          [&](std::string_view, std::string_view record) {
                            left -= record.size();
@@ -260,18 +262,18 @@ TEST_F(ManyKeysTest, AnImageOutlivesCompactionAndDefragmentation) {
   EXPECT_EQ(left, 0U);
 }
 
-TEST_F(ManyKeysTest, AnImageLosesNoRowBesideLongStretchesOfRemovedOnes) {
+TEST_F(ManyKeysTest, SnapshotLosesNoEntryNextToLargeCompactedRanges) {
   for (const char* key : {"/a", "/b"}) {
     Put(key, 17 << 20);
     Put(key, 1);
   }
   ASSERT_EQ(store_->Compact(store_->revision(), batch_), Error::kOk);
   EndBatch();
-  RevisionSnapshot image = RevisionSnapshot::Open(store_->View(), [](std::string_view, size_t) {
+  RevisionSnapshot snapshot = RevisionSnapshot::Open(store_->View(), [](std::string_view, size_t) {
                           return absl::OkStatus();
                         }).value();
   std::string keys;
-  EXPECT_FALSE(image
+  EXPECT_FALSE(snapshot
                    .Read(SIZE_MAX,
                          [&](std::string_view key, std::string_view) {
                            keys += key;
@@ -281,10 +283,10 @@ TEST_F(ManyKeysTest, AnImageLosesNoRowBesideLongStretchesOfRemovedOnes) {
   EXPECT_EQ(keys, RevisionKey({3, 0}, false) + RevisionKey({5, 0}, false));
 }
 
-TEST_F(ManyKeysTest, SpaceIsReclaimedBesideWritesAndReads) {
+TEST_F(ManyKeysTest, GarbageCollectionRunsConcurrentlyWithWritesAndReads) {
   Fill(3'000);
   std::atomic<bool> done = false;
-  std::thread upkeep([&] {
+  std::thread collector([&] {
     while (!done) {
       EXPECT_EQ(CollectGarbage(*backend_, true), absl::OkStatus());
     }
@@ -294,17 +296,18 @@ TEST_F(ManyKeysTest, SpaceIsReclaimedBesideWritesAndReads) {
     ExpectAll(256 << 10);
   }
   done = true;
-  upkeep.join();
+  collector.join();
   ExpectSameAfterOpen();
 }
 
-// The index alone would not show it until somebody reads there.
-TEST_F(ManyKeysTest, DamageIsFoundAtTheStartWithASavedIndexToo) {
+// With an index checkpoint, startup does not need to read the data files. It must verify them
+// anyway, or the damage would stay hidden until a client reads it.
+TEST_F(ManyKeysTest, DamageIsFoundAtStartupEvenWithACheckpoint) {
   for (const std::string_view extension : {".sst", ".rec"}) {
     Fill(3'000);
     CloseAndDamage(extension);
     backend_ = backend::OpenRocks(dir_, {}).value();
-    EXPECT_TRUE(absl::IsDataLoss(Store::Open(*backend_, {.index_checkpoint = saved_index_}).status()));
+    EXPECT_TRUE(absl::IsDataLoss(Store::Open(*backend_, {.index_checkpoint = checkpoint_file_}).status()));
     EXPECT_TRUE(absl::IsDataLoss(Store::Open(*backend_, {}).status()));
     backend_ = nullptr;
     std::filesystem::remove_all(dir_);
@@ -325,11 +328,11 @@ TEST_F(ManyKeysTest, DamageInALargeStoreIsFoundLaterAndNeverServed) {
   EXPECT_FALSE(store_->View().TryPointRead({.key = "/k"}));
   EXPECT_TRUE(absl::IsDataLoss(store_->View().Range({.key = "/k"}).status()));
   WriteContext context{batch_, leases_, changes_};
-  TxnRequest refused;
-  refused.compare.emplace_back().key = "/k";
-  refused.compare.back().target = CompareTarget::kValue;
-  refused.success.push_back({PutRequest{.key = "/absent", .ignore_value = true}});
-  ASSERT_FALSE(store_->Txn(refused, context).ok());
+  TxnRequest failing;
+  failing.compare.emplace_back().key = "/k";
+  failing.compare.back().target = CompareTarget::kValue;
+  failing.success.push_back({PutRequest{.key = "/absent", .ignore_value = true}});
+  ASSERT_FALSE(store_->Txn(failing, context).ok());
   EXPECT_TRUE(absl::IsDataLoss(batch_.status()));
   batch_.Clear();
   ASSERT_TRUE(store_->Put({.key = "/k", .ignore_value = true}, context).ok());
@@ -342,10 +345,10 @@ TEST_F(ManyKeysTest, AStoreWithKeyValuesOfFormat2IsRejected) {
   EXPECT_EQ(Store::Open(*backend_, {}).status(), UnreleasedFormatError());
 }
 
-// A member that was defragmenting took a minute to stop.
+// Cancellation lets a member shut down without waiting for a long defragmentation.
 TEST_F(ManyKeysTest, DefragmentationEndsWhenCanceled) {
   Status compacted;
-  while (compacted.ok()) {  // it may be done before
+  while (compacted.ok()) {  // Retry, because the collection may finish before it is canceled.
     Fill(3'000);
     std::atomic<bool> canceled = false;
     std::thread compacts([&] { compacted = CollectGarbage(*backend_, true, WorkControl(canceled)); });
@@ -355,15 +358,15 @@ TEST_F(ManyKeysTest, DefragmentationEndsWhenCanceled) {
   EXPECT_TRUE(CollectGarbage(*backend_, true).ok());
 }
 
-TEST_F(ManyKeysTest, TheEngineLeavesLoadingTheCoresAndCompactsFromTheFirstWriteOn) {
+TEST_F(ManyKeysTest, RocksDbCompactionsStartOnlyAfterTheFirstWrite) {
   Fill(100);
   Open();
-  EXPECT_FALSE(EngineCompacts());
+  EXPECT_FALSE(AutoCompactionEnabled());
   Fill(100);
-  EXPECT_TRUE(EngineCompacts());
+  EXPECT_TRUE(AutoCompactionEnabled());
 }
 
-TEST_F(ManyKeysTest, AListThatComesAgainIsSoonCached) {
+TEST_F(ManyKeysTest, RepeatedRangeIsSoonCached) {
   Fill(30'000);
   const auto pages_cached = [&] {
     int cached = 0;
@@ -387,10 +390,11 @@ TEST_F(ManyKeysTest, AListThatComesAgainIsSoonCached) {
   EXPECT_EQ(pages_cached(), 50);
 }
 
-TEST_F(ManyKeysTest, ListsAreRightWhereverRecordsLie) {
+TEST_F(ManyKeysTest, RangesAreCorrectWithAnyMixOfCachedRecords) {
   Fill(30'000);
   ExpectAll(256 << 10);
-  // A stretch in the middle that the cache holds, and one that it holds in part.
+  // Rewrite all keys of one range and every third key of another, so that the first range is fully
+  // cached and the second is partly cached.
   for (int i = 0; i < 4'000; ++i) {
     Put("/objects/" + std::to_string(1'010'000 + i), 200);
     if (i % 3 == 0) {

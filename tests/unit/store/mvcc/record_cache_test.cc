@@ -1,5 +1,5 @@
-// Goal: the cache answers with the right record or with none, whatever was written and pushed out
-// since, and keeps of what was just written only what somebody reads.
+// Tests the cache of encoded key-values. A lookup must return the right record or nothing. A newly
+// written record stays in the cache for long only if it is read.
 #include "store/mvcc/record_cache.h"
 
 #include <gtest/gtest.h>
@@ -19,7 +19,8 @@ std::string TextOf(Revision revision, size_t size = 100) {
   return out;
 }
 
-// As a batch of writes adds them: slices of one block. A transaction for each count, with so many.
+// Adds records as a write batch does, as slices of one buffer. There is one transaction for each
+// element of `counts`, with that many records. The first has the revision `first`.
 void Write(RecordCache& cache, int64_t first, const std::vector<int>& counts, size_t size = 100) {
   std::string all;
   std::vector<Revision> revisions;
@@ -37,7 +38,7 @@ void Write(RecordCache& cache, int64_t first, const std::vector<int>& counts, si
   cache.recent().Add(records);
 }
 
-TEST(RecentRecords, FindsEachOfTransactionsWithSeveral) {
+TEST(RecentRecords, FindsEveryRecordOfMultiKeyTransactions) {
   RecordCache cache(kBytesMax);
   Write(cache, 10, {1, 1, 3, 1, 2});
   Write(cache, 15, {4, 1});
@@ -59,7 +60,7 @@ TEST(RecentRecords, FindsEachOfTransactionsWithSeveral) {
   }
 }
 
-TEST(RecentRecords, TheOldestGoFirst) {
+TEST(RecentRecords, EvictsTheOldestFirst) {
   RecordCache cache(kBytesMax);
   constexpr int64_t kWritten = 1000;
   for (int64_t revision = 1; revision <= kWritten; revision += 10) {
@@ -70,14 +71,15 @@ TEST(RecentRecords, TheOldestGoFirst) {
     --oldest;
   }
   const auto kept = static_cast<size_t>(kWritten + 1 - oldest);
-  EXPECT_GE(kept * (100 + sizeof(WrittenRecord)), kBytesMax / 8 - 200);  // its share
+  // Recent records may use an eighth of the cache.
+  EXPECT_GE(kept * (100 + sizeof(WrittenRecord)), kBytesMax / 8 - 200);
   EXPECT_LE(kept * 100, kBytesMax / 8);
   for (int64_t revision = 1; revision <= kWritten; ++revision) {
     ASSERT_EQ(cache.Contains({revision, 0}), revision >= oldest) << revision;
   }
 }
 
-TEST(RecentRecords, ALargeOneIsNotKeptAndLeavesTheOthers) {
+TEST(RecentRecords, LargeRecordIsNotKeptAndEvictsNothing) {
   RecordCache cache(kBytesMax);
   Write(cache, 1, {1, 1});
   Write(cache, 3, {1}, kBytesMax / 8);
@@ -89,12 +91,13 @@ TEST(RecentRecords, ALargeOneIsNotKeptAndLeavesTheOthers) {
   EXPECT_FALSE(cache.Contains({3, 0}));
 }
 
-TEST(RecordCache, KeepsWhatWasReadAsItsOwn) {
+TEST(RecordCache, ReadPromotesARecentRecord) {
   RecordCache cache(kBytesMax);
   Write(cache, 1, {1, 1, 1});
   const Buffer written = cache.recent().Get({1, 0});
   const Buffer read = cache.Get({1, 0});
-  EXPECT_NE(read.data(), written.data());  // the block of its batch can go
+  // The cache made a copy, so that the batch's buffer can be freed.
+  EXPECT_NE(read.data(), written.data());
   std::vector<Buffer> records(2);
   cache.GetAll(std::vector<Revision>{{1, 0}, {2, 0}}, records.data(), RecordCache::Recent::kLeave);
   EXPECT_EQ(records[0].data(), read.data());
@@ -104,22 +107,23 @@ TEST(RecordCache, KeepsWhatWasReadAsItsOwn) {
     Write(cache, revision, {1});
   }
   EXPECT_EQ(cache.Get({1, 0}).view(), TextOf({1, 0}));
-  EXPECT_TRUE(cache.Get({2, 0}).empty());  // lent, not taken
+  EXPECT_TRUE(cache.Get({2, 0}).empty());  // Reading with kLeave did not promote the record.
   EXPECT_TRUE(cache.Get({3, 0}).empty());
 }
 
-TEST(RecordCache, GivesManyAtOnceInTheOrderAskedFor) {
+TEST(RecordCache, GetAllReturnsRecordsInTheRequestedOrder) {
   RecordCache cache(kBytesMax);
   Write(cache, 1, std::vector<int>(50, 1));
-  cache.Put({500, 7}, Buffer::Copy("from the engine"));
+  cache.Put({500, 7}, Buffer::Copy("from the backend"));
   std::vector<Revision> wanted = {{500, 7}, {51, 0}};
   for (int64_t revision = 50; revision > 0; --revision) {
     wanted.push_back({revision, 0});
   }
-  for (int round = 0; round < 2; ++round) {  // from the recent ones, then from the cache
+  // Round 0 reads the recent records and promotes them. Round 1 reads the promoted copies.
+  for (int round = 0; round < 2; ++round) {
     std::vector<Buffer> records(wanted.size());
     cache.GetAll(wanted, records.data(), RecordCache::Recent::kPromote);
-    EXPECT_EQ(records[0].view(), "from the engine");
+    EXPECT_EQ(records[0].view(), "from the backend");
     EXPECT_TRUE(records[1].empty());
     for (size_t i = 2; i < wanted.size(); ++i) {
       ASSERT_EQ(records[i].view(), TextOf(wanted[i]));

@@ -1,5 +1,5 @@
-// Goal: what a txn may hold is decided as etcd 3.7.1 decides it, at a cost that no request can
-// drive up. Method: seeded txns against a naive twin; the largest request that a client may send.
+// Tests that CheckTxn() accepts and rejects the same transactions as etcd 3.7.1, apart from one
+// case that crashes etcd, and that the check stays fast on the largest requests.
 #include "store/mvcc/request.h"
 
 #include <gtest/gtest.h>
@@ -31,7 +31,7 @@ Op TxnOf(TxnRequest txn) {
   return op;
 }
 
-// etcd accepts such a txn, and all its members panic when they apply it.
+// etcd accepts such a transaction, and all of its members then panic when they apply it.
 TEST(CheckTxnTest, PutMustNotReuseAKeyThatAnOpenEndedDeleteHasRemoved) {
   const auto reuse = [](std::string_view key, bool PutRequest::* flag) {
     Op op = PutOf(key);
@@ -60,8 +60,9 @@ TEST(CheckTxnTest, PutMustNotReuseAKeyThatAnOpenEndedDeleteHasRemoved) {
   EXPECT_EQ(check(remove(), PutOf("b")), Error::kOk);
 }
 
-// The rule, key by key: every put against every other put and every delete.
-struct Twin {
+// A naive model of the duplicate-key rule. It compares every put with every other put and every
+// delete.
+struct Model {
   std::set<std::string_view> puts;
   std::vector<const DeleteRangeRequest*> deletes;
 
@@ -84,18 +85,18 @@ struct Twin {
       if (txn == nullptr) {
         continue;
       }
-      Twin branches[2];
+      Model branches[2];
       if (branches[0].Collides((*txn)->success) || branches[1].Collides((*txn)->failure)) {
         return true;
       }
-      for (const Twin& branch : branches) {
+      for (const Model& branch : branches) {
         for (const std::string_view key : branch.puts) {
           if (puts.contains(key) || Deletes(key)) {
             return true;
           }
         }
       }
-      for (const Twin& branch : branches) {
+      for (const Model& branch : branches) {
         puts.insert(branch.puts.begin(), branch.puts.end());
         deletes.insert(deletes.end(), branch.deletes.begin(), branch.deletes.end());
       }
@@ -144,15 +145,15 @@ class RandomTxns {
   std::vector<std::string> keys_;
 };
 
-TEST(CheckTxnTest, CollisionsAreFoundAsByTheTwin) {
+TEST(CheckTxnTest, DuplicateKeysMatchTheModel) {
   int collisions = 0;
   constexpr int kRuns = 20'000;
   for (uint64_t seed = 1; seed <= kRuns; ++seed) {
     RandomTxns random(seed);
     TxnRequest txn;
     txn.success = random.Ops(3);
-    Twin twin;
-    const bool expected = twin.Collides(txn.success);
+    Model model;
+    const bool expected = model.Collides(txn.success);
     collisions += expected ? 1 : 0;
     ASSERT_EQ(CheckTxn(txn, 128), expected ? Error::kDuplicateKey : Error::kOk) << "seed " << seed;
   }
@@ -160,8 +161,9 @@ TEST(CheckTxnTest, CollisionsAreFoundAsByTheTwin) {
   EXPECT_LT(collisions, kRuns - kRuns / 20);
 }
 
-// 60,000 puts beside 60,000 deletes, and 60,000 puts below 100 levels: about what 1.5 MiB hold. A
-// check that compares all pairs would take minutes of a loop's time.
+// One transaction has 60,000 puts and 60,000 deletes, and the other has 60,000 puts nested 100
+// levels deep. That is about as much as fits into a 1.5 MiB request. Comparing all pairs would
+// block an event loop for minutes.
 TEST(CheckTxnTest, TheLargestRequestIsCheckedQuickly) {
   std::deque<std::string> keys;
   const auto wide = [&keys](char first, const auto& op) {
@@ -205,7 +207,8 @@ std::string Nested(int levels) {
   return txn;
 }
 
-// Each level costs an operation, so etcd's 128 allow 128 levels; real etcd 3.7.1 answers the same.
+// Each nesting level counts as one operation, so a limit of 128 operations allows 128 levels, as in
+// etcd 3.7.1.
 TEST(CheckTxnTest, NestingBeyondTheLimitIsTooManyOperations) {
   const auto check = [](int levels, size_t ops_max) {
     const std::string wire = Nested(levels);

@@ -1,5 +1,5 @@
-// Goal: the store's rules on the in-memory backend: revisions, transactions, history, compaction,
-// hashes.
+// Tests the MVCC store on the in-memory backend: revisions, ranges, transactions, history,
+// compaction, hashes, and the limits on slow readers.
 #include "store/mvcc/store.h"
 
 #include <gmock/gmock.h>
@@ -93,15 +93,15 @@ TEST_F(StoreTest, FirstWriteIsRevisionTwo) {
   EXPECT_EQ(store_->View().revision(), 2);
 }
 
-TEST_F(StoreTest, RecordBytesAreEtcds) {
+TEST_F(StoreTest, KeyValueEncodingMatchesEtcd) {
   Put("foo", "bar");
   EXPECT_EQ(Hex(store_->View().Get("foo", 2)->view()),
             "0a03666f6f100218022001"
             "2a03626172");
 }
 
-// Vectors of a real etcd 3.7.1 (etcd-files.md 3).
-TEST_F(StoreTest, HashesAreEtcds) {
+// The expected hashes come from etcd 3.7.1.
+TEST_F(StoreTest, HashesMatchEtcd) {
   EXPECT_EQ(Hash(0), 1084519789u);
   Put("foo", "bar");
   Put("k", "v", 17);
@@ -111,23 +111,24 @@ TEST_F(StoreTest, HashesAreEtcds) {
   EXPECT_EQ(Hash(4), 718558968u);
   EXPECT_EQ(store_->Compact(3, batch_), Error::kOk);
   Publish();
-  EXPECT_EQ(Hash(4), 1078105330u);  // before the rows are gone
-  // What a compaction stores: the hash with the watermark of before it.
+  EXPECT_EQ(Hash(4), 1078105330u);  // The compacted entries have not been removed yet.
+  // HashKvWith() takes an explicit compaction revision. A compaction uses it to compute the hash
+  // with the previous compaction revision.
   EXPECT_EQ(store_->View().HashKvWith(3, -1)->hash, 1497393236u);
   EXPECT_EQ(store_->View().HashKvWith(4, 3)->hash, 1078105330u);
   EXPECT_EQ(store_->View().HashKvWith(4, -1)->hash, 718558968u);
-  EXPECT_EQ(Hash(-1), 1084519789u);  // of nothing
+  EXPECT_EQ(Hash(-1), 1084519789u);  // A negative revision hashes no keys.
   CompactAll(4);
   EXPECT_EQ(Hash(0), 2881044257u);
   Put("z", "z");
   EXPECT_EQ(Hash(5), 2018980031u);
 }
 
-TEST_F(StoreTest, PutDeletePutStartsANewLife) {
+TEST_F(StoreTest, PutAfterDeleteRestartsTheVersion) {
   Put("a", "1");
   Put("a", "2");
   EXPECT_EQ(Delete("a"), 4);
-  EXPECT_EQ(Delete("a"), 4);  // nothing to delete takes no revision
+  EXPECT_EQ(Delete("a"), 4);  // Deleting nothing creates no revision.
   EXPECT_EQ(Put("a", "3"), 5);
   Record r;
   const Buffer now = *store_->View().Get("a", 5);
@@ -138,7 +139,6 @@ TEST_F(StoreTest, PutDeletePutStartsANewLife) {
   EXPECT_EQ(Keys({.key = "a", .revision = 4}), "");
 }
 
-// C20.
 TEST_F(StoreTest, RangesAreHalfOpen) {
   for (const std::string_view key : {"a", "a\xff", "b", "\xff", "\xff\xff"}) {
     Put(key, "");
@@ -153,7 +153,6 @@ TEST_F(StoreTest, RangesAreHalfOpen) {
   EXPECT_EQ(store_->View().Count({"b", "a"}), 0);
 }
 
-// C17.
 TEST_F(StoreTest, CountIgnoresFiltersAndLimit) {
   Put("/k1", "");
   const int64_t second = Put("/k2", "");
@@ -182,7 +181,7 @@ TEST_F(StoreTest, TxnEvaluatesOnThePreState) {
   EXPECT_EQ(events_[0].events.size(), 2u);
 }
 
-TEST_F(StoreTest, TxnFailsWhole) {
+TEST_F(StoreTest, FailedTxnChangesNothing) {
   Put("k", "v");
   for (const int64_t revision : {int64_t{100}, int64_t{1} << 40}) {
     TxnRequest txn;
@@ -201,7 +200,6 @@ TEST_F(StoreTest, TxnFailsWhole) {
   EXPECT_EQ(Keys({.key = "m"}), "");
 }
 
-// C16.
 TEST_F(StoreTest, RevisionStaysAfterCompactingTombstonesAndRestart) {
   for (int i = 0; i < 300; ++i) {
     Put("key" + std::to_string(i), "v");
@@ -213,7 +211,7 @@ TEST_F(StoreTest, RevisionStaysAfterCompactingTombstonesAndRestart) {
   ASSERT_EQ(store_->Compact(last, batch_), Error::kOk);
   Publish();
   store_->CompactSome(batch_);
-  Publish();  // in the middle
+  Publish();  // The compaction is only partly done.
   Reopen();
   EXPECT_EQ(store_->revision(), last);
   EXPECT_TRUE(store_->compacting());
@@ -227,8 +225,7 @@ TEST_F(StoreTest, RevisionStaysAfterCompactingTombstonesAndRestart) {
   EXPECT_EQ(store_->View().Count({"key", "kez"}), 296);
 }
 
-// C22 and C04: what is kept, at and around tombstones.
-TEST_F(StoreTest, CompactionKeepsTheNewestAndTheTombstoneAtTheWatermark) {
+TEST_F(StoreTest, CompactionKeepsATombstoneAtTheCompactedRevision) {
   Put("k", "1");
   Put("k", "2");
   Put("k", "3");
@@ -255,14 +252,15 @@ TEST_F(StoreTest, AViewOutlivesCompaction) {
   const ReadView old = store_->View();
   ASSERT_EQ(store_->Compact(21, batch_), Error::kOk);
   Publish();
-  EXPECT_FALSE(store_->CompactSome(batch_));  // the old view may still read what would go
+  // The compaction must wait, because the old view can still read the old revisions.
+  EXPECT_FALSE(store_->CompactSome(batch_));
   Record r;
   const Buffer bytes = *old.Get("k", 5);
   ASSERT_TRUE(DecodeRecord(bytes.view(), &r));
   EXPECT_EQ(r.value, "3");
 }
 
-TEST_F(StoreTest, ExchangeShowsTheOtherContentAndLeavesOldViewsTheirs) {
+TEST_F(StoreTest, ExchangeShowsTheNewContentAndKeepsOldViews) {
   Put("a", "old");
   const auto other_backend = backend::NewMemoryBackend();
   auto other = Store::Open(*other_backend, {}).value();
@@ -277,7 +275,7 @@ TEST_F(StoreTest, ExchangeShowsTheOtherContentAndLeavesOldViewsTheirs) {
   std::optional<ReadView> before = store_->View();
   std::unique_ptr<Store> old = store_->Exchange(std::move(other), [&](int64_t revision) {
     EXPECT_EQ(revision, 4);
-    EXPECT_EQ(store_->View().revision(), 2) << "told before it is seen";
+    EXPECT_EQ(store_->View().revision(), 2) << "the callback runs before the new content is visible";
   });
   EXPECT_EQ(store_->revision(), 4);
   EXPECT_EQ(store_->View().revision(), 4);
@@ -286,19 +284,19 @@ TEST_F(StoreTest, ExchangeShowsTheOtherContentAndLeavesOldViewsTheirs) {
   EXPECT_EQ(record.value, "old");
   EXPECT_EQ(old->open_views(), 2);
   before.reset();
-  EXPECT_EQ(old->open_views(), 1) << "nobody but the old store itself: it may go";
+  EXPECT_EQ(old->open_views(), 1) << "only the old store's own view is left, so it may be destroyed";
   old.reset();
-  // Writes go on behind the new revision, into the new backend.
+  // New writes continue after the new revision and go to the new backend.
   batch.Clear();
   ASSERT_TRUE(store_->Put({.key = "b", .value = "x"}, context).ok());
   ASSERT_TRUE(other_backend->Write(batch, {Index(10), Term(2)}).ok());
   store_->Publish(nullptr);
   EXPECT_EQ(store_->View().revision(), 5);
   EXPECT_EQ(store_->View().Count({"", std::string_view("\0", 1)}), 2);
-  store_ = nullptr;  // before what it reads from now
+  store_ = nullptr;  // The store must be destroyed before other_backend.
 }
 
-TEST_F(StoreTest, LeaseChangesAreTold) {
+TEST_F(StoreTest, ReportsLeaseChanges) {
   Put("a", "1", 17);
   Put("a", "2", 17);
   Put("a", "3");
@@ -322,7 +320,7 @@ TEST_F(StoreTest, LogicalSizeIsExactAcrossRestart) {
   EXPECT_EQ(store_->logical_bytes(), size);
 }
 
-TEST_F(StoreTest, M22ALoopDoesNotWalkOverManyDeletedKeys) {
+TEST_F(StoreTest, RangeOverManyDeletedKeysIsNotServedInline) {
   for (int i = 0; i < 1000; ++i) {
     Put("k" + std::to_string(i), "v");
   }
@@ -335,7 +333,8 @@ TEST_F(StoreTest, M22ALoopDoesNotWalkOverManyDeletedKeys) {
   EXPECT_EQ(Keys({.key = "a", .range_end = "k1", .revision = before}), "a=1 k0=v ");
 }
 
-// Readers that wait, in a store whose budgets for them are small.
+// Tests of slow readers, which keep a view or a cursor open while the store changes. The store's
+// budgets for such readers are set very low.
 class WaitingReaderTest : public StoreTest {
  protected:
   static constexpr size_t kMemoryBudget = 20'000;
@@ -366,8 +365,8 @@ class WaitingReaderTest : public StoreTest {
     EXPECT_EQ(store_->Compact(revision, batch_), Error::kOk);
     Publish();
   }
-  // Removes rows until the compaction is finished or has to wait.
-  void RemoveRows() {
+  // Removes compacted entries until the compaction has finished or has to wait for a reader.
+  void RemoveCompactedEntries() {
     while (store_->CompactSome(batch_)) {
       Publish();
     }
@@ -375,7 +374,7 @@ class WaitingReaderTest : public StoreTest {
   const RangeRequest all_{.key = "k", .range_end = "l"};
 };
 
-TEST_F(WaitingReaderTest, HeldViewsKeepNoMoreAliveThanTheBudgetAndStillShowTheirRevision) {
+TEST_F(WaitingReaderTest, HeldViewsStayWithinTheBudgetAndKeepTheirRevision) {
   ReadView view = store_->View();
   const std::string expected = ReadAll(Open(view, all_));
   for (int i = 0; i < 100; ++i) {
@@ -407,8 +406,8 @@ TEST_F(WaitingReaderTest, DetachedCursorsReadTheirRevisionWhileItsKeysChange) {
     const std::string expected = ReadAll(Open(store_->View(), request));
     RangeCursor cursor = OpenDetached(request);
     Compact(cursor.read_revision());
-    RemoveRows();
-    EXPECT_FALSE(store_->compacting()) << "the cursor needs nothing that this one removes";
+    RemoveCompactedEntries();
+    EXPECT_FALSE(store_->compacting()) << "the cursor needs nothing that this compaction removes";
     BufferChain read;
     for (int i = 0; !cursor.done(); ++i) {
       ASSERT_TRUE(cursor.Read(1, &read).ok());
@@ -445,33 +444,33 @@ TEST_F(WaitingReaderTest, ACompactionWaitsForAReaderUntilTheStoreHasGrownByTheBu
   const int64_t revision = Put(Key(99), "second");
   RangeCursor later = OpenDetached(all_);
   Compact(revision);
-  RemoveRows();
+  RemoveCompactedEntries();
   Put("value", std::string(kGrowthBudget / 2, 'v'));
-  RemoveRows();
+  RemoveCompactedEntries();
   EXPECT_TRUE(store_->compacting());
   EXPECT_GT(store_->reader_costs().compaction_wait_bytes, kGrowthBudget / 2);
   BufferChain read;
   EXPECT_TRUE(cursor.Read(1, &read).ok());
 
   Put("value", std::string(kGrowthBudget / 2, 'v'));
-  RemoveRows();
+  RemoveCompactedEntries();
   EXPECT_FALSE(store_->compacting());
   EXPECT_EQ(store_->reader_costs().compaction_wait_bytes, 0);
   EXPECT_TRUE(absl::IsAborted(cursor.Read(1, &read)));
   EXPECT_TRUE(later.Read(1, &read).ok());
 }
 
-TEST_F(WaitingReaderTest, NoRowIsRemovedInTheMiddleOfARead) {
+TEST_F(WaitingReaderTest, NoEntryIsRemovedInTheMiddleOfARead) {
   const HeldView held = store_->View().Hold();
   Compact(Put(Key(0), "second"));
-  RemoveRows();
+  RemoveCompactedEntries();
   ReadView reading = *held.Resume();
   Put("value", std::string(2 * kGrowthBudget, 'v'));
-  RemoveRows();
+  RemoveCompactedEntries();
   EXPECT_EQ(store_->entries_removed(), 0);
   reading = {};
   EXPECT_TRUE(absl::IsAborted(held.Resume().status()));
-  RemoveRows();
+  RemoveCompactedEntries();
   EXPECT_EQ(store_->entries_removed(), 1);
 }
 
@@ -479,7 +478,7 @@ TEST_F(WaitingReaderTest, ReadersThatOverlapDoNotKeepEveryCompactionFromStarting
   RangeCursor reader = OpenDetached(all_);
   for (int round = 0; round < 5; ++round) {
     Compact(Put(Key(0), "again"));
-    RemoveRows();
+    RemoveCompactedEntries();
     reader = OpenDetached(all_);
   }
   EXPECT_GE(store_->entries_removed(), 3);
@@ -497,7 +496,7 @@ TEST_F(WaitingReaderTest, TheKeysOfADetachedSortedRangeCountInTheSortBudget) {
   EXPECT_TRUE(absl::IsResourceExhausted(Open(store_->View(), sorted).Detach()));
 }
 
-TEST_F(StoreTest, LongKeysCountInWhatIsReadWithoutThePool) {
+TEST_F(StoreTest, LongKeysCountTowardTheInlineReadLimit) {
   Put(std::string(600'000, 'a'), "");
   Put(std::string(600'000, 'b'), "");
   RangeRequest keys{.key = "a", .range_end = "c"};

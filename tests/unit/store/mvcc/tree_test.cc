@@ -1,6 +1,5 @@
-// Goal: the working version of the index is what its edits say, whichever searches came between
-// them, and versions that readers hold never change.
-// Method: random edits beside a std::map; after many of them both are kept and compared at the end.
+// Tests the copy-on-write tree of the key index against a std::map with random edits. Older
+// versions of the tree, which readers may still hold, must never change.
 #include "store/mvcc/tree.h"
 
 #include <gtest/gtest.h>
@@ -62,7 +61,7 @@ TEST(TreeEditorTest, AgreesWithAMap) {
   Garbage garbage;
   std::map<std::string, KeyVersion> model;
   std::vector<Kept> versions;
-  Position hint;  // of this key, of another one, or out of date
+  Position hint;  // The hint may be for this key, for another key, or outdated.
   for (int64_t step = 1; step <= 60'000; ++step) {
     const std::string key = KeyOf(random.Below(kKeys));
     const auto known = model.find(key);
@@ -72,7 +71,7 @@ TEST(TreeEditorTest, AgreesWithAMap) {
       ASSERT_EQ(found != nullptr, known != model.end()) << key;
       ASSERT_TRUE(found == nullptr || found->newest.mod == known->second.mod) << key;
     } else if (random.Below(2) == 0) {
-      hint = tree.Find(KeyOf(random.Below(kKeys)));  // not what is edited next
+      hint = tree.Find(KeyOf(random.Below(kKeys)));  // This hint is for an unrelated key.
     }
     if (known != model.end() && random.Below(3) == 0) {
       tree.Remove(key, &garbage);
@@ -97,8 +96,8 @@ TEST(TreeEditorTest, AgreesWithAMap) {
   DestroyTree(tree.root());
 }
 
-TEST(KeyRecordTest, M22ASearchFindsEachVersionOfALongHistory) {
-  // With a search that follows the chain, this would take longer than the test may.
+TEST(KeyRecordTest, ASearchFindsEachVersionOfALongHistory) {
+  // The history is so long that a linear search would make the test time out.
   constexpr int64_t kVersions = 300'003;
   std::vector<KeyVersion> versions;
   for (int64_t i = kVersions; i-- > 1;) {

@@ -1,7 +1,5 @@
-// Goal: what the writer writes is a bbolt database that the reader understands, and the reader
-// survives every damage. Method: seeded random trees written and read back; images cut and with
-// flipped bits, which must be refused or read as
-//         they were where the bit does not matter. All on the disk in memory.
+// Tests the bbolt writer and reader. Random databases must survive a round trip, and the reader
+// must handle truncated and corrupted files safely.
 #include <gtest/gtest.h>
 
 #include <cstring>
@@ -35,14 +33,14 @@ std::string Write(const Tree& tree) {
   std::string pages;
   BoltWriter writer(&pages);
   const BoltWriter::Layout layout = Add(writer, tree);
-  std::string image = BoltWriter::MetaPages(layout) + pages;
-  EXPECT_EQ(image.size(), layout.bytes());
-  return image;
+  std::string database = BoltWriter::MetaPages(layout) + pages;
+  EXPECT_EQ(database.size(), layout.bytes());
+  return database;
 }
 
-StatusOr<Tree> Read(const std::string& image) {
+StatusOr<Tree> Read(const std::string& database) {
   sim::Disk disk;
-  disk.SetContent(kPath, image);
+  disk.SetContent(kPath, database);
   const std::unique_ptr<File> file = disk.Open(kPath, OpenMode::kRead).value();
   MS_ASSIGN_OR_RETURN(BoltReader reader, BoltReader::Open(*file));
   Tree out;
@@ -82,7 +80,7 @@ Tree RandomTree(uint64_t seed) {
   return out;
 }
 
-TEST(BoltTest, WhatIsWrittenIsRead) {
+TEST(BoltTest, RoundTripsRandomDatabases) {
   for (uint64_t seed = 1; seed <= 12; ++seed) {
     SCOPED_TRACE(seed);
     const Tree tree = RandomTree(seed);
@@ -92,7 +90,8 @@ TEST(BoltTest, WhatIsWrittenIsRead) {
   }
 }
 
-// An image begins with what is known only at its end: whoever sends it asks first.
+// The meta pages come first in the file but depend on the final layout. A sender therefore computes
+// the layout in a first pass, without reading the values.
 TEST(BoltTest, TheLayoutIsKnownWithoutValues) {
   for (uint64_t seed = 1; seed <= 12; ++seed) {
     const Tree tree = RandomTree(seed);
@@ -113,25 +112,26 @@ TEST(BoltTest, TheLayoutIsKnownWithoutValues) {
   }
 }
 
-// Keys this long give five levels of branches, each of which ends in every state.
-TEST(BoltTest, BranchesAreMadeOnTheWayAndHaveTwoChildren) {
+// Such long keys produce five levels of branch pages. Adding one key at a time covers every way in
+// which a level can end.
+TEST(BoltTest, BranchPagesAreWrittenEarlyAndHaveAtLeastTwoChildren) {
   Tree tree;
   for (int count = 1; count <= 70; ++count) {
     tree["key"][std::to_string(100 + count) + std::string(1500, 'k')] = std::string(2500, 'v');
-    const std::string image = Write(tree);
-    ASSERT_TRUE(Read(image).value() == tree) << count;
-    size_t first_branch = image.size();
-    for (size_t at = 2 * kPageBytes; at < image.size(); at += kPageBytes) {
-      if (image[at + 8] == kBranchPage) {
+    const std::string database = Write(tree);
+    ASSERT_TRUE(Read(database).value() == tree) << count;
+    size_t first_branch = database.size();
+    for (size_t at = 2 * kPageBytes; at < database.size(); at += kPageBytes) {
+      if (database[at + 8] == kBranchPage) {
         first_branch = std::min(first_branch, at);
-        EXPECT_GE(image[at + 10], 2) << count;
+        EXPECT_GE(database[at + 10], 2) << count;
       }
     }
     EXPECT_LE(first_branch, 6 * kPageBytes) << count;
   }
 }
 
-TEST(BoltTest, LittleRoomIsEmptyWhateverTheSizeOfValues) {
+TEST(BoltTest, LittleSpaceIsWastedForAnyValueSize) {
   for (const size_t bytes : {300u, 1070u, 2100u, 4100u}) {
     Tree tree;
     for (int i = 1000; i < 2000; ++i) {
@@ -145,25 +145,25 @@ TEST(BoltTest, EqualContentHasEqualBytes) {
   EXPECT_EQ(Write(RandomTree(3)), Write(RandomTree(3)));
 }
 
-TEST(BoltTest, EmptyBucketsAreThere) {
+TEST(BoltTest, EmptyBucketsArePreserved) {
   const Tree tree = {{"a", {}}, {"b", {}}};
   EXPECT_EQ(Read(Write(tree)).value(), tree);
 }
 
-TEST(BoltTest, ACutImageIsRefused) {
-  const std::string image = Write(RandomTree(4));
-  for (size_t cut = 0; cut < image.size(); cut += 997) {
-    EXPECT_FALSE(Read(image.substr(0, cut)).ok()) << cut;
+TEST(BoltTest, TruncatedFileIsRejected) {
+  const std::string database = Write(RandomTree(4));
+  for (size_t cut = 0; cut < database.size(); cut += 997) {
+    EXPECT_FALSE(Read(database.substr(0, cut)).ok()) << cut;
   }
 }
 
-// The newer meta page is taken; without it the other one, which says the same.
+// The writer puts the same information into both meta pages, so the reader can use either.
 TEST(BoltTest, EitherMetaPageIsEnough) {
   const Tree tree = RandomTree(5);
   for (const size_t page : {size_t{0}, size_t{1}}) {
-    std::string image = Write(tree);
-    std::fill_n(image.begin() + static_cast<ptrdiff_t>(page * kPageBytes), 100, '\0');
-    EXPECT_TRUE(Read(image).value() == tree) << page;
+    std::string database = Write(tree);
+    std::fill_n(database.begin() + static_cast<ptrdiff_t>(page * kPageBytes), 100, '\0');
+    EXPECT_TRUE(Read(database).value() == tree) << page;
   }
   std::string neither = Write(tree);
   std::fill_n(neither.begin(), 2 * kPageBytes, '\0');
@@ -173,30 +173,30 @@ TEST(BoltTest, EitherMetaPageIsEnough) {
 TEST(BoltTest, AFlippedBitNeverMakesTheReaderMisbehave) {
   const Tree tree = {{"key", {{"a", "1"}, {"b", std::string(9000, 'x')}, {"c", "3"}}},
                      {"meta", {{"m", "n"}}}};
-  const std::string image = Write(tree);
-  int refused = 0;
-  for (size_t bit = 0; bit < image.size() * 8; bit += 3) {
-    std::string damaged = image;
+  const std::string database = Write(tree);
+  int rejected = 0;
+  for (size_t bit = 0; bit < database.size() * 8; bit += 3) {
+    std::string damaged = database;
     damaged[bit / 8] = static_cast<char>(damaged[bit / 8] ^ (1 << bit % 8));
-    refused += Read(damaged).ok() ? 0 : 1;
+    rejected += Read(damaged).ok() ? 0 : 1;
   }
-  EXPECT_GT(refused, 300);
+  EXPECT_GT(rejected, 300);
 }
 
-// A page that is its own child, or used twice, would make a trusting reader loop.
-TEST(BoltTest, ACycleIsRefused) {
-  const std::string image = Write(RandomTree(6));
+// A branch page that lists itself as a child would send a naive reader into an endless loop.
+TEST(BoltTest, CycleIsRejected) {
+  const std::string database = Write(RandomTree(6));
   int branches = 0;
-  for (size_t at = 2 * kPageBytes; at < image.size(); at += kPageBytes) {
+  for (size_t at = 2 * kPageBytes; at < database.size(); at += kPageBytes) {
     uint16_t flags;
     uint64_t id;
-    std::memcpy(&id, image.data() + at, 8);
-    std::memcpy(&flags, image.data() + at + 8, 2);
+    std::memcpy(&id, database.data() + at, 8);
+    std::memcpy(&flags, database.data() + at + 8, 2);
     if (flags != kBranchPage || id != at / kPageBytes) {
       continue;
     }
     ++branches;
-    std::string damaged = image;
+    std::string damaged = database;
     std::memcpy(damaged.data() + at + kHeaderBytes + 8, &id, 8);
     const Status status = Read(damaged).status();
     EXPECT_TRUE(absl::IsDataLoss(status)) << status.ToString();

@@ -1,7 +1,6 @@
-// Goal: what an import takes, what it refuses by name, and that an import that was cut off is never
-// taken for a store.
-// Method: small images written with BoltWriter, loaded into the in-memory backend; hashes are those
-//         of etcdutl 3.7.1 or of ReadSnapshotFileHash(), which is held against it elsewhere.
+// Tests importing a snapshot file or an entry stream into a backend: what is accepted, which errors
+// are reported, and that an interrupted import is never mistaken for a valid store. The expected
+// hashes come from etcdutl 3.7.1.
 #include "store/snapshot/import.h"
 
 #include <gtest/gtest.h>
@@ -47,7 +46,7 @@ class ImportTest : public testing::Test {
                         {"term", Be64(2)}};
   }
 
-  void WriteImage() {
+  void WriteSnapshotFile() {
     disk_ = std::make_unique<sim::Disk>();
     ASSERT_TRUE(disk_->MakeDirs("/snap").ok());
     const std::unique_ptr<File> file = disk_->Open(kImportPath, OpenMode::kCreate).value();
@@ -64,11 +63,11 @@ class ImportTest : public testing::Test {
     ASSERT_TRUE(file->WriteAt(0, first + pages).ok());
   }
   StatusOr<Imported> Import(const ImportOptions& options = {}) {
-    WriteImage();
+    WriteSnapshotFile();
     to_ = backend::NewMemoryBackend();
     return ImportSnapshotFile(*disk_, kImportPath, *to_, options);
   }
-  std::string AsRows() {
+  std::string AsEntryStream() {
     std::string out;
     EntryStreamWriter writer(&out);
     for (const auto& [name, pairs] : buckets_) {
@@ -81,20 +80,20 @@ class ImportTest : public testing::Test {
     EXPECT_EQ(bytes, out.size());
     return out;
   }
-  Status ImportRows(std::string_view rows, size_t piece_bytes = 100) {
+  Status ImportStream(std::string_view stream, size_t chunk_bytes = 100) {
     to_ = backend::NewMemoryBackend();
-    const auto gradual = BeginEntryStreamImport(*to_, {.batch_bytes = 1}).value();
-    for (size_t at = 0; at < rows.size(); at += piece_bytes) {
-      MS_RETURN_IF_ERROR(gradual->Feed(rows.substr(at, piece_bytes)));
+    const auto importer = BeginEntryStreamImport(*to_, {.batch_bytes = 1}).value();
+    for (size_t at = 0; at < stream.size(); at += chunk_bytes) {
+      MS_RETURN_IF_ERROR(importer->Feed(stream.substr(at, chunk_bytes)));
     }
-    return gradual->Finish().status();
+    return importer->Finish().status();
   }
-  std::string Refusal(const ImportOptions& options = {}) {
+  std::string ImportError(const ImportOptions& options = {}) {
     const auto imported = Import(options);
     EXPECT_EQ(to_->applied().index, Index(0));
     return imported.ok() ? "" : std::string(Message(imported.status()));
   }
-  std::string Row(std::string_view bucket, std::string_view key) {
+  std::string ReadEntry(std::string_view bucket, std::string_view key) {
     std::string value;
     return *to_->Get(nullptr, backend::StateKey(bucket, key), &value) ? value : "none";
   }
@@ -104,7 +103,7 @@ class ImportTest : public testing::Test {
   std::unique_ptr<backend::MemoryBackend> to_;
 };
 
-TEST_F(ImportTest, TheWorkedExampleHasEtcdsHashes) {
+TEST_F(ImportTest, ExampleSnapshotHasEtcdsHashes) {
   const auto imported = Import();
   ASSERT_TRUE(imported.ok()) << imported.status().ToString();
   EXPECT_EQ(imported->position, (backend::AppliedPosition{Index(9), Term(2)}));
@@ -120,126 +119,126 @@ TEST_F(ImportTest, TheWorkedExampleHasEtcdsHashes) {
   }
 }
 
-TEST_F(ImportTest, RowsMayBeCutAnywhere) {
-  const std::string rows = AsRows();
-  for (size_t piece_bytes = 1; piece_bytes <= rows.size(); piece_bytes += 7) {
-    ASSERT_TRUE(ImportRows(rows, piece_bytes).ok());
+TEST_F(ImportTest, EntryStreamMayBeSplitAnywhere) {
+  const std::string stream = AsEntryStream();
+  for (size_t chunk_bytes = 1; chunk_bytes <= stream.size(); chunk_bytes += 7) {
+    ASSERT_TRUE(ImportStream(stream, chunk_bytes).ok());
     EXPECT_EQ(to_->AfterCrash()->applied(), (backend::AppliedPosition{Index(9), Term(2)}));
-    EXPECT_EQ(Row("members_removed", "2"), "removed");
+    EXPECT_EQ(ReadEntry("members_removed", "2"), "removed");
     EXPECT_EQ((*mvcc::Store::Open(*to_, {}).value()->View().HashKv(0))->hash, 718558968u);
   }
 }
 
-TEST_F(ImportTest, DamagedRowsAreNoStore) {
-  const std::string rows = AsRows();
-  const auto refused = [&](const std::string& bytes) {
-    return !ImportRows(bytes).ok() && to_->applied().index == Index(0);
+TEST_F(ImportTest, DamagedEntryStreamIsRejected) {
+  const std::string stream = AsEntryStream();
+  const auto rejected = [&](const std::string& bytes) {
+    return !ImportStream(bytes).ok() && to_->applied().index == Index(0);
   };
-  EXPECT_TRUE(refused(rows + "x"));
-  for (size_t at = 0; at < rows.size(); ++at) {
-    EXPECT_TRUE(refused(rows.substr(0, at))) << at;
+  EXPECT_TRUE(rejected(stream + "x"));
+  for (size_t at = 0; at < stream.size(); ++at) {
+    EXPECT_TRUE(rejected(stream.substr(0, at))) << at;
     for (int bit = 0; bit < 8; ++bit) {
-      std::string damaged = rows;
+      std::string damaged = stream;
       damaged[at] = static_cast<char>(damaged[at] ^ (1 << bit));
-      EXPECT_TRUE(refused(damaged)) << at;
+      EXPECT_TRUE(rejected(damaged)) << at;
     }
   }
 }
 
-TEST_F(ImportTest, RowsOutOfOrderOrTooLongAreRefusedByName) {
-  const auto refusal = [&](std::initializer_list<const char*> keys) {
-    std::string rows;
-    EntryStreamWriter writer(&rows);
+TEST_F(ImportTest, UnorderedOrOversizedEntriesAreRejected) {
+  const auto error_for = [&](std::initializer_list<const char*> keys) {
+    std::string stream;
+    EntryStreamWriter writer(&stream);
     for (const char* key : keys) {
-      writer.Add(key, "lease");  // without a key it begins that bucket
+      writer.Add(key, "lease");  // An entry with an empty key starts the bucket "lease".
     }
     writer.Finish();
-    return std::string(Message(ImportRows(rows)));
+    return std::string(Message(ImportStream(stream)));
   };
-  EXPECT_EQ(refusal({"a"}), "snapshot: an entry is out of order");
-  EXPECT_EQ(refusal({"", "a", "a"}), "snapshot: an entry is out of order");
-  EXPECT_EQ(refusal({"", "a", ""}), "snapshot: a bucket is out of order");
-  EXPECT_EQ(Message(ImportRows(*Unhex("0100000000000002"))),
+  EXPECT_EQ(error_for({"a"}), "snapshot: an entry is out of order");
+  EXPECT_EQ(error_for({"", "a", "a"}), "snapshot: an entry is out of order");
+  EXPECT_EQ(error_for({"", "a", ""}), "snapshot: a bucket is out of order");
+  EXPECT_EQ(Message(ImportStream(*Unhex("0100000000000002"))),
             "snapshot: an entry has 33554433 bytes, and the limit is 33554432; raise "
             "--max-request-bytes");
-  EXPECT_EQ(Message(ImportRows(*Unhex("0000000000010000"))),
+  EXPECT_EQ(Message(ImportStream(*Unhex("0000000000010000"))),
             "snapshot: a bucket's name is longer than 255 bytes");
 }
 
-TEST_F(ImportTest, AMarkThatIsGivenCounts) {
+TEST_F(ImportTest, GivenPositionOverridesTheSnapshots) {
   const ImportOptions options{.position = backend::AppliedPosition{Index(77), Term(3)}};
   EXPECT_EQ(Import(options)->position, *options.position);
   EXPECT_EQ(to_->applied(), *options.position);
   buckets_["meta"].erase("consistent_index");
   EXPECT_TRUE(Import(options).ok());
-  EXPECT_EQ(Refusal(), "snapshot: the snapshot does not record its Raft index (consistent_index)");
+  EXPECT_EQ(ImportError(), "snapshot: the snapshot does not record its Raft index (consistent_index)");
 }
 
 TEST_F(ImportTest, MembershipCanBeReplaced) {
   ASSERT_TRUE(Import({.with_membership = false,
                       .entries = {{"members", "5", "five"}, {"meta", "confState", "new"}}})
                   .ok());
-  EXPECT_EQ(Row("members", "1"), "none");
-  EXPECT_EQ(Row("members", "5"), "five");
-  EXPECT_EQ(Row("members_removed", "2"), "none");
-  EXPECT_EQ(Row("meta", "confState"), "new");
-  EXPECT_EQ(Row("cluster", "clusterVersion"), "3.7.0");
-  EXPECT_NE(Row("lease", std::string("\0\0\0\0\0\0\0\x11", 8)), "none");
+  EXPECT_EQ(ReadEntry("members", "1"), "none");
+  EXPECT_EQ(ReadEntry("members", "5"), "five");
+  EXPECT_EQ(ReadEntry("members_removed", "2"), "none");
+  EXPECT_EQ(ReadEntry("meta", "confState"), "new");
+  EXPECT_EQ(ReadEntry("cluster", "clusterVersion"), "3.7.0");
+  EXPECT_NE(ReadEntry("lease", std::string("\0\0\0\0\0\0\0\x11", 8)), "none");
 }
 
-TEST_F(ImportTest, WhatWouldBeLostIsRefusedByName) {
+TEST_F(ImportTest, UnknownBucketWithDataIsRejected) {
   buckets_["quotas"];
-  EXPECT_TRUE(Import().ok());  // nothing in it
+  EXPECT_TRUE(Import().ok());  // An unknown bucket is accepted while it is empty.
   buckets_["quotas"]["a"] = "1";
-  EXPECT_EQ(Refusal(),
+  EXPECT_EQ(ImportError(),
             "snapshot: bucket \"quotas\" is unknown to this version, and what it holds would be "
             "lost");
 }
 
-TEST_F(ImportTest, NewerVersionsAreRefused) {
+TEST_F(ImportTest, NewerVersionsAreRejected) {
   buckets_["meta"]["storageVersion"] = "3.8.0";
-  EXPECT_EQ(Refusal(), "snapshot: version \"3.8.0\" is not supported");
+  EXPECT_EQ(ImportError(), "snapshot: version \"3.8.0\" is not supported");
   buckets_["meta"].erase("storageVersion");
-  EXPECT_TRUE(Import().ok());  // etcd 3.5
+  EXPECT_TRUE(Import().ok());  // etcd 3.5 writes no storage version.
   buckets_["cluster"]["clusterVersion"] = "4.0.0";
-  EXPECT_EQ(Refusal(), "snapshot: the cluster's version \"4.0.0\" is not supported");
+  EXPECT_EQ(ImportError(), "snapshot: the cluster's version \"4.0.0\" is not supported");
 }
 
-TEST_F(ImportTest, ForeignRecordsAreRefused) {
+TEST_F(ImportTest, MalformedKeyValuesAreRejected) {
   const auto good = buckets_["key"];
-  const auto refusal = [&](const std::string& key, const std::string& record) {
+  const auto error_for = [&](const std::string& key, const std::string& record) {
     buckets_["key"] = good;
     buckets_["key"][key] = record;
-    return Refusal({.batch_bytes = 1});
+    return ImportError({.batch_bytes = 1});
   };
-  EXPECT_EQ(refusal("no revision", "x"), "snapshot: a key of the bucket \"key\" is not a valid revision");
-  EXPECT_EQ(refusal(Rev(-1), ""), "snapshot: a key of the bucket \"key\" is not a valid revision");
-  EXPECT_EQ(refusal(Rev(5), "\xff"), "snapshot: the key-value at revision 5/0 does not decode");
-  EXPECT_EQ(refusal(Rev(5), *Unhex("0a016b1003180320012a0176")),
+  EXPECT_EQ(error_for("no revision", "x"), "snapshot: a key of the bucket \"key\" is not a valid revision");
+  EXPECT_EQ(error_for(Rev(-1), ""), "snapshot: a key of the bucket \"key\" is not a valid revision");
+  EXPECT_EQ(error_for(Rev(5), "\xff"), "snapshot: the key-value at revision 5/0 does not decode");
+  EXPECT_EQ(error_for(Rev(5), *Unhex("0a016b1003180320012a0176")),
             "snapshot: the key-value at revision 5/0 has the wrong mod_revision");
-  EXPECT_EQ(refusal(Rev(5, 0, true), *Unhex("0a016b1003180520012a0176")),
+  EXPECT_EQ(error_for(Rev(5, 0, true), *Unhex("0a016b1003180520012a0176")),
             "snapshot: the key-value at revision 5/0 has the wrong mod_revision");
-  EXPECT_EQ(refusal(Rev(3, 0, true), *Unhex("0a0161")),
+  EXPECT_EQ(error_for(Rev(3, 0, true), *Unhex("0a0161")),
             "snapshot: the key-value at revision 3/0 appears twice");
 }
 
-TEST_F(ImportTest, AnImportThatWasCutOffIsNoStore) {
+TEST_F(ImportTest, InterruptedImportIsNotAValidStore) {
   buckets_["meta"]["scheduledCompactRev"] = "short";
-  EXPECT_EQ(Refusal({.batch_bytes = 1}),
+  EXPECT_EQ(ImportError({.batch_bytes = 1}),
             "snapshot: entry scheduledCompactRev of bucket \"meta\" is not a valid revision");
   EXPECT_TRUE(to_->NewIterator(nullptr, "r", "s")->Valid());
-  // It is not loaded over either.
+  // A second import into the partly filled backend fails.
   buckets_["meta"].erase("scheduledCompactRev");
-  WriteImage();
+  WriteSnapshotFile();
   EXPECT_TRUE(
       absl::IsFailedPrecondition(ImportSnapshotFile(*disk_, kImportPath, *to_, ImportOptions{}).status()));
 }
 
-TEST_F(ImportTest, TheDigestIsAskedForAndChecked) {
-  EXPECT_EQ(Refusal({.digest = DigestCheck::kRequired}),
+TEST_F(ImportTest, DigestIsCheckedAsConfigured) {
+  EXPECT_EQ(ImportError({.digest = DigestCheck::kRequired}),
             "snapshot missing hash but --skip-hash-check=false");
-  const std::string image = disk_->Content(kImportPath);
-  disk_->SetContent(kImportPath, image + std::string(32, 'x'));
+  const std::string database = disk_->Content(kImportPath);
+  disk_->SetContent(kImportPath, database + std::string(32, 'x'));
   const auto load = [&](DigestCheck check) {
     return ImportSnapshotFile(*disk_, kImportPath, *backend::NewMemoryBackend(), {.digest = check})
         .status();
@@ -249,7 +248,8 @@ TEST_F(ImportTest, TheDigestIsAskedForAndChecked) {
   EXPECT_TRUE(load(DigestCheck::kSkip).ok());
 }
 
-// The record of a bump has no field at all, not even a key; the revision row says that it is a put.
+// A revision bump writes a key-value that has no fields, not even a key. Only its revision entry
+// marks it as a put.
 TEST_F(ImportTest, ABumpedStoreIsCompactedUpToItsNewRevision) {
   const auto imported = Import({.bump_revision = 1000});
   ASSERT_TRUE(imported.ok()) << imported.status().ToString();
@@ -269,13 +269,14 @@ TEST_F(ImportTest, ABumpedStoreIsCompactedUpToItsNewRevision) {
     store.Publish([](std::vector<mvcc::EventBatch>&&) {});
   }
   EXPECT_EQ((*store.View().HashKv(0))->hash, hash);
-  // k and the record of the bump are left.
-  size_t rows = 0;
+  // Only the key k and the key-value of the bump remain.
+  size_t entry_count = 0;
   for (auto scan = to_->NewIterator(nullptr, "r", "s"); scan->Valid(); scan->Next()) {
-    ++rows;
+    ++entry_count;
   }
-  EXPECT_EQ(rows, 2u);
-  // Out again, and the same hash by the other road; once more in, with a second bump.
+  EXPECT_EQ(entry_count, 2u);
+  // Exporting the store must give a file with the same hash. Importing that file with a second bump
+  // must work too.
   disk_ = std::make_unique<sim::Disk>();
   BucketEntries out;
   out["meta"]["consistent_index"] = Be64(1);
@@ -289,16 +290,16 @@ TEST_F(ImportTest, ABumpedStoreIsCompactedUpToItsNewRevision) {
   EXPECT_TRUE(mvcc::Store::Open(*again, {}).ok());
 }
 
-TEST_F(ImportTest, ARevisionWithoutRoomForTheNextOneIsRefused) {
+TEST_F(ImportTest, LargestRevisionIsRejected) {
   buckets_["key"][Rev(INT64_MAX, 0, true)] = *Unhex("0a016b");
-  EXPECT_EQ(Refusal(), "snapshot: a key of the bucket \"key\" is not a valid revision");
+  EXPECT_EQ(ImportError(), "snapshot: a key of the bucket \"key\" is not a valid revision");
   buckets_["key"].erase(Rev(INT64_MAX, 0, true));
   buckets_["meta"]["scheduledCompactRev"] = Rev(INT64_MAX);
-  EXPECT_EQ(Refusal(), "snapshot: entry scheduledCompactRev of bucket \"meta\" is not a valid revision");
+  EXPECT_EQ(ImportError(), "snapshot: entry scheduledCompactRev of bucket \"meta\" is not a valid revision");
 }
 
-TEST_F(ImportTest, ABumpOutOfRangeIsRefused) {
-  EXPECT_EQ(Refusal({.bump_revision = ~uint64_t{0}}),
+TEST_F(ImportTest, BumpOutOfRangeIsRejected) {
+  EXPECT_EQ(ImportError({.bump_revision = ~uint64_t{0}}),
             "--bump-revision 18446744073709551615 on revision 4 is out of range");
 }
 

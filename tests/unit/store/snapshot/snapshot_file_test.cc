@@ -1,8 +1,6 @@
-// Goal: status and hash of a snapshot file are those that etcdutl 3.7.1 prints.
-// Method: the worked example of a smallest useful snapshot, whose hash, revision, size and HashKV a
-// real etcdutl and a
-//         restored etcd 3.7.1 gave; then the same with a compaction, a digest that is right, and
-//         one that is not.
+// Tests that the status and the hash of a snapshot file match those that etcdutl 3.7.1 prints. The
+// expected values were obtained by giving the same small snapshot to a real etcdutl and to a
+// restored etcd 3.7.1.
 #include <gtest/gtest.h>
 #include <openssl/sha.h>
 
@@ -16,7 +14,7 @@
 namespace mainstay::snapshot {
 namespace {
 
-constexpr char kImagePath[] = "/snap/db";
+constexpr char kSnapshotFilePath[] = "/snap/db";
 
 std::string Revision(uint64_t main, uint64_t sub, bool tombstone = false) {
   std::string out;
@@ -30,11 +28,11 @@ std::string Revision(uint64_t main, uint64_t sub, bool tombstone = false) {
   return tombstone ? out + "t" : out;
 }
 
-class ImageTest : public testing::Test {
+class SnapshotFileTest : public testing::Test {
  protected:
   using Pairs = std::map<std::string, std::string>;
 
-  ImageTest() {
+  SnapshotFileTest() {
     buckets_["alarm"];
     buckets_["auth"] = {{"authRevision", std::string("\0\0\0\0\0\0\0\1", 8)}};
     buckets_["authRoles"];
@@ -52,10 +50,10 @@ class ImageTest : public testing::Test {
                         {"term", std::string("\0\0\0\0\0\0\0\2", 8)}};
   }
 
-  void Write(bool digest, bool right = true) {
+  void Write(bool digest, bool valid_digest = true) {
     disk_ = std::make_unique<sim::Disk>();
     ASSERT_TRUE(disk_->MakeDirs("/snap").ok());
-    const std::unique_ptr<File> file = disk_->Open(kImagePath, OpenMode::kCreate).value();
+    const std::unique_ptr<File> file = disk_->Open(kSnapshotFilePath, OpenMode::kCreate).value();
     std::string pages;
     BoltWriter writer(&pages);
     for (const auto& [name, pairs] : buckets_) {
@@ -68,16 +66,16 @@ class ImageTest : public testing::Test {
     const std::string first = BoltWriter::MetaPages(writer.Finish());
     ASSERT_TRUE(file->WriteAt(0, first + pages).ok());
     if (digest) {
-      const std::string image = disk_->Content(kImagePath);
+      const std::string database = disk_->Content(kSnapshotFilePath);
       std::string sum(SHA256_DIGEST_LENGTH, '\0');
-      SHA256(reinterpret_cast<const unsigned char*>(image.data()), image.size(),
+      SHA256(reinterpret_cast<const unsigned char*>(database.data()), database.size(),
              reinterpret_cast<unsigned char*>(sum.data()));
-      sum[0] = static_cast<char>(sum[0] ^ (right ? 0 : 1));
-      ASSERT_TRUE(file->WriteAt(image.size(), sum).ok());
+      sum[0] = static_cast<char>(sum[0] ^ (valid_digest ? 0 : 1));
+      ASSERT_TRUE(file->WriteAt(database.size(), sum).ok());
     }
   }
   uint32_t HashAt(int64_t revision) {
-    const auto hash = ReadSnapshotFileHash(*disk_, kImagePath, revision);
+    const auto hash = ReadSnapshotFileHash(*disk_, kSnapshotFilePath, revision);
     EXPECT_TRUE(hash.ok()) << hash.status().ToString();
     return hash.ok() ? hash->hash : 0;
   }
@@ -86,13 +84,13 @@ class ImageTest : public testing::Test {
   std::unique_ptr<sim::Disk> disk_;
 };
 
-TEST_F(ImageTest, TheWorkedExampleIsEtcds) {
+TEST_F(SnapshotFileTest, ExampleSnapshotMatchesEtcdutl) {
   Write(true);
-  const std::string bytes = disk_->Content(kImagePath);
+  const std::string bytes = disk_->Content(kSnapshotFilePath);
   ASSERT_EQ(bytes.size(), 12320u);
   EXPECT_EQ(Hex(bytes.substr(0x3000)),
             "72ac55ec8d86740cb367c0b43530c9fbcc916f40f6fe257ccf76dbc395ef6d82");
-  const auto status = ReadSnapshotFileStatus(*disk_, kImagePath);
+  const auto status = ReadSnapshotFileStatus(*disk_, kSnapshotFilePath);
   ASSERT_TRUE(status.ok()) << status.status().ToString();
   EXPECT_EQ(status->hash, 0xf7b22bc9u);
   EXPECT_EQ(status->revision, 4);
@@ -103,15 +101,15 @@ TEST_F(ImageTest, TheWorkedExampleIsEtcds) {
   EXPECT_EQ(HashAt(3), 1497393236u);
   EXPECT_EQ(HashAt(4), 718558968u);
   EXPECT_EQ(HashAt(0), 718558968u);
-  EXPECT_EQ(Message(ReadSnapshotFileHash(*disk_, kImagePath, 5).status()),
+  EXPECT_EQ(Message(ReadSnapshotFileHash(*disk_, kSnapshotFilePath, 5).status()),
             "mvcc: required revision is a future revision");
 }
 
-TEST_F(ImageTest, ACompactionIsSeen) {
+TEST_F(SnapshotFileTest, HashRespectsTheCompactionRevision) {
   buckets_["meta"]["scheduledCompactRev"] = Revision(3, 0);
-  Write(false);  // not finished: foo at 2 is still there
+  Write(false);  // The compaction is unfinished, so foo at revision 2 is still in the file.
   EXPECT_EQ(HashAt(0), 1078105330u);
-  EXPECT_EQ(Message(ReadSnapshotFileHash(*disk_, kImagePath, 2).status()),
+  EXPECT_EQ(Message(ReadSnapshotFileHash(*disk_, kSnapshotFilePath, 2).status()),
             "mvcc: required revision has been compacted");
   buckets_["key"].erase(Revision(2, 0));
   buckets_["meta"]["scheduledCompactRev"] = Revision(4, 0);
@@ -120,18 +118,18 @@ TEST_F(ImageTest, ACompactionIsSeen) {
   EXPECT_EQ(HashAt(0), 2881044257u);
 }
 
-TEST_F(ImageTest, AWrongDigestIsRefused) {
+TEST_F(SnapshotFileTest, WrongDigestIsRejected) {
   Write(true, false);
-  const Status status = ReadSnapshotFileStatus(*disk_, kImagePath).status();
+  const Status status = ReadSnapshotFileStatus(*disk_, kSnapshotFilePath).status();
   EXPECT_TRUE(absl::IsDataLoss(status));
   EXPECT_NE(status.ToString().find("expected sha256 [115 172 85 236 "), std::string::npos)
       << status.ToString();
 }
 
-TEST_F(ImageTest, ForeignContentIsRefused) {
+TEST_F(SnapshotFileTest, InvalidRevisionKeyIsRejected) {
   buckets_["key"]["no revision"] = "x";
   Write(false);
-  EXPECT_TRUE(absl::IsDataLoss(ReadSnapshotFileStatus(*disk_, kImagePath).status()));
+  EXPECT_TRUE(absl::IsDataLoss(ReadSnapshotFileStatus(*disk_, kSnapshotFilePath).status()));
 }
 
 }  // namespace

@@ -1,12 +1,10 @@
-// Goal: whatever write or sync the power goes at, the log that is found again is what was
-// acknowledged, followed by
-//       nothing or by a part of what was on its way; damage of what was acknowledged is refused,
-//       never overlooked.
-// Method: one seeded history of appends, overwrites, cuts and releases runs on the simulated disk
-// once without a
-//       fault, which counts its steps; then once for every step with the power going there, under
-//       each way in which unsynced sectors can survive; recovery itself is cut at each of its steps
-//       as well.
+// Tests WAL recovery after power losses, disk errors and bit flips. The recovered WAL must contain
+// everything that was acknowledged, optionally followed by a prefix of the write in progress.
+// Damage to acknowledged data must be reported.
+//
+// A seeded sequence of appends, overwrites and releases first runs without faults, to count its
+// disk operations (steps). It then runs once for each step, with a power loss at that step.
+// Recovery itself is interrupted too.
 #include <gtest/gtest.h>
 
 #include "base/env/random.h"
@@ -22,7 +20,7 @@ using sim::Survival;
 constexpr char kDir[] = "/wal";
 const LogOptions kOptions{.segment_bytes = 6 << 10, .marks_dir = "/member"};
 
-// What a log says: its entries and the hard state.
+// The logical content of a WAL: its entries and its hard state.
 struct State {
   Index first{1};
   std::vector<raft::Entry> entries;
@@ -39,7 +37,7 @@ bool Same(const State& model, const Recovered& found) {
   if (found.hard_state != model.hard_state) {
     return false;
   }
-  // The log may begin later than the model: segments were released.
+  // The WAL may start later than the model, because old segments were released.
   const uint64_t skip = found.before.index.Next().value() - model.first.value();
   if (found.entries.empty()) {
     return model.entries.empty() || found.before.index >= model.last();
@@ -57,16 +55,17 @@ bool Same(const State& model, const Recovered& found) {
   return true;
 }
 
-// Runs a history and remembers every state the log went through, record by record.
+// Runs random operations on a WAL, and records the expected state after each WAL record.
 class History {
  public:
   explicit History(uint64_t seed) : random_(seed) {}
 
-  // Until an error or the end. Returns the first error.
+  // Creates the WAL and runs `operations` random operations. Stops at the first error and returns
+  // it.
   Status Run(Disk& disk, int operations) {
     MS_RETURN_IF_ERROR(disk.MakeDirs(kDir));
     MS_ASSIGN_OR_RETURN(std::unique_ptr<Writer> writer, Begin(disk));
-    return GoOn(*writer, operations);
+    return Continue(*writer, operations);
   }
 
   StatusOr<std::unique_ptr<Writer>> Begin(Disk& disk) {
@@ -77,15 +76,15 @@ class History {
     return writer;
   }
 
-  Status GoOn(Writer& writer, int operations) {
+  Status Continue(Writer& writer, int operations) {
     for (int i = 0; i < operations; ++i) {
       MS_RETURN_IF_ERROR(Operation(writer));
     }
     return absl::OkStatus();
   }
 
-  // A snapshot takes the place of the log: one beyond its end, or one inside it that another
-  // leader's entries led to.
+  // Replaces the WAL's content with a snapshot. If `inside` is true, the snapshot conflicts with
+  // the last entries of the WAL. Otherwise it lies beyond the end of the WAL.
   Status Restart(Writer& writer, bool inside) {
     const Index last = states_.back().last();
     term_ += 1;
@@ -100,7 +99,8 @@ class History {
     return absl::OkStatus();
   }
 
-  // The state that `found` shows, or nothing if it shows none that it may.
+  // Returns the index of the recorded state that matches `found`. Returns nullopt if neither the
+  // last acknowledged state nor a later state matches.
   std::optional<size_t> Find(const Recovered& found) const {
     for (size_t i = states_.size(); i-- > acknowledged_;) {
       if (Same(states_[i], found)) {
@@ -109,7 +109,7 @@ class History {
     }
     return std::nullopt;
   }
-  // The state that recovery found is the truth from now on.
+  // Makes the recovered state the starting point for further operations.
   void Settle(size_t state) {
     states_ = {states_[state]};
     acknowledged_ = 0;
@@ -189,9 +189,10 @@ uint64_t StepsOf(uint64_t seed) {
   return disk.steps();
 }
 
-// Recovers, with the power going again and again while it does; then compares.
+// Recovers the WAL, with further power losses during recovery, and checks the result against
+// `history`.
 void RecoverAndCompare(Disk& disk, History& history, Random& random, Survival survival) {
-  // Each attempt gets one step further than the one before.
+  // Each attempt runs one step further before the power fails.
   for (uint64_t step = 1; random.Below(3) != 0 && step < 12; ++step) {
     disk.PowerOffAt(disk.steps() + step);
     const bool done = Recover(disk, kDir, Index(0), kOptions).ok();
@@ -211,9 +212,9 @@ void RecoverAndCompare(Disk& disk, History& history, Random& random, Survival su
                                  << found->before.index.value() << ", commit "
                                  << found->hard_state.commit.value();
   EXPECT_LT(found->before.index, std::max(history.released(), Index(1)));
-  // It can be written on, and that is found too.
+  // The recovered WAL must accept new writes, and these must survive another power loss.
   history.Settle(*state);
-  ASSERT_TRUE(history.GoOn(*found->writer, 5).ok());
+  ASSERT_TRUE(history.Continue(*found->writer, 5).ok());
   found->writer = nullptr;
   disk.PowerOff();
   disk.PowerOn(survival, random);
@@ -249,7 +250,8 @@ TEST_P(WalCrashTest, PowerLossAtEveryStepLosesNothingAcknowledged) {
       SeededRandom random(seed * 1000 + step);
       History history(seed);
       disk.PowerOffAt(step);
-      (void)history.Run(disk, kOperations);  // fails, unless only a preparation was cut
+      // This usually fails, unless the power loss only hit the preparation of a segment.
+      (void)history.Run(disk, kOperations);
       disk.PowerOff();
       disk.PowerOn(GetParam(), random);
       RecoverAndCompare(disk, history, random, GetParam());
@@ -269,13 +271,13 @@ INSTANTIATE_TEST_SUITE_P(EachWay,
 Status RunWithRestart(Disk& disk, History& history, bool inside) {
   MS_RETURN_IF_ERROR(disk.MakeDirs(kDir));
   MS_ASSIGN_OR_RETURN(std::unique_ptr<Writer> writer, history.Begin(disk));
-  MS_RETURN_IF_ERROR(history.GoOn(*writer, 15));
+  MS_RETURN_IF_ERROR(history.Continue(*writer, 15));
   MS_RETURN_IF_ERROR(history.Restart(*writer, inside));
-  return history.GoOn(*writer, 5);
+  return history.Continue(*writer, 5);
 }
 
-// What was there before a snapshot took its place is found whole, or not at all.
-TEST_P(WalCrashTest, PowerLossWhileTheLogRestartsBehindASnapshot) {
+// After a power loss, the WAL must hold either all of its old content or only the snapshot's state.
+TEST_P(WalCrashTest, PowerLossWhileTheWalRestartsFromASnapshot) {
   for (const bool inside : {false, true}) {
     for (uint64_t seed = 1; seed <= 8; ++seed) {
       Disk whole;
@@ -300,7 +302,7 @@ TEST_P(WalCrashTest, PowerLossWhileTheLogRestartsBehindASnapshot) {
   }
 }
 
-TEST(WalRestartTest, TheLogBeginsBehindTheSnapshotAndOldSegmentsAreGone) {
+TEST(WalRestartTest, WalBeginsAfterTheSnapshotAndOldSegmentsAreGone) {
   Disk disk;
   History history(4);
   ASSERT_TRUE(RunWithRestart(disk, history, /*inside=*/true).ok());
@@ -329,7 +331,7 @@ TEST(WalFaultTest, AFailedCallIsNotRetriedAndNothingAcknowledgedIsLost) {
       disk.FailAt(step, DataLoss("input/output error"));
       const Status status = history.Run(disk, kOperations);
       if (!status.ok()) {
-        // But for the preparation of a segment, which is done again, an error ends the member.
+        // Only a failed segment preparation is retried. Any other error must reach the caller.
         EXPECT_TRUE(absl::IsDataLoss(status)) << status.ToString();
       }
       disk.PowerOff();
@@ -355,7 +357,7 @@ TEST(WalFaultTest, AfterAFailedSyncEachCallReturnsThatError) {
   EXPECT_TRUE(absl::IsDataLoss(writer->Release(Index(1))));
 }
 
-TEST(WalFaultTest, AFullDiskIsNamed) {
+TEST(WalFaultTest, FullDiskIsReported) {
   Disk disk;
   disk.SetCapacity(10 << 10);
   History history(3);
@@ -368,12 +370,12 @@ TEST(WalFaultTest, AFullDiskIsNamed) {
   EXPECT_TRUE(history.Find(*found).has_value());
 }
 
-TEST(WalRotTest, AFlippedBitIsRefusedOrHarmlessNeverBelieved) {
+TEST(WalRotTest, FlippedBitIsRejectedOrHarmless) {
   Disk disk;
   History history(5);
   ASSERT_TRUE(history.Run(disk, kOperations).ok());
   const std::vector<std::string> names = disk.List(kDir).value();
-  int refused = 0;
+  int rejected = 0;
   SeededRandom random(5);
   for (const std::string& name : names) {
     if (!name.ends_with(".wal")) {
@@ -388,12 +390,12 @@ TEST(WalRotTest, AFlippedBitIsRefusedOrHarmlessNeverBelieved) {
         ASSERT_TRUE(history.Find(*found).has_value()) << name << " bit " << bit;
       } else {
         ASSERT_TRUE(absl::IsDataLoss(found.status())) << found.status().ToString();
-        ++refused;
+        ++rejected;
       }
       disk.SetContent(path, before);
     }
   }
-  EXPECT_GT(refused, 500);
+  EXPECT_GT(rejected, 500);
 }
 
 }  // namespace

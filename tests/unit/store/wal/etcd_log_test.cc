@@ -1,6 +1,6 @@
-// Goal: a log that etcd wrote is read, and what is read and written again has the same bytes.
-// Method: the segment of an etcd 3.7.1 member after its first start and three puts, without the
-// zeros behind it.
+// Tests that a WAL written by etcd can be read, and that writing its records again produces the
+// same bytes. The input is the segment of an etcd 3.7.1 member after its first startup and three
+// puts, without the trailing zeros.
 #include <gtest/gtest.h>
 
 #include "base/common/coding.h"

@@ -1,5 +1,5 @@
-// Goal: the log is etcd's byte for byte, and what was synced is found again whatever happened to
-// the rest.
+// Tests the WAL on a real file system: the etcd-compatible record format, segment handling, reading
+// entries back, and recovery from torn or damaged files. crash_test.cc covers power losses.
 #include "store/wal/wal.h"
 
 #include <gmock/gmock.h>
@@ -32,15 +32,15 @@ class WalTest : public testing::Test {
     options_ = options;
     return Writer::Create(fs_, dir_, {MemberId(0x1234), ClusterId(0x5678)}, options).value();
   }
-  // The next entry, synced.
+  // Appends and syncs the next entry, with a payload of `bytes` bytes.
   void WriteOne(Writer& writer, size_t bytes) {
     last_ = last_.Next();
     const raft::Entry entry = MakeEntry(1, last_.value(), std::string(bytes, 'x'));
     ASSERT_TRUE(writer.Append({&entry, 1}, std::nullopt).ok());
     ASSERT_TRUE(writer.Sync().ok());
   }
-  StatusOr<Recovered> Again(Index after = Index(0)) { return Recover(fs_, dir_, after, options_); }
-  std::string Only() {
+  StatusOr<Recovered> Reopen(Index after = Index(0)) { return Recover(fs_, dir_, after, options_); }
+  std::string FirstSegmentPath() {
     const std::vector<std::string> names = fs_.List(dir_).value();
     for (const std::string& name : names) {
       if (name.ends_with(".wal")) {
@@ -55,7 +55,7 @@ class WalTest : public testing::Test {
   Index last_;
 };
 
-TEST(WalFrameTest, HeadOfTheFirstSegmentIsEtcds) {
+TEST(WalFrameTest, HeaderOfTheFirstSegmentMatchesEtcd) {
   std::string out;
   AppendFrame(&out, kCrc, 0, {}, false);
   EXPECT_EQ(Hex(out),
@@ -63,7 +63,7 @@ TEST(WalFrameTest, HeadOfTheFirstSegmentIsEtcds) {
             "08041000"
             "00000000");
   out.clear();
-  // metadata of a real 3.4.23: crc 0x0d... is the checksum of its 20 bytes
+  // These are the member ID and the cluster ID of an etcd member with default flags.
   const std::string metadata =
       EncodeMetadata({MemberId(0x8e9e05c52164694d), ClusterId(0xcdf818194e3a8c32)});
   EXPECT_EQ(metadata.size(), 22u - 0u);
@@ -81,10 +81,10 @@ TEST_F(WalTest, ALargeBatchDoesNotMakeALargeSegment) {
   ASSERT_TRUE(writer->Append(batch, raft::HardState{Term(1), MemberId(1), Index(0)}).ok());
   ASSERT_TRUE(writer->Sync().ok());
   EXPECT_EQ(writer->segment_count(), 11u);
-  EXPECT_EQ(Again()->entries.size(), 40u);
+  EXPECT_EQ(Reopen()->entries.size(), 40u);
 }
 
-TEST_F(WalTest, ShrinkFreesOnlyWhatTheStoreCoversAndOnlyInASoundLog) {
+TEST_F(WalTest, ShrinkFreesOnlyFlushedEntriesOfAnIntactWal) {
   std::unique_ptr<Writer> writer = Make({.segment_bytes = 64 << 10, .marks_dir = dir_});
   for (int i = 0; i < 21; ++i) {
     WriteOne(*writer, 16 << 10);
@@ -102,10 +102,10 @@ TEST_F(WalTest, ShrinkFreesOnlyWhatTheStoreCoversAndOnlyInASoundLog) {
   EXPECT_EQ(segments_after(Index(14), keeps_all), 6u);
   EXPECT_EQ(segments_after(Index(14), options_), 3u);
   EXPECT_LT(std::filesystem::file_size(dir_ + "/" + ListSegments(fs_, dir_)->back().name), 17000u);
-  EXPECT_EQ(Again(Index(14))->entries.size(), 7u);
+  EXPECT_EQ(Reopen(Index(14))->entries.size(), 7u);
 }
 
-TEST_F(WalTest, ALargeBatchIsWrittenInPiecesAndReadsAsOne) {
+TEST_F(WalTest, LargeBatchIsWrittenInChunksAndReadsBack) {
   MetricRegistry metrics;
   Gauge& written = metrics.AddGauge("written", "");
   auto writer = Make({.segment_bytes = 8 << 20, .bytes_written = &written});
@@ -121,11 +121,11 @@ TEST_F(WalTest, ALargeBatchIsWrittenInPiecesAndReadsAsOne) {
               entry.data.view());
   }
   writer.reset();
-  EXPECT_EQ(Again().value().entries.size(), batch.size());
-  // A repair frames all entries before its file exists.
-  const Contents contents = Again().value();
+  EXPECT_EQ(Reopen().value().entries.size(), batch.size());
+  // Rebuild() encodes all entries before it creates the file, so it must handle a large batch too.
+  const Contents contents = Reopen().value();
   ASSERT_TRUE(Writer::Rebuild(fs_, dir_, contents, options_).ok());
-  EXPECT_EQ(Again().value().entries.size(), batch.size());
+  EXPECT_EQ(Reopen().value().entries.size(), batch.size());
 }
 
 TEST_F(WalTest, EachSegmentBecomesColdOnceWhenTwoNewerOnesExist) {
@@ -145,7 +145,7 @@ TEST_F(WalTest, EachSegmentBecomesColdOnceWhenTwoNewerOnesExist) {
   }
 }
 
-TEST_F(WalTest, WhatWasSyncedIsFound) {
+TEST_F(WalTest, SyncedEntriesAreRecovered) {
   {
     auto writer = Make();
     for (uint64_t i = 1; i <= 10; ++i) {
@@ -155,7 +155,7 @@ TEST_F(WalTest, WhatWasSyncedIsFound) {
     }
     ASSERT_TRUE(writer->Sync().ok());
   }
-  auto found = Again();
+  auto found = Reopen();
   ASSERT_TRUE(found.ok()) << found.status().ToString();
   EXPECT_EQ(found->metadata.member, MemberId(0x1234));
   EXPECT_EQ(found->hard_state, (raft::HardState{Term(1), MemberId(7), Index(10)}));
@@ -165,13 +165,13 @@ TEST_F(WalTest, WhatWasSyncedIsFound) {
   ASSERT_TRUE(found->writer->Append({&more, 1}, std::nullopt).ok());
   ASSERT_TRUE(found->writer->Sync().ok());
   found->writer = nullptr;
-  auto again = Again(Index(9));
+  auto again = Reopen(Index(9));
   ASSERT_TRUE(again.ok()) << again.status().ToString();
   ASSERT_EQ(again->entries.size(), 2u);
   EXPECT_EQ(again->before, (raft::EntryId{Term(1), Index(9)}));
 }
 
-TEST_F(WalTest, ALaterEntryReplacesItsIndexAndAllBehind) {
+TEST_F(WalTest, LaterEntryReplacesItsIndexAndAllFollowing) {
   {
     auto writer = Make();
     const raft::Entry first[] = {MakeEntry(1, 1, "a"), MakeEntry(1, 2, "b"), MakeEntry(1, 3, "c")};
@@ -180,7 +180,7 @@ TEST_F(WalTest, ALaterEntryReplacesItsIndexAndAllBehind) {
     ASSERT_TRUE(writer->Append({&second, 1}, std::nullopt).ok());
     ASSERT_TRUE(writer->Sync().ok());
   }
-  auto found = Again();
+  auto found = Reopen();
   ASSERT_TRUE(found.ok());
   ASSERT_EQ(found->entries.size(), 2u);
   EXPECT_EQ(found->entries[1].data.view(), "B");
@@ -205,16 +205,16 @@ TEST_F(WalTest, SegmentsAreCutReadAcrossAndReleased) {
     EXPECT_TRUE(absl::IsNotFound(writer->Read(Index(1), Index(5), 100).status()));
     EXPECT_EQ(writer->Read(Index(60), Index(61), 100)->size(), 1u);
   }
-  auto found = Again(Index(70));
+  auto found = Reopen(Index(70));
   ASSERT_TRUE(found.ok()) << found.status().ToString();
   EXPECT_EQ(found->entries.size(), 30u);
   EXPECT_EQ(found->hard_state.commit, Index(100));
 }
 
-TEST_F(WalTest, TheNextSegmentWaitsForTheFirstWritesOfAStart) {
+TEST_F(WalTest, NextSegmentIsPreparedOnlyAfterTheFirstWrites) {
   constexpr uint64_t kSegmentBytes = 1 << 20;
   Make({.segment_bytes = kSegmentBytes});
-  auto found = Again();
+  auto found = Reopen();
   ASSERT_TRUE(found.ok()) << found.status().ToString();
   Writer& writer = *found->writer;
   EXPECT_FALSE(writer.wants_next());
@@ -230,7 +230,7 @@ TEST_F(WalTest, TheNextSegmentWaitsForTheFirstWritesOfAStart) {
   EXPECT_FALSE(writer.wants_next());
 }
 
-TEST_F(WalTest, TheLogLeavesASegmentThatIsNotZeroed) {
+TEST_F(WalTest, WalSwitchesEarlyFromASegmentThatIsNotZeroed) {
   constexpr uint64_t kSegmentBytes = 1 << 20;
   auto writer = Make({.segment_bytes = kSegmentBytes});
   const auto write = [&](size_t bytes) { WriteOne(*writer, bytes); };
@@ -247,23 +247,24 @@ TEST_F(WalTest, TheLogLeavesASegmentThatIsNotZeroed) {
   writer->PrepareNext();
   write(3000);
   ASSERT_EQ(sizes().size(), 2u);
-  EXPECT_LT(sizes()[0], 8000u);  // gave back what it did not use
+  EXPECT_LT(sizes()[0], 8000u);  // The first segment was truncated to the size that it used.
   EXPECT_EQ(sizes()[1], kSegmentBytes);
-  // This one is zeroed: the log stays, and has time to prepare the next.
+  // The second segment is filled with zeros in advance, so the WAL keeps using it. The next segment
+  // is prepared only after a quarter of it is full.
   write(kSegmentBytes / 8);
   EXPECT_FALSE(writer->wants_next());
   write(kSegmentBytes / 8);
   EXPECT_TRUE(writer->wants_next());
   writer->PrepareNext();
   write(3000);
-  EXPECT_EQ(sizes().size(), 3u);  // with the prepared one
+  EXPECT_EQ(sizes().size(), 3u);  // This count includes the prepared segment.
   writer = nullptr;
-  auto found = Again();
+  auto found = Reopen();
   ASSERT_TRUE(found.ok()) << found.status().ToString();
   EXPECT_EQ(found->entries.size(), last_.value());
 }
 
-TEST_F(WalTest, LargeSyncsGoWithoutAZeroedSegment) {
+TEST_F(WalTest, LargeSyncsDoNotUseAZeroedSegment) {
   auto writer = Make({.segment_bytes = 64 << 20});
   const auto write = [&](size_t bytes) { WriteOne(*writer, bytes); };
   for (int i = 0; i < 100; ++i) {
@@ -276,7 +277,7 @@ TEST_F(WalTest, LargeSyncsGoWithoutAZeroedSegment) {
   EXPECT_TRUE(writer->wants_next()) << "small ones gain from it again";
 }
 
-TEST_F(WalTest, ReadingBackCostsWhatIsReadAndSeesTheLastVersion) {
+TEST_F(WalTest, ReadTouchesOnlyItsRangeAndSeesOverwrites) {
   const auto text = [](uint64_t term, uint64_t index) {
     return std::string(900, static_cast<char>('a' + term)) + std::to_string(index);
   };
@@ -285,7 +286,7 @@ TEST_F(WalTest, ReadingBackCostsWhatIsReadAndSeesTheLastVersion) {
     const raft::Entry entry = MakeEntry(1, i, text(1, i));
     ASSERT_TRUE(writer->Append({&entry, 1}, std::nullopt).ok());
   }
-  for (uint64_t i = 700; i <= 1200; ++i) {  // a new leader's
+  for (uint64_t i = 700; i <= 1200; ++i) {  // A new leader overwrites the entries from 700 onward.
     const raft::Entry entry = MakeEntry(2, i, text(2, i));
     ASSERT_TRUE(writer->Append({&entry, 1}, std::nullopt).ok());
   }
@@ -300,16 +301,16 @@ TEST_F(WalTest, ReadingBackCostsWhatIsReadAndSeesTheLastVersion) {
     EXPECT_TRUE(absl::IsNotFound(log.Read(Index(1201), Index(1202), 1).status()));
   };
   check(*writer);
-  // Nobody looks at what is far before the range: damage there does not matter to it.
-  std::string bytes = ReadWholeFile(fs_, Only(), 1 << 26).value();
+  // A read does not touch data far before its range, so damage there does not affect it.
+  std::string bytes = ReadWholeFile(fs_, FirstSegmentPath(), 1 << 26).value();
   std::string damaged = bytes;
   damaged[100'000] = static_cast<char>(damaged[100'000] + 1);
-  ASSERT_TRUE(WriteFileAtomically(fs_, Only(), damaged).ok());
+  ASSERT_TRUE(WriteFileAtomically(fs_, FirstSegmentPath(), damaged).ok());
   check(*writer);
   EXPECT_TRUE(absl::IsDataLoss(writer->Read(Index(1), Index(500), 1 << 30).status()));
-  ASSERT_TRUE(WriteFileAtomically(fs_, Only(), bytes).ok());
+  ASSERT_TRUE(WriteFileAtomically(fs_, FirstSegmentPath(), bytes).ok());
   writer = nullptr;
-  auto found = Again();
+  auto found = Reopen();
   ASSERT_TRUE(found.ok()) << found.status().ToString();
   check(*found->writer);
 }
@@ -322,20 +323,20 @@ TEST_F(WalTest, ATornTailIsCutOffAtEveryByte) {
     const raft::Entry first = MakeEntry(1, 1, "acknowledged");
     ASSERT_TRUE(writer->Append({&first, 1}, raft::HardState{Term(1), MemberId(7), Index(1)}).ok());
     ASSERT_TRUE(writer->Sync().ok());
-    const std::string before = ReadWholeFile(fs_, Only(), 1 << 20).value();
+    const std::string before = ReadWholeFile(fs_, FirstSegmentPath(), 1 << 20).value();
     const raft::Entry second = MakeEntry(1, 2, std::string(1500, 'y'));
     ASSERT_TRUE(writer->Append({&second, 1}, std::nullopt).ok());
     ASSERT_TRUE(writer->Sync().ok());
-    whole = ReadWholeFile(fs_, Only(), 1 << 20).value();
+    whole = ReadWholeFile(fs_, FirstSegmentPath(), 1 << 20).value();
     while (before[begin] == whole[begin]) {
       ++begin;
     }
   }
-  const std::string path = Only();
+  const std::string path = FirstSegmentPath();
   for (uint64_t cut = begin; cut < begin + 1500; cut += 7) {
     std::filesystem::remove_all(path + ".broken");
     ASSERT_TRUE(WriteFileAtomically(fs_, path, whole.substr(0, cut)).ok());
-    auto found = Again();
+    auto found = Reopen();
     ASSERT_TRUE(found.ok()) << cut << found.status().ToString();
     ASSERT_EQ(found->entries.size(), 1u) << cut;
     EXPECT_EQ(found->entries[0].data.view(), "acknowledged");
@@ -343,7 +344,7 @@ TEST_F(WalTest, ATornTailIsCutOffAtEveryByte) {
     ASSERT_TRUE(found->writer->Append({&next, 1}, std::nullopt).ok());
     ASSERT_TRUE(found->writer->Sync().ok());
     found->writer = nullptr;
-    ASSERT_EQ(Again()->entries.size(), 2u) << cut;
+    ASSERT_EQ(Reopen()->entries.size(), 2u) << cut;
   }
 }
 
@@ -354,15 +355,15 @@ TEST_F(WalTest, ALostSectorIsATornTail) {
     ASSERT_TRUE(writer->Append({&entry, 1}, std::nullopt).ok());
     ASSERT_TRUE(writer->Sync().ok());
   }
-  std::string bytes = ReadWholeFile(fs_, Only(), 1 << 20).value();
+  std::string bytes = ReadWholeFile(fs_, FirstSegmentPath(), 1 << 20).value();
   std::fill_n(bytes.begin() + 1024, 512, '\0');
-  ASSERT_TRUE(WriteFileAtomically(fs_, Only(), bytes).ok());
-  auto found = Again();
+  ASSERT_TRUE(WriteFileAtomically(fs_, FirstSegmentPath(), bytes).ok());
+  auto found = Reopen();
   ASSERT_TRUE(found.ok()) << found.status().ToString();
   EXPECT_TRUE(found->entries.empty());
 }
 
-TEST_F(WalTest, AFlippedBitIsRefused) {
+TEST_F(WalTest, FlippedBitIsRejected) {
   {
     auto writer = Make();
     for (uint64_t i = 1; i <= 5; ++i) {
@@ -371,16 +372,16 @@ TEST_F(WalTest, AFlippedBitIsRefused) {
     }
     ASSERT_TRUE(writer->Sync().ok());
   }
-  std::string bytes = ReadWholeFile(fs_, Only(), 1 << 20).value();
+  std::string bytes = ReadWholeFile(fs_, FirstSegmentPath(), 1 << 20).value();
   const size_t at = bytes.find("some payload");
   bytes[at] = static_cast<char>(bytes[at] ^ 1);
-  ASSERT_TRUE(WriteFileAtomically(fs_, Only(), bytes).ok());
-  const Status status = Again().status();
+  ASSERT_TRUE(WriteFileAtomically(fs_, FirstSegmentPath(), bytes).ok());
+  const Status status = Reopen().status();
   EXPECT_TRUE(absl::IsDataLoss(status)) << status.ToString();
   EXPECT_THAT(status.ToString(), HasSubstr("at offset"));
 }
 
-TEST_F(WalTest, AMissingSegmentIsRefused) {
+TEST_F(WalTest, MissingSegmentIsRejected) {
   {
     auto writer = Make({.segment_bytes = 4 << 10});
     for (uint64_t i = 1; i <= 20; ++i) {
@@ -392,10 +393,10 @@ TEST_F(WalTest, AMissingSegmentIsRefused) {
   const auto names = fs_.List(dir_).value();
   ASSERT_GT(names.size(), 3u);
   ASSERT_TRUE(fs_.Remove(dir_ + "/" + names[1]).ok());
-  EXPECT_TRUE(absl::IsDataLoss(Again().status()));
+  EXPECT_TRUE(absl::IsDataLoss(Reopen().status()));
 }
 
-TEST_F(WalTest, M30AHoleIsDamageBeforeTheMarkAndATornTailBehindIt) {
+TEST_F(WalTest, HoleIsDamageBeforeTheSyncedPositionAndATornTailAfterIt) {
   auto writer = Make({.segment_bytes = 64 << 10, .marks_dir = dir_});
   WriteOne(*writer, 1000);
   const std::string mark_path = dir_ + kSyncedMarkFile;
@@ -403,31 +404,31 @@ TEST_F(WalTest, M30AHoleIsDamageBeforeTheMarkAndATornTailBehindIt) {
   for (int i = 0; i < 20; ++i) {
     WriteOne(*writer, 1000);
   }
-  std::string bytes = ReadWholeFile(fs_, Only(), 1 << 20).value();
+  std::string bytes = ReadWholeFile(fs_, FirstSegmentPath(), 1 << 20).value();
   std::fill_n(bytes.begin() + 4096, 4096, '\0');
-  ASSERT_TRUE(WriteFileAtomically(fs_, Only(), bytes).ok());
-  EXPECT_THAT(Again().status().ToString(),
-              AllOf(HasSubstr(Only() + " at offset 3"), HasSubstr("entries 4 to 21 may be lost")));
-  EXPECT_EQ(ReadWholeFile(fs_, Only(), 1 << 20).value(), bytes);
+  ASSERT_TRUE(WriteFileAtomically(fs_, FirstSegmentPath(), bytes).ok());
+  EXPECT_THAT(Reopen().status().ToString(),
+              AllOf(HasSubstr(FirstSegmentPath() + " at offset 3"), HasSubstr("entries 4 to 21 may be lost")));
+  EXPECT_EQ(ReadWholeFile(fs_, FirstSegmentPath(), 1 << 20).value(), bytes);
   EXPECT_EQ(Salvage(fs_, dir_, Index(0), options_)->entries.size(), 3u);
   EXPECT_EQ(Salvage(fs_, dir_, Index(12), options_)->entries.size(), 9u)
-      << "the store has the hole";
+      << "the store already contains the entries in the hole";
 
   ASSERT_TRUE(WriteFileAtomically(fs_, mark_path, early_mark).ok());
-  EXPECT_EQ(Again().value().entries.size(), 3u);
+  EXPECT_EQ(Reopen().value().entries.size(), 3u);
 }
 
-TEST_F(WalTest, M31TheNewestSegmentIsMissedAlsoAfterAPowerCut) {
+TEST_F(WalTest, MissingNewestSegmentIsDetectedEvenAfterAPowerLoss) {
   auto writer = Make({.segment_bytes = 4 << 10, .marks_dir = dir_});
   WriteOne(*writer, 5000);
   WriteOne(*writer, 10);
   const std::string newest = ListSegments(fs_, dir_)->back().name;
   ASSERT_TRUE(fs_.Remove(dir_ + "/" + newest).ok());
   ASSERT_TRUE(fs_.Remove(dir_ + kSyncedMarkFile).ok());
-  EXPECT_THAT(Again().status().ToString(), HasSubstr(newest + " is missing"));
+  EXPECT_THAT(Reopen().status().ToString(), HasSubstr(newest + " is missing"));
 }
 
-TEST_F(WalTest, M33NoSegmentIsRenamedOverAnother) {
+TEST_F(WalTest, NoSegmentIsRenamedOverAnother) {
   auto writer = Make({.segment_bytes = 4 << 10});
   const std::string next = dir_ + "/" + SegmentName(1, Index(2));
   ASSERT_TRUE(WriteFileAtomically(fs_, next, "of another process").ok());
@@ -437,21 +438,22 @@ TEST_F(WalTest, M33NoSegmentIsRenamedOverAnother) {
   EXPECT_EQ(ReadWholeFile(fs_, next, 100).value(), "of another process");
 }
 
-TEST_F(WalTest, M58ReleasedSegmentsStayAsAskedForAndAreNotRead) {
+TEST_F(WalTest, ReleasedSegmentsAreKeptAsConfiguredAndSkippedByRecovery) {
   auto writer = Make({.segment_bytes = 4 << 10, .segments_kept = 0});
   for (int i = 0; i < 10; ++i) {
     WriteOne(*writer, 5000);
   }
   ASSERT_TRUE(writer->Release(last_).ok());
   EXPECT_EQ(ListSegments(fs_, dir_)->size(), 11u);
-  EXPECT_TRUE(writer->Read(Index(1), Index(2), 100).ok());  // only a start does not read them
-  ASSERT_TRUE(WriteFileAtomically(fs_, Only(), "rotten").ok());
+  // The writer can still read them. Only recovery skips them.
+  EXPECT_TRUE(writer->Read(Index(1), Index(2), 100).ok());
+  ASSERT_TRUE(WriteFileAtomically(fs_, FirstSegmentPath(), "rotten").ok());
   options_.segments_kept = 5;
-  ASSERT_TRUE(Again(last_).value().writer->Release(last_).ok());
+  ASSERT_TRUE(Reopen(last_).value().writer->Release(last_).ok());
   EXPECT_EQ(ListSegments(fs_, dir_)->size(), 5u);
 }
 
-TEST_F(WalTest, SnapshotRecordsCount) {
+TEST_F(WalTest, RecoveryUsesTheLastCommittedSnapshotRecord) {
   {
     auto writer = Make();
     const raft::Entry entry = MakeEntry(3, 1, "x");
@@ -461,11 +463,11 @@ TEST_F(WalTest, SnapshotRecordsCount) {
     meta.term = Term(3);
     meta.conf_state.voters = {MemberId(7)};
     ASSERT_TRUE(writer->SaveSnapshot(meta).ok());
-    meta.index = Index(9);  // beyond the commit index: as if never written
+    meta.index = Index(9);  // Recovery ignores a snapshot record beyond the commit index.
     ASSERT_TRUE(writer->SaveSnapshot(meta).ok());
     ASSERT_TRUE(writer->Sync().ok());
   }
-  auto found = Again();
+  auto found = Reopen();
   ASSERT_TRUE(found.ok());
   EXPECT_EQ(found->snapshot.index, Index(1));
   EXPECT_EQ(found->snapshot.conf_state.voters.size(), 1u);

@@ -1,5 +1,5 @@
-// Goal: the log gives whole runs of revisions or says that it cannot, and stays within its bytes.
-// Method: synthetic batches.
+// Tests the in-memory log of recent watch events. It must return consecutive revisions or report
+// that they were evicted, and it must stay within its size limit.
 #include "store/watch/event_log.h"
 
 #include <gtest/gtest.h>
@@ -17,7 +17,7 @@ std::vector<mvcc::EventBatch> Batches(FakeStore* store, int count, size_t value_
   return out;
 }
 
-TEST(EventLogTest, ReadsRunsFromAnyRevisionItHolds) {
+TEST(EventLogTest, ReadsFromAnyRevisionThatItHolds) {
   FakeStore store;
   EventLog log(1 << 20, 1);
   log.Append(Batches(&store, 10), 11);
@@ -35,7 +35,7 @@ TEST(EventLogTest, ReadsRunsFromAnyRevisionItHolds) {
   EXPECT_TRUE(out.empty());
 }
 
-TEST(EventLogTest, OldestLeaveAndTheGapIsTold) {
+TEST(EventLogTest, EvictsTheOldestAndReportsTheGap) {
   FakeStore store;
   EventLog log(5000, 1);
   log.Append(Batches(&store, 100, 1000), 101);
@@ -50,7 +50,7 @@ TEST(EventLogTest, OldestLeaveAndTheGapIsTold) {
   EXPECT_EQ(base, 500);
 }
 
-TEST(EventLogDeathTest, AGapIsABug) {
+TEST(EventLogDeathTest, AppendWithAGapAborts) {
   FakeStore store;
   EventLog log(5000, 7);
   EXPECT_DEATH(log.Append(Batches(&store, 1), 2), "revision");

@@ -1,4 +1,5 @@
-// A hub on a fake clock over a naive store: a list of revisions. Streams collect decoded answers.
+// HubFixture is the fixture for watch tests. It runs a Hub on the test's thread, with a fake clock
+// and a fake store, and decodes the responses of each stream.
 #pragma once
 
 #include <gmock/gmock.h>
@@ -37,18 +38,19 @@ class FakeHeader : public HeaderSource {
   uint64_t raft_term() const override { return 7; }
 };
 
-// One change of a revision to be written.
+// A put or a deletion to be written to the FakeStore.
 struct Op {
   std::string key;
-  std::optional<std::string> value;  // nullopt = delete
+  std::optional<std::string> value;  // The value to put, or nullopt to delete the key.
 };
 
-// Every revision there ever was. Compaction only moves the mark, and takes from reads what etcd's
-// would: revisions below it, and the predecessors of changes at it.
+// A store that keeps all revisions in a list. Compact() deletes nothing, but reads then behave as
+// in etcd: revisions below the compaction revision fail, and events at that revision have no
+// previous value.
 class FakeStore : public HistorySource {
  public:
-  // The batch of the next revision, recorded as history. Deletes of missing keys are left out; no
-  // change at all gives no batch.
+  // Writes `ops` as the next revision and returns its events. Deletions of missing keys are
+  // skipped. If nothing changes, no revision is created and the result is nullopt.
   std::optional<mvcc::EventBatch> Write(const std::vector<Op>& ops, bool with_prev = true) {
     mvcc::EventBatch batch;
     batch.revision = revision_ + 1;
@@ -70,9 +72,10 @@ class FakeStore : public HistorySource {
   void Compact(int64_t revision) { compacted_ = revision; }
   int64_t revision() const { return revision_; }
   const std::vector<mvcc::EventBatch>& history() const { return history_; }
+  // Hides the revisions after `revision` from Read(), as if the store had not published them yet.
   void set_visible(int64_t revision) { visible_ = revision; }
-  int reads = 0;
-  Error fail = Error::kOk;
+  int reads = 0;  // Number of calls to Read().
+  Error fail = Error::kOk;  // If this is not kOk, Read() returns it.
 
   ErrorOr<HistoryChunk> Read(const Request& request) override {
     ++reads;
@@ -129,7 +132,7 @@ class FakeStore : public HistorySource {
       event.prev_revision = at->second.mod_revision;
     }
     event.kv = Buffer::Copy(kv.SerializeAsString());
-    // The key stands behind its tag and length.
+    // The search starts at offset 1 to skip the protobuf tag of the key field.
     event.key = event.kv.view().substr(event.kv.view().find(op.key, 1), op.key.size());
     if (op.value.has_value()) {
       live_[op.key] = {kv.create_revision(), kv.version(), event.kv, batch->revision};
@@ -143,16 +146,17 @@ class FakeStore : public HistorySource {
   int64_t visible_ = INT64_MAX;
   int64_t compacted_ = 0;
   std::map<std::string, Live> live_;
-  std::vector<mvcc::EventBatch> history_;  // [i] is revision i + 2
+  std::vector<mvcc::EventBatch> history_;  // Element i holds revision i + 2.
 };
 
+// Decodes and stores the responses that the hub sends on a stream.
 class TestSink : public StreamSink {
  public:
   void Send(BufferChain body) override {
     const std::string bytes = body.ToString();
     WatchResponse response;
     ASSERT_TRUE(response.ParseFromString(bytes));
-    // Canonical: what protobuf itself would write.
+    // The hub's encoding must be identical to the protobuf library's.
     EXPECT_EQ(response.SerializeAsString(), bytes);
     sizes.push_back(bytes.size());
     unwritten += bytes.size();
@@ -168,7 +172,7 @@ class TestSink : public StreamSink {
   Error failed = Error::kOk;
 };
 
-// A pool whose work runs when the test says so.
+// A work pool that queues its jobs until the test calls RunOne().
 class FakePool : public WorkPool {
  public:
   bool TrySubmit(absl::AnyInvocable<void()> work) override {
@@ -196,9 +200,10 @@ class HubFixture : public testing::Test {
   struct TestStream {
     StreamId id;
     std::shared_ptr<TestSink> sink = std::make_shared<TestSink>();
-    bool slow = false;  // drained only by Drain()
+    bool slow = false;  // If true, Run() does not drain this stream. Only Drain() does.
   };
 
+  // Creates a new hub at the store's current revision.
   void Start(HubOptions options = {}, WorkPool* pool = nullptr) {
     hub_ = nullptr;
     registry_ = std::make_unique<MetricRegistry>();
@@ -222,6 +227,7 @@ class HubFixture : public testing::Test {
   }
   void Cancel(TestStream& stream, int64_t id) { ASSERT_TRUE(hub_->Cancel(stream.id, id)); }
   void Progress(TestStream& stream) { ASSERT_TRUE(hub_->Progress(stream.id)); }
+  // Writes `ops` to the store as one revision, and publishes the events to the hub.
   void Write(const std::vector<Op>& ops) {
     if (auto batch = store_.Write(ops, live_prev_)) {
       const int64_t revision = batch->revision;
@@ -232,7 +238,7 @@ class HubFixture : public testing::Test {
   }
   void Put(const std::string& key, const std::string& value = "v") { Write({{key, value}}); }
   void Delete(const std::string& key) { Write({{key, std::nullopt}}); }
-  // Runs shards until nothing is ready; what was sent to quick streams drains at once.
+  // Runs the hub's shards until they are idle, and drains every stream that is not marked as slow.
   void Run() {
     bool did = true;
     while (did) {
@@ -247,24 +253,27 @@ class HubFixture : public testing::Test {
       }
     }
   }
+  // Tells the hub that the client has read everything sent on `stream`. Returns true if there was
+  // anything to read.
   bool Drain(TestStream& stream) {
     const size_t bytes = std::exchange(stream.sink->unwritten, 0);
     hub_->OnDrained(stream.id, bytes);
     return bytes > 0;
   }
   void Advance(std::chrono::nanoseconds by) { clock_.now += by; }
-  // The next answer of a stream; fails the test if there is none.
+  // Removes and returns the next response of `stream`. Fails the test if there is none.
   WatchResponse Next(TestStream& stream) {
     if (stream.sink->responses.empty()) {
-      ADD_FAILURE() << "no answer";
+      ADD_FAILURE() << "no response";
       return {};
     }
     WatchResponse out = std::move(stream.sink->responses.front());
     stream.sink->responses.pop_front();
     return out;
   }
+  // Returns true if `stream` has no unchecked response.
   bool Quiet(const TestStream& stream) { return stream.sink->responses.empty(); }
-  // Skips the created answer.
+  // Creates a watch, and consumes the response that confirms its creation.
   void CreateOk(TestStream& stream, CreateRequest request) {
     Create(stream, std::move(request));
     Run();
@@ -286,12 +295,13 @@ class HubFixture : public testing::Test {
   std::vector<std::unique_ptr<TestStream>> streams_;
 };
 
+// Returns true if `r` is a progress notification.
 inline bool IsProgress(const WatchResponse& r) {
   return r.events_size() == 0 && !r.created() && !r.canceled() && r.compact_revision() == 0 &&
          r.header().revision() != 0;
 }
 
-// "PUT k@5" / "DEL k@6" of each event.
+// Describes each event of `r` as a string such as "PUT k@5" or "DEL k@6".
 inline std::vector<std::string> Events(const WatchResponse& r) {
   std::vector<std::string> out;
   for (const auto& e : r.events()) {
@@ -301,6 +311,7 @@ inline std::vector<std::string> Events(const WatchResponse& r) {
   return out;
 }
 
+// Returns the range end that means "up to the end of the key space".
 inline std::string ToEnd() {
   return std::string(1, '\0');
 }

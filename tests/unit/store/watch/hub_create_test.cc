@@ -1,5 +1,5 @@
-// Goal: creating, refusing and cancelling watches answers as grpc-api.md 3.2 - 3.5 says.
-// Method: one hub, requests by hand, the decoded answers.
+// Tests that creating and canceling watches gives the same responses as in etcd, and tests the
+// limits on watchers and on pending requests.
 #include "tests/unit/store/watch/harness.h"
 
 namespace mainstay::watch {
@@ -14,7 +14,7 @@ class HubCreateTest : public HubFixture {
 
 constexpr char kCompacted[] = "etcdserver: mvcc: required revision has been compacted";
 
-TEST_F(HubCreateTest, CreatedAnswerHasIdAndFullHeader) {
+TEST_F(HubCreateTest, CreatedResponseHasIdAndFullHeader) {
   TestStream& s = Open();
   Put("x");
   Create(s, {.key = "k"});
@@ -48,7 +48,7 @@ TEST_F(HubCreateTest, IdsCountFromZeroPerStreamAndAreNotReused) {
   EXPECT_EQ(Next(b).watch_id(), 0);
 }
 
-TEST_F(HubCreateTest, ClientIdsAreSkippedRefusedTwiceAndFreeAfterCancel) {
+TEST_F(HubCreateTest, ClientChosenIdsAreUniqueAndFreeAfterCancel) {
   TestStream& s = Open();
   Create(s, {.key = "k", .watch_id = 1});
   Create(s, {.key = "k"});
@@ -72,7 +72,7 @@ TEST_F(HubCreateTest, ClientIdsAreSkippedRefusedTwiceAndFreeAfterCancel) {
   EXPECT_EQ(Next(s).watch_id(), -7);
 }
 
-TEST_F(HubCreateTest, RefusalsAreAnsweredInOrderAndLeaveTheStreamUsable) {
+TEST_F(HubCreateTest, RejectionsArriveInOrderAndLeaveTheStreamUsable) {
   TestStream& s = Open();
   Create(s, {.key = "b", .range_end = "a"});
   Create(s, {.key = "b", .range_end = "b"});
@@ -88,14 +88,15 @@ TEST_F(HubCreateTest, RefusalsAreAnsweredInOrderAndLeaveTheStreamUsable) {
     EXPECT_EQ(r.watch_id(), -1);
     EXPECT_EQ(r.cancel_reason(), reason);
   }
-  EXPECT_EQ(Next(s).watch_id(), 0) << "refused creates take no id";
+  EXPECT_EQ(Next(s).watch_id(), 0) << "rejected creates use no ID";
   Put("k");
   Run();
   EXPECT_THAT(Events(Next(s)), ElementsAre("PUT k@2"));
 }
 
-// C06: a negative start revision is refused and harms nobody else (etcd-io/etcd#20693).
-TEST_F(HubCreateTest, C06NegativeStartIsRefusedAndOthersLoseNothing) {
+// A watch with a negative start revision must be rejected without affecting other watches
+// (etcd-io/etcd#20693).
+TEST_F(HubCreateTest, NegativeStartIsRejectedAndOthersLoseNothing) {
   for (int i = 0; i < 1000; ++i) {
     Put("k" + std::to_string(i % 10));
   }
@@ -123,7 +124,7 @@ TEST_F(HubCreateTest, C06NegativeStartIsRefusedAndOthersLoseNothing) {
   EXPECT_EQ(last, 1001);
 }
 
-TEST_F(HubCreateTest, CancelAnswersOnceAndUnknownIdsNever) {
+TEST_F(HubCreateTest, CancelRespondsOnceAndIgnoresUnknownIds) {
   TestStream& s = Open();
   CreateOk(s, {.key = "k"});
   Cancel(s, 5);
@@ -142,8 +143,9 @@ TEST_F(HubCreateTest, CancelAnswersOnceAndUnknownIdsNever) {
   EXPECT_TRUE(Quiet(s));
 }
 
-// C11: below the compacted revision: created, then cancelled, no event, the stream lives on.
-TEST_F(HubCreateTest, C11BelowCompactedIsCreatedThenCancelled) {
+// A watch that starts below the compaction revision is first created and then canceled, without any
+// event. The stream stays usable.
+TEST_F(HubCreateTest, BelowCompactedIsCreatedThenCanceled) {
   for (int i = 0; i < 100; ++i) {
     Put("k");
   }
@@ -166,7 +168,7 @@ TEST_F(HubCreateTest, C11BelowCompactedIsCreatedThenCancelled) {
   Put("k");
   Run();
   EXPECT_EQ(Next(s).watch_id(), 1);
-  EXPECT_EQ(Next(s).watch_id(), 2) << "the dead id 0 is not given again";
+  EXPECT_EQ(Next(s).watch_id(), 2) << "the ID of the canceled watch is not reused";
   Cancel(s, 0);
   Run();
   bool cancelled = false;
@@ -177,8 +179,9 @@ TEST_F(HubCreateTest, C11BelowCompactedIsCreatedThenCancelled) {
   EXPECT_TRUE(cancelled) << "the client may still cancel it";
 }
 
-// C57: whatever the order of creates on a compacted revision, cancels and closes: never negative.
-TEST_F(HubCreateTest, C57GaugesNeverGoNegative) {
+// The watch gauges must never be negative, in whatever order watches are created, canceled,
+// compacted and closed.
+TEST_F(HubCreateTest, GaugesNeverGoNegative) {
   for (int i = 0; i < 100; ++i) {
     Put("k");
   }
@@ -229,7 +232,7 @@ TEST_F(HubCreateTest, RequestsOfASlowStreamWaitAndAreBounded) {
   Drain(s);
   Run();
   for (int i = 1; i <= 10; ++i) {
-    EXPECT_EQ(Next(s).watch_id(), i) << "answered in order once there is credit";
+    EXPECT_EQ(Next(s).watch_id(), i) << "the responses arrive in order once there is credit";
   }
   Put("k", std::string(3000, 'x'));
   for (int i = 0; i < 11; ++i) {
@@ -240,34 +243,34 @@ TEST_F(HubCreateTest, RequestsOfASlowStreamWaitAndAreBounded) {
   EXPECT_EQ(s.sink->failed, Error::kTooManyRequests);
 }
 
-TEST_F(HubCreateTest, AFullInboxRefuses) {
+TEST_F(HubCreateTest, FullInboxRejectsRequests) {
   Start({.inbox_max = 3});
   TestStream& s = Open();
   EXPECT_TRUE(hub_->Create(s.id, {.key = "k"}));
   EXPECT_TRUE(hub_->Create(s.id, {.key = "k"}));
   EXPECT_FALSE(hub_->Create(s.id, {.key = "k"}));
   EXPECT_FALSE(hub_->OpenStream(std::make_shared<TestSink>()).has_value());
-  hub_->CloseStream(s.id);  // never refused
+  hub_->CloseStream(s.id);  // Closing a stream works even if the inbox is full.
   Run();
   EXPECT_EQ(Metric("etcd_debugging_mvcc_watch_stream_total"), 0);
 }
 
-TEST_F(HubCreateTest, M20WatchersHaveAMemoryBudget) {
+TEST_F(HubCreateTest, WatchersHaveAMemoryBudget) {
   Start({.watcher_bytes_max = 50'000});
   const CreateRequest large{.key = std::string(10'000, 'k')};
   TestStream& first = Open();
-  const auto refusal = [&](TestStream& s) {
+  const auto cancel_reason_for = [&](TestStream& s) {
     Create(s, large);
     Run();
     return Next(s).cancel_reason();
   };
-  EXPECT_EQ(refusal(first), "");
-  EXPECT_EQ(refusal(first), "mainstay: the memory budget for watchers is used up");
-  EXPECT_EQ(refusal(Open()), "");
-  EXPECT_NE(refusal(Open()), "");
+  EXPECT_EQ(cancel_reason_for(first), "");
+  EXPECT_EQ(cancel_reason_for(first), "mainstay: the memory budget for watchers is used up");
+  EXPECT_EQ(cancel_reason_for(Open()), "");
+  EXPECT_NE(cancel_reason_for(Open()), "");
   Cancel(first, 0);
   Run();
-  EXPECT_EQ(refusal(Open()), "");
+  EXPECT_EQ(cancel_reason_for(Open()), "");
 }
 
 }  // namespace

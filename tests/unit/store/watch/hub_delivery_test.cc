@@ -1,5 +1,5 @@
-// Goal: events arrive ordered, unique, gap-free and whole, live and from history, quick or slow.
-// Method: hand-made histories; the decoded answers.
+// Tests that watch events arrive in order, without duplicates or gaps, and with whole revisions.
+// The tests cover live events and catching up from history, for both fast and slow clients.
 #include "tests/unit/store/watch/harness.h"
 
 namespace mainstay::watch {
@@ -69,7 +69,7 @@ TEST_F(HubDeliveryTest, StartZeroMeansFromNowAndFutureStartsWait) {
   EXPECT_THAT(ids, testing::UnorderedElementsAre(0, 1)) << "revision 5";
 }
 
-TEST_F(HubDeliveryTest, FiltersLeaveNothingOrTheRest) {
+TEST_F(HubDeliveryTest, FiltersDropPutsOrDeletes) {
   TestStream& s = Open();
   Create(s, {.key = "k", .no_put = true});
   Create(s, {.key = "k", .no_delete = true});
@@ -102,7 +102,7 @@ TEST_F(HubDeliveryTest, PrevKvIsThereForAllButCreations) {
   EXPECT_EQ(r.events(2).prev_kv().version(), 2);
 }
 
-TEST_F(HubDeliveryTest, PrevKvComesFromHistoryWhenTheLogHasNone) {
+TEST_F(HubDeliveryTest, PrevKvComesFromHistoryWhenTheEventLogHasNone) {
   live_prev_ = false;
   TestStream& s = Open();
   CreateOk(s, {.key = "k", .prev_kv = true});
@@ -161,9 +161,9 @@ TEST_F(HubDeliveryTest, HistoryComesInBoundedMessagesThenLive) {
   EXPECT_EQ(messages, 4);
 }
 
-// C04: the revision that a compaction names can still be watched, its delete included
-// (etcd-io/etcd#18089).
-TEST_F(HubDeliveryTest, C04CompactionExactlyAtTheStartRevision) {
+// A watch that starts exactly at the compaction revision must receive that revision, even if it is
+// a deletion (etcd-io/etcd#18089).
+TEST_F(HubDeliveryTest, CompactionExactlyAtTheStartRevision) {
   for (const bool from_log : {true, false}) {
     store_ = FakeStore();
     Start({.log_bytes_max = from_log ? 1U << 20 : 0});
@@ -171,8 +171,8 @@ TEST_F(HubDeliveryTest, C04CompactionExactlyAtTheStartRevision) {
     Put("k");
     Put("k");
     Put("k");
-    Delete("k");  // 5
-    Put("k");     // 6
+    Delete("k");  // Revision 5.
+    Put("k");  // Revision 6.
     store_.Compact(5);
     CreateOk(s, {.key = "k", .start_revision = 5});
     EXPECT_THAT(Events(Next(s)), ElementsAre("DEL k@5", "PUT k@6"));
@@ -181,12 +181,13 @@ TEST_F(HubDeliveryTest, C04CompactionExactlyAtTheStartRevision) {
   }
 }
 
-// The log is for who falls behind while it watches; without any stream it would only hold memory.
-TEST_F(HubDeliveryTest, WithoutStreamsTheLogKeepsNothingAndNothingIsLost) {
-  Put("k");  // 2
-  Put("k");  // 3
+// The event log only helps open streams that fall behind, so it stores nothing while no stream is
+// open.
+TEST_F(HubDeliveryTest, WithoutStreamsTheEventLogIsEmptyAndNothingIsLost) {
+  Put("k");  // Revision 2.
+  Put("k");  // Revision 3.
   TestStream& s = Open();
-  Put("k");  // 4: kept
+  Put("k");  // Revision 4 is the first that the event log keeps.
   CreateOk(s, {.key = "k", .start_revision = 4});
   EXPECT_THAT(Events(Next(s)), ElementsAre("PUT k@4"));
   EXPECT_EQ(store_.reads, 0);
@@ -196,14 +197,14 @@ TEST_F(HubDeliveryTest, WithoutStreamsTheLogKeepsNothingAndNothingIsLost) {
   EXPECT_TRUE(Quiet(s));
 }
 
-// A stream that opens while a revision is published may come too late for the log to keep it: its
-// watcher is behind, also while the store does not show that revision yet.
-TEST_F(HubDeliveryTest, ARevisionThatTheLogDidNotKeepComesFromHistory) {
+// If a stream opens while a revision is being published, the event log may not keep that revision.
+// The watcher must then read it from history, and wait if the store does not show it yet.
+TEST_F(HubDeliveryTest, RevisionMissingFromTheEventLogComesFromHistory) {
   TestStream& s = Open();
   CreateOk(s, {.key = "k"});
   store_.set_visible(1);
   store_.Write({{"k", "v"}});
-  hub_->Reset(2);  // as Publish() does that saw no stream
+  hub_->Reset(2);  // Publish() does the same if it sees no open stream.
   Run();
   EXPECT_TRUE(Quiet(s));
   store_.set_visible(INT64_MAX);
@@ -216,19 +217,19 @@ TEST_F(HubDeliveryTest, ARevisionThatTheLogDidNotKeepComesFromHistory) {
   EXPECT_TRUE(Quiet(s));
 }
 
-// C10: what a client did not read yet is compacted: prev_kv is there, or the watch is cancelled
-// (etcd-io/etcd#10681).
-TEST_F(HubDeliveryTest, C10PredecessorIsKeptForUndeliveredEvents) {
+// The store is compacted before a slow client has received its events. The events must still have
+// their prev_kv, or else the watch must be canceled (etcd-io/etcd#10681).
+TEST_F(HubDeliveryTest, PredecessorIsKeptForUndeliveredEvents) {
   for (const bool log_keeps : {true, false}) {
     store_ = FakeStore();
     Start({.log_bytes_max = log_keeps ? 1U << 20 : 0, .stream_bytes_max = 1000});
     TestStream& s = Open();
     s.slow = true;
     CreateOk(s, {.key = "x", .prev_kv = true});
-    Put("x", std::string(2000, 'f'));  // takes all credit
+    Put("x", std::string(2000, 'f'));  // This event fills the stream's send buffer.
     Run();
-    Put("x", "second");  // 3
-    Delete("x");         // 4
+    Put("x", "second");  // Revision 3.
+    Delete("x");  // Revision 4.
     Run();
     Put("y");
     store_.Compact(4);
@@ -253,13 +254,13 @@ TEST_F(HubDeliveryTest, C10PredecessorIsKeptForUndeliveredEvents) {
   }
 }
 
-TEST_F(HubDeliveryTest, M40WatchCreatedAtTheCompactedRevisionGetsItWithoutPrevKv) {
+TEST_F(HubDeliveryTest, WatchCreatedAtTheCompactedRevisionGetsItWithoutPrevKv) {
   for (const bool from_log : {true, false}) {
     store_ = FakeStore();
     Start({.log_bytes_max = from_log ? 1U << 20 : 0});
     TestStream& s = Open();
     Write({{"a", "1"}, {"b", "1"}});
-    Write({{"a", "2"}, {"b", std::nullopt}});  // 3
+    Write({{"a", "2"}, {"b", std::nullopt}});  // Revision 3.
     Put("a", "3");
     store_.Compact(3);
     CreateOk(s, {.key = "a", .range_end = "c", .start_revision = 3, .prev_kv = true});
@@ -272,11 +273,11 @@ TEST_F(HubDeliveryTest, M40WatchCreatedAtTheCompactedRevisionGetsItWithoutPrevKv
   }
 }
 
-TEST_F(HubDeliveryTest, M40OlderWatchIsCancelledWithTheStoresCompactRevision) {
+TEST_F(HubDeliveryTest, OlderWatchIsCanceledWithTheStoresCompactRevision) {
   FakePool pool;
   Start({.log_bytes_max = 0}, &pool);
   Put("k", "1");
-  Put("k", "2");  // 3
+  Put("k", "2");  // Revision 3.
   Put("k", "3");
   TestStream& s = Open();
   CreateOk(s, {.key = "k", .start_revision = 3, .prev_kv = true});
@@ -322,9 +323,9 @@ TEST_F(HubDeliveryTest, ASlowStreamHoldsBoundedBytesAndLosesNothing) {
   EXPECT_EQ(Metric("etcd_debugging_mvcc_pending_events_total"), 0);
 }
 
-// Goal: what clients took wakes the shard only when somebody waits for it, and is counted all the
-// same.
-TEST_F(HubDeliveryTest, WhatClientsTookWakesTheShardOnlyIfItMatters) {
+// When a client reads its responses, the shard should be woken only if it is waiting for that. The
+// metrics must be updated in either case.
+TEST_F(HubDeliveryTest, DrainWakesTheShardOnlyIfNeeded) {
   struct Counter : Executor {
     std::unique_ptr<TaskHandle> Start(std::string, Task&) override {
       struct Handle : TaskHandle {
@@ -349,7 +350,7 @@ TEST_F(HubDeliveryTest, WhatClientsTookWakesTheShardOnlyIfItMatters) {
   };
   Put("k");
   Run();
-  EXPECT_EQ(wakes_of_drain(), 0) << "more may follow, and takes this with it";
+  EXPECT_EQ(wakes_of_drain(), 0) << "the next event will wake the shard anyway";
   EXPECT_LE(hub_->shard_task(0).NextWake(), clock_.now + std::chrono::milliseconds(100));
   Advance(std::chrono::milliseconds(100));
   Run();
@@ -358,17 +359,18 @@ TEST_F(HubDeliveryTest, WhatClientsTookWakesTheShardOnlyIfItMatters) {
   Run();
   Advance(std::chrono::milliseconds(100));
   Run();
-  EXPECT_EQ(wakes_of_drain(), 1) << "a client that took its time";
+  EXPECT_EQ(wakes_of_drain(), 1) << "the client read after a delay";
   Run();
   EXPECT_EQ(Metric("etcd_debugging_mvcc_pending_events_total"), 0);
   Put("k", std::string(30'000, 'x'));
   Put("k");
   Run();
-  EXPECT_EQ(wakes_of_drain(), 1) << "the second put waits for room";
+  EXPECT_EQ(wakes_of_drain(), 1) << "the second put waits for credit";
 }
 
-// Goal: a client that takes a byte now and then cannot keep what all share for itself.
-TEST_F(HubDeliveryTest, DrippingDoesNotKeepAStreamWhenAllHoldTooMuch) {
+// A client that reads one byte at a time must not be able to hold on to the memory budget that all
+// streams share.
+TEST_F(HubDeliveryTest, TricklingClientIsEndedWhenTheSharedBudgetIsFull) {
   Start({.log_bytes_max = 0, .all_streams_bytes_max = 100'000});
   TestStream& drip = Open();
   TestStream& late = Open();
@@ -378,7 +380,7 @@ TEST_F(HubDeliveryTest, DrippingDoesNotKeepAStreamWhenAllHoldTooMuch) {
   late.slow = true;
   Put("k", std::string(200'000, 'x'));
   Run();
-  // What is unread on `late` is young when `drip` is old.
+  // The unread data of `late` is more recent than that of `drip`, so only `drip` should be ended.
   for (int i = 0; i < 12; ++i) {
     if (i == 8) {
       Put("l", std::string(50'000, 'x'));
@@ -397,8 +399,8 @@ TEST_F(HubDeliveryTest, DrippingDoesNotKeepAStreamWhenAllHoldTooMuch) {
   EXPECT_EQ(Metric("mainstay_watch_unwritten_bytes"), static_cast<double>(late.sink->unwritten));
 }
 
-// Goal: streams that nobody reads are bounded together, and end by name once they stand in the way;
-// streams that are read lose nothing.
+// All streams share one limit for unread data. When it is reached, streams that are not being read
+// end with kTooManyRequests, and the other streams lose no events.
 TEST_F(HubDeliveryTest, UnreadStreamsAreBoundedTogether) {
   constexpr size_t kAllMax = 1 << 20;
   constexpr size_t kValue = 100'000;
@@ -412,7 +414,7 @@ TEST_F(HubDeliveryTest, UnreadStreamsAreBoundedTogether) {
   for (int i = 0; i < 50; ++i) {
     unread.push_back(&Open());
     unread.back()->slow = true;
-    // Each from another revision: nothing is shared.
+    // Each watch starts at a different revision, so the streams share no buffers.
     Create(*unread.back(), {.key = "k", .start_revision = 2 + i});
     Run();
   }
@@ -423,7 +425,7 @@ TEST_F(HubDeliveryTest, UnreadStreamsAreBoundedTogether) {
     }
     return bytes;
   };
-  // One chunk, of chunk_bytes_max, may have been under way when the limit was reached.
+  // The limit may be exceeded by one chunk (chunk_bytes_max) that was already being read.
   EXPECT_LE(held(), kAllMax + (1 << 20) + kValue);
   for (int i = 0; i < 20; ++i) {
     Put("k", std::string(kValue, 'y'));
@@ -431,7 +433,8 @@ TEST_F(HubDeliveryTest, UnreadStreamsAreBoundedTogether) {
     Advance(std::chrono::seconds(1));
     Run();
   }
-  // No more of them than it takes, also while those that were ended are not closed yet.
+  // The hub must end only as many streams as necessary, even while the ended streams are not closed
+  // yet.
   size_t ended = 0;
   for (TestStream* stream : unread) {
     if (stream->sink->failed != Error::kOk) {
@@ -454,7 +457,7 @@ TEST_F(HubDeliveryTest, UnreadStreamsAreBoundedTogether) {
   EXPECT_EQ(last, 121);
 }
 
-TEST_F(HubDeliveryTest, ASlowStreamWhoseHistoryIsCompactedIsCancelled) {
+TEST_F(HubDeliveryTest, ASlowStreamWhoseHistoryIsCompactedIsCanceled) {
   Start({.log_bytes_max = 0, .stream_bytes_max = 1000});
   TestStream& s = Open();
   s.slow = true;
@@ -538,7 +541,7 @@ TEST_F(HubDeliveryTest, DivergedStoreThatWasAheadIsReplacedAndNoRevisionIsMissed
   EXPECT_THAT(Events(Next(s)), ElementsAre("PUT k@2"));
 }
 
-TEST_F(HubDeliveryTest, StreamsAreEndedOnlyWhenTheirLastNoticeHasLeft) {
+TEST_F(HubDeliveryTest, StreamsEndOnlyAfterTheirLastResponseIsRead) {
   TestStream& quick = Open();
   TestStream& slow = Open();
   CreateOk(quick, {.key = "k"});
@@ -560,7 +563,7 @@ TEST_F(HubDeliveryTest, StreamsAreEndedOnlyWhenTheirLastNoticeHasLeft) {
   EXPECT_TRUE(Quiet(slow));
 }
 
-TEST_F(HubDeliveryTest, AWatcherThatFillsItsStreamWithEachChunkLetsTheOthersHaveTheirTurn) {
+TEST_F(HubDeliveryTest, BusyWatcherDoesNotStarveOthersOnItsStream) {
   for (int i = 0; i < 1000; ++i) {
     store_.Write({{"wide", std::string(200, 'x')}});
   }
@@ -580,7 +583,7 @@ TEST_F(HubDeliveryTest, AWatcherThatFillsItsStreamWithEachChunkLetsTheOthersHave
                           [](const auto& r) { return r.watch_id() == 1 && r.events_size() == 1; }));
 }
 
-TEST_F(HubDeliveryTest, WatchersAtManyRevisionsComeToShareTheirReadsOfHistory) {
+TEST_F(HubDeliveryTest, WatchersAtDifferentRevisionsShareHistoryReads) {
   constexpr int kChunks = 200, kWatchers = 40;
   for (int i = 0; i < 10 * kChunks; ++i) {
     store_.Write({{"k", "v"}});
@@ -595,15 +598,15 @@ TEST_F(HubDeliveryTest, WatchersAtManyRevisionsComeToShareTheirReadsOfHistory) {
   EXPECT_LE(store_.reads, 2 * kChunks);
 }
 
-// C08: a snapshot from the leader replaces the store; watches go on from where they were.
-TEST_F(HubDeliveryTest, C08ResetContinuesWithoutRepeatOrGap) {
+// A snapshot from the leader replaces the store. Watches must continue from their current revision.
+TEST_F(HubDeliveryTest, ResetContinuesWithoutRepeatOrGap) {
   TestStream& s = Open();
   CreateOk(s, {.key = "k"});
   Create(s, {.key = "k", .start_revision = 5000});
   Put("k");
   Run();
   for (int i = 0; i < 2000; ++i) {
-    store_.Write({{"k", "v"}});  // on the others only
+    store_.Write({{"k", "v"}});  // The hub does not see these writes. They arrive in the snapshot.
   }
   hub_->Reset(store_.revision());
   Run();
@@ -630,7 +633,7 @@ TEST_F(HubDeliveryTest, C08ResetContinuesWithoutRepeatOrGap) {
   EXPECT_TRUE(Quiet(s));
 }
 
-TEST_F(HubDeliveryTest, HistoryIsReadOnThePoolAndOthersGoOnMeanwhile) {
+TEST_F(HubDeliveryTest, HistoryIsReadOnThePoolWhileOtherWatchersContinue) {
   FakePool pool;
   Start({.log_bytes_max = 0}, &pool);
   for (int i = 0; i < 10; ++i) {
@@ -663,7 +666,7 @@ TEST_F(HubDeliveryTest, HistoryIsReadOnThePoolAndOthersGoOnMeanwhile) {
   EXPECT_EQ(last, 12);
 }
 
-TEST_F(HubDeliveryTest, AReadThatOutlivesItsWatcherHarmsNobody) {
+TEST_F(HubDeliveryTest, HistoryReadMayOutliveItsWatcher) {
   FakePool pool;
   Start({.log_bytes_max = 0}, &pool);
   Put("k");
@@ -682,7 +685,7 @@ TEST_F(HubDeliveryTest, AReadThatOutlivesItsWatcherHarmsNobody) {
   EXPECT_TRUE(pool.RunOne()) << "and the hub may be gone too";
 }
 
-TEST_F(HubDeliveryTest, AStoreThatIsBehindIsAskedAgain) {
+TEST_F(HubDeliveryTest, ReadIsRetriedIfTheStoreIsBehind) {
   Start({.log_bytes_max = 0});
   Put("k");
   Put("k");
@@ -726,7 +729,7 @@ TEST_F(HubDeliveryTest, UnreadableHistoryEndsTheStream) {
   EXPECT_EQ(Next(other).events_size(), 1);
 }
 
-TEST_F(HubDeliveryTest, OneFarBehindDoesNotHoldUpTheNearlySynced) {
+TEST_F(HubDeliveryTest, FarBehindWatcherDoesNotDelayANearlySyncedOne) {
   Start({.log_bytes_max = 0, .chunk_revisions_max = 10});
   for (int i = 0; i < 5000; ++i) {
     Put("k");

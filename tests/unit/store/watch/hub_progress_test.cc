@@ -1,5 +1,5 @@
-// Goal: progress messages are true bookmarks and come when grpc-api.md 3.7 says.
-// Method: a fake clock; manual requests before, during and after catching up.
+// Tests watch progress notifications, both requested (manual) and periodic. A notification must
+// never overtake an event at or below its revision.
 #include "tests/unit/store/watch/harness.h"
 
 namespace mainstay::watch {
@@ -13,7 +13,7 @@ class HubProgressTest : public HubFixture {
   HubProgressTest() { Start(); }
 };
 
-TEST_F(HubProgressTest, ManualIsAnsweredForTheWholeStream) {
+TEST_F(HubProgressTest, ManualRequestGetsOneResponseForTheWholeStream) {
   Put("x");
   TestStream& s = Open();
   CreateOk(s, {.key = "k"});
@@ -27,7 +27,7 @@ TEST_F(HubProgressTest, ManualIsAnsweredForTheWholeStream) {
   EXPECT_TRUE(Quiet(s)) << "one for all watchers";
 }
 
-TEST_F(HubProgressTest, ManualWithoutWatchersIsNotAnswered) {
+TEST_F(HubProgressTest, ManualRequestWithoutWatchersGetsNoResponse) {
   TestStream& s = Open();
   Progress(s);
   Run();
@@ -35,8 +35,8 @@ TEST_F(HubProgressTest, ManualWithoutWatchersIsNotAnswered) {
   EXPECT_TRUE(Quiet(s));
 }
 
-// C01: a bookmark follows every event that it covers (etcd-io/etcd#15220).
-TEST_F(HubProgressTest, C01ManualNeverOvertakesEvents) {
+// A progress notification must arrive after all events up to its revision (etcd-io/etcd#15220).
+TEST_F(HubProgressTest, ManualNeverOvertakesEvents) {
   Start({.log_bytes_max = 20'000});
   for (int i = 0; i < 5000; ++i) {
     Put("k" + std::to_string(i));
@@ -46,7 +46,7 @@ TEST_F(HubProgressTest, C01ManualNeverOvertakesEvents) {
   Create(s, {.key = "", .range_end = ToEnd(), .start_revision = 1});
   Progress(s);
   int64_t last = 1;
-  int answers = 0;
+  int notifications = 0;
   for (int i = 0; i < 2000; ++i) {
     Put("w");
     if (i % 40 == 0) {
@@ -62,19 +62,20 @@ TEST_F(HubProgressTest, C01ManualNeverOvertakesEvents) {
         ASSERT_EQ(e.kv().mod_revision(), ++last);
       }
       if (IsProgress(r)) {
-        ++answers;
+        ++notifications;
         ASSERT_EQ(r.watch_id(), -1);
         ASSERT_EQ(r.header().revision(), last);
       }
       ASSERT_NE(r.header().revision(), 0);
     }
   }
-  EXPECT_GT(answers, 0);
+  EXPECT_GT(notifications, 0);
   EXPECT_EQ(last, store_.revision());
 }
 
-// C02: an answer comes without any event of the watch (etcd-io/etcd#17507).
-TEST_F(HubProgressTest, C02AnswerWithoutAnyMatchingEvent) {
+// A progress request must get a response even if the watch has never had an event
+// (etcd-io/etcd#17507).
+TEST_F(HubProgressTest, RespondsWithoutAnyMatchingEvent) {
   Start({.log_bytes_max = 0});
   for (int i = 0; i < 3000; ++i) {
     Put("other");
@@ -92,7 +93,7 @@ TEST_F(HubProgressTest, C02AnswerWithoutAnyMatchingEvent) {
   }
 }
 
-TEST_F(HubProgressTest, ManualWaitsUntilAllAreSyncedThenAnswersOnce) {
+TEST_F(HubProgressTest, ManualWaitsUntilAllAreSyncedThenRespondsOnce) {
   FakePool pool;
   Start({.log_bytes_max = 0}, &pool);
   Put("k");
@@ -112,7 +113,7 @@ TEST_F(HubProgressTest, ManualWaitsUntilAllAreSyncedThenAnswersOnce) {
   EXPECT_TRUE(Quiet(s));
 }
 
-TEST_F(HubProgressTest, AFutureStartBlocksBothKinds) {
+TEST_F(HubProgressTest, FutureStartRevisionBlocksManualAndPeriodicProgress) {
   Start({.progress_interval = minutes(1)});
   TestStream& s = Open();
   CreateOk(s, {.key = "k", .start_revision = 4, .progress_notify = true});
@@ -122,7 +123,7 @@ TEST_F(HubProgressTest, AFutureStartBlocksBothKinds) {
   EXPECT_TRUE(Quiet(s));
   Advance(minutes(2));
   Run();
-  EXPECT_EQ(Next(s).watch_id(), 1) << "periodic looks at each watcher";
+  EXPECT_EQ(Next(s).watch_id(), 1) << "periodic notifications are decided per watcher";
   EXPECT_TRUE(Quiet(s));
   Put("x");
   Put("x");
@@ -138,7 +139,7 @@ TEST_F(HubProgressTest, AFutureStartBlocksBothKinds) {
   EXPECT_EQ(Next(s).watch_id() + Next(s).watch_id(), 1);
 }
 
-TEST_F(HubProgressTest, CancellingTheFutureWatcherUnblocks) {
+TEST_F(HubProgressTest, CancelingTheFutureWatcherUnblocks) {
   TestStream& s = Open();
   CreateOk(s, {.key = "k"});
   CreateOk(s, {.key = "k", .start_revision = 100});
@@ -151,8 +152,9 @@ TEST_F(HubProgressTest, CancellingTheFutureWatcherUnblocks) {
   EXPECT_TRUE(IsProgress(Next(s)));
 }
 
-// A prev_kv watch whose predecessors come from the disk is hardly ever synced while others write;
-// kube-apiserver's consistent reads wait for its bookmarks all the same.
+// Under steady writes, a prev_kv watch that reads the previous values from disk is almost never
+// synced. It must still get progress notifications, because kube-apiserver's consistent reads wait
+// for them.
 TEST_F(HubProgressTest, SteadyWritesDoNotStarveManualProgress) {
   FakePool pool;
   live_prev_ = false;
@@ -161,9 +163,9 @@ TEST_F(HubProgressTest, SteadyWritesDoNotStarveManualProgress) {
   CreateOk(s, {.key = "k", .prev_kv = true});
   Put("k");
   int64_t last = 1;
-  int answers = 0;
+  int notifications = 0;
   for (int i = 0; i < 100; ++i) {
-    const int64_t asked_at = store_.revision();
+    const int64_t requested_at = store_.revision();
     Put("k");
     Progress(s);
     Run();
@@ -177,17 +179,18 @@ TEST_F(HubProgressTest, SteadyWritesDoNotStarveManualProgress) {
         EXPECT_EQ(e.kv().mod_revision(), ++last);
       }
       if (IsProgress(r)) {
-        ++answers;
+        ++notifications;
         EXPECT_EQ(r.header().revision(), last);
-        EXPECT_GE(r.header().revision(), asked_at - 3);
+        EXPECT_GE(r.header().revision(), requested_at - 3);
       }
     }
   }
-  EXPECT_GT(answers, 30);
+  EXPECT_GT(notifications, 30);
 }
 
-// etcd mutes the stream there; a cancelled watch concerns nobody any more.
-TEST_F(HubProgressTest, AWatchCancelledByCompactionDoesNotMuteTheStream) {
+// In this situation etcd stops responding to progress requests on the stream. Mainstay ignores the
+// canceled watch.
+TEST_F(HubProgressTest, AWatchCanceledByCompactionDoesNotMuteTheStream) {
   for (int i = 0; i < 10; ++i) {
     Put("k");
   }
@@ -210,7 +213,7 @@ TEST_F(HubProgressTest, PeriodicComesPerWatcherWithJitterWhenIdle) {
   Advance(minutes(10) - milliseconds(1));
   Run();
   EXPECT_TRUE(Quiet(s));
-  Advance(minutes(1) + milliseconds(1));  // a tenth more at most
+  Advance(minutes(1) + milliseconds(1));  // The jitter adds at most 10%.
   Run();
   const WatchResponse r = Next(s);
   EXPECT_TRUE(IsProgress(r));

@@ -1,5 +1,5 @@
-// Goal: the index finds exactly the ranges that contain a key, and stays quick with 100,000.
-// Method: random adds and removals against a plain list; a worst case for an unbalanced tree.
+// Tests that the index of watched key ranges finds exactly the ranges that contain a key, and that
+// it stays fast with 100,000 ranges.
 #include "store/watch/key_index.h"
 
 #include <gtest/gtest.h>
@@ -66,7 +66,7 @@ TEST(KeyIndexTest, HundredThousandRangesStayLogarithmic) {
   KeyIndex<Item> index;
   std::vector<Item> items(100'000);
   for (size_t i = 0; i < items.size(); ++i) {
-    // Ascending starts: a plain binary tree would be a list of 100,000.
+    // Ascending start keys would turn an unbalanced binary tree into a list.
     const std::string start = "registry/" + std::to_string(1'000'000 + 2 * i);
     const std::string end = "registry/" + std::to_string(1'000'000 + 2 * i + 1);
     items[i].range = {KeyRange::Kind::kHalfOpen, start, end};

@@ -1,6 +1,5 @@
-// Goal: assembled bodies are the bytes that protobuf would write, and pieces follow etcd's greedy
-// rule.
-// Method: protobuf as oracle; a naive greedy splitter over protobuf's sizes.
+// Tests that watch responses are encoded exactly as by the protobuf library, and that large
+// responses are split into fragments by etcd's greedy rule.
 #include "store/watch/response.h"
 
 #include <gtest/gtest.h>
@@ -45,31 +44,32 @@ TEST(ResponseTest, HeadEqualsProtobuf) {
   }
 }
 
-// etcd's rule on whole protobuf messages.
-std::vector<size_t> NaivePieces(const WatchResponse& whole, size_t limit) {
+// Splits `whole` by etcd's rule, using the protobuf library's sizes. Returns the number of events
+// in each fragment.
+std::vector<size_t> NaiveFragments(const WatchResponse& whole, size_t limit) {
   std::vector<size_t> out;
   if (whole.ByteSizeLong() < limit || whole.events_size() < 2) {
     return {static_cast<size_t>(whole.events_size())};
   }
   int next = 0;
   while (next < whole.events_size()) {
-    WatchResponse piece = whole;
-    piece.clear_events();
-    piece.set_fragment(true);
+    WatchResponse part = whole;
+    part.clear_events();
+    part.set_fragment(true);
     while (next < whole.events_size()) {
-      *piece.add_events() = whole.events(next);
-      if (piece.events_size() > 1 && piece.ByteSizeLong() >= limit) {
-        piece.mutable_events()->RemoveLast();
+      *part.add_events() = whole.events(next);
+      if (part.events_size() > 1 && part.ByteSizeLong() >= limit) {
+        part.mutable_events()->RemoveLast();
         break;
       }
       ++next;
     }
-    out.push_back(static_cast<size_t>(piece.events_size()));
+    out.push_back(static_cast<size_t>(part.events_size()));
   }
   return out;
 }
 
-TEST(ResponseTest, PiecesFollowTheGreedyRule) {
+TEST(ResponseTest, FragmentsFollowTheGreedyRule) {
   const uint64_t seed = SystemRandom().Next64();
   SCOPED_TRACE(testing::Message() << "seed " << seed);
   SeededRandom random(seed);
@@ -95,18 +95,18 @@ TEST(ResponseTest, PiecesFollowTheGreedyRule) {
           ASSERT_TRUE(whole.ParseFromString(body.ToString()));
         });
     const size_t limit = 1 + random.Below(whole.ByteSizeLong() + 100);
-    std::vector<size_t> pieces;
+    std::vector<size_t> fragments;
     WatchResponse joined;
     EventMessages(head, true, limit, &encoder, &arena)
         .Build(refs, [&](BufferChain body, size_t events) {
-          WatchResponse piece;
-          ASSERT_TRUE(piece.ParseFromString(body.ToString()));
-          EXPECT_EQ(piece.SerializeAsString(), body.ToString());
-          pieces.push_back(events);
-          joined.MergeFrom(piece);
-          EXPECT_EQ(piece.fragment(), joined.events_size() < whole.events_size());
+          WatchResponse part;
+          ASSERT_TRUE(part.ParseFromString(body.ToString()));
+          EXPECT_EQ(part.SerializeAsString(), body.ToString());
+          fragments.push_back(events);
+          joined.MergeFrom(part);
+          EXPECT_EQ(part.fragment(), joined.events_size() < whole.events_size());
         });
-    ASSERT_EQ(pieces, NaivePieces(whole, limit)) << "limit " << limit;
+    ASSERT_EQ(fragments, NaiveFragments(whole, limit)) << "limit " << limit;
     joined.set_fragment(false);
     ASSERT_EQ(joined.SerializeAsString(), whole.SerializeAsString());
     encoder.Forget();

@@ -1,4 +1,5 @@
-// Goal: flow control and the order of catching up, without a hub.
+// Tests two components of a watch shard on their own: StreamCredit, which limits a stream's unread
+// bytes, and CatchUpQueue, which decides which lagging watcher is served next.
 #include <chrono>
 #include <vector>
 
@@ -24,7 +25,7 @@ TEST(StreamCreditTest, BlocksAtTheLimitAndUnblocksAtHalf) {
   EXPECT_FALSE(credit.blocked());
 }
 
-TEST(StreamCreditTest, AMessageCountsUntilItsLastByteHasLeft) {
+TEST(StreamCreditTest, MessageCountsUntilItsLastByteIsDrained) {
   StreamCredit credit;
   credit.OnPosted(10, 3, MonoTime(1));
   credit.OnPosted(10, 4, MonoTime(2));

@@ -1,7 +1,6 @@
-// Goal: what a watch reads from mvcc's history equals what it would have been fed live, and
-// compaction shows as the hub expects it.
-// Method: a real store over the memory backend; one stream follows live, others start in the past,
-// with a log too small to help them.
+// Tests the watch hub on a real MVCC store. A watch that reads from history must get the same
+// events as a live watch, and must handle compaction correctly. The hub's event log is disabled, so
+// all past events come from the store.
 #include "store/watch/store_history.h"
 
 #include "tests/unit/store/watch/harness.h"
@@ -55,7 +54,8 @@ class StoreHistoryTest : public testing::Test {
       Commit([&](mvcc::WriteContext& c) { store_->CompactSome(c.batch); });
     }
   }
-  // All answers of a watch after its created one.
+  // Watches all keys from revision `start`, and returns the responses after the one that confirms
+  // the creation.
   std::vector<WatchResponse> Watch(int64_t start, bool prev_kv = false) {
     auto sink = std::make_shared<TestSink>();
     const StreamId stream = *hub_->OpenStream(sink);
@@ -79,7 +79,8 @@ class StoreHistoryTest : public testing::Test {
   std::unique_ptr<backend::MemoryBackend> backend_ = backend::NewMemoryBackend();
   uint64_t index_ = 0;
   std::unique_ptr<mvcc::Store> store_;
-  StoreHistory history_{[this] { return store_->View(); }};  // the store is made later
+  // A callback is needed because store_ is created later.
+  StoreHistory history_{[this] { return store_->View(); }};
   std::unique_ptr<Hub> hub_;
 };
 
@@ -93,7 +94,7 @@ std::vector<std::string> Joined(const std::vector<WatchResponse>& responses) {
   return out;
 }
 
-TEST_F(StoreHistoryTest, AStreamOpenedInsideABatchThatNobodyAwaitedMissesNothing) {
+TEST_F(StoreHistoryTest, FirstStreamOpenedInsideABatchMissesNothing) {
   Put("a", "1");
   auto sink = std::make_shared<TestSink>();
   Commit([&](mvcc::WriteContext& c) {
@@ -147,13 +148,13 @@ TEST_F(StoreHistoryTest, HistoryEqualsLive) {
   EXPECT_EQ(Joined(Watch(2, true)), want);
 }
 
-// C04 over the real store, before and after the rows are gone.
-TEST_F(StoreHistoryTest, C04CompactionExactlyAtTheStartRevision) {
+// The result must be the same before and after the compacted entries are physically removed.
+TEST_F(StoreHistoryTest, CompactionExactlyAtTheStartRevision) {
   Put("k", "1");
   Put("k", "2");
   Put("k", "3");
-  Delete("k");    // 5
-  Put("k", "4");  // 6
+  Delete("k");  // Revision 5.
+  Put("k", "4");  // Revision 6.
   Compact(5, false);
   for (const bool removed : {false, true}) {
     while (removed && store_->compacting()) {
@@ -165,7 +166,7 @@ TEST_F(StoreHistoryTest, C04CompactionExactlyAtTheStartRevision) {
   }
 }
 
-TEST_F(StoreHistoryTest, C11BelowTheCompactedRevision) {
+TEST_F(StoreHistoryTest, BelowTheCompactedRevision) {
   for (int i = 0; i < 100; ++i) {
     Put("k", "v");
   }
@@ -177,10 +178,10 @@ TEST_F(StoreHistoryTest, C11BelowTheCompactedRevision) {
   EXPECT_EQ(Joined(Watch(50)).size(), 52U);
 }
 
-TEST_F(StoreHistoryTest, M40SameAnswerBeforeAndAfterTheRowsAreRemoved) {
+TEST_F(StoreHistoryTest, SameResponseBeforeAndAfterCompactedEntriesAreRemoved) {
   Put("x", "1");
   Put("x", "2");
-  Delete("x");  // 4
+  Delete("x");  // Revision 4.
   Put("y", "1");
   Compact(4, false);
   for (const bool removed : {false, true}) {
@@ -193,7 +194,7 @@ TEST_F(StoreHistoryTest, M40SameAnswerBeforeAndAfterTheRowsAreRemoved) {
   }
 }
 
-TEST_F(StoreHistoryTest, AskedAheadOfTheStoreGivesAnEmptyChunk) {
+TEST_F(StoreHistoryTest, ReadAheadOfTheStoreReturnsAnEmptyChunk) {
   Put("k", "1");
   StoreHistory history(*store_);
   const auto chunk = history.Read({.from = 3, .to = 9, .bytes_max = 100});
