@@ -500,10 +500,10 @@ class BackupMemberTest : public BackupArchiveTest {
   // Placement did not decide on the first attempt.
   HistoryDir Placed(MemberSource& member) {
     Placement placement(*target_, codec_, member, ClusterId(1), *this, 1s);
-    std::optional<Destination> destination = *placement.Find(absl::OkStatus);
+    std::optional<Destination> destination = *placement.Find({});
     waited_ = !destination;
     now_ += 1min;
-    return (destination ? destination : *placement.Find(absl::OkStatus)).value().dir;
+    return (destination ? destination : *placement.Find({})).value().dir;
   }
 
   FakeMember member_;
