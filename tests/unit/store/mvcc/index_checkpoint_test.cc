@@ -96,8 +96,8 @@ TEST_F(IndexCheckpointTest, RoundTrips) {
   const StatusOr<LoadedIndex> index = ReadIndex(files_, path_, kStoreId);
   ASSERT_TRUE(index.ok()) << index.status();
   EXPECT_GT(index->keys.size(), 2U) << "the test needs several blocks";
-  EXPECT_EQ(index->place.records_end, kTotals.next_address);
-  EXPECT_EQ(index->place.removals_from, kTotals.next_removal);
+  EXPECT_EQ(index->position.records_end, kTotals.next_address);
+  EXPECT_EQ(index->position.removals_from, kTotals.next_removal);
   TreeEditor loaded(nullptr);
   loaded.BulkLoad(index->keys);
   ExpectSame(loaded.root());
