@@ -258,7 +258,7 @@ TEST_F(StoreRepairTest, DivergedLeaderTransfersLeadershipFirst) {
   EXPECT_EQ(Metric(bad, "mainstay_store_replaced_total"), 1);
 }
 
-TEST_F(StoreRepairTest, WithoutAMajorityNobodyIsFencedAndTheAlarmIsRaised) {
+TEST_F(StoreRepairTest, WithoutAMajorityNoStoreIsReplacedAndTheAlarmIsRaised) {
   StartAllWithPeerCalls();
   const size_t bad = Follower(1);
   const size_t away = Follower(2);

@@ -108,8 +108,8 @@ class RecordingHost : public Host {
     deaf_ = deaf;
   }
 
-  // Set the following fields before the transport starts. The first is the status with which every
-  // received snapshot finishes.
+  // The status with which every received snapshot finishes. Set this field and `response` before
+  // the transport starts.
   Status snapshot_status;
   // Computes the response to a peer call. If it is empty, calls never get a response.
   std::function<CallResponse(const Call&)> response;

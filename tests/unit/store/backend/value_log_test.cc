@@ -53,13 +53,13 @@ class ModeledLog {
       AppendBE64(&entry, address);
       batch.Put(entry, entry + record);
     }
-    const auto backend = NewMemoryBackend();
-    MS_RETURN_IF_ERROR(backend->Write(batch, {}));
+    const auto entries = NewMemoryBackend();
+    MS_RETURN_IF_ERROR(entries->Write(batch, {}));
     const auto decode = [](std::string_view entry) {
       return std::optional(
           RecordRef{LoadBE64(entry.data() + 1), static_cast<uint32_t>(entry.size() - 9)});
     };
-    return log->CollectGarbage({"r", "s", decode, everything}, *backend->NewIterator(nullptr, "r", "s"),
+    return log->CollectGarbage({"r", "s", decode, everything}, *entries->NewIterator(nullptr, "r", "s"),
                         model.end, model.index, {});
   }
   Status Step() {

@@ -109,7 +109,7 @@ TEST(ResponseTest, FragmentsFollowTheGreedyRule) {
     ASSERT_EQ(fragments, NaiveFragments(whole, limit)) << "limit " << limit;
     joined.set_fragment(false);
     ASSERT_EQ(joined.SerializeAsString(), whole.SerializeAsString());
-    encoder.Forget();
+    encoder.Clear();
   }
 }
 
