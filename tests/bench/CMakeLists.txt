@@ -27,7 +27,7 @@ if(MAINSTAY_BENCH)
   find_package(benchmark REQUIRED)
   pkg_check_modules(JEMALLOC REQUIRED IMPORTED_TARGET jemalloc)
   add_executable(micro
-    micro/answer_bench.cc micro/index_bench.cc micro/log_bench.cc micro/store_bench.cc micro/wire_bench.cc
+    micro/response_bench.cc micro/index_bench.cc micro/log_bench.cc micro/store_bench.cc micro/wire_bench.cc
     grpc_client.cc)
   target_include_directories(micro PRIVATE ${CMAKE_SOURCE_DIR})
   target_link_libraries(micro PRIVATE ms_mvcc ms_wal ms_rpc ms_watch ms_net PkgConfig::NGHTTP2 OpenSSL::SSL

@@ -94,7 +94,7 @@ class Connection {
       Die(std::string("submit: ") + nghttp2_strerror(id));
     }
     call.stream = id;
-    call.place = calls_.size();
+    call.position = calls_.size();
     calls_.push_back(std::move(owned));
     return call;
   }
@@ -277,8 +277,8 @@ class Connection {
       return 0;
     }
     auto& calls = static_cast<Connection*>(self)->calls_;
-    std::swap(calls[closed->place], calls.back());
-    calls[closed->place]->place = closed->place;
+    std::swap(calls[closed->position], calls.back());
+    calls[closed->position]->position = closed->position;
     const std::unique_ptr<Call> call = std::move(calls.back());
     calls.pop_back();
     if (call->on_done) {

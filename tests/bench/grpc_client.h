@@ -41,7 +41,7 @@ struct Call {
 
   // Its connection's:
   int32_t stream = 0;
-  size_t place = 0;
+  size_t position = 0;
 };
 
 class Client {

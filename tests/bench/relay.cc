@@ -49,7 +49,7 @@ class Pipe {
       const ssize_t n = recv(from_, bytes.data(), bytes.size(), 0);
       bytes.resize(n > 0 ? static_cast<size_t>(n) : 0);
       const std::lock_guard lock(mutex_);
-      pieces_.push_back({Clock::now() + delay_, std::move(bytes)});
+      chunks_.push_back({Clock::now() + delay_, std::move(bytes)});
       arrived_.notify_one();
       if (n <= 0) {
         return;
@@ -60,12 +60,12 @@ class Pipe {
   void Write() {
     while (true) {
       std::unique_lock lock(mutex_);
-      arrived_.wait(lock, [this] { return !pieces_.empty(); });
-      const Piece piece = std::move(pieces_.front());
-      pieces_.pop_front();
+      arrived_.wait(lock, [this] { return !chunks_.empty(); });
+      const Chunk chunk = std::move(chunks_.front());
+      chunks_.pop_front();
       lock.unlock();
-      std::this_thread::sleep_until(piece.due);
-      if (piece.bytes.empty() || !SendAll(piece.bytes)) {
+      std::this_thread::sleep_until(chunk.due);
+      if (chunk.bytes.empty() || !SendAll(chunk.bytes)) {
         break;
       }
     }
@@ -76,7 +76,7 @@ class Pipe {
   }
 
  private:
-  struct Piece {
+  struct Chunk {
     Clock::time_point due;
     std::string bytes;  // none: the end
   };
@@ -97,7 +97,7 @@ class Pipe {
   const std::chrono::microseconds delay_;
   std::mutex mutex_;
   std::condition_variable arrived_;
-  std::deque<Piece> pieces_;
+  std::deque<Chunk> chunks_;
 };
 
 // Serves one connection until both directions have ended.

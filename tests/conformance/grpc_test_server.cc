@@ -88,10 +88,10 @@ class TestCall : public GrpcSink {
     }
     switch (kind_) {
       case Kind::kEmpty:
-        answer_ = std::string();
+        response_ = std::string();
         break;
       case Kind::kUnary:
-        answer_ = PayloadOf(static_cast<size_t>(request.response_size));
+        response_ = PayloadOf(static_cast<size_t>(request.response_size));
         break;
       case Kind::kHalfDuplex:
         waiting_.insert(waiting_.end(), request.sizes.begin(), request.sizes.end());
@@ -106,13 +106,13 @@ class TestCall : public GrpcSink {
     if (kind_ == Kind::kInput) {
       std::string out;
       AppendVarintField(&out, 1, total_);
-      answer_ = out;
+      response_ = out;
     }
     for (const int64_t size : waiting_) {
       call_.Send(BufferChain(Buffer::Copy(PayloadOf(static_cast<size_t>(size)))));
     }
-    if (answer_) {
-      call_.Send(BufferChain(Buffer::Copy(*answer_)));
+    if (response_) {
+      call_.Send(BufferChain(Buffer::Copy(*response_)));
     }
     call_.Finish(GrpcCode::kOk, "");
   }
@@ -121,7 +121,7 @@ class TestCall : public GrpcSink {
  private:
   GrpcCall& call_;
   const Kind kind_;
-  std::optional<std::string> answer_;
+  std::optional<std::string> response_;
   std::vector<int64_t> waiting_;
   uint64_t total_ = 0;
 };

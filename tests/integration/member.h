@@ -164,10 +164,10 @@ class TestMember {
   size_t TimerCount() {
     size_t count = 0;
     for (const std::unique_ptr<net::Loop>& loop : net_->loops()) {
-      std::packaged_task<size_t()> ask([&loop] { return loop->timer_count(); });
-      std::future<size_t> answer = ask.get_future();
-      loop->Post(std::move(ask));
-      count += answer.get();
+      std::packaged_task<size_t()> query([&loop] { return loop->timer_count(); });
+      std::future<size_t> result = query.get_future();
+      loop->Post(std::move(query));
+      count += result.get();
     }
     return count;
   }

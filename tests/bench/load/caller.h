@@ -15,14 +15,14 @@ namespace mainstay::bench {
 enum class Kind : uint8_t { kWrite, kRead, kList };
 inline constexpr size_t kKinds = 3;
 
-struct Answer {
+struct Response {
   Kind kind = Kind::kRead;
   int status = 0;  // of gRPC
   std::string error;
   uint64_t bytes = 0;
   uint64_t events = 0;
 };
-using Done = std::function<void(const Answer&)>;
+using Done = std::function<void(const Response&)>;
 
 class Caller {
  public:

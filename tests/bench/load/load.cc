@@ -30,7 +30,7 @@ using Clock = std::chrono::steady_clock;
 // come.
 constexpr int kSomeFailed = 3;
 
-volatile std::sig_atomic_t told_to_end = 0;
+volatile std::sig_atomic_t stop_requested = 0;
 
 double OwnCpu() {
   rusage own{};
@@ -94,7 +94,7 @@ class Load {
     if (o_.work == "watch") {
       tally_.missing_events = watchers_.Await(tally_.all.count() - tally_.failed);
       tally_.events = watchers_.events();
-      tally_.of_events = watchers_.lateness();
+      tally_.of_events = watchers_.event_latency();
     }
     tally_.seconds = std::chrono::duration<double>(Clock::now() - begin_).count();
     tally_.own_cpu_us = OwnCpu() - own_before;
@@ -133,7 +133,7 @@ class Load {
   void Again(int worker) {
     const Clock::time_point now = Clock::now();
     Start(worker, now, [this, worker] {
-      if (Clock::now() < end_ && told_to_end == 0) {
+      if (Clock::now() < end_ && stop_requested == 0) {
         Again(worker);
       }
     });
@@ -147,7 +147,7 @@ class Load {
                           static_cast<int64_t>(static_cast<double>(i) * 1e3 / o_.rate));
     };
     int64_t next = 0;
-    for (Clock::time_point now = begin_; now < end_ && told_to_end == 0; now = Clock::now()) {
+    for (Clock::time_point now = begin_; now < end_ && stop_requested == 0; now = Clock::now()) {
       for (; due(next) <= now && due(next) < end_; ++next) {
         Start(static_cast<int>(next % o_.workers()), due(next), nullptr);
       }
@@ -159,25 +159,25 @@ class Load {
 
   void Start(int worker, Clock::time_point intended, std::function<void()> then) {
     ++in_flight_;
-    caller_->Start(worker, [this, intended, then = std::move(then)](const Answer& answer) {
-      Record(answer, intended);
+    caller_->Start(worker, [this, intended, then = std::move(then)](const Response& response) {
+      Record(response, intended);
       if (then) {
         then();
       }
     });
   }
 
-  void Record(const Answer& answer, Clock::time_point intended) {
+  void Record(const Response& response, Clock::time_point intended) {
     --in_flight_;
-    if (answer.status != 0 && tally_.failed++ == 0) {
-      std::fprintf(stderr, "load: status %d %s\n", answer.status, answer.error.c_str());
+    if (response.status != 0 && tally_.failed++ == 0) {
+      std::fprintf(stderr, "load: status %d %s\n", response.status, response.error.c_str());
     }
     const auto took =
         std::chrono::duration_cast<std::chrono::microseconds>(Clock::now() - intended);
     tally_.all.Record(static_cast<uint64_t>(took.count()));
-    tally_.of_kind[static_cast<size_t>(answer.kind)].Record(static_cast<uint64_t>(took.count()));
-    tally_.bytes += answer.bytes;
-    tally_.events += answer.events;
+    tally_.of_kind[static_cast<size_t>(response.kind)].Record(static_cast<uint64_t>(took.count()));
+    tally_.bytes += response.bytes;
+    tally_.events += response.events;
   }
 
   void Drain() {
@@ -202,7 +202,7 @@ class Load {
 
 int main(int argc, char** argv) {
   // A parent blocks the signal if it may send it before this line.
-  std::signal(SIGUSR1, [](int) { mainstay::bench::told_to_end = 1; });
+  std::signal(SIGUSR1, [](int) { mainstay::bench::stop_requested = 1; });
   sigset_t none;
   sigemptyset(&none);
   sigprocmask(SIG_SETMASK, &none, nullptr);

@@ -42,7 +42,7 @@ std::vector<int> Numbers(const std::string& text) {
   return out;
 }
 
-bool MakesSense(const Options& o) {
+bool IsValid(const Options& o) {
   const bool order =
       o.order.empty() || o.order == "random" || o.order == "sequential" || o.order == "zipf";
   // With a watcher on each key every put must reach the same number of them.
@@ -104,7 +104,7 @@ bool Parse(int argc, char** argv, Options* o) {
     value = arg.substr(equals + 1);
     found->second();
   }
-  return MakesSense(*o);
+  return IsValid(*o);
 }
 
 }  // namespace mainstay::bench

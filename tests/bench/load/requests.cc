@@ -38,7 +38,7 @@ int64_t HeaderRevision(std::string_view header) {
 
 // Of the key that a refused transaction read instead:
 // TxnResponse.responses[0].response_range.kvs[0]; 0: it is gone.
-int64_t RevisionInRefusal(std::string_view response_op) {
+int64_t RevisionInFailureBranch(std::string_view response_op) {
   std::string_view key;
   int64_t revision = 0;
   for (WireReader op(response_op); op.Next();) {
@@ -165,8 +165,8 @@ std::vector<Request> Requests::ListRevisions() const {
   return pages;
 }
 
-void Requests::LearnAll(std::string_view answer) {
-  for (WireReader r(answer); r.Next();) {
+void Requests::LearnAll(std::string_view response) {
+  for (WireReader r(response); r.Next();) {
     if (r.field() == 1) {
       // One less: if nobody writes until the first compaction, the second must not ask for the same
       // revision.
@@ -203,17 +203,17 @@ Request Requests::GuardedWrite(int64_t slot) {
   return {"/etcdserverpb.KV/Txn", std::move(out), Kind::kWrite, slot};
 }
 
-void Requests::Learn(const Request& request, std::string_view answer) {
+void Requests::Learn(const Request& request, std::string_view response) {
   int64_t revision = 0;
-  int64_t refusal = 0;
+  int64_t revision_read = 0;
   bool succeeded = false;
-  for (WireReader r(answer); r.Next();) {
+  for (WireReader r(response); r.Next();) {
     if (r.field() == 1) {
       revision = HeaderRevision(r.bytes());
     } else if (r.field() == 2) {
       succeeded = r.varint() != 0;
     } else if (r.field() == 3) {
-      refusal = RevisionInRefusal(r.bytes());
+      revision_read = RevisionInFailureBranch(r.bytes());
     }
   }
   if (request.compaction) {
@@ -222,7 +222,7 @@ void Requests::Learn(const Request& request, std::string_view answer) {
   }
   int64_t& known = revisions_[static_cast<size_t>(request.slot)];
   const bool removed = succeeded && request.slot >= o_.keys && known != 0;
-  known = removed ? 0 : succeeded ? revision : refusal;
+  known = removed ? 0 : succeeded ? revision : revision_read;
 }
 
 // What a Kubernetes control plane asks for: updates, single reads, pages of lists, objects that

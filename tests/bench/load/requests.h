@@ -37,8 +37,8 @@ class Requests {
   // Reads of the keys' revisions, for guards, and of the store's, a page each; their answers go to
   // LearnAll().
   std::vector<Request> ListRevisions() const;
-  void LearnAll(std::string_view answer);
-  void Learn(const Request& request, std::string_view answer);
+  void LearnAll(std::string_view response);
+  void Learn(const Request& request, std::string_view response);
 
  private:
   using Maker = Request (Requests::*)();

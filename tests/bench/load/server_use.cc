@@ -91,9 +91,9 @@ ServerUse ServerProbe::Stop() {
 // figures.
 void ServerProbe::StartPerf(const std::string& events) {
   int control[2];
-  int answers[2];
+  int acks[2];
   int output[2];
-  if (pipe(control) != 0 || pipe(answers) != 0 || pipe(output) != 0) {
+  if (pipe(control) != 0 || pipe(acks) != 0 || pipe(output) != 0) {
     Die("pipe");
   }
   perf_ = fork();
@@ -102,10 +102,10 @@ void ServerProbe::StartPerf(const std::string& events) {
   }
   if (perf_ == 0) {
     close(control[1]);
-    close(answers[0]);
+    close(acks[0]);
     close(output[0]);
     dup2(output[1], STDERR_FILENO);
-    const std::string pipes = fmt::format("fd:{},{}", control[0], answers[1]);
+    const std::string pipes = fmt::format("fd:{},{}", control[0], acks[1]);
     const std::string pid = std::to_string(pids_.front());
     execlp("perf", "perf", "stat", "-x,", "-D", "-1", "--control", pipes.c_str(), "-e",
            events.c_str(), "-p", pid.c_str(), nullptr);
@@ -113,14 +113,14 @@ void ServerProbe::StartPerf(const std::string& events) {
     _exit(127);
   }
   close(control[0]);
-  close(answers[1]);
+  close(acks[1]);
   close(output[1]);
   control_ = control[1];
-  answers_ = answers[0];
+  acks_ = acks[0];
   output_ = output[0];
   std::signal(SIGPIPE, SIG_IGN);
-  char answer[8];
-  if (write(control_, "enable\n", 7) != 7 || read(answers_, answer, sizeof answer) <= 0) {
+  char response[8];
+  if (write(control_, "enable\n", 7) != 7 || read(acks_, response, sizeof response) <= 0) {
     Die("perf cannot count this here: " + ReadAll(output_));
   }
 }

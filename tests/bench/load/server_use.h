@@ -35,7 +35,7 @@ class ServerProbe {
   ServerUse before_;
   pid_t perf_ = 0;
   int control_ = -1;  // commands to perf
-  int answers_ = -1;  // its acknowledgements
+  int acks_ = -1;  // its acknowledgements
   int output_ = -1;   // what it prints
 };
 

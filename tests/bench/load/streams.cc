@@ -12,11 +12,11 @@ namespace mainstay::bench {
 namespace {
 
 // Makes one call and returns its answer.
-std::string Ask(Client& client, std::string_view path, std::string_view message) {
-  std::string answer;
+std::string CallAndWait(Client& client, std::string_view path, std::string_view message) {
+  std::string response;
   bool done = false;
   Call& call = client.Start(0, path, message);
-  call.on_message = [&](std::string_view m) { answer = m; };
+  call.on_message = [&](std::string_view m) { response = m; };
   call.on_done = [&](Call& c) {
     if (c.grpc_status != 0) {
       std::fprintf(stderr, "load: status %d %s\n", c.grpc_status, c.grpc_message.c_str());
@@ -27,7 +27,7 @@ std::string Ask(Client& client, std::string_view path, std::string_view message)
   while (!done) {
     client.RunOnce(1000);
   }
-  return answer;
+  return response;
 }
 
 [[noreturn]] void Ended(const Call& call) {
@@ -47,8 +47,8 @@ class KeepAliveCaller : public Caller {
     streams_.resize(static_cast<size_t>(o_.workers()));
     for (Stream& stream : streams_) {
       uint64_t id = 0;
-      const std::string answer = Ask(client_, "/etcdserverpb.Lease/LeaseGrant", grant);
-      for (WireReader r(answer); r.Next();) {
+      const std::string response = CallAndWait(client_, "/etcdserverpb.Lease/LeaseGrant", grant);
+      for (WireReader r(response); r.Next();) {
         id = r.field() == 2 ? r.varint() : id;
       }
       AppendVarintField(&stream.renewal, 1, id);
@@ -67,9 +67,9 @@ class KeepAliveCaller : public Caller {
     stream.call->keep_open = true;
     stream.call->on_done = Ended;
     stream.call->on_message = [&stream](std::string_view m) {
-      const Done answered = std::move(stream.waiting.front());
+      const Done callback = std::move(stream.waiting.front());
       stream.waiting.pop_front();
-      answered({Kind::kWrite, 0, {}, m.size(), 0});
+      callback({Kind::kWrite, 0, {}, m.size(), 0});
     };
   }
 
@@ -98,8 +98,8 @@ class CatchUpCaller : public Caller {
     AppendVarintField(&newest, 3, 1);  // limit
     AppendVarintField(&newest, 5, 2);  // descending
     AppendVarintField(&newest, 6, 3);  // by mod_revision
-    const std::string answer = Ask(client_, "/etcdserverpb.KV/Range", newest);
-    for (WireReader r(answer); r.Next();) {
+    const std::string response = CallAndWait(client_, "/etcdserverpb.KV/Range", newest);
+    for (WireReader r(response); r.Next();) {
       last_ = r.field() == 2 ? ModRevision(r.bytes()) : last_;
     }
     if (last_ == 0) {
@@ -202,12 +202,12 @@ class CatchUpCaller : public Caller {
     std::string cancel;
     AppendBytesField(&cancel, 2, id);
     client_.Send(worker % o_.connections, *stream.call, cancel);
-    const Done answered = std::move(stream.waiting.front());
+    const Done callback = std::move(stream.waiting.front());
     stream.waiting.pop_front();
     if (!stream.waiting.empty()) {
       Watch(worker);
     }
-    answered({Kind::kRead, 0, {}, 0, std::exchange(stream.events, 0)});
+    callback({Kind::kRead, 0, {}, 0, std::exchange(stream.events, 0)});
   }
 
   const Options o_;

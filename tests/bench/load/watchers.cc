@@ -75,7 +75,7 @@ void Watchers::TimeEvent(std::string_view event) {
     for (WireReader kv(e.field() == kEventKv ? e.bytes() : std::string_view()); kv.Next();) {
       if (kv.field() == kKvValue && kv.bytes().size() >= sizeof(uint64_t)) {
         const Clock::duration put(LoadLE<uint64_t>(kv.bytes().data()));
-        lateness_.Record(static_cast<uint64_t>((Clock::now().time_since_epoch() - put) /
+        event_latency_.Record(static_cast<uint64_t>((Clock::now().time_since_epoch() - put) /
                                                std::chrono::microseconds(1)));
       }
     }

@@ -18,7 +18,7 @@ class Watchers {
   // Waits for the events of `puts` puts, at most half a minute; returns how many are missing.
   uint64_t Await(uint64_t puts);
   uint64_t events() const { return events_; }
-  const LatencyHistogram& lateness() const { return lateness_; }
+  const LatencyHistogram& event_latency() const { return event_latency_; }
 
  private:
   void OnMessage(std::string_view message);
@@ -28,7 +28,7 @@ class Watchers {
   Client& client_;
   int created_ = 0;
   uint64_t events_ = 0;
-  LatencyHistogram lateness_;
+  LatencyHistogram event_latency_;
 };
 
 }  // namespace mainstay::bench

@@ -25,7 +25,7 @@ class Index {
     editor_.BulkLoad(run);
     SeededRandom random(3);
     for (size_t i = 0; i < 4096; ++i) {
-      asked_.push_back(keys[random.Below(keys.size())]);
+      sample_keys_.push_back(keys[random.Below(keys.size())]);
     }
   }
   ~Index() {
@@ -37,12 +37,12 @@ class Index {
 
   TreeEditor& editor() { return editor_; }
   Garbage& garbage() { return garbage_; }
-  const std::string& Next() { return asked_[at_++ % asked_.size()]; }
+  const std::string& Next() { return sample_keys_[at_++ % sample_keys_.size()]; }
 
  private:
   TreeEditor editor_;
   Garbage garbage_;
-  std::vector<std::string> asked_;
+  std::vector<std::string> sample_keys_;
   size_t at_ = 0;
 };
 

@@ -82,7 +82,7 @@ class ClientTest : public NetTest {
     MutexLock lock(mu);
     changed.wait(mu, [&] { return done; });
   }
-  std::string Ask(const std::string& url, ClientRequest request, int more = 0) {
+  std::string RoundTrip(const std::string& url, ClientRequest request, int more = 0) {
     Record* record = nullptr;
     OnLoop([&] {
       records_.push_back(std::make_unique<Record>());
@@ -102,22 +102,22 @@ class ClientTest : public NetTest {
 TEST_F(ClientTest, RequestsShareAConnectionWhereTheyMay) {
   Serve({.loops = 1});
   for (int i = 0; i < 20; ++i) {
-    ASSERT_EQ(Ask(url(), {.path = "/a", .reuse = true}), "200 /a");
+    ASSERT_EQ(RoundTrip(url(), {.path = "/a", .reuse = true}), "200 /a");
     ASSERT_EQ(server->connection_count(), 1u);
   }
-  EXPECT_EQ(Ask(url(), {.path = "/b"}), "200 /b");
-  EXPECT_EQ(Ask("http://localhost:" + std::to_string(port), {.path = "/c"}), "200 /c");
+  EXPECT_EQ(RoundTrip(url(), {.path = "/b"}), "200 /b");
+  EXPECT_EQ(RoundTrip("http://localhost:" + std::to_string(port), {.path = "/c"}), "200 /c");
   // The server closed the kept one meanwhile: the request goes over another.
   clock.Advance(std::chrono::minutes(6));
   ASSERT_TRUE(Eventually([&] { return server->connection_count() == 0; }));
-  EXPECT_EQ(Ask(url(), {.path = "/d", .reuse = true}), "200 /d");
+  EXPECT_EQ(RoundTrip(url(), {.path = "/d", .reuse = true}), "200 /d");
 }
 
 TEST_F(ClientTest, ABodyMayComeInParts) {
   Serve({.loops = 1});
-  EXPECT_EQ(Ask(url(), {.method = "POST", .path = "/p", .body_bytes = 5000000}, 50), "200 /p");
+  EXPECT_EQ(RoundTrip(url(), {.method = "POST", .path = "/p", .body_bytes = 5000000}, 50), "200 /p");
   EXPECT_EQ(pages.body_bytes, 5000000u);
-  const std::string big = Ask(url(), {.path = "/big?3000000"});
+  const std::string big = RoundTrip(url(), {.path = "/big?3000000"});
   EXPECT_EQ(big.size(), 3000004u);
 }
 
@@ -130,13 +130,13 @@ TEST_F(ClientTest, FailuresAreToldApart) {
   ASSERT_EQ(::bind(listener, reinterpret_cast<sockaddr*>(&address), length), 0);
   ::getsockname(listener, reinterpret_cast<sockaddr*>(&address), &length);
   const std::string silent = "http://127.0.0.1:" + std::to_string(ntohs(address.sin_port));
-  EXPECT_EQ(Ask(silent, {}), HowEnded(Ended::Kind::kRefused));
+  EXPECT_EQ(RoundTrip(silent, {}), HowEnded(Ended::Kind::kRefused));
   ASSERT_EQ(::listen(listener, 10), 0);
-  EXPECT_EQ(Ask(silent, {.timeout = milliseconds(50)}), HowEnded(Ended::Kind::kTimeout));
+  EXPECT_EQ(RoundTrip(silent, {.timeout = milliseconds(50)}), HowEnded(Ended::Kind::kTimeout));
   ::close(listener);
-  EXPECT_EQ(Ask("http://no-such-host.invalid:1", {}), HowEnded(Ended::Kind::kNotReached));
-  EXPECT_EQ(Ask("https://127.0.0.1:1", {}), HowEnded(Ended::Kind::kRefused));
-  EXPECT_EQ(Ask("unix:///nowhere.sock", {}), HowEnded(Ended::Kind::kRefused));
+  EXPECT_EQ(RoundTrip("http://no-such-host.invalid:1", {}), HowEnded(Ended::Kind::kNotReached));
+  EXPECT_EQ(RoundTrip("https://127.0.0.1:1", {}), HowEnded(Ended::Kind::kRefused));
+  EXPECT_EQ(RoundTrip("unix:///nowhere.sock", {}), HowEnded(Ended::Kind::kRefused));
 }
 
 }  // namespace

@@ -19,7 +19,7 @@ namespace {
 
 using std::chrono::milliseconds;
 
-class StillClock : public Clock {
+class ManualClock : public Clock {
  public:
   MonoTime Now() const override { return MonoTime(++nanoseconds); }
   WallTime WallNow() const override { return {}; }
@@ -144,7 +144,7 @@ class ConnectionEndTest : public NetTest {
     still_.nanoseconds += time.count();
     RunLoop();
   }
-  bool GivenBack() {
+  bool AllReleased() {
     return Eventually([&] { return server->connection_count() == 0 && waits_.open == 0; });
   }
   // Waits until the server's kernel has the FIN, or the connection is gone.
@@ -198,7 +198,7 @@ class ConnectionEndTest : public NetTest {
       Reset(std::move(socket));
     }
     Pass(milliseconds(999));
-    ASSERT_TRUE(GivenBack());
+    ASSERT_TRUE(AllReleased());
   }
   void StaySilent(const ConnectionState& state, bool http2, std::unique_ptr<Socket> socket) {
     const bool pinged = http2 && state.path != nullptr;
@@ -219,14 +219,14 @@ class ConnectionEndTest : public NetTest {
         return server->connection_count() == 0;
       }));
     }
-    ASSERT_TRUE(GivenBack());
+    ASSERT_TRUE(AllReleased());
   }
   static void Reset(std::unique_ptr<Socket> socket) {
     const linger abort{1, 0};
     ::setsockopt(socket->fd(), SOL_SOCKET, SO_LINGER, &abort, sizeof abort);
   }
 
-  StillClock still_;
+  ManualClock still_;
   Waits waits_;
   ConnectionLimit limit_{32};
 
@@ -245,7 +245,7 @@ TEST_F(ConnectionEndTest, M10EveryEndIsNoticedInEveryState) {
           SCOPED_TRACE(fmt::format("{}, end {}, TLS {}, HTTP/2 {}", state.name,
                                    static_cast<int>(end), tls, http2));
           ASSERT_NO_FATAL_FAILURE(Try(state, end, tls, http2));
-          ASSERT_TRUE(GivenBack());
+          ASSERT_TRUE(AllReleased());
         }
       }
     }
@@ -263,7 +263,7 @@ TEST_F(ConnectionEndTest, M11AWaitThatComesWithItsFinEndsAtOnceAndAShortRequestI
   SendFin(brief);
   Pass(milliseconds(200));
   EXPECT_TRUE(brief.Rest().ends_with("done"));
-  EXPECT_TRUE(GivenBack());
+  EXPECT_TRUE(AllReleased());
 }
 
 TEST_F(ConnectionEndTest, M13AFloodedPortLeavesSlotsToTheOthersAndMakesRoomAgain) {
@@ -278,7 +278,7 @@ TEST_F(ConnectionEndTest, M13AFloodedPortLeavesSlotsToTheOthersAndMakesRoomAgain
   EXPECT_EQ(limit_.Available(ConnectionKind::kMetrics), 2u);
   Pass(seconds(1));
   Pass(seconds(1));
-  EXPECT_TRUE(GivenBack());
+  EXPECT_TRUE(AllReleased());
 }
 
 TEST_F(ConnectionEndTest, M15AnHttpListenerDoesNotLetAGrpcClientConnect) {

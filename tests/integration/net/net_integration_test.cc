@@ -244,10 +244,10 @@ TEST_F(NetTest, TenThousandStreamsOnOneConnection) {
   Serve({.loops = 1});
   Http2Client client(port);
   constexpr int kStreams = 10000;
-  int asked = 0;
+  int requested = 0;
   // nghttp2's client holds back what goes beyond 100 streams until it has heard the settings.
   while (client.closed_well + client.closed_badly < kStreams) {
-    for (; asked < kStreams && asked - client.closed_well < 2000; ++asked) {
+    for (; requested < kStreams && requested - client.closed_well < 2000; ++requested) {
       client.Get("/s");
     }
     ASSERT_TRUE(client.Step());

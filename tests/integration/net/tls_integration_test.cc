@@ -74,13 +74,13 @@ class TlsTest : public NetTest {
     Serve({.loops = 1}, {.address = {}, .tls = tls.get()});
   }
   struct Result {
-    bool shaken = false, resumed = false;
+    bool connected = false, resumed = false;
     std::shared_ptr<SSL_SESSION> session;
     std::string alpn, text, names, cipher;
     int version = 0;
   };
   // `own`: the client shows dir/own.cert.
-  Result Ask(const std::string& alpn,
+  Result RoundTrip(const std::string& alpn,
              int version_max = 0,
              const std::string& own = "",
              SSL_SESSION* resume = nullptr) {
@@ -101,8 +101,8 @@ class TlsTest : public NetTest {
                           static_cast<unsigned>(alpn.size()));
     }
     SSL_set_fd(ssl, socket.fd());
-    out.shaken = SSL_connect(ssl) == 1;
-    if (out.shaken) {
+    out.connected = SSL_connect(ssl) == 1;
+    if (out.connected) {
       const unsigned char* chosen = nullptr;
       unsigned n = 0;
       SSL_get0_alpn_selected(ssl, &chosen, &n);
@@ -136,12 +136,12 @@ class TlsTest : public NetTest {
 TEST_F(TlsTest, ServesHttp1WithoutAlpnAndHttp2WithIt) {
   ServeTls({});
   for (const std::string& alpn : {std::string(), std::string("\x08http/1.1")}) {
-    const Result got = Ask(alpn);
-    EXPECT_TRUE(got.shaken);
+    const Result got = RoundTrip(alpn);
+    EXPECT_TRUE(got.connected);
     EXPECT_EQ(got.alpn, "");
     EXPECT_NE(got.text.find("/tls"), std::string::npos);
   }
-  EXPECT_EQ(Ask("\x08http/1.1\x02h2").alpn, "h2");
+  EXPECT_EQ(RoundTrip("\x08http/1.1\x02h2").alpn, "h2");
 }
 
 // Found by a real kube-apiserver: OpenSSL writes with write(), and SIGPIPE ended the server.
@@ -163,7 +163,7 @@ TEST_F(TlsTest, AClientThatGoesAwayMidAnswerEndsOnlyItsConnection) {
     const linger reset{1, 0};
     setsockopt(socket.fd(), SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
   }
-  EXPECT_TRUE(Ask("").shaken);
+  EXPECT_TRUE(RoundTrip("").connected);
 }
 
 TEST_F(TlsTest, PlaintextGoesOnTheSamePort) {
@@ -175,15 +175,15 @@ TEST_F(TlsTest, PlaintextGoesOnTheSamePort) {
 
 TEST_F(TlsTest, TheNextHandshakeUsesANewCertificate) {
   ServeTls({});
-  EXPECT_EQ(Ask("").names, "one");
+  EXPECT_EQ(RoundTrip("").names, "one");
   Make("two");
-  EXPECT_EQ(Ask("").names, "other");
+  EXPECT_EQ(RoundTrip("").names, "other");
 }
 
 TEST_F(TlsTest, VersionsAreBounded) {
   ServeTls({.min_version = "TLS1.3"});
-  EXPECT_FALSE(Ask("", TLS1_2_VERSION).shaken);
-  EXPECT_EQ(Ask("", TLS1_3_VERSION).version, TLS1_3_VERSION);
+  EXPECT_FALSE(RoundTrip("", TLS1_2_VERSION).connected);
+  EXPECT_EQ(RoundTrip("", TLS1_3_VERSION).version, TLS1_3_VERSION);
 }
 
 // In TLS 1.3 a client learns with its first read that it is refused, in 1.2 while it shakes hands
@@ -195,8 +195,8 @@ class ClientCertTest : public TlsTest {
     authority.Issue("bob", "bob", "DNS:bob.example", 0x5678);
   }
   bool Served(const std::string& own) {
-    const bool served = Ask("", 0, own).text.find("/tls") != std::string::npos;
-    EXPECT_EQ(Ask("", TLS1_2_VERSION, own).text.find("/tls") != std::string::npos, served);
+    const bool served = RoundTrip("", 0, own).text.find("/tls") != std::string::npos;
+    EXPECT_EQ(RoundTrip("", TLS1_2_VERSION, own).text.find("/tls") != std::string::npos, served);
     return served;
   }
   // The user that a client with this certificate is, or "refused".
@@ -208,7 +208,7 @@ class ClientCertTest : public TlsTest {
     MutexLock lock(pages.mu);
     return pages.last_common_name;
   }
-  std::string Folder(const std::string& name) {
+  std::string Subdirectory(const std::string& name) {
     std::filesystem::create_directory(dir + "/" + name);
     return dir + "/" + name;
   }
@@ -224,9 +224,9 @@ class ClientCertTest : public TlsTest {
   void ExpectEndsSessions(const std::string& own, const std::function<void()>& change) {
     std::vector<Result> saved;
     for (const int version : {TLS1_2_VERSION, TLS1_3_VERSION}) {
-      Result got = Ask("", version, own);
+      Result got = RoundTrip("", version, own);
       for (int i = 0; i < 2; ++i) {
-        got = Ask("", version, own, got.session.get());
+        got = RoundTrip("", version, own, got.session.get());
         EXPECT_THAT(got.text, HasSubstr("/tls"));
         EXPECT_TRUE(got.resumed || client_options == SSL_OP_NO_TICKET);
       }
@@ -234,7 +234,7 @@ class ClientCertTest : public TlsTest {
     }
     change();
     for (const Result& old : saved) {
-      EXPECT_EQ(Ask("", old.version, own, old.session.get()).text, "");
+      EXPECT_EQ(RoundTrip("", old.version, own, old.session.get()).text, "");
     }
   }
   Authority authority;
@@ -245,14 +245,14 @@ TEST_F(ClientCertTest, OneOfTheAuthorityIsNeeded) {
   EXPECT_TRUE(Served("alice"));
   EXPECT_TRUE(Served("bob"));
   EXPECT_FALSE(Served(""));
-  EXPECT_FALSE(Ask("", TLS1_2_VERSION).shaken);
+  EXPECT_FALSE(RoundTrip("", TLS1_2_VERSION).connected);
   // One of another authority with the same name.
   const std::string other = dir + "/other";
   ASSERT_TRUE(std::filesystem::create_directory(other));
   Authority stranger(other);
   stranger.Issue("alice", "alice", "DNS:alice.example", 0x1234);
   EXPECT_FALSE(Served("other/alice"));
-  EXPECT_FALSE(Ask("", TLS1_2_VERSION, "other/alice").shaken);
+  EXPECT_FALSE(RoundTrip("", TLS1_2_VERSION, "other/alice").connected);
 }
 
 TEST_F(ClientCertTest, ATrustedFileAloneAsksForOneToo) {
@@ -386,7 +386,7 @@ class TlsMonitorTest : public ClientCertTest {
 };
 
 TEST_F(TlsMonitorTest, AnOpenConnectionEndsWhenItsCertificateIsRevokedOrUntrusted) {
-  Authority other(Folder("other"), nullptr, {{"other"}});
+  Authority other(Subdirectory("other"), nullptr, {{"other"}});
   other.Issue("carol", {.serial = 7});
   ServeWatched(Bundle({authority.ca_file(), other.ca_file()}), authority.Revoke(99));
   OpenConnection alice(port, dir + "/alice"), bob(port, dir + "/bob"),
@@ -417,10 +417,10 @@ TEST_F(TlsMonitorTest, AnExpiredCertificateKeepsItsConnectionUntilTheTrustChange
 }
 
 TEST_F(TlsMonitorTest, AResumedConnectionIsCheckedWithItsWholeChain) {
-  Authority middle(Folder("middle"), &authority, {.common_names = {"middle"}, .serial = 7});
+  Authority middle(Subdirectory("middle"), &authority, {.common_names = {"middle"}, .serial = 7});
   middle.Issue("carol", {.serial = 8});
   ServeWatched(authority.ca_file(), authority.Revoke(99));
-  OpenConnection carol(port, dir + "/middle/carol", Ask("", 0, "middle/carol").session.get());
+  OpenConnection carol(port, dir + "/middle/carol", RoundTrip("", 0, "middle/carol").session.get());
   OpenConnection alice(port, dir + "/alice");
   authority.Revoke(0x1234);
   Poll();
@@ -432,7 +432,7 @@ TEST_F(TlsMonitorTest, AResumedConnectionIsCheckedWithItsWholeChain) {
 }
 
 TEST_F(TlsMonitorTest, ABundleThatIsBrieflyIncompleteClosesNoConnection) {
-  Authority other(Folder("other"), nullptr, {{"other"}});
+  Authority other(Subdirectory("other"), nullptr, {{"other"}});
   ServeWatched(Bundle({other.ca_file(), authority.ca_file()}));
   OpenConnection alice(port, dir + "/alice");
   Bundle({other.ca_file()});
@@ -467,7 +467,7 @@ TEST_F(TlsMonitorTest, EachUnusableFileFallsBackToItsLastGoodVersion) {
 }
 
 TEST_F(TlsMonitorTest, TheOwnCertificateIsReportedWhileItIsExpiredRevokedOrUntrusted) {
-  Authority other(Folder("other"), nullptr, {{"other"}});
+  Authority other(Subdirectory("other"), nullptr, {{"other"}});
   authority.Issue("short", {.serial = 8, .end_s = 600});
   const auto problem = [&] {
     Poll();
@@ -551,7 +551,7 @@ TEST_F(ClientCertTest, M02ASessionEndsWithItsCertificate) {
 }
 
 TEST_F(ClientCertTest, M02ASessionEndsWithAnyLinkOfItsChain) {
-  Authority middle(Folder("middle"), &authority,
+  Authority middle(Subdirectory("middle"), &authority,
                    {.common_names = {"middle"}, .serial = 7, .end_s = 600});
   middle.Issue("carol", {.serial = 8});
   ServeTls({.ca_file = Bundle({authority.ca_file()}), .crl_file = authority.Revoke(99)});
@@ -564,9 +564,9 @@ TEST_F(ClientCertTest, M02ASessionEndsWithAnyLinkOfItsChain) {
 }
 
 TEST_F(ClientCertTest, M03EachCertificateOfTheFileIsAnAnchor) {
-  Authority middle(Folder("middle"), &authority, {{"middle"}});
-  Authority sister(Folder("sister"), &authority, {{"sister"}});
-  Authority namesake(Folder("namesake"));
+  Authority middle(Subdirectory("middle"), &authority, {{"middle"}});
+  Authority sister(Subdirectory("sister"), &authority, {{"sister"}});
+  Authority namesake(Subdirectory("namesake"));
   for (Authority* issuer : {&middle, &sister, &namesake}) {
     issuer->Issue("carol", {});
   }
@@ -586,7 +586,7 @@ TEST_F(ClientCertTest, M03ALeafMayHaveTheSubjectOfItsAuthority) {
   ServeTls({.ca_file = authority.ca_file()});
   EXPECT_EQ(UserOf({.common_names = {"test authority"}, .end_s = -1}), "refused");
   EXPECT_EQ(UserOf({.common_names = {"test authority"}, .end_s = 9000}), "test authority");
-  Authority(Folder("forger")).Issue("it", {{"test authority"}});
+  Authority(Subdirectory("forger")).Issue("it", {{"test authority"}});
   EXPECT_FALSE(Served("forger/it"));
   ExpectEndsSessions("it", [&] { clock.Advance(seconds(3601)); });
 }
@@ -598,7 +598,7 @@ TEST_F(ClientCertTest, M03UsagesAndConstraintsAreGos) {
   EXPECT_EQ(UserOf({.extensions = {{NID_netscape_cert_type, "server"}}}), "name");
   EXPECT_EQ(UserOf({.serial = -5}), "refused");
   const auto served_under = [&](int nid, const char* value, const char* sans) {
-    Authority middle(Folder("m"), &authority, {.extensions = {{nid, value}}});
+    Authority middle(Subdirectory("m"), &authority, {.extensions = {{nid, value}}});
     middle.Issue("it", "first.last", sans, 2);
     return Served("m/it");
   };
@@ -611,11 +611,11 @@ TEST_F(ClientCertTest, M03UsagesAndConstraintsAreGos) {
 TEST_F(TlsTest, M04TheListSelectsSuitesButDoesNotRankThem) {
   ServeTls({.cipher_suites = {"TLS_RSA_WITH_RC4_128_SHA", "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA",
                               "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"}});
-  EXPECT_EQ(Ask("", TLS1_2_VERSION).cipher, "ECDHE-ECDSA-AES256-GCM-SHA384");
+  EXPECT_EQ(RoundTrip("", TLS1_2_VERSION).cipher, "ECDHE-ECDSA-AES256-GCM-SHA384");
   EXPECT_TRUE(log.HasLine("ignoring.*RC4"));
   ServeTls({.cipher_suites = {"TLS_AES_128_GCM_SHA256"}});
-  EXPECT_FALSE(Ask("", TLS1_2_VERSION).shaken);
-  EXPECT_TRUE(Ask("").shaken);
+  EXPECT_FALSE(RoundTrip("", TLS1_2_VERSION).connected);
+  EXPECT_TRUE(RoundTrip("").connected);
   EXPECT_THAT(CheckCipherSuites({"TLS_RSA_WITH_3DES_EDE_CBC_SHA"}).ToString(), HasSubstr("3DES"));
 }
 
@@ -625,7 +625,7 @@ TEST_F(ClientCertTest, M05ARefusalIsLoggedWithAddressReasonAndSubject) {
   authority.Issue("early", {.common_names = {"early"}, .begin_s = 600});
   authority.Issue("web",
                   {.common_names = {"web"}, .extensions = {{NID_ext_key_usage, "serverAuth"}}});
-  Authority(Folder("far"), nullptr, {{"far"}}).Issue("eve", {{"eve"}});
+  Authority(Subdirectory("far"), nullptr, {{"far"}}).Issue("eve", {{"eve"}});
   for (const auto& row : {std::pair{"old", "expired.* is after .*CN=old"},
                           {"early", "not yet valid.* is before .*CN=early"},
                           {"web", "incompatible key usage.*CN=web"},
@@ -659,11 +659,11 @@ TEST_F(ClientCertTest, M05AnUnusableFileIsNamedWithItsReason) {
 
 TEST_F(TlsTest, ABrokenPairLeavesTheOldOneInUseUntilItIsRepaired) {
   ServeTls({});
-  EXPECT_TRUE(Ask("").shaken);
+  EXPECT_TRUE(RoundTrip("").connected);
   std::ofstream(dir + "/key") << "no key";
-  EXPECT_EQ(Ask("").names, "one");
+  EXPECT_EQ(RoundTrip("").names, "one");
   Make("two");
-  EXPECT_EQ(Ask("").names, "other");
+  EXPECT_EQ(RoundTrip("").names, "other");
 }
 
 // C36: a handshake that does not come to its end is cut, at whatever byte it stands; what is at
@@ -702,7 +702,7 @@ TEST_F(TlsTest, HalfOpenHandshakesAreCut) {
   }
   fine.Send("GET /again HTTP/1.1\r\nHost: x\r\n\r\n");
   EXPECT_NE(fine.Until("/again").find("/again"), std::string::npos);
-  EXPECT_TRUE(Ask("").shaken);
+  EXPECT_TRUE(RoundTrip("").connected);
 }
 
 TEST_F(TlsTest, UnknownCiphersAndMissingFilesAreNamed) {

@@ -28,22 +28,22 @@ Stop the member with SIGTERM: after SIGKILL its newest writes are in the log, no
 // The version of the newest put of `key`.
 StatusOr<Revision> NewestPut(const backend::Backend& store, const std::string& key) {
   Revision newest;
-  const auto rows = store.NewIterator(nullptr, mvcc::kRevisionEntries, mvcc::kRevisionEntriesEnd);
-  for (; rows->Valid(); rows->Next()) {
-    MS_ASSIGN_OR_RETURN(const mvcc::RevisionEntry row,
-                        mvcc::DecodeRevisionEntry(rows->key(), rows->value()));
-    if (!row.version.tombstone && row.user_key == key) {
-      newest = row.version.revision();
+  const auto entries = store.NewIterator(nullptr, mvcc::kRevisionEntries, mvcc::kRevisionEntriesEnd);
+  for (; entries->Valid(); entries->Next()) {
+    MS_ASSIGN_OR_RETURN(const mvcc::RevisionEntry entry,
+                        mvcc::DecodeRevisionEntry(entries->key(), entries->value()));
+    if (!entry.version.tombstone && entry.user_key == key) {
+      newest = entry.version.revision();
     }
   }
-  MS_RETURN_IF_ERROR(rows->status());
+  MS_RETURN_IF_ERROR(entries->status());
   return newest;
 }
 
 // Appends the row's record anew.
-Status Rewrite(backend::Backend& store, mvcc::RevisionEntry row, bool changes) {
+Status Rewrite(backend::Backend& store, mvcc::RevisionEntry entry, bool changes) {
   std::string bytes;
-  const backend::RecordRef ref = row.version.ref();
+  const backend::RecordRef ref = entry.version.ref();
   MS_RETURN_IF_ERROR(store.ReadRecords(nullptr, {&ref, 1},
                                        [&](size_t, std::string_view found) { bytes = found; }));
   mvcc::Record record;
@@ -52,7 +52,7 @@ Status Rewrite(backend::Backend& store, mvcc::RevisionEntry row, bool changes) {
   }
   std::string value(record.value.empty() ? " " : record.value);
   if (changes) {
-    std::printf("changing %s at revision %ld\n", GoQuote(row.user_key).c_str(), row.version.mod);
+    std::printf("changing %s at revision %ld\n", GoQuote(entry.user_key).c_str(), entry.version.mod);
     ++value[0];
     record.value = value;
   }
@@ -60,7 +60,7 @@ Status Rewrite(backend::Backend& store, mvcc::RevisionEntry row, bool changes) {
   mvcc::EncodeRecord(record, after.data());
   backend::WriteBatch batch;
   uint64_t address = store.records_end();
-  mvcc::AddRecord(batch, &address, row.version.revision(), row.version.tombstone, record, after);
+  mvcc::AddRecord(batch, &address, entry.version.revision(), entry.version.tombstone, record, after);
   return store.Write(batch, store.applied());
 }
 
@@ -69,18 +69,18 @@ Status ChangeValues(const std::string& dir, const std::string& key, int64_t revi
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, backend::OpenRocks(dir, {}));
   MS_ASSIGN_OR_RETURN(const Revision newest, NewestPut(*store, key));
   bool changed = false;
-  const auto rows = store->NewIterator(nullptr, mvcc::kRevisionEntries, mvcc::kRevisionEntriesEnd);
-  for (; rows->Valid(); rows->Next()) {
-    MS_ASSIGN_OR_RETURN(const mvcc::RevisionEntry row,
-                        mvcc::DecodeRevisionEntry(rows->key(), rows->value()));
-    const bool changes = !row.version.tombstone && (key.empty() ? row.version.mod == revision
-                                                                : row.version.revision() == newest);
+  const auto entries = store->NewIterator(nullptr, mvcc::kRevisionEntries, mvcc::kRevisionEntriesEnd);
+  for (; entries->Valid(); entries->Next()) {
+    MS_ASSIGN_OR_RETURN(const mvcc::RevisionEntry entry,
+                        mvcc::DecodeRevisionEntry(entries->key(), entries->value()));
+    const bool changes = !entry.version.tombstone && (key.empty() ? entry.version.mod == revision
+                                                                : entry.version.revision() == newest);
     changed = changed || changes;
     if (changed) {
-      MS_RETURN_IF_ERROR(Rewrite(*store, row, changes));
+      MS_RETURN_IF_ERROR(Rewrite(*store, entry, changes));
     }
   }
-  MS_RETURN_IF_ERROR(rows->status());
+  MS_RETURN_IF_ERROR(entries->status());
   if (!changed) {
     return NotFound("the store has no such value");
   }

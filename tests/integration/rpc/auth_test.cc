@@ -41,7 +41,7 @@ class AuthTest : public RpcTest {
     request.set_name(name);
     request.set_password(name);
     pb::AuthenticateResponse response;
-    EXPECT_EQ(Call(*auth_, &Auth::Authenticate, request, &response), kFine);
+    EXPECT_EQ(Call(*auth_, &Auth::Authenticate, request, &response), kOkOutcome);
     return response.token();
   }
   // Users root and u; u may read and write [a, c).
@@ -51,28 +51,28 @@ class AuthTest : public RpcTest {
       add.set_name(name);
       add.set_password(name);
       pb::AuthUserAddResponse added;
-      ASSERT_EQ(Call(*auth_, &Auth::UserAdd, add, &added), kFine);
+      ASSERT_EQ(Call(*auth_, &Auth::UserAdd, add, &added), kOkOutcome);
     }
     pb::AuthRoleAddRequest role;
     role.set_name("r");
     pb::AuthRoleAddResponse role_added;
-    ASSERT_EQ(Call(*auth_, &Auth::RoleAdd, role, &role_added), kFine);
+    ASSERT_EQ(Call(*auth_, &Auth::RoleAdd, role, &role_added), kOkOutcome);
     pb::AuthRoleGrantPermissionRequest permission;
     permission.set_name("r");
     permission.mutable_perm()->set_permtype(authpb::Permission::READWRITE);
     permission.mutable_perm()->set_key("a");
     permission.mutable_perm()->set_range_end("c");
     pb::AuthRoleGrantPermissionResponse permitted;
-    ASSERT_EQ(Call(*auth_, &Auth::RoleGrantPermission, permission, &permitted), kFine);
+    ASSERT_EQ(Call(*auth_, &Auth::RoleGrantPermission, permission, &permitted), kOkOutcome);
     for (const auto& [user, granted_role] : {std::pair("root", "root"), std::pair("u", "r")}) {
       pb::AuthUserGrantRoleRequest grant;
       grant.set_user(user);
       grant.set_role(granted_role);
       pb::AuthUserGrantRoleResponse granted;
-      ASSERT_EQ(Call(*auth_, &Auth::UserGrantRole, grant, &granted), kFine);
+      ASSERT_EQ(Call(*auth_, &Auth::UserGrantRole, grant, &granted), kOkOutcome);
     }
     pb::AuthEnableResponse enabled;
-    ASSERT_EQ(Call(*auth_, &Auth::AuthEnable, pb::AuthEnableRequest(), &enabled), kFine);
+    ASSERT_EQ(Call(*auth_, &Auth::AuthEnable, pb::AuthEnableRequest(), &enabled), kOkOutcome);
     user_token_ = LogIn("u");
     root_token_ = LogIn("root");
   }
@@ -94,15 +94,15 @@ class AuthTest : public RpcTest {
 };
 
 TEST_F(AuthTest, RolesDecideWhoReadsAndWritesWhatC32) {
-  EXPECT_EQ(Write(user_token_, "a"), kFine);
+  EXPECT_EQ(Write(user_token_, "a"), kOkOutcome);
   EXPECT_EQ(Write(user_token_, "c"), kDenied);
-  EXPECT_EQ(Write(root_token_, "c"), kFine);
+  EXPECT_EQ(Write(root_token_, "c"), kOkOutcome);
   EXPECT_EQ(Write("", "a"), kNoMember);
   EXPECT_EQ(Write("abcdefghijklmnop.1", "a"), kWrongToken);
-  EXPECT_EQ(Read(user_token_, "a", "c"), kFine);
+  EXPECT_EQ(Read(user_token_, "a", "c"), kOkOutcome);
   EXPECT_EQ(Read(user_token_, "a", "d"), kDenied);
   EXPECT_EQ(Read(user_token_, "a", std::string(1, '\0')), kDenied);
-  EXPECT_EQ(Read(root_token_, "a", std::string(1, '\0')), kFine);
+  EXPECT_EQ(Read(root_token_, "a", std::string(1, '\0')), kOkOutcome);
   EXPECT_EQ(Read("", "a"), kNoMember);
 }
 
@@ -113,7 +113,7 @@ TEST_F(AuthTest, TheBranchNotTakenCountsTooC33) {
       "foreign");
   pb::TxnResponse response;
   EXPECT_EQ(As(user_token_, *kv_, &pb::KV::Stub::Txn, txn, &response), kDenied);
-  EXPECT_EQ(As(root_token_, *kv_, &pb::KV::Stub::Txn, txn, &response), kFine);
+  EXPECT_EQ(As(root_token_, *kv_, &pb::KV::Stub::Txn, txn, &response), kOkOutcome);
 }
 
 TEST_F(AuthTest, ARestartKeepsUsersAndForgetsTokens) {
@@ -122,7 +122,7 @@ TEST_F(AuthTest, ARestartKeepsUsersAndForgetsTokens) {
   Reconnect();
   EXPECT_EQ(Read("", "a"), kNoMember);
   EXPECT_EQ(Read(user_token_, "a"), kWrongToken);
-  EXPECT_EQ(Read(LogIn("u"), "a"), kFine);
+  EXPECT_EQ(Read(LogIn("u"), "a"), kOkOutcome);
 }
 
 // Case C30: what the member does on its own needs no login.
@@ -130,7 +130,7 @@ TEST_F(AuthTest, LeasesEndC30) {
   pb::LeaseGrantRequest grant;
   grant.set_ttl(1);
   pb::LeaseGrantResponse lease;
-  ASSERT_EQ(As(root_token_, *lease_, &pb::Lease::Stub::LeaseGrant, grant, &lease), kFine);
+  ASSERT_EQ(As(root_token_, *lease_, &pb::Lease::Stub::LeaseGrant, grant, &lease), kOkOutcome);
   grpc::ClientContext context;
   SetDeadline(&context);
   context.AddMetadata("token", root_token_);
@@ -142,7 +142,7 @@ TEST_F(AuthTest, LeasesEndC30) {
   put.set_key("foreign");
   put.set_lease(lease.id());
   pb::PutResponse done;
-  ASSERT_EQ(As(root_token_, *kv_, &pb::KV::Stub::Put, put, &done), kFine);
+  ASSERT_EQ(As(root_token_, *kv_, &pb::KV::Stub::Put, put, &done), kOkOutcome);
   mvccpb::Event::EventType last = mvccpb::Event::PUT;
   pb::WatchResponse response;
   while (last == mvccpb::Event::PUT && watch->Read(&response)) {

@@ -33,7 +33,7 @@ struct Outcome {
 inline Outcome Of(const grpc::Status& status) {
   return {status.error_code(), status.error_message()};
 }
-inline const Outcome kFine{grpc::StatusCode::OK, ""};
+inline const Outcome kOkOutcome{grpc::StatusCode::OK, ""};
 
 class RpcTest : public ::testing::Test {
  protected:
@@ -71,7 +71,7 @@ class RpcTest : public ::testing::Test {
     request.set_value(value);
     request.set_lease(lease);
     pb::PutResponse response;
-    EXPECT_EQ(Call(*kv_, &pb::KV::Stub::Put, request, &response), kFine);
+    EXPECT_EQ(Call(*kv_, &pb::KV::Stub::Put, request, &response), kOkOutcome);
     return response;
   }
   Outcome Range(const pb::RangeRequest& request, pb::RangeResponse* response) {
@@ -82,7 +82,7 @@ class RpcTest : public ::testing::Test {
     request.set_key(key);
     request.set_range_end(range_end);
     pb::RangeResponse response;
-    EXPECT_EQ(Range(request, &response), kFine);
+    EXPECT_EQ(Range(request, &response), kOkOutcome);
     return response;
   }
   int64_t Delete(const std::string& key, const std::string& range_end = "") {
@@ -90,7 +90,7 @@ class RpcTest : public ::testing::Test {
     request.set_key(key);
     request.set_range_end(range_end);
     pb::DeleteRangeResponse response;
-    EXPECT_EQ(Call(*kv_, &pb::KV::Stub::DeleteRange, request, &response), kFine);
+    EXPECT_EQ(Call(*kv_, &pb::KV::Stub::DeleteRange, request, &response), kOkOutcome);
     return response.deleted();
   }
   Outcome Txn(const pb::TxnRequest& request, pb::TxnResponse* response) {

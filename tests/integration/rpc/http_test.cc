@@ -13,7 +13,7 @@
 namespace mainstay::testing {
 namespace {
 
-struct Answer {
+struct Response {
   int status = 0;
   std::string head;
   std::string body;
@@ -30,8 +30,8 @@ class Http {
     to.sin_family = AF_INET;
     to.sin_port = htons(static_cast<uint16_t>(port));
     to.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-    const timeval patience{.tv_sec = 20, .tv_usec = 0};
-    ::setsockopt(fd_, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
+    const timeval timeout{.tv_sec = 20, .tv_usec = 0};
+    ::setsockopt(fd_, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
     EXPECT_EQ(::connect(fd_, reinterpret_cast<sockaddr*>(&to), sizeof to), 0);
   }
   ~Http() { ::close(fd_); }
@@ -39,9 +39,9 @@ class Http {
   Http& operator=(const Http&) = delete;
 
   // Writes give up after a second in which the other end takes nothing.
-  void MakeImpatient() {
-    const timeval patience{.tv_sec = 1, .tv_usec = 0};
-    ::setsockopt(fd_, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience);
+  void SetSendTimeout() {
+    const timeval timeout{.tv_sec = 1, .tv_usec = 0};
+    ::setsockopt(fd_, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout);
   }
   // False if not all of it could be written.
   bool TryWrite(const std::string& text) {
@@ -58,35 +58,35 @@ class Http {
     Write(method + " " + target + " HTTP/1.1\r\nHost: localhost\r\n" + fields +
           "Content-Length: " + std::to_string(body.size()) + "\r\n\r\n" + body);
   }
-  Answer Ask(const std::string& method,
+  Response RoundTrip(const std::string& method,
              const std::string& target,
              const std::string& body = "",
              const std::string& fields = "") {
     SendRequest(method, target, body, fields);
-    Answer answer = ReadHead();
-    const size_t at = Lower(answer.head).find("content-length: ");
+    Response reply = ReadHead();
+    const size_t at = Lower(reply.head).find("content-length: ");
     if (at != std::string::npos) {
-      answer.body = ReadBytes(std::stoul(answer.head.substr(at + 16)));
-    } else if (Lower(answer.head).find("transfer-encoding: chunked") != std::string::npos) {
+      reply.body = ReadBytes(std::stoul(reply.head.substr(at + 16)));
+    } else if (Lower(reply.head).find("transfer-encoding: chunked") != std::string::npos) {
       for (std::string chunk = ReadChunk(); !chunk.empty(); chunk = ReadChunk()) {
-        answer.body += chunk;
+        reply.body += chunk;
       }
     }
-    return answer;
+    return reply;
   }
-  Answer ReadHead() {
+  Response ReadHead() {
     size_t end;
     while ((end = in_.find("\r\n\r\n")) == std::string::npos && Fill()) {
     }
-    Answer answer;
+    Response reply;
     if (end == std::string::npos) {
       ADD_FAILURE() << "no head: " << in_;
-      return answer;
+      return reply;
     }
-    answer.head = in_.substr(0, end + 2);
+    reply.head = in_.substr(0, end + 2);
     in_.erase(0, end + 4);
-    answer.status = std::stoi(answer.head.substr(9, 3));
-    return answer;
+    reply.status = std::stoi(reply.head.substr(9, 3));
+    return reply;
   }
   std::string ReadBytes(size_t bytes) {
     while (in_.size() < bytes && Fill()) {
@@ -134,20 +134,20 @@ class HttpTest : public RpcTest {
 };
 
 TEST_F(HttpTest, HealthEndpointsAnswerAsEtcd) {
-  Answer answer = http_.Ask("GET", "/health");
-  EXPECT_EQ(answer.status, 200);
-  EXPECT_EQ(answer.body, "{\"health\":\"true\",\"reason\":\"\"}");
-  answer = http_.Ask("GET", "/livez");
-  EXPECT_EQ(answer.body, "ok\n");
-  answer = http_.Ask("GET", "/readyz?verbose&exclude=non_learner");
-  EXPECT_EQ(answer.body,
+  Response reply = http_.RoundTrip("GET", "/health");
+  EXPECT_EQ(reply.status, 200);
+  EXPECT_EQ(reply.body, "{\"health\":\"true\",\"reason\":\"\"}");
+  reply = http_.RoundTrip("GET", "/livez");
+  EXPECT_EQ(reply.body, "ok\n");
+  reply = http_.RoundTrip("GET", "/readyz?verbose&exclude=non_learner");
+  EXPECT_EQ(reply.body,
             "[+]data_corruption ok\n[+]serializable_read ok\n[+]linearizable_read ok\nok\n");
-  answer = http_.Ask("GET", "/livez/serializable_read?verbose");
-  EXPECT_EQ(answer.body, "[+]serializable_read ok\nok\n");
-  EXPECT_EQ(http_.Ask("GET", "/readyz/nope").status, 404);
-  answer = http_.Ask("POST", "/health");
-  EXPECT_EQ(answer.status, 405);
-  EXPECT_EQ(answer.body, "Method Not Allowed\n");
+  reply = http_.RoundTrip("GET", "/livez/serializable_read?verbose");
+  EXPECT_EQ(reply.body, "[+]serializable_read ok\nok\n");
+  EXPECT_EQ(http_.RoundTrip("GET", "/readyz/nope").status, 404);
+  reply = http_.RoundTrip("POST", "/health");
+  EXPECT_EQ(reply.status, 405);
+  EXPECT_EQ(reply.body, "Method Not Allowed\n");
 }
 
 TEST_F(HttpTest, ANoSpaceAlarmFailsHealthButNotReadiness) {
@@ -156,78 +156,78 @@ TEST_F(HttpTest, ANoSpaceAlarmFailsHealthButNotReadiness) {
   request.set_alarm(pb::NOSPACE);
   request.set_memberid(1);
   pb::AlarmResponse response;
-  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Alarm, request, &response), kFine);
-  Answer answer = http_.Ask("GET", "/health");
-  EXPECT_EQ(answer.status, 503);
-  EXPECT_EQ(answer.body, "{\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}\n");
-  EXPECT_EQ(http_.Ask("GET", "/health?exclude=NOSPACE").status, 200);
-  EXPECT_EQ(http_.Ask("GET", "/readyz").status, 200);
+  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Alarm, request, &response), kOkOutcome);
+  Response reply = http_.RoundTrip("GET", "/health");
+  EXPECT_EQ(reply.status, 503);
+  EXPECT_EQ(reply.body, "{\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}\n");
+  EXPECT_EQ(http_.RoundTrip("GET", "/health?exclude=NOSPACE").status, 200);
+  EXPECT_EQ(http_.RoundTrip("GET", "/readyz").status, 200);
 }
 
 TEST_F(HttpTest, VersionMetricsDebugVarsAndUnknownPaths) {
-  Answer answer = http_.Ask("GET", "/version");
-  EXPECT_EQ(answer.status, 200);
-  EXPECT_EQ(answer.body.find("{\"etcdserver\":\"3.7.4\",\"etcdcluster\":\""), 0u) << answer.body;
-  answer = http_.Ask("GET", "/metrics");
-  EXPECT_EQ(answer.status, 200);
-  EXPECT_NE(answer.body.find("grpc_server_started_total"), std::string::npos);
-  EXPECT_NE(http_.Ask("GET", "/debug/vars").body.find("\"raft.status\":{"), std::string::npos);
-  answer = http_.Ask("GET", "/nope");
-  EXPECT_EQ(answer.status, 404);
-  EXPECT_EQ(answer.body, "404 page not found\n");
-  EXPECT_EQ(http_.Ask("OPTIONS", "/v3/kv/range").status, 200);
+  Response reply = http_.RoundTrip("GET", "/version");
+  EXPECT_EQ(reply.status, 200);
+  EXPECT_EQ(reply.body.find("{\"etcdserver\":\"3.7.4\",\"etcdcluster\":\""), 0u) << reply.body;
+  reply = http_.RoundTrip("GET", "/metrics");
+  EXPECT_EQ(reply.status, 200);
+  EXPECT_NE(reply.body.find("grpc_server_started_total"), std::string::npos);
+  EXPECT_NE(http_.RoundTrip("GET", "/debug/vars").body.find("\"raft.status\":{"), std::string::npos);
+  reply = http_.RoundTrip("GET", "/nope");
+  EXPECT_EQ(reply.status, 404);
+  EXPECT_EQ(reply.body, "404 page not found\n");
+  EXPECT_EQ(http_.RoundTrip("OPTIONS", "/v3/kv/range").status, 200);
 }
 
 TEST_F(HttpTest, TheGatewayServesUnaryCalls) {
-  Answer answer = http_.Ask("POST", "/v3/kv/put", R"({"key":"Zm9v","value":"YmFy"})");
-  EXPECT_EQ(answer.status, 200);
-  EXPECT_NE(answer.body.find("\"revision\":\"2\""), std::string::npos) << answer.body;
+  Response reply = http_.RoundTrip("POST", "/v3/kv/put", R"({"key":"Zm9v","value":"YmFy"})");
+  EXPECT_EQ(reply.status, 200);
+  EXPECT_NE(reply.body.find("\"revision\":\"2\""), std::string::npos) << reply.body;
   for (const char* path : {"/v3/kv/range", "/v3beta/kv/range"}) {
-    answer = http_.Ask("POST", path, R"({"key":"Zm9v"})");
-    EXPECT_NE(answer.body.find(R"("kvs":[{"key":"Zm9v","create_revision":"2","mod_revision":"2",)"
+    reply = http_.RoundTrip("POST", path, R"({"key":"Zm9v"})");
+    EXPECT_NE(reply.body.find(R"("kvs":[{"key":"Zm9v","create_revision":"2","mod_revision":"2",)"
                                R"("version":"1","value":"YmFy"}],"count":"1"})"),
               std::string::npos)
-        << answer.body;
+        << reply.body;
   }
-  answer = http_.Ask("POST", "/v3/kv/range", "");
-  EXPECT_EQ(answer.status, 400);
-  EXPECT_EQ(answer.body, R"({"code":3,"message":"etcdserver: key is not provided"})");
-  answer = http_.Ask("POST", "/v3/lease/grant", R"({"ID":"-1","TTL":100})");
-  EXPECT_NE(answer.body.find(R"("ID":"-1","TTL":"100"})"), std::string::npos) << answer.body;
-  answer = http_.Ask("POST", "/v3/kv/lease/timetolive", R"({"ID":"-1"})");
-  EXPECT_NE(answer.body.find(R"("grantedTTL":"100")"), std::string::npos) << answer.body;
+  reply = http_.RoundTrip("POST", "/v3/kv/range", "");
+  EXPECT_EQ(reply.status, 400);
+  EXPECT_EQ(reply.body, R"({"code":3,"message":"etcdserver: key is not provided"})");
+  reply = http_.RoundTrip("POST", "/v3/lease/grant", R"({"ID":"-1","TTL":100})");
+  EXPECT_NE(reply.body.find(R"("ID":"-1","TTL":"100"})"), std::string::npos) << reply.body;
+  reply = http_.RoundTrip("POST", "/v3/kv/lease/timetolive", R"({"ID":"-1"})");
+  EXPECT_NE(reply.body.find(R"("grantedTTL":"100")"), std::string::npos) << reply.body;
 }
 
 TEST_F(HttpTest, TheGatewaysErrorsAreEtcds) {
-  Answer answer = http_.Ask("POST", "/v3/kv/range", R"({"key":)");
-  EXPECT_EQ(answer.status, 400);
-  EXPECT_EQ(answer.body, R"({"code":3,"message":"unexpected EOF"})");
-  answer = http_.Ask("GET", "/v3/kv/range");
-  EXPECT_EQ(answer.status, 501);
-  EXPECT_EQ(answer.body, R"({"code":12,"message":"Method Not Allowed"})");
-  answer = http_.Ask("POST", "/v3/nope");
-  EXPECT_EQ(answer.status, 404);
-  EXPECT_EQ(answer.body, R"({"code":5,"message":"Not Found"})");
-  answer = http_.Ask("POST", "/v3/kv/range", R"({"key":"Zm9v"})", "Grpc-Timeout: xx\r\n");
-  EXPECT_EQ(answer.body, R"({"code":3,"message":"invalid grpc-timeout: xx"})");
-  answer = http_.Ask("POST", "/v3/auth/user/add", "{}");
-  EXPECT_EQ(answer.status, 400);
-  EXPECT_EQ(answer.body, R"({"code":3,"message":"etcdserver: user name is empty"})");
+  Response reply = http_.RoundTrip("POST", "/v3/kv/range", R"({"key":)");
+  EXPECT_EQ(reply.status, 400);
+  EXPECT_EQ(reply.body, R"({"code":3,"message":"unexpected EOF"})");
+  reply = http_.RoundTrip("GET", "/v3/kv/range");
+  EXPECT_EQ(reply.status, 501);
+  EXPECT_EQ(reply.body, R"({"code":12,"message":"Method Not Allowed"})");
+  reply = http_.RoundTrip("POST", "/v3/nope");
+  EXPECT_EQ(reply.status, 404);
+  EXPECT_EQ(reply.body, R"({"code":5,"message":"Not Found"})");
+  reply = http_.RoundTrip("POST", "/v3/kv/range", R"({"key":"Zm9v"})", "Grpc-Timeout: xx\r\n");
+  EXPECT_EQ(reply.body, R"({"code":3,"message":"invalid grpc-timeout: xx"})");
+  reply = http_.RoundTrip("POST", "/v3/auth/user/add", "{}");
+  EXPECT_EQ(reply.status, 400);
+  EXPECT_EQ(reply.body, R"({"code":3,"message":"etcdserver: user name is empty"})");
 }
 
 TEST_F(HttpTest, C37AWrongTokenWhileAuthIsOffIsIgnoredAndTheConnectionStays) {
   for (const char* token : {"", "Authorization: none\r\n", "Authorization: Bearer x.1\r\n"}) {
-    EXPECT_EQ(http_.Ask("POST", "/v3/kv/range", R"({"key":"Zm9v"})", token).status, 200);
+    EXPECT_EQ(http_.RoundTrip("POST", "/v3/kv/range", R"({"key":"Zm9v"})", token).status, 200);
   }
-  const Answer answer =
-      http_.Ask("POST", "/v3/auth/authenticate", R"({"name":"a","password":"b"})");
-  EXPECT_EQ(answer.status, 400);
-  EXPECT_EQ(answer.body, R"({"code":9,"message":"etcdserver: authentication is not enabled"})");
+  const Response reply =
+      http_.RoundTrip("POST", "/v3/auth/authenticate", R"({"name":"a","password":"b"})");
+  EXPECT_EQ(reply.status, 400);
+  EXPECT_EQ(reply.body, R"({"code":9,"message":"etcdserver: authentication is not enabled"})");
 }
 
 TEST_F(HttpTest, TheGatewayStreamsKeepAlivesAndWatches) {
-  http_.Ask("POST", "/v3/lease/grant", R"({"ID":7,"TTL":100})");
-  const Answer renewed = http_.Ask("POST", "/v3/lease/keepalive", R"({"ID":7}{"ID":"8"})");
+  http_.RoundTrip("POST", "/v3/lease/grant", R"({"ID":7,"TTL":100})");
+  const Response renewed = http_.RoundTrip("POST", "/v3/lease/keepalive", R"({"ID":7}{"ID":"8"})");
   EXPECT_EQ(renewed.status, 200);
   const size_t newline = renewed.body.find('\n');
   EXPECT_EQ(renewed.body.find("{\"result\":{\"header\":"), 0u) << renewed.body;
@@ -253,14 +253,14 @@ class SocketTest : public HttpTest {
     int first = 0;  // -1: the connection is at its end
     std::string payload;
   };
-  Answer Upgrade(const std::string& path, const std::string& fields = "") {
+  Response Upgrade(const std::string& path, const std::string& fields = "") {
     http_.Write("GET " + path +
                 " HTTP/1.1\r\nHost: localhost\r\nConnection: keep-alive, Upgrade\r\n"
                 "Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: " +
                 std::string(kKey) + "\r\n" + fields + "\r\n");
     return http_.ReadHead();
   }
-  void Say(int first, const std::string& payload) {
+  void SendFrame(int first, const std::string& payload) {
     std::string frame(1, static_cast<char>(first));
     if (payload.size() < 126) {
       frame += static_cast<char>(0x80 | payload.size());
@@ -273,7 +273,7 @@ class SocketTest : public HttpTest {
     frame += std::string("\0\0\0\0", 4) + payload;  // a mask of zeros masks nothing
     http_.Write(frame);
   }
-  Frame Hear() {
+  Frame ReadFrame() {
     const std::string head = http_.ReadBytes(2);
     if (head.size() < 2) {
       return {-1, {}};
@@ -288,114 +288,114 @@ class SocketTest : public HttpTest {
     }
     return {static_cast<unsigned char>(head[0]), http_.ReadBytes(length)};
   }
-  std::string HearText() {
-    const Frame frame = Hear();
+  std::string ReadText() {
+    const Frame frame = ReadFrame();
     EXPECT_EQ(frame.first, kText) << frame.payload;
     return frame.payload;
   }
 };
 
 TEST_F(SocketTest, AWatchSpeaksOneJsonTextAFrame) {
-  const Answer answer = Upgrade("/v3/watch");
-  EXPECT_EQ(answer.status, 101);
-  EXPECT_TRUE(answer.Has("Upgrade: websocket")) << answer.head;
-  EXPECT_TRUE(answer.Has("Connection: Upgrade")) << answer.head;
-  EXPECT_TRUE(answer.Has("Sec-Websocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=")) << answer.head;
-  EXPECT_EQ(answer.head.find("-Protocol"), std::string::npos);
-  EXPECT_EQ(answer.head.find("Access-Control"), std::string::npos);
-  Say(kText, R"({"create_request":{"key":"Zm9v"}})");
-  std::string text = HearText();
+  const Response reply = Upgrade("/v3/watch");
+  EXPECT_EQ(reply.status, 101);
+  EXPECT_TRUE(reply.Has("Upgrade: websocket")) << reply.head;
+  EXPECT_TRUE(reply.Has("Connection: Upgrade")) << reply.head;
+  EXPECT_TRUE(reply.Has("Sec-Websocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=")) << reply.head;
+  EXPECT_EQ(reply.head.find("-Protocol"), std::string::npos);
+  EXPECT_EQ(reply.head.find("Access-Control"), std::string::npos);
+  SendFrame(kText, R"({"create_request":{"key":"Zm9v"}})");
+  std::string text = ReadText();
   EXPECT_EQ(text.find("{\"result\":{\"header\":{"), 0u) << text;
   EXPECT_NE(text.find("\"created\":true}}"), std::string::npos) << text;
   EXPECT_EQ(text.find('\n'), std::string::npos);
   Put("foo", "bar");
-  text = HearText();
+  text = ReadText();
   EXPECT_NE(text.find(R"("events":[{"kv":{"key":"Zm9v","create_revision":"2")"), std::string::npos)
       << text;
   // The client goes on talking: a second watch, a ping between fragments, a cancel.
-  Say(0x01, R"({"create_request":{"key":"YQ==",)");
-  Say(kPing, "still there?");
-  const Frame pong = Hear();
+  SendFrame(0x01, R"({"create_request":{"key":"YQ==",)");
+  SendFrame(kPing, "still there?");
+  const Frame pong = ReadFrame();
   EXPECT_EQ(pong.first, kPong);
   EXPECT_EQ(pong.payload, "still there?");
-  Say(0x80, R"("watch_id":"9"}})");
-  EXPECT_NE(HearText().find(R"("watch_id":"9","created":true)"), std::string::npos);
-  Say(kText, R"({"cancel_request":{"watch_id":9}})");
-  EXPECT_NE(HearText().find(R"("watch_id":"9","canceled":true)"), std::string::npos);
+  SendFrame(0x80, R"("watch_id":"9"}})");
+  EXPECT_NE(ReadText().find(R"("watch_id":"9","created":true)"), std::string::npos);
+  SendFrame(kText, R"({"cancel_request":{"watch_id":9}})");
+  EXPECT_NE(ReadText().find(R"("watch_id":"9","canceled":true)"), std::string::npos);
   // And ends it: its code comes back, then the end of the connection.
-  Say(kClose,
+  SendFrame(kClose,
       "\x03\xe8"
       "bye");
-  const Frame close = Hear();
+  const Frame close = ReadFrame();
   EXPECT_EQ(close.first, kClose);
   EXPECT_EQ(close.payload, "\x03\xe8");
-  EXPECT_EQ(Hear().first, -1);
+  EXPECT_EQ(ReadFrame().first, -1);
 }
 
 TEST_F(SocketTest, KeepAlivesAndUnaryCallsGoToo) {
-  http_.Ask("POST", "/v3/lease/grant", R"({"ID":7,"TTL":100})");
+  http_.RoundTrip("POST", "/v3/lease/grant", R"({"ID":7,"TTL":100})");
   EXPECT_EQ(Upgrade("/v3beta/lease/keepalive").status, 101);
-  Say(kText, R"({"ID":7}{"ID":"8"})");
-  EXPECT_NE(HearText().find(R"("ID":"7","TTL":"100"}})"), std::string::npos);
-  EXPECT_NE(HearText().find(R"("ID":"8"}})"), std::string::npos);
+  SendFrame(kText, R"({"ID":7}{"ID":"8"})");
+  EXPECT_NE(ReadText().find(R"("ID":"7","TTL":"100"}})"), std::string::npos);
+  EXPECT_NE(ReadText().find(R"("ID":"8"}})"), std::string::npos);
 }
 
 TEST_F(SocketTest, AnAnswerThatEndsTheCallEndsTheSocket) {
   EXPECT_EQ(Upgrade("/v3/kv/range").status, 101);
-  Say(kText, R"({"key":"Zm9v"})");
-  EXPECT_EQ(HearText().find("{\"header\":"), 0u);
-  EXPECT_EQ(Hear().payload, "\x03\xe8");
-  EXPECT_EQ(Hear().first, -1);
+  SendFrame(kText, R"({"key":"Zm9v"})");
+  EXPECT_EQ(ReadText().find("{\"header\":"), 0u);
+  EXPECT_EQ(ReadFrame().payload, "\x03\xe8");
+  EXPECT_EQ(ReadFrame().first, -1);
 }
 
 TEST_F(SocketTest, UnknownRoutesAndBadJsonAreSaidInAText) {
   EXPECT_EQ(Upgrade("/v3/nope").status, 101);
-  EXPECT_EQ(HearText(), R"({"code":5,"message":"Not Found"})");
-  EXPECT_EQ(Hear().first, kClose);
-  EXPECT_EQ(Hear().first, -1);
+  EXPECT_EQ(ReadText(), R"({"code":5,"message":"Not Found"})");
+  EXPECT_EQ(ReadFrame().first, kClose);
+  EXPECT_EQ(ReadFrame().first, -1);
 }
 
 // Tried on etcd 3.7.1: its gateway hears no more requests of that stream, and does not say why.
 TEST_F(SocketTest, BadJsonEndsTheRequestsWithoutAText) {
   EXPECT_EQ(Upgrade("/v3/watch").status, 101);
-  Say(kText, R"({"create_request":{"key":]}})");
-  Say(kPing, "here");
-  EXPECT_EQ(Hear().first, kPong);
+  SendFrame(kText, R"({"create_request":{"key":]}})");
+  SendFrame(kPing, "here");
+  EXPECT_EQ(ReadFrame().first, kPong);
 }
 
 TEST_F(SocketTest, FramesThatBreakTheRulesEndIt) {
   EXPECT_EQ(Upgrade("/v3/watch").status, 101);
   http_.Write("\x81\x02{}");  // not masked
-  const Frame close = Hear();
+  const Frame close = ReadFrame();
   EXPECT_EQ(close.first, kClose);
   EXPECT_EQ(close.payload, "\x03\xea");
-  EXPECT_EQ(Hear().first, -1);
+  EXPECT_EQ(ReadFrame().first, -1);
 }
 
 TEST_F(SocketTest, HandshakesOutOfOrderAreRefusedAsByGorilla) {
-  Answer answer =
-      http_.Ask("POST", "/v3/watch", "", "Connection: Upgrade\r\nUpgrade: websocket\r\n");
-  EXPECT_EQ(answer.status, 405);
-  EXPECT_EQ(answer.body, "Method Not Allowed\n");
-  answer = http_.Ask("GET", "/v3/watch", "",
+  Response reply =
+      http_.RoundTrip("POST", "/v3/watch", "", "Connection: Upgrade\r\nUpgrade: websocket\r\n");
+  EXPECT_EQ(reply.status, 405);
+  EXPECT_EQ(reply.body, "Method Not Allowed\n");
+  reply = http_.RoundTrip("GET", "/v3/watch", "",
                      "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 12\r\n");
-  EXPECT_EQ(answer.status, 400);
-  EXPECT_EQ(answer.body, "Bad Request\n");
-  EXPECT_TRUE(answer.Has("Sec-Websocket-Version: 13")) << answer.head;
+  EXPECT_EQ(reply.status, 400);
+  EXPECT_EQ(reply.body, "Bad Request\n");
+  EXPECT_TRUE(reply.Has("Sec-Websocket-Version: 13")) << reply.head;
   // Elsewhere an upgrade is not for us to make.
   EXPECT_EQ(Upgrade("/version").status, 200);
 }
 
 TEST_F(SocketTest, TheSubprotocolBearerIsAnswered) {
-  const Answer answer = Upgrade("/v3/kv/range", "Sec-WebSocket-Protocol: Bearer, token.1\r\n");
-  EXPECT_EQ(answer.status, 101);
-  EXPECT_TRUE(answer.Has("Sec-Websocket-Protocol: Bearer")) << answer.head;
+  const Response reply = Upgrade("/v3/kv/range", "Sec-WebSocket-Protocol: Bearer, token.1\r\n");
+  EXPECT_EQ(reply.status, 101);
+  EXPECT_TRUE(reply.Has("Sec-Websocket-Protocol: Bearer")) << reply.head;
 }
 
 // A client that asks and never reads is not read for ever.
 TEST_F(SocketTest, AClientThatReadsNothingIsStopped) {
   EXPECT_EQ(Upgrade("/v3/lease/keepalive").status, 101);
-  http_.MakeImpatient();
+  http_.SetSendTimeout();
   std::string frames;
   for (int i = 0; i < 1000; ++i) {
     frames += std::string("\x81\x88\0\0\0\0", 6) + R"({"ID":7})";
@@ -408,7 +408,7 @@ TEST_F(SocketTest, AClientThatReadsNothingIsStopped) {
   EXPECT_LT(taken, kFlood);
   // The others are served meanwhile.
   Http other(member_.port());
-  EXPECT_EQ(other.Ask("GET", "/version").status, 200);
+  EXPECT_EQ(other.RoundTrip("GET", "/version").status, 200);
 }
 
 // One that asks for all it will ever want before it reads its first answer gets them all.
@@ -425,8 +425,8 @@ TEST_F(SocketTest, AFloodOfWatchesIsSlowedDownAndNotRefused) {
   // Until what the server may keep for this stream is full, or nearly: it goes on either way.
   ::poll(nullptr, 0, 500);
   int created = 0;
-  for (std::string text = HearText(); text.find("\"created\":true") != std::string::npos;
-       text = HearText()) {
+  for (std::string text = ReadText(); text.find("\"created\":true") != std::string::npos;
+       text = ReadText()) {
     if (++created == kWatches) {
       break;
     }
@@ -472,7 +472,7 @@ class SlowClientTest : public HttpTest {
            std::string{static_cast<char>(value.size())} + value;
   }
   // A call over HTTP/2 for all keys, by a client that grants no more than the first 65,535 bytes.
-  static void AskForAll(Http& http, const std::string& path) {
+  static void RequestAllKeys(Http& http, const std::string& path) {
     const std::string body{0, 0, 0, 0, 6, 0x0a, 1, 0, 0x12, 1, 0};
     http.Write("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + Frame(4, 0, 0, "") +
                Frame(1, 4, 1,
@@ -488,9 +488,9 @@ class SlowClientTest : public HttpTest {
 TEST_F(SlowClientTest, AReaderThatStopsDoesNotStopCompactions) {
   for (const std::string method : {"Range", "RangeStream"}) {
     Http stalled(member_.port());
-    AskForAll(stalled, "/etcdserverpb.KV/" + method);
+    RequestAllKeys(stalled, "/etcdserverpb.KV/" + method);
     const int64_t revision = Put("big0", "new").header().revision();
-    EXPECT_EQ(Compact(revision, /*physical=*/true), kFine) << method;
+    EXPECT_EQ(Compact(revision, /*physical=*/true), kOkOutcome) << method;
   }
 }
 
@@ -501,8 +501,8 @@ TEST_F(SlowClientTest, AReaderThatKeepsJustEnoughPaceCannotDelayACompactionForEv
   member_.Start();
   Reconnect();
   Http slow(member_.port());
-  AskForAll(slow, "/etcdserverpb.KV/Range");
-  EXPECT_EQ(Compact(Put("big0", "new").header().revision(), /*physical=*/true), kFine);
+  RequestAllKeys(slow, "/etcdserverpb.KV/Range");
+  EXPECT_EQ(Compact(Put("big0", "new").header().revision(), /*physical=*/true), kOkOutcome);
   EXPECT_NE(member_.MetricsText().find("\nmainstay_readers_ended_total 1\n"), std::string::npos);
 }
 
@@ -526,7 +526,7 @@ TEST_F(SlowClientTest, SnapshotsThatAreNotReadHoldNothingForEver) {
   while (outcome == too_many) {
     outcome = whole();
   }
-  EXPECT_EQ(outcome, kFine);
+  EXPECT_EQ(outcome, kOkOutcome);
 }
 
 // 128 ranges of the whole store in one txn: more than gRPC's length can say, and once the end of
@@ -547,7 +547,7 @@ TEST(AnswerLimitTest, AnswersBeyondTheLimitAreRefusedWithEtcdsText) {
   put.set_value(std::string(1 << 20, 'v'));
   for (const char* key : {"a", "b", "c"}) {
     put.set_key(key);
-    ASSERT_EQ(call(*kv, &pb::KV::Stub::Put, put, &done), kFine);
+    ASSERT_EQ(call(*kv, &pb::KV::Stub::Put, put, &done), kOkOutcome);
   }
   pb::TxnRequest txn;
   for (int i = 0; i < 2; ++i) {
@@ -555,41 +555,41 @@ TEST(AnswerLimitTest, AnswersBeyondTheLimitAreRefusedWithEtcdsText) {
     all->set_key("a");
     all->set_range_end("d");
   }
-  pb::TxnResponse answer;
+  pb::TxnResponse reply;
   const auto is_refused = [](const Outcome& o) {
     return o.code == grpc::StatusCode::RESOURCE_EXHAUSTED &&
            o.text.starts_with("grpc: trying to send message larger than max (");
   };
-  Outcome outcome = call(*kv, &pb::KV::Stub::Txn, txn, &answer);
+  Outcome outcome = call(*kv, &pb::KV::Stub::Txn, txn, &reply);
   EXPECT_TRUE(is_refused(outcome)) << outcome;
   txn.add_success()->mutable_request_put()->set_key("written");
-  outcome = call(*kv, &pb::KV::Stub::Txn, txn, &answer);
+  outcome = call(*kv, &pb::KV::Stub::Txn, txn, &reply);
   EXPECT_TRUE(is_refused(outcome)) << outcome;
   txn.Clear();
   pb::DeleteRangeRequest* remove = txn.add_success()->mutable_request_delete_range();
   remove->set_key("x");
   remove->set_range_end("z");
   remove->set_prev_kv(true);
-  ASSERT_EQ(call(*kv, &pb::KV::Stub::Txn, txn, &answer), kFine);
+  ASSERT_EQ(call(*kv, &pb::KV::Stub::Txn, txn, &reply), kOkOutcome);
   pb::RangeRequest range;
   pb::RangeResponse found;
   range.set_key("written");
-  ASSERT_EQ(call(*kv, &pb::KV::Stub::Range, range, &found), kFine);
+  ASSERT_EQ(call(*kv, &pb::KV::Stub::Range, range, &found), kOkOutcome);
   EXPECT_EQ(found.count(), 1) << "as in etcd: done, only not told";
   for (const char* key : {"d", "e", "f"}) {
     put.set_key(key);
-    ASSERT_EQ(call(*kv, &pb::KV::Stub::Put, put, &done), kFine);
+    ASSERT_EQ(call(*kv, &pb::KV::Stub::Put, put, &done), kOkOutcome);
   }
   range.set_key("a");
   range.set_range_end("z");
   outcome = call(*kv, &pb::KV::Stub::Range, range, &found);
   EXPECT_TRUE(is_refused(outcome)) << outcome;
   remove->set_key("a");
-  outcome = call(*kv, &pb::KV::Stub::Txn, txn, &answer);
+  outcome = call(*kv, &pb::KV::Stub::Txn, txn, &reply);
   EXPECT_TRUE(is_refused(outcome)) << outcome;
   for (const char* key : {"a", "b", "c", "d", "e", "f"}) {
     put.set_key(key);
-    ASSERT_EQ(call(*kv, &pb::KV::Stub::Put, put, &done), kFine);
+    ASSERT_EQ(call(*kv, &pb::KV::Stub::Put, put, &done), kOkOutcome);
   }
   pb::DeleteRangeResponse removed;
   outcome = call(*kv, &pb::KV::Stub::DeleteRange, *remove, &removed);
@@ -612,10 +612,10 @@ TEST_F(BigRequestTest, C39BigAnswersPassBothWays) {
     Put("k" + std::to_string(i), value);
   }
   EXPECT_EQ(Get("k", "l").kvs_size(), 5);
-  const Answer answer = http_.Ask("POST", "/v3/kv/range", R"({"key":"aw==","range_end":"bA=="})");
-  EXPECT_EQ(answer.status, 200);
-  EXPECT_GT(answer.body.size(), size_t{6} << 20);
-  EXPECT_NE(answer.body.find("\"count\":\"5\"}"), std::string::npos);
+  const Response reply = http_.RoundTrip("POST", "/v3/kv/range", R"({"key":"aw==","range_end":"bA=="})");
+  EXPECT_EQ(reply.status, 200);
+  EXPECT_GT(reply.body.size(), size_t{6} << 20);
+  EXPECT_NE(reply.body.find("\"count\":\"5\"}"), std::string::npos);
 }
 
 class WhitelistTest : public HttpTest {
@@ -630,20 +630,20 @@ class WhitelistTest : public HttpTest {
 };
 
 TEST_F(WhitelistTest, OtherHostsAreMisdirectedAndOtherOriginsGetNoCors) {
-  Answer answer = http_.Ask("GET", "/version");
-  EXPECT_EQ(answer.status, 421);
-  EXPECT_NE(answer.body.find("CVE-2018-5702"), std::string::npos);
+  Response reply = http_.RoundTrip("GET", "/version");
+  EXPECT_EQ(reply.status, 421);
+  EXPECT_NE(reply.body.find("CVE-2018-5702"), std::string::npos);
   http_.Write("GET /version HTTP/1.1\r\nHost: good.example:99\r\nOrigin: http://b\r\n\r\n");
-  answer = http_.ReadHead();
-  EXPECT_EQ(answer.status, 200);
-  EXPECT_EQ(answer.head.find("ccess-"), std::string::npos);
+  reply = http_.ReadHead();
+  EXPECT_EQ(reply.status, 200);
+  EXPECT_EQ(reply.head.find("ccess-"), std::string::npos);
 }
 
 TEST_F(HttpTest, M21TimersEndWithTheirCalls) {
   Put("a", std::string(300 << 10, 'v'));  // The answer is sent in parts, under a timer of its own.
   for (int i = 0; i < 3; ++i) {
     EXPECT_EQ(http_
-                  .Ask("POST", "/v3/kv/range", R"({"key":"YQ==","range_end":"eg=="})",
+                  .RoundTrip("POST", "/v3/kv/range", R"({"key":"YQ==","range_end":"eg=="})",
                        "Grpc-Timeout: 99999999H\r\n")
                   .status,
               200);
@@ -652,8 +652,8 @@ TEST_F(HttpTest, M21TimersEndWithTheirCalls) {
 }
 
 TEST_F(HttpTest, M54MetricsAreCompressedOnRequest) {
-  const Answer plain = http_.Ask("GET", "/metrics", "", "Accept-Encoding: gzip;q=0\r\n");
-  const Answer packed = http_.Ask("GET", "/metrics", "", "Accept-Encoding: br, GZIP;q=0.5\r\n");
+  const Response plain = http_.RoundTrip("GET", "/metrics", "", "Accept-Encoding: gzip;q=0\r\n");
+  const Response packed = http_.RoundTrip("GET", "/metrics", "", "Accept-Encoding: br, GZIP;q=0.5\r\n");
   EXPECT_TRUE(plain.body.starts_with("# HELP"));
   EXPECT_TRUE(packed.Has("Content-Encoding: gzip"));
   EXPECT_TRUE(packed.body.starts_with("\x1f\x8b"));
@@ -703,14 +703,14 @@ TEST_F(AbandonedRequestTest, RequestsThatStillWaitAfterTheirClientHasGoneAreLimi
   EXPECT_TRUE(PutUntil({grpc::StatusCode::RESOURCE_EXHAUSTED, "etcdserver: too many requests"}));
   Put("small", "requests are still served");
   view = {};
-  EXPECT_TRUE(PutUntil(kFine));
+  EXPECT_TRUE(PutUntil(kOkOutcome));
 }
 
 using LeaseKeyListTest = RpcTest;
 
 TEST_F(LeaseKeyListTest, MoreCallsThanHaveATurnAreAllServed) {
   pb::LeaseGrantResponse granted;
-  ASSERT_EQ(Grant(7, 600, &granted), kFine);
+  ASSERT_EQ(Grant(7, 600, &granted), kOkOutcome);
   Put("leased", "v", 7);
   std::vector<std::jthread> clients;
   for (int i = 0; i < 16; ++i) {
@@ -720,7 +720,7 @@ TEST_F(LeaseKeyListTest, MoreCallsThanHaveATurnAreAllServed) {
       request.set_keys(true);
       for (int round = 0; round < 20; ++round) {
         pb::LeaseTimeToLiveResponse response;
-        ASSERT_EQ(Call(*lease_, &pb::Lease::Stub::LeaseTimeToLive, request, &response), kFine);
+        ASSERT_EQ(Call(*lease_, &pb::Lease::Stub::LeaseTimeToLive, request, &response), kOkOutcome);
         ASSERT_EQ(response.keys_size(), 1);
       }
     });

@@ -63,7 +63,7 @@ TEST_F(KvTest, PutGivesThePreviousPairWhenAsked) {
   request.set_value("2");
   request.set_prev_kv(true);
   pb::PutResponse response;
-  ASSERT_EQ(Call(*kv_, &pb::KV::Stub::Put, request, &response), kFine);
+  ASSERT_EQ(Call(*kv_, &pb::KV::Stub::Put, request, &response), kOkOutcome);
   EXPECT_EQ(response.prev_kv().value(), "1");
 }
 
@@ -128,12 +128,12 @@ TEST_F(KvTest, TheKubernetesTxnAnswersBothWays) {
   put->set_value("v1");
   create.add_failure()->mutable_request_range()->set_key("/registry/pods/a");
   pb::TxnResponse response;
-  ASSERT_EQ(Txn(create, &response), kFine);
+  ASSERT_EQ(Txn(create, &response), kOkOutcome);
   EXPECT_TRUE(response.succeeded());
   EXPECT_EQ(response.header().revision(), 2);
   EXPECT_EQ(response.responses(0).response_put().header().revision(), 2);
   EXPECT_EQ(response.responses(0).response_put().header().cluster_id(), 0u);
-  ASSERT_EQ(Txn(create, &response), kFine);
+  ASSERT_EQ(Txn(create, &response), kOkOutcome);
   EXPECT_FALSE(response.succeeded());
   EXPECT_EQ(response.header().revision(), 2);
   EXPECT_EQ(response.responses(0).response_range().kvs(0).value(), "v1");
@@ -168,7 +168,7 @@ TEST_F(KvTest, LongRangesOfAWriteTxnSeeTheirOwnMoment) {
   range(&txn)->set_limit(100);
   for (int round = 0; round < 2; ++round) {
     pb::TxnResponse response;
-    ASSERT_EQ(Txn(txn, &response), kFine);
+    ASSERT_EQ(Txn(txn, &response), kOkOutcome);
     ASSERT_EQ(response.responses_size(), 6);
     const int before = kKeys + round;  // "long/new" is there from the first round on
     const auto check = [&](const pb::RangeResponse& r, int kvs, int count, bool more) {
@@ -202,13 +202,13 @@ TEST_F(KvTest, AReadOnlyTxnTakesNoRevision) {
   compare->set_value("1");
   txn.add_success()->mutable_request_range()->set_key("a");
   pb::TxnResponse response;
-  ASSERT_EQ(Txn(txn, &response), kFine);
+  ASSERT_EQ(Txn(txn, &response), kOkOutcome);
   EXPECT_TRUE(response.succeeded());
   EXPECT_EQ(response.header().revision(), 2);
   EXPECT_EQ(response.responses(0).response_range().kvs(0).value(), "1");
   txn.mutable_compare(0)->set_key("missing");
   txn.mutable_compare(0)->set_result(pb::Compare::NOT_EQUAL);
-  ASSERT_EQ(Txn(txn, &response), kFine);
+  ASSERT_EQ(Txn(txn, &response), kOkOutcome);
   EXPECT_FALSE(response.succeeded()) << "a value compare of a missing key is false";
   EXPECT_EQ(Get("a").header().revision(), 2);
 }
@@ -244,9 +244,9 @@ TEST_F(KvTest, RangeStreamMergedEqualsRange) {
     EXPECT_FALSE(merged.has_header()) << "only the last chunk has a header";
     merged.MergeFrom(chunk.range_response());
   }
-  ASSERT_EQ(Of(reader->Finish()), kFine);
+  ASSERT_EQ(Of(reader->Finish()), kOkOutcome);
   pb::RangeResponse whole;
-  ASSERT_EQ(Range(request, &whole), kFine);
+  ASSERT_EQ(Range(request, &whole), kOkOutcome);
   EXPECT_EQ(merged.SerializeAsString(), whole.SerializeAsString());
   EXPECT_GT(chunks, 1);
   EXPECT_TRUE(merged.more());
@@ -278,7 +278,7 @@ TEST_F(KvTest, CompactionMovesTheWatermark) {
   for (int i = 0; i < 5; ++i) {
     Put("a", std::to_string(i));
   }
-  ASSERT_EQ(Compact(4, /*physical=*/true), kFine);
+  ASSERT_EQ(Compact(4, /*physical=*/true), kOkOutcome);
   EXPECT_EQ(Compact(4), kCompacted);
   pb::RangeRequest request;
   request.set_key("a");
@@ -286,7 +286,7 @@ TEST_F(KvTest, CompactionMovesTheWatermark) {
   pb::RangeResponse response;
   EXPECT_EQ(Range(request, &response), kCompacted);
   request.set_revision(4);
-  ASSERT_EQ(Range(request, &response), kFine);
+  ASSERT_EQ(Range(request, &response), kOkOutcome);
   EXPECT_EQ(response.kvs(0).value(), "2");
   EXPECT_EQ(response.header().revision(), 6) << "the current revision, not the asked one";
 }
@@ -295,8 +295,8 @@ TEST_F(KvTest, C13OpenEndedDeletesDoNotCollideFiniteOnesDo) {
   for (bool nested : {false, true}) {
     EXPECT_EQ(DeleteAndPut("a", "c", "b", nested), kDuplicateKey);
     EXPECT_EQ(DeleteAndPut("b", "", "b", nested), kDuplicateKey);
-    EXPECT_EQ(DeleteAndPut("a", std::string(1, '\0'), "b", nested), kFine);
-    EXPECT_EQ(DeleteAndPut("a", std::string(1, '\0'), "b", nested), kFine);
+    EXPECT_EQ(DeleteAndPut("a", std::string(1, '\0'), "b", nested), kOkOutcome);
+    EXPECT_EQ(DeleteAndPut("a", std::string(1, '\0'), "b", nested), kOkOutcome);
     EXPECT_EQ(Keys("b", ""), (std::vector<std::string>{"b"})) << "applied in order";
   }
 }
@@ -305,7 +305,7 @@ TEST_F(KvTest, C15ARangeThatFailsKeepsThePutFromHappening) {
   for (int i = 0; i < 12; ++i) {
     Put("k", std::to_string(i));
   }
-  ASSERT_EQ(Compact(10), kFine);
+  ASSERT_EQ(Compact(10), kOkOutcome);
   for (int64_t revision : {int64_t{5}, int64_t{113}}) {
     pb::TxnRequest txn;
     auto* range = txn.add_success()->mutable_request_range();
@@ -326,12 +326,12 @@ TEST_F(KvTest, C17CountIgnoresRevisionFilters) {
   request.set_range_end("/l");
   request.set_min_mod_revision(second);
   pb::RangeResponse response;
-  ASSERT_EQ(Range(request, &response), kFine);
+  ASSERT_EQ(Range(request, &response), kOkOutcome);
   ASSERT_EQ(response.kvs_size(), 1);
   EXPECT_EQ(response.kvs(0).key(), "/k2");
   EXPECT_EQ(response.count(), 2);
   request.set_count_only(true);
-  ASSERT_EQ(Range(request, &response), kFine);
+  ASSERT_EQ(Range(request, &response), kOkOutcome);
   EXPECT_EQ(response.count(), 2);
   EXPECT_EQ(response.kvs_size(), 0);
 }
@@ -351,7 +351,7 @@ TEST_F(KvTest, C19PagesAtAFixedRevisionSkipAndRepeatNothing) {
     request.set_limit(3);
     request.set_revision(pinned);
     pb::RangeResponse page;
-    ASSERT_EQ(Range(request, &page), kFine);
+    ASSERT_EQ(Range(request, &page), kOkOutcome);
     EXPECT_EQ(page.count(), left);
     EXPECT_GE(page.header().revision(), pinned);
     for (const auto& kv : page.kvs()) {
@@ -421,8 +421,8 @@ TEST_F(SmallQuotaTest, C53NoSpaceRefusesWritesOnlyAndCompactionWithDisarmEndsIt)
   pb::PutRequest put;
   put.set_value(std::string(200000, 'x'));
   pb::PutResponse put_response;
-  Outcome last = kFine;
-  for (int i = 0; i < 40 && last == kFine; ++i) {
+  Outcome last = kOkOutcome;
+  for (int i = 0; i < 40 && last == kOkOutcome; ++i) {
     put.set_key("k" + std::to_string(i));
     last = Call(*kv_, &pb::KV::Stub::Put, put, &put_response);
   }
@@ -431,24 +431,24 @@ TEST_F(SmallQuotaTest, C53NoSpaceRefusesWritesOnlyAndCompactionWithDisarmEndsIt)
   EXPECT_EQ(Grant(5, 60, &lease), no_space);
   EXPECT_GT(Get("k", "l").count(), 0);
   EXPECT_GT(Delete("k", "l"), 0);
-  ASSERT_EQ(Compact(Get("k").header().revision(), /*physical=*/true), kFine);
+  ASSERT_EQ(Compact(Get("k").header().revision(), /*physical=*/true), kOkOutcome);
   pb::AlarmRequest alarm;
   pb::AlarmResponse alarms;
-  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Alarm, alarm, &alarms), kFine);
+  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Alarm, alarm, &alarms), kOkOutcome);
   ASSERT_EQ(alarms.alarms_size(), 1);
   EXPECT_EQ(alarms.alarms(0).alarm(), pb::NOSPACE);
   alarm.set_action(pb::AlarmRequest::DEACTIVATE);
   alarm.set_alarm(pb::NOSPACE);
   alarm.set_memberid(alarms.alarms(0).memberid());
-  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Alarm, alarm, &alarms), kFine);
+  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Alarm, alarm, &alarms), kOkOutcome);
   put.set_key("again");
   put.set_value("x");
-  EXPECT_EQ(Call(*kv_, &pb::KV::Stub::Put, put, &put_response), kFine);
+  EXPECT_EQ(Call(*kv_, &pb::KV::Stub::Put, put, &put_response), kOkOutcome);
 }
 
 TEST_F(KvTest, M41KeysOnlyKeepsTheLease) {
   pb::LeaseGrantResponse granted;
-  ASSERT_EQ(Grant(7, 3600, &granted), kFine);
+  ASSERT_EQ(Grant(7, 3600, &granted), kOkOutcome);
   Put("k", "v", 7);
   pb::TxnRequest txn;
   pb::RangeRequest& range = *txn.add_success()->mutable_request_range();
@@ -456,12 +456,12 @@ TEST_F(KvTest, M41KeysOnlyKeepsTheLease) {
   range.set_range_end("l");
   range.set_keys_only(true);
   pb::RangeResponse direct;
-  ASSERT_EQ(Range(range, &direct), kFine);
+  ASSERT_EQ(Range(range, &direct), kOkOutcome);
   EXPECT_EQ(direct.kvs().at(0).lease(), 7);
   EXPECT_EQ(direct.kvs().at(0).value(), "");
   txn.add_success()->mutable_request_put()->set_key("other");
   pb::TxnResponse inside;
-  ASSERT_EQ(Txn(txn, &inside), kFine);
+  ASSERT_EQ(Txn(txn, &inside), kOkOutcome);
   EXPECT_EQ(inside.responses(0).response_range().kvs().at(0).lease(), 7);
 }
 
@@ -478,7 +478,7 @@ TEST_F(KvTest, ASortTargetWithoutAnOrderSortsBeforeTheLimit) {
     range.set_sort_target(target);
     range.set_limit(1);
     std::vector<pb::RangeResponse> responses(1);
-    ASSERT_EQ(Range(range, &responses[0]), kFine);
+    ASSERT_EQ(Range(range, &responses[0]), kOkOutcome);
     for (const bool writes : {false, true}) {
       pb::TxnRequest txn;
       *txn.add_success()->mutable_request_range() = range;
@@ -488,7 +488,7 @@ TEST_F(KvTest, ASortTargetWithoutAnOrderSortsBeforeTheLimit) {
       grpc::ClientContext context;
       SetDeadline(&context);
       pb::TxnResponse response;
-      ASSERT_EQ(Of(kv_->Txn(&context, txn, &response)), kFine);
+      ASSERT_EQ(Of(kv_->Txn(&context, txn, &response)), kOkOutcome);
       responses.push_back(response.responses(0).response_range());
     }
     for (const pb::RangeResponse& response : responses) {
@@ -512,7 +512,7 @@ TEST_F(KvTest, M42RangeStreamWithASortTargetEqualsRange) {
     range.set_limit(shape / 10 * 6);
     range.set_keys_only(shape % 2 == 0);
     pb::RangeResponse whole;
-    ASSERT_EQ(Range(range, &whole), kFine);
+    ASSERT_EQ(Range(range, &whole), kOkOutcome);
     grpc::ClientContext context;
     SetDeadline(&context);
     const auto stream = kv_->RangeStream(&context, range);
@@ -520,7 +520,7 @@ TEST_F(KvTest, M42RangeStreamWithASortTargetEqualsRange) {
     for (pb::RangeStreamResponse chunk; stream->Read(&chunk);) {
       merged.MergeFrom(chunk.range_response());
     }
-    ASSERT_EQ(Of(stream->Finish()), kFine);
+    ASSERT_EQ(Of(stream->Finish()), kOkOutcome);
     EXPECT_TRUE(merged.SerializeAsString() == whole.SerializeAsString()) << range.DebugString();
   }
 }

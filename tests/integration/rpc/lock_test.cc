@@ -55,11 +55,11 @@ class LockTest : public RpcTest {
     v3lockpb::UnlockRequest request;
     request.set_key(key);
     v3lockpb::UnlockResponse response;
-    EXPECT_EQ(Call(*locks_, &v3lockpb::Lock::Stub::Unlock, request, &response), kFine);
+    EXPECT_EQ(Call(*locks_, &v3lockpb::Lock::Stub::Unlock, request, &response), kOkOutcome);
   }
   void GrantMinute(int64_t id) {
     pb::LeaseGrantResponse granted;
-    ASSERT_EQ(Grant(id, 60, &granted), kFine);
+    ASSERT_EQ(Grant(id, 60, &granted), kOkOutcome);
   }
   // Returns once the queue has so many keys.
   void AwaitKeys(int64_t count) {
@@ -95,7 +95,7 @@ TEST_F(LockTest, ManyWaitersTakeTurnsInTheOrderOfTheirKeys) {
   int64_t before = 0;
   for (int64_t turn = 1; turn <= kWaiters; ++turn) {
     const Waiter& first = Next();
-    ASSERT_EQ(Of(first.status), kFine);
+    ASSERT_EQ(Of(first.status), kOkOutcome);
     const pb::RangeResponse own = Get(first.response.key());
     ASSERT_EQ(own.kvs_size(), 1);
     EXPECT_GT(own.kvs(0).create_revision(), before);
@@ -105,7 +105,7 @@ TEST_F(LockTest, ManyWaitersTakeTurnsInTheOrderOfTheirKeys) {
     older.set_range_end("l0");
     older.set_max_create_revision(before - 1);
     pb::RangeResponse found;
-    ASSERT_EQ(Range(older, &found), kFine);
+    ASSERT_EQ(Range(older, &found), kOkOutcome);
     EXPECT_EQ(found.kvs_size(), 0) << "somebody else holds the lock";
     Unlock(first.response.key());
   }
@@ -118,17 +118,17 @@ TEST_F(LockTest, C31WaiterWithoutALeaseIsToldAndTheNextOneFollows) {
     GrantMinute(lease);
   }
   Lock(1);
-  ASSERT_EQ(Of(Next().status), kFine);
+  ASSERT_EQ(Of(Next().status), kOkOutcome);
   Lock(2);
   AwaitKeys(2);
   Lock(3);
   AwaitKeys(3);
-  ASSERT_EQ(Revoke(2), kFine);
+  ASSERT_EQ(Revoke(2), kOkOutcome);
   EXPECT_EQ(&Next(), &waiters_[2]);
   EXPECT_EQ(Of(waiters_[2].status), (Outcome{StatusCode::UNKNOWN, "mutex: session is expired"}));
   Unlock("l/1");
   EXPECT_EQ(&Next(), &waiters_[3]);
-  EXPECT_EQ(Of(waiters_[3].status), kFine);
+  EXPECT_EQ(Of(waiters_[3].status), kOkOutcome);
   EXPECT_EQ(waiters_[3].response.key(), "l/3");
 }
 
@@ -136,7 +136,7 @@ TEST_F(LockTest, CancelledWaiterLeavesNoKey) {
   GrantMinute(1);
   GrantMinute(2);
   Lock(1);
-  ASSERT_EQ(Of(Next().status), kFine);
+  ASSERT_EQ(Of(Next().status), kOkOutcome);
   Lock(2);
   AwaitKeys(2);
   waiters_[2].context.TryCancel();
@@ -165,7 +165,7 @@ TEST_F(LockTest, ObserverHearsOfEachLeaderOnceAndOfEachProclamation) {
   campaign.set_lease(1);
   campaign.set_value("0");
   v3electionpb::CampaignResponse won;
-  ASSERT_EQ(Call(*elections, &Stub::Campaign, campaign, &won), kFine);
+  ASSERT_EQ(Call(*elections, &Stub::Campaign, campaign, &won), kOkOutcome);
   EXPECT_EQ(next(), "e/1=0");
   // An older key than the last proclamation: it must be told all the same.
   Put("e/2", "second", 2);
@@ -174,7 +174,7 @@ TEST_F(LockTest, ObserverHearsOfEachLeaderOnceAndOfEachProclamation) {
     *proclaim.mutable_leader() = won.leader();
     proclaim.set_value(std::to_string(i));
     v3electionpb::ProclaimResponse proclaimed;
-    ASSERT_EQ(Call(*elections, &Stub::Proclaim, proclaim, &proclaimed), kFine);
+    ASSERT_EQ(Call(*elections, &Stub::Proclaim, proclaim, &proclaimed), kOkOutcome);
   }
   for (int i = 1; i <= 50; ++i) {
     EXPECT_EQ(next(), "e/1=" + std::to_string(i));
@@ -182,7 +182,7 @@ TEST_F(LockTest, ObserverHearsOfEachLeaderOnceAndOfEachProclamation) {
   v3electionpb::ResignRequest resign;
   *resign.mutable_leader() = won.leader();
   v3electionpb::ResignResponse resigned;
-  ASSERT_EQ(Call(*elections, &Stub::Resign, resign, &resigned), kFine);
+  ASSERT_EQ(Call(*elections, &Stub::Resign, resign, &resigned), kOkOutcome);
   EXPECT_EQ(next(), "e/2=second");
   context.TryCancel();
   observed->Finish();

@@ -58,7 +58,7 @@ TEST(WrittenBytesTest, AHandlerIsToldOfItsOwnBytesOnly) {
     ++messages;
   }
   EXPECT_EQ(messages, CountingHandler::kMessages);
-  EXPECT_EQ(Of(reader->Finish()), kFine);
+  EXPECT_EQ(Of(reader->Finish()), kOkOutcome);
 }
 
 class MaintenanceTest : public RpcTest {};
@@ -67,7 +67,7 @@ TEST_F(MaintenanceTest, StatusTellsVersionSizesAndLeader) {
   Put("a", "1");
   pb::StatusResponse status;
   ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Status, pb::StatusRequest(), &status),
-            kFine);
+            kOkOutcome);
   EXPECT_EQ(status.version(), "3.7.4");
   EXPECT_EQ(status.leader(), status.header().member_id());
   EXPECT_EQ(status.header().revision(), 2);
@@ -84,12 +84,12 @@ TEST_F(MaintenanceTest, HashKvDependsOnContentOnly) {
   Put("b", "2");
   pb::HashKVRequest request;
   pb::HashKVResponse now, then;
-  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::HashKV, request, &now), kFine);
+  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::HashKV, request, &now), kOkOutcome);
   EXPECT_EQ(now.hash_revision(), 3);
   EXPECT_EQ(now.compact_revision(), -1);
   Put("c", "3");
   request.set_revision(3);
-  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::HashKV, request, &then), kFine);
+  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::HashKV, request, &then), kOkOutcome);
   EXPECT_EQ(then.hash(), now.hash());
   EXPECT_EQ(then.header().revision(), 4);
   request.set_revision(99);
@@ -110,13 +110,13 @@ TEST_F(MaintenanceTest, SnapshotComesInChunksWithAChecksumAtTheEnd) {
     remaining.push_back(chunk.remaining_bytes());
     file += chunk.blob();
   }
-  ASSERT_EQ(Of(reader->Finish()), kFine);
+  ASSERT_EQ(Of(reader->Finish()), kOkOutcome);
   EXPECT_EQ(remaining, (std::vector<uint64_t>{32768 + 512, 512, 0, 0}));
   ASSERT_EQ(file.size() % 512, 32u);
-  const std::string image = file.substr(0, file.size() - 32);
+  const std::string database = file.substr(0, file.size() - 32);
   unsigned char sum[SHA256_DIGEST_LENGTH];
-  SHA256(reinterpret_cast<const unsigned char*>(image.data()), image.size(), sum);
-  EXPECT_EQ(file.substr(image.size()), std::string(reinterpret_cast<char*>(sum), sizeof sum));
+  SHA256(reinterpret_cast<const unsigned char*>(database.data()), database.size(), sum);
+  EXPECT_EQ(file.substr(database.size()), std::string(reinterpret_cast<char*>(sum), sizeof sum));
 }
 
 class UpkeepTest : public RpcTest {
@@ -135,10 +135,10 @@ class UpkeepTest : public RpcTest {
 // Lists used to wait behind hashes, snapshots and defragmentation: 0.6 s on a store of 1.7 GB.
 TEST_F(UpkeepTest, HoldsUpNeitherReadsNorWatches) {
   std::latch all_busy(TestMember::kMaintenanceThreads);
-  std::latch answered(1);
+  std::latch responded(1);
   open_ = [&](const WorkControl&) {
     all_busy.count_down();
-    answered.wait();
+    responded.wait();
     return absl::InternalError("not this time");
   };
   for (const char* key : {"k1", "k2", "k3"}) {
@@ -160,7 +160,7 @@ TEST_F(UpkeepTest, HoldsUpNeitherReadsNorWatches) {
     EXPECT_TRUE(watch.Next().created());
     EXPECT_GT(watch.Next().events_size(), 0) << "history is read from the store";
   }
-  answered.count_down();
+  responded.count_down();
   for (std::thread& snapshot : snapshots) {
     snapshot.join();
   }
@@ -189,14 +189,14 @@ TEST_F(MaintenanceTest, DefragmentHashMoveLeaderAndDowngradeAnswer) {
   pb::DefragmentResponse defragmented;
   EXPECT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Defragment, pb::DefragmentRequest(),
                  &defragmented),
-            kFine);
+            kOkOutcome);
   EXPECT_FALSE(defragmented.has_header());
   pb::HashResponse hash;
-  EXPECT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Hash, pb::HashRequest(), &hash), kFine);
+  EXPECT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Hash, pb::HashRequest(), &hash), kOkOutcome);
   pb::MoveLeaderRequest move;
   pb::MoveLeaderResponse moved;
   move.set_targetid(hash.header().member_id());
-  EXPECT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::MoveLeader, move, &moved), kFine);
+  EXPECT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::MoveLeader, move, &moved), kOkOutcome);
   EXPECT_FALSE(moved.has_header());
   move.set_targetid(12345);
   EXPECT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::MoveLeader, move, &moved),
@@ -218,17 +218,17 @@ TEST_F(MaintenanceTest, AlarmsAreRaisedListedAndCleared) {
   request.set_alarm(pb::NOSPACE);
   request.set_memberid(42);
   pb::AlarmResponse response;
-  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Alarm, request, &response), kFine);
+  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Alarm, request, &response), kOkOutcome);
   ASSERT_EQ(response.alarms_size(), 1);
   pb::StatusResponse status;
   ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Status, pb::StatusRequest(), &status),
-            kFine);
+            kOkOutcome);
   ASSERT_EQ(status.errors_size(), 1);
   EXPECT_EQ(status.errors(0), "memberID:42 alarm:NOSPACE");
   request.set_action(pb::AlarmRequest::DEACTIVATE);
-  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Alarm, request, &response), kFine);
+  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Alarm, request, &response), kOkOutcome);
   request.Clear();
-  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Alarm, request, &response), kFine);
+  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Alarm, request, &response), kOkOutcome);
   EXPECT_EQ(response.alarms_size(), 0);
 }
 
@@ -259,10 +259,10 @@ TEST_F(MaintenanceTest, M46EveryMethodReadsItsRequestAsGoDoes) {
     EXPECT_EQ(outcome.code, StatusCode::INTERNAL) << method;
     EXPECT_TRUE(outcome.text.ends_with("cannot parse invalid wire-format data")) << outcome;
   }
-  EXPECT_EQ(CallWithBytes(channel_, "Auth/RoleAdd", "0a81808080800072"), kFine)
+  EXPECT_EQ(CallWithBytes(channel_, "Auth/RoleAdd", "0a81808080800072"), kOkOutcome)
       << "a padded length";
-  EXPECT_EQ(CallWithBytes(channel_, "KV/Put", "0a016a1201767b7c"), kFine) << "a group";
-  EXPECT_EQ(CallWithBytes(channel_, "KV/Put", "0a016b1201761001"), kFine)
+  EXPECT_EQ(CallWithBytes(channel_, "KV/Put", "0a016a1201767b7c"), kOkOutcome) << "a group";
+  EXPECT_EQ(CallWithBytes(channel_, "KV/Put", "0a016b1201761001"), kOkOutcome)
       << "the value again, as a varint";
   EXPECT_EQ(Get("j").kvs().at(0).value(), "v");
   EXPECT_EQ(Get("k").kvs().at(0).value(), "v");
@@ -280,13 +280,13 @@ TEST_F(MaintenanceTest, OddAlarmRequestsAreRefusedOrHarmless) {
   EXPECT_EQ(alarm({"\x08\x01\x18\x4d", 4}), unknown_enum);
   EXPECT_EQ(alarm({"\x08\x03", 2}), unknown_enum);
   EXPECT_EQ(alarm({"\x08\x01\x18\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", 13}), unknown_enum);
-  EXPECT_EQ(alarm({"\x08\x01\x18\x01\x53\x54", 6}), kFine) << "an unknown group";
+  EXPECT_EQ(alarm({"\x08\x01\x18\x01\x53\x54", 6}), kOkOutcome) << "an unknown group";
 
   // 2^32 + 1: an enum keeps the lower 32 bits. As bytes, since a stub would write 1.
-  EXPECT_EQ(CallWithBytes(channel_, "Maintenance/Alarm", "088180808010188180808010"), kFine);
+  EXPECT_EQ(CallWithBytes(channel_, "Maintenance/Alarm", "088180808010188180808010"), kOkOutcome);
 
   pb::AlarmResponse alarms;
-  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Alarm, pb::AlarmRequest(), &alarms), kFine);
+  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Alarm, pb::AlarmRequest(), &alarms), kOkOutcome);
   EXPECT_EQ(alarms.alarms_size(), 1);
 }
 
@@ -294,7 +294,7 @@ TEST_F(MaintenanceTest, MemberListHasNoRevision) {
   pb::MemberListRequest request;
   request.set_linearizable(true);
   pb::MemberListResponse response;
-  ASSERT_EQ(Call(*cluster_, &pb::Cluster::Stub::MemberList, request, &response), kFine);
+  ASSERT_EQ(Call(*cluster_, &pb::Cluster::Stub::MemberList, request, &response), kOkOutcome);
   EXPECT_EQ(response.header().revision(), 0);
   ASSERT_EQ(response.members_size(), 1);
   EXPECT_EQ(response.members(0).id(), response.header().member_id());
@@ -305,7 +305,7 @@ TEST_F(MaintenanceTest, MemberListHasNoRevision) {
 
 TEST_F(MaintenanceTest, AuthIsOffAndSaysSo) {
   pb::AuthStatusResponse status;
-  ASSERT_EQ(Call(*auth_, &pb::Auth::Stub::AuthStatus, pb::AuthStatusRequest(), &status), kFine);
+  ASSERT_EQ(Call(*auth_, &pb::Auth::Stub::AuthStatus, pb::AuthStatusRequest(), &status), kOkOutcome);
   EXPECT_FALSE(status.enabled());
   EXPECT_EQ(status.authrevision(), 1u);
   pb::AuthenticateResponse token;
@@ -319,13 +319,13 @@ TEST_F(MaintenanceTest, HealthKnowsTheServerOnly) {
   using Stub = ::grpc::health::v1::Health::Stub;
   ::grpc::health::v1::HealthCheckRequest request;
   ::grpc::health::v1::HealthCheckResponse response;
-  ASSERT_EQ(Call(*health, &Stub::Check, request, &response), kFine);
+  ASSERT_EQ(Call(*health, &Stub::Check, request, &response), kOkOutcome);
   EXPECT_EQ(response.status(), ::grpc::health::v1::HealthCheckResponse::SERVING);
   request.set_service("etcdserverpb.KV");
   EXPECT_EQ(Call(*health, &Stub::Check, request, &response),
             (Outcome{StatusCode::NOT_FOUND, "unknown service"}));
   ::grpc::health::v1::HealthListResponse list;
-  ASSERT_EQ(Call(*health, &Stub::List, ::grpc::health::v1::HealthListRequest(), &list), kFine);
+  ASSERT_EQ(Call(*health, &Stub::List, ::grpc::health::v1::HealthListRequest(), &list), kOkOutcome);
   EXPECT_EQ(list.statuses().at("").status(), ::grpc::health::v1::HealthCheckResponse::SERVING);
 }
 

@@ -130,7 +130,7 @@ TEST_F(WatchTest, C04ADeleteAtTheCompactRevisionIsDelivered) {
   Put("k", "again");
   for (bool physical : {false, true}) {
     if (!physical) {
-      ASSERT_EQ(Compact(5), kFine);
+      ASSERT_EQ(Compact(5), kOkOutcome);
     } else {
       member_.Stop();
       member_.Start();
@@ -179,7 +179,7 @@ TEST_F(WatchTest, C11BelowTheCompactRevisionIsCreatedThenCancelled) {
   for (int i = 0; i < 100; ++i) {
     Put("k", "v");
   }
-  ASSERT_EQ(Compact(50), kFine);
+  ASSERT_EQ(Compact(50), kOkOutcome);
   WatchStream stream(*watch_);
   stream.Create("k", 10);
   EXPECT_TRUE(stream.Next().created());
@@ -197,7 +197,7 @@ TEST_F(WatchTest, C57GaugesReturnToZero) {
   for (int i = 0; i < 10; ++i) {
     Put("k", "v");
   }
-  ASSERT_EQ(Compact(8), kFine);
+  ASSERT_EQ(Compact(8), kOkOutcome);
   for (int i = 0; i < 200; ++i) {
     WatchStream stream(*watch_);
     stream.Create("k", 2);
@@ -223,35 +223,35 @@ TEST_F(WatchTest, C57GaugesReturnToZero) {
 
 TEST_F(LeaseTest, GrantAttachTimeToLiveRevoke) {
   pb::LeaseGrantResponse granted;
-  ASSERT_EQ(Grant(0, 60, &granted), kFine);
+  ASSERT_EQ(Grant(0, 60, &granted), kOkOutcome);
   EXPECT_GT(granted.id(), 0);
   EXPECT_EQ(granted.ttl(), 60);
   Put("k", "v", granted.id());
-  pb::LeaseTimeToLiveRequest ask;
-  ask.set_id(granted.id());
-  ask.set_keys(true);
+  pb::LeaseTimeToLiveRequest query;
+  query.set_id(granted.id());
+  query.set_keys(true);
   pb::LeaseTimeToLiveResponse ttl;
-  ASSERT_EQ(Call(*lease_, &pb::Lease::Stub::LeaseTimeToLive, ask, &ttl), kFine);
+  ASSERT_EQ(Call(*lease_, &pb::Lease::Stub::LeaseTimeToLive, query, &ttl), kOkOutcome);
   EXPECT_GT(ttl.ttl(), 50);
   EXPECT_EQ(ttl.grantedttl(), 60);
   ASSERT_EQ(ttl.keys_size(), 1);
   EXPECT_EQ(ttl.keys(0), "k");
   pb::LeaseLeasesResponse leases;
-  ASSERT_EQ(Call(*lease_, &pb::Lease::Stub::LeaseLeases, pb::LeaseLeasesRequest(), &leases), kFine);
+  ASSERT_EQ(Call(*lease_, &pb::Lease::Stub::LeaseLeases, pb::LeaseLeasesRequest(), &leases), kOkOutcome);
   ASSERT_EQ(leases.leases_size(), 1);
   EXPECT_EQ(leases.leases(0).id(), granted.id());
-  EXPECT_EQ(Revoke(granted.id()), kFine);
+  EXPECT_EQ(Revoke(granted.id()), kOkOutcome);
   EXPECT_EQ(Get("k").count(), 0);
   EXPECT_EQ(Revoke(granted.id()),
             (Outcome{StatusCode::NOT_FOUND, "etcdserver: requested lease not found"}));
-  ASSERT_EQ(Call(*lease_, &pb::Lease::Stub::LeaseTimeToLive, ask, &ttl), kFine);
+  ASSERT_EQ(Call(*lease_, &pb::Lease::Stub::LeaseTimeToLive, query, &ttl), kOkOutcome);
   EXPECT_EQ(ttl.ttl(), -1);
   EXPECT_EQ(ttl.grantedttl(), 0);
 }
 
 TEST_F(LeaseTest, KeepAliveAnswersInOrderAndEndsWithTheClient) {
   pb::LeaseGrantResponse granted;
-  ASSERT_EQ(Grant(7, 60, &granted), kFine);
+  ASSERT_EQ(Grant(7, 60, &granted), kOkOutcome);
   grpc::ClientContext context;
   SetDeadline(&context);
   auto stream = lease_->LeaseKeepAlive(&context);
@@ -269,15 +269,15 @@ TEST_F(LeaseTest, KeepAliveAnswersInOrderAndEndsWithTheClient) {
   }
   pb::LeaseKeepAliveResponse none;
   EXPECT_FALSE(stream->Read(&none));
-  EXPECT_EQ(Of(stream->Finish()), kFine);
+  EXPECT_EQ(Of(stream->Finish()), kOkOutcome);
 }
 
 TEST_F(LeaseTest, C24RevokingALeaseWithoutKeysTakesNoRevision) {
   pb::LeaseGrantResponse granted;
-  ASSERT_EQ(Grant(1, 60, &granted), kFine);
-  ASSERT_EQ(Revoke(1), kFine);
+  ASSERT_EQ(Grant(1, 60, &granted), kOkOutcome);
+  ASSERT_EQ(Revoke(1), kOkOutcome);
   EXPECT_EQ(Get("a").header().revision(), 1);
-  ASSERT_EQ(Grant(2, 60, &granted), kFine);
+  ASSERT_EQ(Grant(2, 60, &granted), kOkOutcome);
   for (const char* key : {"a", "b", "c"}) {
     Put(key, "", 2);
   }
@@ -285,7 +285,7 @@ TEST_F(LeaseTest, C24RevokingALeaseWithoutKeysTakesNoRevision) {
   WatchStream stream(*watch_);
   stream.Create("a", 0, "d");
   EXPECT_TRUE(stream.Next().created());
-  ASSERT_EQ(Revoke(2), kFine);
+  ASSERT_EQ(Revoke(2), kOkOutcome);
   EXPECT_EQ(Get("a").header().revision(), 6);
   const pb::WatchResponse response = stream.Next();
   ASSERT_EQ(response.events_size(), 2);
@@ -298,7 +298,7 @@ TEST_F(LeaseTest, C24RevokingALeaseWithoutKeysTakesNoRevision) {
 TEST_F(LeaseTest, C25AnyIdWorksAndSurvivesARestart) {
   pb::LeaseGrantResponse granted;
   for (int64_t id : {int64_t{-1}, INT64_MIN}) {
-    ASSERT_EQ(Grant(id, 600, &granted), kFine);
+    ASSERT_EQ(Grant(id, 600, &granted), kOkOutcome);
     EXPECT_EQ(granted.id(), id);
     Put("k" + std::to_string(id), "", id);
   }
@@ -306,17 +306,17 @@ TEST_F(LeaseTest, C25AnyIdWorksAndSurvivesARestart) {
             (Outcome{StatusCode::FAILED_PRECONDITION, "etcdserver: lease already exists"}));
   EXPECT_EQ(Grant(9, 9000000001, &granted),
             (Outcome{StatusCode::OUT_OF_RANGE, "etcdserver: too large lease TTL"}));
-  ASSERT_EQ(Grant(10, -5, &granted), kFine);
+  ASSERT_EQ(Grant(10, -5, &granted), kOkOutcome);
   EXPECT_GE(granted.ttl(), 1) << "raised to the minimum";
   member_.Stop();
   member_.Start();
   Reconnect();
   for (int64_t id : {int64_t{-1}, INT64_MIN}) {
-    pb::LeaseTimeToLiveRequest ask;
-    ask.set_id(id);
-    ask.set_keys(true);
+    pb::LeaseTimeToLiveRequest query;
+    query.set_id(id);
+    query.set_keys(true);
     pb::LeaseTimeToLiveResponse ttl;
-    ASSERT_EQ(Call(*lease_, &pb::Lease::Stub::LeaseTimeToLive, ask, &ttl), kFine);
+    ASSERT_EQ(Call(*lease_, &pb::Lease::Stub::LeaseTimeToLive, query, &ttl), kOkOutcome);
     EXPECT_EQ(ttl.grantedttl(), 600);
     EXPECT_EQ(ttl.keys_size(), 1);
     Put("more", "", id);

@@ -23,7 +23,7 @@ Buffer MakeRecord(uint64_t i, size_t value_bytes) {
   return Buffer::Copy(bytes);
 }
 
-void AnswerRange(benchmark::State& state) {
+void EncodeRangeResponse(benchmark::State& state) {
   mvcc::RangeResult result;
   for (int64_t i = 0; i < state.range(0); ++i) {
     result.kvs.push_back(MakeRecord(static_cast<uint64_t>(i), 256));
@@ -35,7 +35,7 @@ void AnswerRange(benchmark::State& state) {
   }
   state.SetItemsProcessed(state.iterations() * state.range(0));
 }
-BENCHMARK(AnswerRange)->ArgName("records")->Arg(1)->Arg(64);
+BENCHMARK(EncodeRangeResponse)->ArgName("records")->Arg(1)->Arg(64);
 
 // The least that a long list costs.
 void CopyRecords(benchmark::State& state) {
