@@ -1,5 +1,5 @@
 # Registers all tests with ctest. The first three check the source tree itself: its layering, the
-# opening comments of its headers, and that each header compiles alone.
+# opening comments of its files, and that each header compiles alone.
 # Registers the static checks of the source tree as tests, and adds the directory of each test suite.
 add_test(NAME layers COMMAND ${CMAKE_SOURCE_DIR}/tools/check_layers)
 add_test(NAME contracts COMMAND ${CMAKE_SOURCE_DIR}/tools/check_contracts)

@@ -1,3 +1,4 @@
+# The benchmark tools: a load generator, a TCP relay that adds latency, and microbenchmarks.
 pkg_check_modules(NGHTTP2 REQUIRED IMPORTED_TARGET libnghttp2)
 find_package(OpenSSL REQUIRED)
 

@@ -70,7 +70,7 @@ class Connection {
   Connection& operator=(const Connection&) = delete;
 
   int fd() const { return fd_; }
-  bool waits_for_flush = true;  // the settings are still to be sent
+  bool waits_for_flush = true;  // Initially true, because the HTTP/2 settings are unsent.
 
   Call& Start(std::string_view path, std::string_view message) {
     auto owned = std::make_unique<Call>();
@@ -291,7 +291,7 @@ class Connection {
   SSL* ssl_ = nullptr;
   nghttp2_session* session_ = nullptr;
   std::string authority_;
-  std::vector<std::unique_ptr<Call>> calls_;  // in flight, in any order
+  std::vector<std::unique_ptr<Call>> calls_;  // The calls in flight, in no particular order.
   std::string out_;
   size_t out_at_ = 0;
 };

@@ -1,8 +1,10 @@
-// A gRPC client that costs a few microseconds a call: nghttp2 over non-blocking sockets on one thread, plaintext or TLS.
-// For load only: it checks statuses and counts bytes, and hands message bytes to whoever asked.
+// A minimal gRPC client for benchmarks, which uses only a few microseconds of CPU time per call. It
+// runs nghttp2 on non-blocking sockets, with or without TLS. It records each call's status and size
+// but does not decode messages.
 //
-// Threads  One; RunOnce() drives all connections.
-// Errors   A connection that fails stops the process with a message: a benchmark that lost its server is void.
+// Threads     The client is single-threaded. RunOnce() drives all connections.
+// Errors      A failed connection exits the process with a message, because the measurement would
+//             be invalid.
 #pragma once
 
 #include <nghttp2/nghttp2.h>
@@ -18,47 +20,50 @@
 
 namespace mainstay::bench {
 
-// Prints `text` and ends the program with code 1.
+// Prints `text` and exits with status 1.
 [[noreturn]] void Die(const std::string& text);
 
 struct TlsFiles {
-  std::string ca, cert, key;  // `ca` empty: plaintext
+  std::string ca, cert, key;  // File paths. An empty `ca` selects plaintext.
 };
 
 class Connection;
 
-// One call in flight. Owned by its connection until done.
+// A call in flight. Its connection owns it and destroys it after `on_done` returns.
 struct Call {
-  std::string request;  // framed, what is still to be sent
+  std::string request;  // The framed request bytes. The first `sent` of them have been sent.
   size_t sent = 0;
-  bool keep_open = false;  // the request side stays open (streams)
-  std::string partial;     // of the message being received
+  bool keep_open = false;  // If true, the request stream stays open for further messages.
+  std::string partial;  // The bytes received so far of an incomplete message.
   uint64_t response_bytes = 0;
   int grpc_status = -1;
   std::string grpc_message;
-  std::function<void(std::string_view)> on_message;  // a whole message; null: only counted
+  // Called with each response message. If it is null, responses are only counted.
+  std::function<void(std::string_view)> on_message;
   std::function<void(Call&)> on_done;
 
-  // Its connection's:
+  // The HTTP/2 stream ID and the call's index in its connection's list. Only Connection uses them.
   int32_t stream = 0;
   size_t position = 0;
 };
 
+// A set of HTTP/2 connections to one server.
 class Client {
  public:
   Client(std::string host, int port, TlsFiles tls, int connections);
   ~Client();
-  // Starts a call on connection `index`. `path` like "/etcdserverpb.KV/Put"; its bytes stay where they are.
+  // Starts a call on connection `index`. `path` is a method such as "/etcdserverpb.KV/Put". It is
+  // not copied, so it must outlive the call.
   Call& Start(int index, std::string_view path, std::string_view message);
-  // Sends a further message on an open stream.
+  // Sends another message on an open stream.
   void Send(int index, Call& call, std::string_view message);
-  // Waits up to `timeout_ms` for sockets, handles all that is ready, writes what is queued.
+  // Writes the queued requests, waits up to the timeout for socket events, and handles them.
   void RunOnce(int timeout_ms);
   void RunOnce(std::chrono::nanoseconds timeout);
   int connection_count() const { return static_cast<int>(connections_.size()); }
 
  private:
-  // The connection, which the next RunOnce() will flush.
+  // Returns connection `index` and marks it to be flushed by the next RunOnce().
   Connection& Touch(int index);
 
   int epoll_ = -1;

@@ -1,4 +1,5 @@
-// LatencyHistogram: counts in buckets of at most 1.6 % width, from 1 us to over an hour, in constant memory.
+// LatencyHistogram records latencies from 1 microsecond to over an hour in constant memory. Its
+// logarithmic buckets have a relative error of at most 1.6 %.
 #pragma once
 
 #include <array>
@@ -15,7 +16,7 @@ class LatencyHistogram {
     ++count_;
     max_ = microseconds > max_ ? microseconds : max_;
   }
-  // The value below which `fraction` of the records lie, in microseconds; the bucket's upper edge.
+  // Returns the quantile `fraction` in microseconds, rounded up to the edge of its bucket.
   uint64_t Quantile(double fraction) const {
     const auto target = static_cast<uint64_t>(fraction * static_cast<double>(count_));
     uint64_t seen = 0;
@@ -32,7 +33,7 @@ class LatencyHistogram {
   uint64_t max() const { return max_; }
 
  private:
-  static constexpr unsigned kSubBits = 6;  // 64 steps an octave
+  static constexpr unsigned kSubBits = 6;  // Each power of two is divided into 64 buckets.
   static size_t Bucket(uint64_t v) {
     if (v < (1U << kSubBits)) {
       return static_cast<size_t>(v);

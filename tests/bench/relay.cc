@@ -1,9 +1,9 @@
-// relay: TCP links on which every byte takes a while, as between members in different rooms. For
-// kernels without netem.
+// The `relay` command forwards TCP connections and adds a fixed delay in each direction. It
+// simulates network latency between members on kernels that lack netem.
 //
 //   relay DELAY_US LISTEN_PORT:TARGET_PORT ...
 //
-// All on 127.0.0.1. Runs until it is ended.
+// All ports are on 127.0.0.1. The relay runs until it is killed.
 #include <arpa/inet.h>
 #include <netinet/tcp.h>
 #include <sys/socket.h>
@@ -37,8 +37,8 @@ sockaddr_in Address(int port) {
   return address;
 }
 
-// One direction of one connection: a thread reads, another writes each piece when its time has
-// come.
+// One direction of a connection. One thread reads chunks, and another writes each chunk after the
+// delay.
 class Pipe {
  public:
   Pipe(int from, int to, std::chrono::microseconds delay) : from_(from), to_(to), delay_(delay) {}
@@ -69,8 +69,7 @@ class Pipe {
         break;
       }
     }
-    // An end or an error on one side is passed on to the other, and makes the reader of this pipe
-    // return.
+    // Forward the end of the stream or the error to the other side, and unblock this pipe's reader.
     shutdown(to_, SHUT_WR);
     shutdown(from_, SHUT_RD);
   }
@@ -78,7 +77,7 @@ class Pipe {
  private:
   struct Chunk {
     Clock::time_point due;
-    std::string bytes;  // none: the end
+    std::string bytes;  // An empty string marks the end of the stream.
   };
 
   bool SendAll(const std::string& bytes) const {
@@ -110,7 +109,7 @@ void Relay(int client, int target_port, std::chrono::microseconds delay) {
     setsockopt(server, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
     Pipe there(client, server, delay);
     Pipe back(server, client, delay);
-    // Joined at the end of this block, before the sockets are closed.
+    // These threads are joined at the end of the block, before the sockets are closed.
     const std::jthread a([&] { there.Read(); });
     const std::jthread b([&] { there.Write(); });
     const std::jthread c([&] { back.Read(); });

@@ -1,5 +1,7 @@
-// grpc_test_server PORT [CERT KEY]: gRPC's own test service on Mainstay's wire engine, for the
-// official interop client and for h2spec. Prints the port that it listens on. Test only.
+// Serves gRPC's standard TestService on Mainstay's network stack, so that the official interop
+// client and h2spec can test that stack. The server prints its port when it is ready.
+//
+//   grpc_test_server PORT [CERT KEY]
 #include <unistd.h>
 
 #include <csignal>
@@ -32,8 +34,7 @@ struct Request {
   std::string status_text;
 };
 
-// Both SimpleRequest and StreamingOutputCallRequest: their fields do not collide in what is used
-// here.
+// Decodes a SimpleRequest or, if `streaming` is true, a StreamingOutputCallRequest.
 Request Read(std::string_view bytes, bool streaming) {
   Request out;
   for (WireReader r(bytes); r.Next();) {
@@ -153,7 +154,7 @@ class TestService : public GrpcRouter {
   }
 };
 
-// For h2spec: any request is answered with a small page.
+// Responds to every plain HTTP request with a small page, which h2spec needs.
 class Page : public Handler {
  public:
   class Sink : public StreamSink {

@@ -1,7 +1,7 @@
-// One member in this process: real threads, a real disk (a directory of its own under the system's
-// temporary directory), the real front door on 127.0.0.1 and a port that the kernel chooses.
+// TestMember runs a complete single-member server inside the test process. It uses real threads and
+// a temporary data directory, and serves gRPC and HTTP on an ephemeral loopback port.
 //
-// A test makes it, talks to address(), and may Stop() and Start() it again on the same data.
+// A test connects to address(). It can restart the member on the same data with Stop() and Start().
 #pragma once
 
 #include <stdlib.h>
@@ -30,6 +30,7 @@
 
 namespace mainstay::testing {
 
+// A temporary directory that is removed with its content on destruction.
 class TestDir {
  public:
   TestDir() {
@@ -49,7 +50,7 @@ class TestDir {
   std::string path_;
 };
 
-// Stands in for an image.
+// A ByteStream over a string, which tests use as a fake snapshot.
 class TextStream : public ByteStream {
  public:
   explicit TextStream(std::string text) : text_(std::move(text)) {}
@@ -65,7 +66,7 @@ class TextStream : public ByteStream {
   size_t read_ = 0;
 };
 
-// Serves Maintenance.Snapshot by a handler of the test's, if there is one.
+// A gRPC front end that lets a test replace the handler of Maintenance.Snapshot.
 class TestFront : public rpc::GrpcFront {
  public:
   TestFront(rpc::Services& services, rpc::StreamFn snapshot)
@@ -102,7 +103,7 @@ class TestMember {
     config.server.election_timeout = std::chrono::milliseconds(200);
     config.server.initial_cluster = {{"default", {"http://127.0.0.1:2380"}}};
     config.server.advertise_client_urls = {"http://127.0.0.1:2379"};
-    // A stand-in with a size of two chunks and a bit; the real exporter has tests of its own.
+    // Serve a fake snapshot of slightly more than two chunks. The real exporter has its own tests.
     config.open_snapshot = [](const auto&, const auto&) {
       return std::make_unique<TextStream>(std::string(2 * 32768 + 512, 's'));
     };
@@ -138,7 +139,7 @@ class TestMember {
     net_->Accept();
   }
 
-  // Orderly: from the outside in.
+  // Shuts down gracefully, from the network inward. Does nothing if the member is stopped.
   void Stop() {
     if (server_ == nullptr) {
       return;
@@ -161,6 +162,7 @@ class TestMember {
   std::string address() const { return "127.0.0.1:" + std::to_string(net_->ports().at(0)); }
   int port() const { return net_->ports().at(0); }
   server::Server& server() { return *server_; }
+  // Returns the number of pending timers on all event loops.
   size_t TimerCount() {
     size_t count = 0;
     for (const std::unique_ptr<net::Loop>& loop : net_->loops()) {

@@ -1,4 +1,5 @@
-# For `promtool test rules`: no alert in 70 healthy minutes, and all of them after 70 bad ones.
+# Tests the alerting rules with `promtool test rules`. No alert may fire during 70 healthy minutes,
+# and all alerts must fire after 70 unhealthy minutes.
 rule_files: [../../deploy/monitoring/rules.yaml]
 tests:
 - interval: 1m
@@ -19,7 +20,7 @@ tests:
   - {series: 'mainstay_build_info{commit="a"}', values: 1x140}
   - {series: 'mainstay_build_info{commit="b"}', values: _x71 1x70}
   - {series: 'mainstay_backup_interval_seconds', values: 3600x140}
-  - {series: 'mainstay_backup_age_seconds{instance="on duty"}', values: 3000x70 8000x70}
+  - {series: 'mainstay_backup_age_seconds{instance="lease holder"}', values: 3000x70 8000x70}
   - {series: 'mainstay_backup_age_seconds{instance="other"}', values: 99999x140}
   - {series: 'mainstay_backup_log_interval_seconds', values: 5x140}
   - {series: 'mainstay_backup_log_age_seconds', values: 4x70 100x70}

@@ -1,5 +1,6 @@
-// Caller: one way to make requests. The run decides when a request starts and takes the time; a
-// caller knows what is sent and when it is answered.
+// Caller is the interface between the load generator's main loop and a workload. The main loop
+// decides when each request starts and measures its latency. The Caller builds and sends the
+// request and reports its completion.
 #pragma once
 
 #include <cstdint>
@@ -11,13 +12,13 @@
 
 namespace mainstay::bench {
 
-// Mixed work is reported kind by kind.
+// The request categories that the mixed workload reports separately.
 enum class Kind : uint8_t { kWrite, kRead, kList };
 inline constexpr size_t kKinds = 3;
 
 struct Response {
   Kind kind = Kind::kRead;
-  int status = 0;  // of gRPC
+  int status = 0;  // The gRPC status code.
   std::string error;
   uint64_t bytes = 0;
   uint64_t events = 0;
@@ -27,15 +28,17 @@ using Done = std::function<void(const Response&)>;
 class Caller {
  public:
   virtual ~Caller() = default;
-  // What must be known or open before the clock starts. The keys are there.
+  // Does any setup that must not be measured. It runs after the keys have been written.
   virtual void Prepare() = 0;
-  // Starts a request of `worker`, in [0, connections x streams). `done` may start the next one.
+  // Starts a request for `worker`, which is in [0, connections * streams). `done` may start the
+  // worker's next request.
   virtual void Start(int worker, Done done) = 0;
 };
 
-// Single requests; null if `options.work` is none of those.
+// Returns a Caller for a workload of unary calls, or null if `options.work` is not one.
 std::unique_ptr<Caller> MakeUnaryCaller(const Options& options, Client& client);
-// Requests on streams that stay open: lease-keepalive, watch-catch-up; null if it is none of those.
+// Returns a Caller for the streaming workloads lease-keepalive and watch-catch-up, or null if
+// `options.work` is neither.
 std::unique_ptr<Caller> MakeStreamCaller(const Options& options, Client& client);
 
 }  // namespace mainstay::bench

@@ -1,4 +1,4 @@
-// KeyOrder: which key the next request is about.
+// KeyOrder chooses the key number for each request of the load generator.
 #pragma once
 
 #include <cmath>
@@ -10,7 +10,7 @@ namespace mainstay::bench {
 
 class KeyOrder {
  public:
-  // `order`: random, sequential or zipf. Sequential counts on beyond `keys`.
+  // `order` is "random", "sequential" or "zipf". The sequential order keeps counting beyond `keys`.
   KeyOrder(const std::string& order, int64_t keys, uint64_t seed)
       : sequential_(order == "sequential"),
         zipf_(order == "zipf"),
@@ -32,11 +32,12 @@ class KeyOrder {
   }
 
  private:
+  // This is YCSB's skew. With 10,000 keys, the most popular key gets a tenth of the requests.
   static constexpr double kSkew =
-      0.99;  // as YCSB: of 10,000 keys the first gets a tenth of the requests
+      0.99;
 
-  // Gray et al., "Quickly generating billion-record synthetic databases": rank 0 is the most
-  // wanted.
+  // Returns a Zipf-distributed rank, where 0 is the most popular. The method is from Gray et al.,
+  // "Quickly Generating Billion-Record Synthetic Databases".
   uint64_t ZipfRank() {
     const double u = static_cast<double>(random_.Next64() >> 11) * 0x1p-53;
     if (u * sum_ < 1) {
@@ -49,7 +50,7 @@ class KeyOrder {
     const auto rank = static_cast<uint64_t>(static_cast<double>(keys_) * at);
     return rank < keys_ ? rank : keys_ - 1;
   }
-  // Neighbours in rank are not neighbours in the store.
+  // Maps a rank to a pseudorandom key, so that popular keys are not adjacent in the store.
   uint64_t Scatter(uint64_t rank) const { return SeededRandom(rank).Next64() % keys_; }
 
   const bool sequential_;

@@ -1,10 +1,10 @@
-// load: a load generator for anything that speaks etcd's API.
+// The `load` command is a load generator for any server that implements the etcd v3 API.
 //
 //   load --port=2379 --work=put --connections=10 --streams=100 --seconds=5 --pid=SERVER
 //
-// Closed loop: each of connections x streams has one request in flight. With --rate it is open:
-// requests start at fixed times, and latency counts from the time they should have started. Prints
-// one JSON object.
+// By default it runs a closed loop, in which each of the connections * streams workers keeps one
+// request in flight. With --rate it runs an open loop: requests start on a fixed schedule, and
+// latency is measured from the scheduled time. It prints the results as one JSON object.
 #include <sys/resource.h>
 
 #include <algorithm>
@@ -26,8 +26,7 @@ namespace {
 
 using Clock = std::chrono::steady_clock;
 
-// The exit status of a run that has its report, but in which requests failed or events did not
-// come.
+// The exit status of a run that printed its report but had failed requests or missing events.
 constexpr int kSomeFailed = 3;
 
 volatile std::sig_atomic_t stop_requested = 0;
@@ -101,8 +100,8 @@ class Load {
     PrintReport(o_, tally_, probe.Stop());
   }
 
-  // Puts all keys, in order, a thousand puts or a hundred txns at a time: servers refuse more when
-  // there are many connections.
+  // Writes all keys in order. At most 1,000 puts or about 100 transactions are in flight, because
+  // servers reject requests beyond their limits.
   void Fill() {
     Requests puts(o_);
     int64_t next = o_.first;
@@ -139,8 +138,8 @@ class Load {
     });
   }
 
-  // Requests of one millisecond are due together, at its beginning: a sleep for each would cost the
-  // server a good part of a core.
+  // Runs the open loop. All requests of one millisecond start together, because waking up for each
+  // request would take a large share of a CPU core from the server.
   void FixedRate() {
     const auto due = [this](int64_t i) {
       return begin_ + std::chrono::milliseconds(
@@ -201,7 +200,7 @@ class Load {
 }  // namespace mainstay::bench
 
 int main(int argc, char** argv) {
-  // A parent blocks the signal if it may send it before this line.
+  // The parent may start this process with SIGUSR1 blocked. Unblock it once the handler is set.
   std::signal(SIGUSR1, [](int) { mainstay::bench::stop_requested = 1; });
   sigset_t none;
   sigemptyset(&none);
@@ -211,7 +210,7 @@ int main(int argc, char** argv) {
     std::fputs(mainstay::bench::kUsage, stderr);
     return 2;
   }
-  mainstay::
-      UseShortTimeSlice();  // how long an answer takes to come is measured, not when this runs
+  // Get scheduled promptly, so that latencies do not include this process's wait for a CPU.
+  mainstay::UseShortTimeSlice();
   return mainstay::bench::Load(options).Run();
 }

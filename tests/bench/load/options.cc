@@ -9,27 +9,29 @@ namespace mainstay::bench {
 
 const char* const kUsage =
     "usage: load --name=value ...\n"
-    "  host port ca cert key     the server; with ca, over TLS\n"
-    "  work                      put txn get get-serializable list page count mixed watch "
-    "watch-catch-up\n"
-    "                            lease-grant lease-keepalive compact defragment snapshot fill\n"
-    "  connections streams       how many requests are in flight, connections x streams\n"
-    "  seconds                   how long; SIGUSR1 ends the run early, with its report\n"
-    "  rate                      requests a second; 0: the next starts when one is answered\n"
-    "  keys value-bytes prefix   what is in the store\n"
-    "  fill                      0: the keys are there already\n"
-    "  order                     random sequential zipf; if not given random, for txn sequential\n"
-    "  limit                     of a list, or of a page, which begins at any key\n"
-    "  first step batch          fill puts the keys first, first + step, ..., batch in each txn\n"
-    "  noise                     1: values are new random bytes, which do not compress, behind "
-    "the\n"
-    "                            time of their put; the work watch tells how late its events are\n"
-    "  seed                      of the order of keys and of the values\n"
-    "  watchers watch-streams    of the work watch, each stream on a connection of its own\n"
-    "  polls                     1: looks for answers all the time instead of sleeping\n"
-    "  watch-each                1: each watcher on one key, not on the whole prefix\n"
-    "  pid                       the server's, for what it uses; PID,PID,... for a cluster\n"
-    "  count                     EVENT,EVENT,... of perf, counted in the server\n";
+    "  host port ca cert key     the server to connect to; setting ca enables TLS\n"
+    "  work                      the workload: put txn get get-serializable list page count\n"
+    "                            mixed watch watch-catch-up lease-grant lease-keepalive\n"
+    "                            compact defragment snapshot fill\n"
+    "  connections streams       connections * streams requests are in flight\n"
+    "  seconds                   the duration; SIGUSR1 ends the run early and prints the report\n"
+    "  rate                      requests per second; 0 runs a closed loop\n"
+    "  keys value-bytes prefix   the number of keys, the value size and the key prefix\n"
+    "  fill                      0 skips writing the keys before the run\n"
+    "  order                     the key order: random (default), sequential (default for txn)\n"
+    "                            or zipf\n"
+    "  limit                     the most keys that a list or a page returns\n"
+    "  first step batch          fill writes the keys first, first + step, ..., with batch\n"
+    "                            keys in each transaction\n"
+    "  noise                     1 writes incompressible values that start with a timestamp,\n"
+    "                            which lets the watch workload report event latency\n"
+    "  seed                      the seed for the key order and the values\n"
+    "  watchers watch-streams    the number of watchers and streams of the watch workload;\n"
+    "                            each stream has its own connection\n"
+    "  polls                     1 busy-polls for responses instead of sleeping\n"
+    "  watch-each                1 makes each watcher watch one key instead of the prefix\n"
+    "  pid                       the server process to measure; PID,PID,... for a cluster\n"
+    "  count                     perf events to count in the server, as EVENT,EVENT,...\n";
 
 namespace {
 
@@ -45,7 +47,7 @@ std::vector<int> Numbers(const std::string& text) {
 bool IsValid(const Options& o) {
   const bool order =
       o.order.empty() || o.order == "random" || o.order == "sequential" || o.order == "zipf";
-  // With a watcher on each key every put must reach the same number of them.
+  // With --watch-each, all keys must have the same number of watchers.
   const bool each = !o.watch_each || o.watchers % o.keys == 0;
   return order && each && o.connections > 0 && o.streams > 0 && o.keys > 0 && o.value_bytes >= 0 &&
          !o.prefix.empty() && o.watch_streams > 0 && o.watchers > 0 && o.rate >= 0 &&

@@ -1,4 +1,4 @@
-// What the load generator is asked to do: its command line.
+// The command-line options of the load generator. kUsage in options.cc describes each of them.
 #pragma once
 
 #include <cstdint>
@@ -32,16 +32,16 @@ struct Options {
   std::string order;
   std::string prefix = "/registry/bench/";
   bool fill = true;
-  std::vector<int> pids;  // the first is the server that the clients talk to
-  std::string count;      // events of perf, with commas between
+  std::vector<int> pids;  // The first process is the server that the clients connect to.
+  std::string count;  // A comma-separated list of perf events.
   TlsFiles tls;
 
   int workers() const { return connections * streams; }
 };
 
-// False if a name is unknown, a value makes no sense or the work is none of ours.
+// Parses the command line. Returns false if an option is unknown or has an invalid value.
 bool Parse(int argc, char** argv, Options* options);
-// All names, for a terminal.
+// The help text, which lists all options.
 extern const char* const kUsage;
 
 }  // namespace mainstay::bench

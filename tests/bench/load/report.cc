@@ -14,7 +14,7 @@ std::string Latencies(const LatencyHistogram& h) {
 
 void PrintReport(const Options& o, const Tally& tally, const ServerUse& use) {
   const auto requests = static_cast<double>(tally.all.count());
-  // Of a watch the event is the unit of work.
+  // In the watch workloads, CPU time is reported per event instead of per request.
   const double units = tally.events > 0 ? static_cast<double>(tally.events) : requests;
   const auto per = [](double amount, double count) { return count > 0 ? amount / count : 0; };
   fmt::print(

@@ -1,4 +1,4 @@
-// Tally: what the clients saw. PrintReport: one JSON object of it and of what the server spent.
+// The results of a load generator run and their JSON report.
 #pragma once
 
 #include <array>
@@ -9,18 +9,20 @@
 
 namespace mainstay::bench {
 
+// The measurements that the clients collect during a run.
 struct Tally {
   LatencyHistogram all;
   std::array<LatencyHistogram, kKinds> of_kind;
-  LatencyHistogram of_events;  // from the put to the watcher, with `noise`
+  LatencyHistogram of_events;  // The time from a put to its watch event. Needs --noise=1.
   uint64_t bytes = 0;
   uint64_t events = 0;
   uint64_t missing_events = 0;
   uint64_t failed = 0;
   double seconds = 0;
-  double own_cpu_us = 0;  // of the load generator
+  double own_cpu_us = 0;  // The CPU time of the load generator itself.
 };
 
+// Prints the client measurements and the server's resource usage as one JSON object.
 void PrintReport(const Options& options, const Tally& tally, const ServerUse& use);
 
 }  // namespace mainstay::bench

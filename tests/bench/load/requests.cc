@@ -15,7 +15,7 @@ namespace {
 
 constexpr size_t kLetters = 1 << 20;
 
-// The mod_revision of a KeyValue, and its key.
+// Decodes a KeyValue. Returns its mod_revision and stores its key in `key`.
 int64_t ReadKeyValue(std::string_view message, std::string_view* key) {
   int64_t revision = 0;
   for (WireReader kv(message); kv.Next();) {
@@ -36,8 +36,8 @@ int64_t HeaderRevision(std::string_view header) {
   return revision;
 }
 
-// Of the key that a refused transaction read instead:
-// TxnResponse.responses[0].response_range.kvs[0]; 0: it is gone.
+// Returns the mod_revision of the key that a transaction read in its failure branch, or 0 if the
+// key does not exist. `response_op` is an encoded ResponseOp.
 int64_t RevisionInFailureBranch(std::string_view response_op) {
   std::string_view key;
   int64_t revision = 0;
@@ -77,7 +77,8 @@ Requests::Requests(const Options& options)
     : o_(options),
       next_(Find(o_.work)),
       random_(7 + o_.seed),
-      // One writer a key, as the API server's guarded writes mostly are.
+      // Sequential order gives each key one writer at a time, which is typical for a
+      // kube-apiserver.
       order_(!o_.order.empty()                       ? o_.order
              : o_.work == "txn" || o_.work == "fill" ? "sequential"
                                                      : "random",
@@ -88,7 +89,7 @@ Requests::Requests(const Options& options)
     c = static_cast<char>('a' + random_.Below(26));
   }
   if (o_.work == "txn" || o_.work == "mixed" || o_.work == "compact") {
-    // Enough spare keys that none has two requests in flight.
+    // Add enough spare keys that no spare key has two requests in flight.
     revisions_.resize(static_cast<size_t>(o_.keys + 1000 + 4 * o_.workers()));
   }
 }
@@ -97,8 +98,8 @@ std::string Requests::Key(int64_t i) const {
   return fmt::format("{}{:012}", o_.prefix, i);
 }
 
-// Without noise each value is another stretch of the same letters: cheap, but a store that codes
-// letters in five bits, or looks a megabyte back, can press them together.
+// Returns the next value. Without --noise, each value is a slice of one fixed string of random
+// letters. That is cheap, but a store with entropy coding or a 1 MB window can compress it.
 std::string_view Requests::Value() {
   const auto bytes = static_cast<size_t>(o_.value_bytes);
   if (!o_.noise) {
@@ -152,14 +153,15 @@ Request Requests::Range(const std::string& from, int64_t limit, bool count_only)
 }
 
 std::vector<Request> Requests::ListRevisions() const {
+  // List in pages, because one large response would inflate the server's measured memory.
   constexpr int64_t kPage =
-      10000;  // one answer with all keys would swell the server that is measured
+      10000;
   std::vector<Request> pages;
   for (int64_t from = 0; from < static_cast<int64_t>(revisions_.size()); from += kPage) {
     std::string out;
     AppendBytesField(&out, 1, Key(from));
     AppendBytesField(&out, 2, Key(std::min(from + kPage, static_cast<int64_t>(revisions_.size()))));
-    AppendVarintField(&out, 8, 1);  // keys only
+    AppendVarintField(&out, 8, 1);  // RangeRequest.keys_only
     pages.push_back({"/etcdserverpb.KV/Range", std::move(out), Kind::kList});
   }
   return pages;
@@ -168,8 +170,8 @@ std::vector<Request> Requests::ListRevisions() const {
 void Requests::LearnAll(std::string_view response) {
   for (WireReader r(response); r.Next();) {
     if (r.field() == 1) {
-      // One less: if nobody writes until the first compaction, the second must not ask for the same
-      // revision.
+      // Subtract one, so that the second compaction uses a new revision even if nothing was written
+      // before the first.
       store_revision_ = HeaderRevision(r.bytes()) - 1;
     } else if (r.field() == 2) {
       std::string_view key;
@@ -180,14 +182,15 @@ void Requests::LearnAll(std::string_view response) {
   }
 }
 
-// A create, update or delete guarded by mod_revision, with a read if the guard fails: as
-// kube-apiserver writes. Spare keys that are there are deleted.
+// Builds a transaction as a kube-apiserver does: a create, update or delete that is guarded by the
+// mod_revision, with a read if the comparison fails. An existing spare key is deleted.
 Request Requests::GuardedWrite(int64_t slot) {
   const int64_t revision = revisions_[static_cast<size_t>(slot)];
   std::string compare;
-  AppendVarintField(&compare, 2, 2);  // MOD
+  AppendVarintField(&compare, 2, 2);  // Compare.target = MOD
   AppendBytesField(&compare, 3, Key(slot));
-  AppendVarint(&compare, WireTag(6, WireType::kVarint));  // written even if 0
+  // A oneof field is written even if it is 0.
+  AppendVarint(&compare, WireTag(6, WireType::kVarint));
   AppendVarint(&compare, static_cast<uint64_t>(revision));
   std::string key;
   AppendBytesField(&key, 1, Key(slot));
@@ -225,8 +228,8 @@ void Requests::Learn(const Request& request, std::string_view response) {
   known = removed ? 0 : succeeded ? revision : revision_read;
 }
 
-// What a Kubernetes control plane asks for: updates, single reads, pages of lists, objects that
-// come and go.
+// Imitates a Kubernetes control plane: 60 % updates, 25 % point reads, 10 % list pages, and 5 %
+// creations and deletions.
 Request Requests::Mixed() {
   const uint64_t dice = random_.Below(100);
   if (dice < 60) {
@@ -248,8 +251,8 @@ Request Requests::LeaseGrant() {
   return {"/etcdserverpb.Lease/LeaseGrant", std::move(out), Kind::kWrite};
 }
 
-// Up to what the last compaction saw: as the API server does, which keeps the history of one
-// interval.
+// Compacts to the revision that the previous compaction's response reported. Like a kube-apiserver,
+// this keeps one interval of history.
 Request Requests::Compact() {
   std::string out;
   AppendVarintField(&out, 1, static_cast<uint64_t>(store_revision_));

@@ -1,8 +1,9 @@
-// Requests: the messages of each work, encoded.
+// Requests encodes the requests of the load generator's unary workloads.
 //
 //   Requests requests(options);
-//   Request one = requests.Next();   // send it; then, if one.slot >= 0 or one.compaction
-//   requests.Learn(one, answer);
+//   Request request = requests.Next();
+//   // Send the request. Then, if request.slot >= 0 or request.compaction is true:
+//   requests.Learn(request, response);
 #pragma once
 
 #include <string>
@@ -18,26 +19,28 @@ struct Request {
   std::string_view path;
   std::string message;
   Kind kind = Kind::kRead;
-  int64_t slot = -1;        // the key whose revision the answer tells
-  bool compaction = false;  // the answer tells the store's revision
+  int64_t slot = -1;  // For a guarded write, the number of its key. Otherwise -1.
+  bool compaction = false;  // True for a compaction, whose response reports the store's revision.
 };
 
-// The end of the range of all keys that begin with `prefix`.
+// Returns the range_end that selects all keys with `prefix`.
 std::string PrefixEnd(std::string prefix);
 
 class Requests {
  public:
   explicit Requests(const Options& options);
+  // Returns true if `work` names a unary workload.
   static bool Knows(const std::string& work);
 
   Request Next() { return (this->*next_)(); }
   Request Put(int64_t key);
-  // One request of a fill, from the key `*next` on, which it advances.
+  // Returns a request that writes the next --batch keys, starting at `*next`, and advances `*next`.
   Request PutBatch(int64_t* next);
-  // Reads of the keys' revisions, for guards, and of the store's, a page each; their answers go to
-  // LearnAll().
+  // Returns range requests that list the revisions of all keys, one page each. Pass each response
+  // to LearnAll().
   std::vector<Request> ListRevisions() const;
   void LearnAll(std::string_view response);
+  // Updates the known revisions from the response to `request`.
   void Learn(const Request& request, std::string_view response);
 
  private:
@@ -68,7 +71,8 @@ class Requests {
   SeededRandom random_;
   KeyOrder order_;
   std::string letters_;
-  // Of each key; 0: it is not there. Those from o_.keys on come and go.
+  // The mod_revision of each key, or 0 if the key does not exist. The keys from o_.keys upward are
+  // spare keys, which the mixed workload creates and deletes.
   std::vector<int64_t> revisions_;
   int64_t next_spare_ = 0;
   int64_t store_revision_ = 0;

@@ -19,7 +19,7 @@
 namespace mainstay::bench {
 namespace {
 
-// User plus system time of a process, in microseconds.
+// Returns the user plus system CPU time of a process, in microseconds.
 double CpuOf(int pid) {
   clockid_t clock{};
   timespec used{};
@@ -29,7 +29,7 @@ double CpuOf(int pid) {
   return static_cast<double>(used.tv_sec) * 1e6 + static_cast<double>(used.tv_nsec) / 1e3;
 }
 
-// The number behind `name` in a file of /proc/PID.
+// Returns the number that follows `name` in /proc/PID/FILE.
 uint64_t ProcNumber(int pid, const char* file, std::string_view name) {
   std::ifstream in(fmt::format("/proc/{}/{}", pid, file));
   for (std::string line; std::getline(in, line);) {
@@ -37,7 +37,7 @@ uint64_t ProcNumber(int pid, const char* file, std::string_view name) {
       return std::strtoull(line.c_str() + name.size(), nullptr, 10);
     }
   }
-  Die(fmt::format("/proc/{}/{} does not tell {}", pid, file, name));
+  Die(fmt::format("/proc/{}/{} has no field {}", pid, file, name));
 }
 
 ServerUse Now(const std::vector<int>& pids) {
@@ -87,8 +87,8 @@ ServerUse ServerProbe::Stop() {
   return use;
 }
 
-// perf starts with its counter off and turns it on when told, so that its own start is not in the
-// figures.
+// Starts perf with its counters disabled and enables them once it is ready, so that perf's own
+// startup is not counted.
 void ServerProbe::StartPerf(const std::string& events) {
   int control[2];
   int acks[2];
@@ -125,7 +125,7 @@ void ServerProbe::StartPerf(const std::string& events) {
   }
 }
 
-// Of lines like "1234,,EVENT,...".
+// Stops perf and returns the count of each event, parsed from lines like "1234,,EVENT,...".
 std::map<std::string, uint64_t> ServerProbe::StopPerf() {
   kill(perf_, SIGINT);
   const std::string text = ReadAll(output_);

@@ -1,4 +1,4 @@
-// ServerUse: what a server process spent between two moments, as the kernel counts it.
+// Measures the CPU time, memory and disk writes of server processes, as the kernel reports them.
 #pragma once
 
 #include <sys/types.h>
@@ -11,17 +11,17 @@
 namespace mainstay::bench {
 
 struct ServerUse {
-  double cpu_us = 0;          // user and system, of the first process
-  double cluster_cpu_us = 0;  // of all
+  double cpu_us = 0;  // User plus system CPU time of the first process.
+  double cluster_cpu_us = 0;  // CPU time of all processes.
   uint64_t disk_bytes = 0;
   uint64_t rss_kb = 0;
-  uint64_t peak_rss_kb = 0;  // since the process began
+  uint64_t peak_rss_kb = 0;  // The peak since the process started.
   std::map<std::string, uint64_t> counted;
 };
 
-// Counts from its construction until Stop(). `pids` may be empty: then all is zero. `events`: of
-// perf, with commas between, counted in the first process; may be empty.
-// Errors   A process that is gone, or a perf that cannot count, ends the program with a message.
+// Measures the processes `pids` from construction until Stop(). With no processes, all results are
+// zero. `events` is an optional comma-separated list of perf events to count in the first process.
+// The program exits with a message if a process disappears or perf fails.
 class ServerProbe {
  public:
   ServerProbe(std::vector<int> pids, const std::string& events);
@@ -34,9 +34,9 @@ class ServerProbe {
   const std::vector<int> pids_;
   ServerUse before_;
   pid_t perf_ = 0;
-  int control_ = -1;  // commands to perf
-  int acks_ = -1;  // its acknowledgements
-  int output_ = -1;   // what it prints
+  int control_ = -1;  // The pipe that carries commands to perf.
+  int acks_ = -1;  // The pipe that carries perf's acknowledgments.
+  int output_ = -1;  // The pipe that carries perf's output.
 };
 
 }  // namespace mainstay::bench

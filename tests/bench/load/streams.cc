@@ -1,4 +1,4 @@
-// Requests on streams that stay open: lease renewals, and watches that read the history.
+// The streaming workloads of the load generator: lease-keepalive and watch-catch-up.
 #include <cstdio>
 #include <cstdlib>
 #include <deque>
@@ -11,7 +11,7 @@
 namespace mainstay::bench {
 namespace {
 
-// Makes one call and returns its answer.
+// Makes a unary call and returns its response. Exits the process if the call fails.
 std::string CallAndWait(Client& client, std::string_view path, std::string_view message) {
   std::string response;
   bool done = false;
@@ -36,7 +36,7 @@ std::string CallAndWait(Client& client, std::string_view path, std::string_view 
   std::exit(1);
 }
 
-// One stream a worker, each renewing a lease of its own.
+// Gives each worker its own lease, and its own stream on which it renews that lease.
 class KeepAliveCaller : public Caller {
  public:
   KeepAliveCaller(const Options& options, Client& client) : o_(options), client_(client) {}
@@ -77,15 +77,15 @@ class KeepAliveCaller : public Caller {
   struct Stream {
     Call* call = nullptr;
     std::string renewal;
-    std::deque<Done> waiting;  // answers come in order
+    std::deque<Done> waiting;  // Responses arrive in request order.
   };
   const Options o_;
   Client& client_;
   std::vector<Stream> streams_;
 };
 
-// One stream a worker; a request is a watch from the oldest revision that there is until it has
-// read all that had happened when the run began.
+// Gives each worker its own watch stream. One request is a watch that starts at the oldest
+// available revision and ends at the last revision from before the run.
 class CatchUpCaller : public Caller {
  public:
   CatchUpCaller(const Options& options, Client& client) : o_(options), client_(client) {}
@@ -95,9 +95,9 @@ class CatchUpCaller : public Caller {
     std::string newest;
     AppendBytesField(&newest, 1, o_.prefix);
     AppendBytesField(&newest, 2, PrefixEnd(o_.prefix));
-    AppendVarintField(&newest, 3, 1);  // limit
-    AppendVarintField(&newest, 5, 2);  // descending
-    AppendVarintField(&newest, 6, 3);  // by mod_revision
+    AppendVarintField(&newest, 3, 1);  // RangeRequest.limit
+    AppendVarintField(&newest, 5, 2);  // RangeRequest.sort_order = DESCEND
+    AppendVarintField(&newest, 6, 3);  // RangeRequest.sort_target = MOD
     const std::string response = CallAndWait(client_, "/etcdserverpb.KV/Range", newest);
     for (WireReader r(response); r.Next();) {
       last_ = r.field() == 2 ? ModRevision(r.bytes()) : last_;
@@ -121,7 +121,7 @@ class CatchUpCaller : public Caller {
     Call* call = nullptr;
     uint64_t watch_id = 0;
     uint64_t events = 0;
-    std::deque<Done> waiting;  // the first is under way
+    std::deque<Done> waiting;  // The first request is in progress, and the others wait for it.
   };
 
   static int64_t ModRevision(std::string_view key_value) {
@@ -180,7 +180,7 @@ class CatchUpCaller : public Caller {
     if (created) {
       stream.watch_id = id;
     }
-    if (compacted != 0) {  // the history begins later
+    if (compacted != 0) {  // Retry from the compacted revision.
       first_ = compacted;
       Watch(worker);
       return;

@@ -1,4 +1,4 @@
-// Single requests, each a call of its own.
+// The Caller for all workloads of the load generator that consist of unary calls.
 #include "tests/bench/load/caller.h"
 #include "tests/bench/load/requests.h"
 

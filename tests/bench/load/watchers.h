@@ -1,4 +1,4 @@
-// Watchers: those that see what the run writes (work=watch).
+// Watchers creates the watches of the load generator's watch workload and counts their events.
 #pragma once
 
 #include <vector>
@@ -10,12 +10,12 @@ namespace mainstay::bench {
 
 class Watchers {
  public:
-  // Their connections follow the first `options.connections` of `client`.
+  // The watch streams use the connections of `client` from index `options.connections` upward.
   Watchers(const Options& options, Client& client) : o_(options), client_(client) {}
-  // Returns when the server has confirmed all of them; ends the program if it does not within a
-  // minute.
+  // Creates all watches and waits for the server to confirm them. Exits the process if that takes
+  // more than a minute.
   void Open();
-  // Waits for the events of `puts` puts, at most half a minute; returns how many are missing.
+  // Waits up to 30 seconds for the events of `puts` puts. Returns the number of missing events.
   uint64_t Await(uint64_t puts);
   uint64_t events() const { return events_; }
   const LatencyHistogram& event_latency() const { return event_latency_; }

@@ -1,4 +1,5 @@
-// The key index: one operation each on an index of `range(0)` keys.
+// Microbenchmarks for single operations on the MVCC key index. The benchmark argument is the number
+// of keys.
 #include <benchmark/benchmark.h>
 
 #include <algorithm>
@@ -54,7 +55,7 @@ void IndexUpdate(benchmark::State& state) {
     const Position at = index.editor().Find(key);
     index.editor().Set(at, KeyRecord::Make(key, {.mod = revision++, .version = 2}),
                        &index.garbage());
-    if (revision % 256 == 0) {  // as a batch of writes ends
+    if (revision % 256 == 0) {  // Simulate the end of a write batch.
       index.editor().NextVersion();
       index.garbage().Free();
     }

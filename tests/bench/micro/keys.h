@@ -1,4 +1,4 @@
-// What the micro-benchmarks put into stores and indexes: keys as kube-apiserver makes them.
+// Test data for the microbenchmarks: keys in the style of a kube-apiserver, and random values.
 #pragma once
 
 #include <cstdint>

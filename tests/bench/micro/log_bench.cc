@@ -1,5 +1,6 @@
-// The log's framing and writing of one entry of 300 bytes: in batches without the sync, and one by
-// one with it, into a segment that was prepared as a long-running member's are.
+// Microbenchmarks for appending 300-byte entries to the WAL. LogAppend measures batches without
+// fsync. LogSync syncs each entry, in a segment that was prepared in advance as on a running
+// member.
 #include <benchmark/benchmark.h>
 
 #include <filesystem>
@@ -63,7 +64,8 @@ void LogSync(benchmark::State& state) {
     MS_CHECK(writer->Sync().ok());
   };
   writer->PrepareNext();
-  write(EntryOf(LogOptions().segment_bytes));  // fills the first segment, which nobody prepared
+  // Fill the first segment, which was not prepared in advance.
+  write(EntryOf(LogOptions().segment_bytes));
   const raft::Entry small = EntryOf(300);
   for (auto _ : state) {
     write(small);

@@ -1,4 +1,4 @@
-// Bodies of answers and of watch messages, and which watchers an event concerns.
+// Microbenchmarks for encoding range and watch responses, and for matching events to watchers.
 #include <benchmark/benchmark.h>
 
 #include <algorithm>
@@ -37,7 +37,7 @@ void EncodeRangeResponse(benchmark::State& state) {
 }
 BENCHMARK(EncodeRangeResponse)->ArgName("records")->Arg(1)->Arg(64);
 
-// The least that a long list costs.
+// Measures a plain copy of 10,000 key-values, which is the lower bound for the cost of a long list.
 void CopyRecords(benchmark::State& state) {
   constexpr uint64_t kRecords = 10'000;
   std::vector<Buffer> records;
@@ -66,7 +66,7 @@ void WatchMatch(benchmark::State& state) {
   watch::KeyIndex<int> index;
   std::vector<int> items(static_cast<size_t>(state.range(0)));
   for (size_t i = 0; i < items.size(); ++i) {
-    // Nodes watch their own pods, controllers whole namespaces.
+    // As in Kubernetes, most watchers watch one key and a few watch a range.
     const std::string key = bench::ObjectKey(i);
     const auto kind =
         i % 100 == 0 ? watch::KeyRange::Kind::kHalfOpen : watch::KeyRange::Kind::kSingle;
@@ -90,7 +90,7 @@ void WatchMessage(benchmark::State& state) {
   BufferArena arena;
   watch::EventEncoder encoder;
   for (auto _ : state) {
-    encoder.Forget();
+    encoder.Clear();
     watch::EventMessages messages({.header = {1, 2, 7, 4}, .watch_id = 3}, false, 0, &encoder,
                                   &arena);
     messages.Build({{&logged, 0}},

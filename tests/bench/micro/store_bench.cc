@@ -1,5 +1,6 @@
-// What apply does for a put, with the real engine below it: all threads' CPU counts, so flushes and
-// engine compactions are in. And reading it back.
+// Microbenchmarks for the MVCC store on RocksDB: applying puts, opening the store and listing keys.
+// The put benchmark counts the CPU time of all threads, so it includes RocksDB's flushes and
+// compactions.
 #include <benchmark/benchmark.h>
 
 #include <filesystem>
@@ -51,7 +52,7 @@ class Bench {
     store_->Publish({});
   }
   Store& store() { return *store_; }
-  // As after a stop and a start.
+  // Closes and reopens the store, as a restart does.
   void Reopen() {
     Close();
     Open();
@@ -100,7 +101,7 @@ void StorePut(benchmark::State& state) {
 BENCHMARK(StorePut)->ArgName("batch")->Arg(1)->Arg(300)->MeasureProcessCPUTime()->Iterations(
     400'000);
 
-// Opening engine and store, files in the page cache.
+// Measures how long it takes to open RocksDB and the store when their files are in the page cache.
 void StoreOpen(benchmark::State& state) {
   Bench bench;
   bench.Fill(state.range(0));
@@ -117,7 +118,8 @@ BENCHMARK(StoreOpen)
     ->UseRealTime()
     ->Iterations(5);
 
-// Records per second of a list; 100,000 keys do not fit the record cache.
+// Measures the key-values per second of a list. With 100,000 keys, the data exceeds the record
+// cache.
 void StoreList(benchmark::State& state) {
   Bench bench;
   bench.Fill(state.range(0));

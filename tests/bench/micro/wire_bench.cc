@@ -1,5 +1,6 @@
-// The wire engine alone: an echo of 300 bytes over loopback, 100 calls at a time on one connection.
-// CPU of the whole process: the client's half is about as much as the server's.
+// A microbenchmark for the network stack alone. It echoes 300-byte gRPC messages over loopback,
+// with 100 concurrent calls on one connection. The reported CPU time includes the client, which
+// accounts for about half of it.
 #include <benchmark/benchmark.h>
 
 #include "base/common/check.h"

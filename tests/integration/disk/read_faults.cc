@@ -1,7 +1,7 @@
-// A library for LD_PRELOAD that makes reads of chosen files fail.
+// An LD_PRELOAD library that injects read errors into a server process.
 //
-// READ_FAULTS names a control file. While that exists, it holds "HOW SUFFIX", which applies to all
-// files whose path ends with SUFFIX:
+// The environment variable READ_FAULTS names a control file. While that file exists, it contains
+// "MODE SUFFIX", and the fault applies to all files whose path ends with SUFFIX. The modes are:
 //   eio    Each read fails with EIO.
 //   zeros  The next read returns zeros. The control file is then removed.
 #include <fcntl.h>
@@ -47,7 +47,8 @@ Fault FaultFor(int fd) {
 
 }  // namespace
 
-// The names differ from the symbols, which the system's headers declare in several ways.
+// These functions get their symbol names from asm labels, to avoid conflicts with the varying
+// declarations in the system headers.
 extern "C" ssize_t FaultyPread(int fd, void* to, size_t bytes, off_t offset) __asm__("pread");
 extern "C" ssize_t FaultyPread64(int fd, void* to, size_t bytes, off_t offset) __asm__("pread64");
 extern "C" ssize_t FaultyPreadv2(int, const iovec*, int, off_t, int) __asm__("preadv2");
@@ -69,7 +70,8 @@ ssize_t FaultyPread64(int fd, void* to, size_t bytes, off_t offset) {
   return FaultyPread(fd, to, bytes, offset);
 }
 
-// The server uses this call only to read from the page cache. Nothing is cached here.
+// The server uses preadv2 only to read from the page cache. Reporting a cache miss makes it fall
+// back to pread.
 ssize_t FaultyPreadv2(int, const iovec*, int, off_t, int) {
   errno = EAGAIN;
   return -1;

@@ -1,5 +1,5 @@
-// Goal: requests over real sockets come back answered, or say precisely what became of them.
-// Method: net::Client against net::Server, and against sockets that do not serve.
+// Tests net::Client over real sockets, against a net::Server and against endpoints that refuse or
+// never respond. Each request must return a response or a precise failure reason.
 #include "net/client/client.h"
 
 #include <gtest/gtest.h>
@@ -11,7 +11,7 @@ namespace {
 
 using std::chrono::milliseconds;
 
-// Writes down one exchange; the loop's thread fills it, the test's waits.
+// Records one HTTP exchange. The event loop thread fills it in while the test thread waits.
 class Record : public ResponseSink {
  public:
   void OnHead(int status, const Headers&) override { status_ = status; }
@@ -27,7 +27,8 @@ class Record : public ResponseSink {
     ended_ = ended;
     changed_.notify_all();
   }
-  // "200 body", or how it ended.
+  // Waits for the exchange to end. Returns the status and the body, such as "200 body", or the kind
+  // of failure.
   std::string Wait() {
     MutexLock lock(mu_);
     const auto deadline = std::chrono::steady_clock::now() + seconds(20);
@@ -99,7 +100,7 @@ class ClientTest : public NetTest {
   std::vector<std::unique_ptr<Record>> records_;
 };
 
-TEST_F(ClientTest, RequestsShareAConnectionWhereTheyMay) {
+TEST_F(ClientTest, ReusesConnectionsWhenAllowed) {
   Serve({.loops = 1});
   for (int i = 0; i < 20; ++i) {
     ASSERT_EQ(RoundTrip(url(), {.path = "/a", .reuse = true}), "200 /a");
@@ -107,13 +108,13 @@ TEST_F(ClientTest, RequestsShareAConnectionWhereTheyMay) {
   }
   EXPECT_EQ(RoundTrip(url(), {.path = "/b"}), "200 /b");
   EXPECT_EQ(RoundTrip("http://localhost:" + std::to_string(port), {.path = "/c"}), "200 /c");
-  // The server closed the kept one meanwhile: the request goes over another.
+  // After the server closes the idle connection, the next request must open a new one.
   clock.Advance(std::chrono::minutes(6));
   ASSERT_TRUE(Eventually([&] { return server->connection_count() == 0; }));
   EXPECT_EQ(RoundTrip(url(), {.path = "/d", .reuse = true}), "200 /d");
 }
 
-TEST_F(ClientTest, ABodyMayComeInParts) {
+TEST_F(ClientTest, StreamsLargeBodiesInBothDirections) {
   Serve({.loops = 1});
   EXPECT_EQ(RoundTrip(url(), {.method = "POST", .path = "/p", .body_bytes = 5000000}, 50), "200 /p");
   EXPECT_EQ(pages.body_bytes, 5000000u);
@@ -121,7 +122,7 @@ TEST_F(ClientTest, ABodyMayComeInParts) {
   EXPECT_EQ(big.size(), 3000004u);
 }
 
-TEST_F(ClientTest, FailuresAreToldApart) {
+TEST_F(ClientTest, DistinguishesKindsOfFailure) {
   const int listener = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
   sockaddr_in address{};
   address.sin_family = AF_INET;

@@ -1,6 +1,8 @@
-// Goal: a connection is given back in every state, however it ends, and a quiet client is kept.
-// Method: a table of states, ends and protocols over loopback. The server's clock stands still
-// unless the test moves it, so the result does not depend on the machine's speed.
+// Tests that the server releases a connection in every state and for every way in which it can end,
+// and that it does not close a quiet connection too early.
+//
+// The main test tries all combinations of states, endings and protocols over loopback. The server's
+// clock advances only when a test moves it, so the results do not depend on the machine's speed.
 #include <netinet/tcp.h>
 #include <openssl/ssl.h>
 
@@ -26,8 +28,9 @@ class ManualClock : public Clock {
   mutable std::atomic<int64_t> nanoseconds{0};
 };
 
-// "/now" is answered at once, "/soon" after 100 ms, all else never. "/watch" is open-ended,
-// "/paused" takes no input, and "/flood" sends more than a socket holds.
+// A handler that responds to "/now" at once and to "/soon" after 100 ms, and never finishes other
+// requests. "/watch" is open-ended, "/paused" pauses its input, and "/flood" sends more data than a
+// socket can buffer.
 class Waits : public Handler {
  public:
   class Sink : public StreamSink {
@@ -67,11 +70,11 @@ class Waits : public Handler {
 
 struct ConnectionState {
   const char* name;
-  const char* path;  // null: the first bytes of the connection are incomplete
+  const char* path;  // The request path. If it is null, the client sends an incomplete handshake.
   bool whole_body = true;
-  size_t extra_bytes = 0;  // behind an HTTP/1.1 request
+  size_t extra_bytes = 0;  // The number of bytes that follow an HTTP/1.1 request.
   bool half_closed = false;
-  int http1_timeout_s = 0;  // of silence; 0: the connection stays
+  int http1_timeout_s = 0;  // The server closes a silent connection after this time. 0 means never.
 };
 constexpr ConnectionState kConnectionStates[] = {
     {.name = "handshake", .path = nullptr, .http1_timeout_s = 10},
@@ -130,7 +133,7 @@ class ConnectionEndTest : public NetTest {
     server->Accept();
     port = server->ports()[0];
   }
-  // Returns when the loop has handled what was ready.
+  // Waits until the event loop has handled all pending events.
   void RunLoop() {
     for (int i = 0; i < 4; ++i) {
       std::promise<void> ran;
@@ -147,7 +150,8 @@ class ConnectionEndTest : public NetTest {
   bool AllReleased() {
     return Eventually([&] { return server->connection_count() == 0 && waits_.open == 0; });
   }
-  // Waits until the server's kernel has the FIN, or the connection is gone.
+  // Half-closes the socket, and waits until the server's kernel has the FIN or the connection
+  // closes.
   static void SendFin(const Socket& socket) {
     ::shutdown(socket.fd(), SHUT_WR);
     ASSERT_TRUE(Eventually([&] {
@@ -172,7 +176,7 @@ class ConnectionEndTest : public NetTest {
       ASSERT_EQ(SSL_connect(ssl.get()), 1);
     }
     const int requests = waits_.requests + (state.path != nullptr ? 1 : 0);
-    // The cork puts the last bytes and the FIN into one segment.
+    // TCP_CORK puts the last bytes and the FIN into one TCP segment.
     SetOption(socket->fd(), IPPROTO_TCP, TCP_CORK, end == PeerEnd::kFinWithData ? 1 : 0);
     const std::string bytes = state.path != nullptr ? BytesFor(state, http2)
                               : tls                 ? "\x16\x03"
@@ -204,7 +208,7 @@ class ConnectionEndTest : public NetTest {
     const bool pinged = http2 && state.path != nullptr;
     const int timeout_s = pinged ? 7200 : state.http1_timeout_s;
     Pass(seconds(timeout_s == 0 ? 1'000'000 : timeout_s - 1));
-    ASSERT_EQ(server->connection_count(), 1u) << "it was ended too early";
+    ASSERT_EQ(server->connection_count(), 1u) << "the connection was closed too early";
     Pass(seconds(2));
     if (timeout_s == 0) {
       Reset(std::move(socket));
@@ -213,7 +217,7 @@ class ConnectionEndTest : public NetTest {
     if (pinged) {
       Pass(ServerOptions().keepalive_timeout + seconds(1));
     } else if (state.path != nullptr && state.path == std::string_view("/flood")) {
-      // The kernel's buffers grow for a while, and each write starts the timeout again.
+      // The kernel's buffers grow for a while, and each successful write restarts the timeout.
       ASSERT_TRUE(Eventually([&] {
         Pass(seconds(timeout_s));
         return server->connection_count() == 0;
@@ -236,7 +240,7 @@ class ConnectionEndTest : public NetTest {
   SSL_CTX* const client_tls_ = SSL_CTX_new(TLS_client_method());
 };
 
-TEST_F(ConnectionEndTest, M10EveryEndIsNoticedInEveryState) {
+TEST_F(ConnectionEndTest, ReleasesTheConnectionForEveryEndingInEveryState) {
   for (const ConnectionState& state : kConnectionStates) {
     for (const PeerEnd end :
          {PeerEnd::kFin, PeerEnd::kFinWithData, PeerEnd::kReset, PeerEnd::kSilence}) {
@@ -252,7 +256,7 @@ TEST_F(ConnectionEndTest, M10EveryEndIsNoticedInEveryState) {
   }
 }
 
-TEST_F(ConnectionEndTest, M11AWaitThatComesWithItsFinEndsAtOnceAndAShortRequestIsAnswered) {
+TEST_F(ConnectionEndTest, HalfCloseEndsAWatchButNotAShortRequest) {
   Socket waiting(port), brief(port);
   SetOption(waiting.fd(), IPPROTO_TCP, TCP_CORK, 1);
   waiting.Send("GET /watch HTTP/1.1\r\nHost: x\r\n\r\n");
@@ -266,7 +270,7 @@ TEST_F(ConnectionEndTest, M11AWaitThatComesWithItsFinEndsAtOnceAndAShortRequestI
   EXPECT_TRUE(AllReleased());
 }
 
-TEST_F(ConnectionEndTest, M13AFloodedPortLeavesSlotsToTheOthersAndMakesRoomAgain) {
+TEST_F(ConnectionEndTest, FloodedPortLeavesSlotsForOtherPortsAndRecovers) {
   Start({.loops = 1, .connections = &limit_, .kind = ConnectionKind::kPeer});
   std::vector<std::unique_ptr<Socket>> flood;
   for (int i = 0; i < 40; ++i) {
@@ -281,7 +285,7 @@ TEST_F(ConnectionEndTest, M13AFloodedPortLeavesSlotsToTheOthersAndMakesRoomAgain
   EXPECT_TRUE(AllReleased());
 }
 
-TEST_F(ConnectionEndTest, M15AnHttpListenerDoesNotLetAGrpcClientConnect) {
+TEST_F(ConnectionEndTest, HttpOnlyListenerRejectsGrpcClients) {
   Start({.loops = 1}, Protocols::kHttpOnly);
   Socket socket(port);
   socket.Send(testing::Http2Preface());

@@ -1,5 +1,5 @@
-// A net::Server on loopback ports that the kernel chooses, with time-outs on a clock that the test
-// moves, and raw sockets against it.
+// The shared fixture of the network integration tests: a net::Server on an ephemeral loopback port,
+// a clock that tests can advance to trigger timeouts, and a blocking client socket.
 #pragma once
 
 #include <arpa/inet.h>
@@ -23,7 +23,7 @@ namespace mainstay::net {
 
 using std::chrono::seconds;
 
-// Real time plus what the test adds.
+// A clock that shows the real time plus an offset, which tests can increase.
 class ShiftClock : public Clock {
  public:
   MonoTime Now() const override { return SystemClock().Now() + shift_.load(); }
@@ -34,7 +34,8 @@ class ShiftClock : public Clock {
   std::atomic<std::chrono::nanoseconds> shift_{std::chrono::nanoseconds(0)};
 };
 
-// "/big?N" sends N bytes, a part at a time, never more than 1 MiB ahead; all else says its path.
+// A handler that streams N bytes for "/big?N", with about 1 MiB unsent at most. For any other
+// request it responds with the path.
 class Pages : public Handler {
  public:
   class Sink : public StreamSink {
@@ -85,6 +86,7 @@ class Pages : public Handler {
   std::string last_common_name ABSL_GUARDED_BY(mu);
 };
 
+// A blocking TCP connection to a loopback port.
 class Socket {
  public:
   explicit Socket(int port) : fd_(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0)) {
@@ -93,7 +95,7 @@ class Socket {
     to.sin_port = htons(static_cast<uint16_t>(port));
     to.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     connected_ = ::connect(fd_, reinterpret_cast<sockaddr*>(&to), sizeof to) == 0;
-    // A hang is a failure, not a wait for ever.
+    // Set a receive timeout, so that a hung server fails the test instead of blocking it.
     const timeval timeout{20, 0};
     setsockopt(fd_, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
   }
@@ -111,7 +113,7 @@ class Socket {
       bytes.remove_prefix(static_cast<size_t>(n));
     }
   }
-  // Until the text was heard, or the end.
+  // Reads until `text` has arrived or the connection ends, and returns all bytes read.
   std::string Until(std::string_view text) {
     std::string out;
     char buffer[4096];
@@ -150,7 +152,7 @@ class NetTest : public ::testing::Test {
     server->Accept();
     port = server->ports()[0];
   }
-  // Waits for what another thread brings about; false after 20 s.
+  // Polls `claim` until it is true. Returns false after 20 seconds.
   template <class Claim>
   static bool Eventually(Claim claim) {
     for (int i = 0; i < 4000; ++i) {

@@ -1,7 +1,6 @@
-// Goal: the server holds up over real sockets: TLS, many streams, big bodies, full descriptor
-// tables, caps, shutdown.
-// Method: loopback on ports that the kernel chooses; certificates made here; time-outs on a clock
-// that the test moves.
+// Tests net::Server over real loopback sockets: pipelining, many streams, large bodies, connection
+// limits, a full descriptor table, deadlines and shutdown. The tests advance the server's clock to
+// trigger timeouts.
 #include <fcntl.h>
 #include <nghttp2/nghttp2.h>
 #include <sys/resource.h>
@@ -16,7 +15,8 @@
 namespace mainstay::net {
 namespace {
 
-// Many requests in one write: each flush answers a few, and none waits for the loop's next tick.
+// The client sends many requests in one write. The server must respond to all of them without
+// waiting for timer ticks in between.
 TEST_F(NetTest, PipelinedRequestsDoNotStall) {
   Serve({.loops = 1});
   Socket socket(port);
@@ -30,14 +30,15 @@ TEST_F(NetTest, PipelinedRequestsDoNotStall) {
   EXPECT_LT(SystemClock().Now() - began, seconds(5));
 }
 
-TEST_F(NetTest, ABigBodyNeverSitsWholeInMemory) {
+TEST_F(NetTest, LargeResponseIsStreamedWithBoundedMemory) {
   Serve({.loops = 1});
   Socket socket(port);
   constexpr uint64_t kBytes = 100 << 20;
   socket.Send("GET /big?" + std::to_string(kBytes) + " HTTP/1.1\r\nHost: x\r\n" +
               "Connection: close\r\n\r\n");
   ASSERT_NE(socket.Until("bbbb").find("bbbb"), std::string::npos);
-  // Nobody reads: what was made is what the queues and the kernel's buffers hold, and it stands.
+  // While the client does not read, the handler must stop once the queues and socket buffers are
+  // full.
   ASSERT_TRUE(Eventually([&, last = uint64_t{0}, same = 0]() mutable {
     same = pages.produced == last ? same + 1 : 0;
     last = pages.produced;
@@ -48,8 +49,8 @@ TEST_F(NetTest, ABigBodyNeverSitsWholeInMemory) {
   EXPECT_EQ(pages.produced.load(), kBytes);
 }
 
-// An answer that refuses the rest of a request arrives, though that rest was never read.
-TEST_F(NetTest, ARefusalIsHeardBehindUnreadInput) {
+// The client must receive an error response even though the server never reads the request body.
+TEST_F(NetTest, ErrorResponseArrivesDespiteUnreadRequestBody) {
   Serve({.loops = 1, .body_bytes_max = 1000});
   Socket socket(port);
   socket.Send("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 2000000\r\n\r\n");
@@ -58,8 +59,7 @@ TEST_F(NetTest, ARefusalIsHeardBehindUnreadInput) {
   EXPECT_FALSE(socket.was_reset());
 }
 
-// C36.
-TEST_F(NetTest, ConnectionsThatDripOrSayNothingAreCut) {
+TEST_F(NetTest, SilentAndIncompleteConnectionsTimeOut) {
   Serve({.loops = 1});
   Socket silent(port), dripping(port), fine(port);
   dripping.Send("GET / HT");
@@ -74,7 +74,7 @@ TEST_F(NetTest, ConnectionsThatDripOrSayNothingAreCut) {
   EXPECT_NE(fine.Until("/again").find("/again"), std::string::npos);
 }
 
-TEST_F(NetTest, OneClientCannotHaveMoreThanItsShare) {
+TEST_F(NetTest, EnforcesThePerClientConnectionLimit) {
   Serve({.loops = 1, .connections_per_client_max = 2});
   auto first = std::make_unique<Socket>(port);
   Socket second(port);
@@ -93,13 +93,14 @@ TEST_F(NetTest, TheListenerOutlivesAFullDescriptorTable) {
   Serve({.loops = 1});
   rlimit before{};
   ASSERT_EQ(getrlimit(RLIMIT_NOFILE, &before), 0);
-  // UBSan looks at an object's type with a pipe, once for each type: not when there is none left.
+  // Log once now. UBSan needs a pipe the first time it checks an object's type, and that would fail
+  // with a full descriptor table.
   MS_LOG(kInfo, "the descriptor table is about to be full");
   std::vector<int> taken;
   rlimit low = before;
   low.rlim_cur = 200;
   ASSERT_EQ(setrlimit(RLIMIT_NOFILE, &low), 0);
-  // One descriptor is left, for the client's end.
+  // Use up all descriptors except one, which the client's socket needs.
   for (int fd = ::open("/dev/null", O_RDONLY); fd >= 0; fd = ::open("/dev/null", O_RDONLY)) {
     taken.push_back(fd);
   }
@@ -110,7 +111,8 @@ TEST_F(NetTest, TheListenerOutlivesAFullDescriptorTable) {
     Socket refused(port);
     ASSERT_TRUE(refused.connected());
     refused.Rest();
-    EXPECT_FALSE(refused.timed_out());  // it is told, not left hanging
+    // The server must close the connection, not leave it hanging.
+    EXPECT_FALSE(refused.timed_out());
   }
   for (const int fd : taken) {
     ::close(fd);
@@ -201,7 +203,7 @@ struct Http2Client {
                                  nv(":authority", "x")};
     nghttp2_submit_request(session, nullptr, fields, 4, nullptr, nullptr);
   }
-  // A gRPC call without a message, as an empty stream; no deadline if that is empty.
+  // Starts a gRPC call that sends no messages. An empty `timeout` means no deadline.
   void Call(std::string_view path, std::string_view timeout) {
     std::vector<nghttp2_nv> fields;
     const auto add = [&fields](std::string_view name, std::string_view value) {
@@ -225,7 +227,7 @@ struct Http2Client {
       socket.Send({reinterpret_cast<const char*>(data), static_cast<size_t>(n)});
     }
   }
-  // False at the end of the connection.
+  // Writes pending frames and reads once. Returns false when the connection has ended.
   bool Step() {
     Write();
     char buffer[65536];
@@ -237,7 +239,7 @@ struct Http2Client {
   nghttp2_session* session = nullptr;
   size_t bytes = 0;
   int closed_well = 0, closed_badly = 0;
-  std::vector<std::string> statuses;  // "CODE MESSAGE" of calls, as they ended
+  std::vector<std::string> statuses;  // "CODE MESSAGE" of each finished gRPC call, in order.
 };
 
 TEST_F(NetTest, TenThousandStreamsOnOneConnection) {
@@ -245,7 +247,7 @@ TEST_F(NetTest, TenThousandStreamsOnOneConnection) {
   Http2Client client(port);
   constexpr int kStreams = 10000;
   int requested = 0;
-  // nghttp2's client holds back what goes beyond 100 streams until it has heard the settings.
+  // The nghttp2 client queues all streams beyond 100 until it has received the server's settings.
   while (client.closed_well + client.closed_badly < kStreams) {
     for (; requested < kStreams && requested - client.closed_well < 2000; ++requested) {
       client.Get("/s");
@@ -271,7 +273,7 @@ TEST_F(NetTest, ABigBodyOverHttp2IsBoundedByThePeersWindow) {
   EXPECT_EQ(client.bytes, kBytes);
 }
 
-TEST_F(NetTest, ClientsThatAreSentAwayFinishAndMayComeBack) {
+TEST_F(NetTest, DrainedClientsFinishTheirRequestsAndCanReconnect) {
   Serve({.loops = 2});
   Http2Client client(port);
   constexpr size_t kBytes = 20 << 20;
@@ -288,7 +290,8 @@ TEST_F(NetTest, ClientsThatAreSentAwayFinishAndMayComeBack) {
   }
   EXPECT_EQ(client.bytes, kBytes);
   EXPECT_EQ(client.closed_well, 1);
-  EXPECT_EQ(nghttp2_session_check_request_allowed(client.session), 0);  // it has heard the GOAWAY
+  // The client has received GOAWAY.
+  EXPECT_EQ(nghttp2_session_check_request_allowed(client.session), 0);
   Http2Client again(port);
   again.Get("/s");
   while (again.closed_well == 0) {
@@ -297,7 +300,7 @@ TEST_F(NetTest, ClientsThatAreSentAwayFinishAndMayComeBack) {
 }
 
 // ---- gRPC
-// Answers no call; says how they end.
+// A gRPC router that never responds and records the status with which each call ends.
 class Hanging : public GrpcRouter {
  public:
   class Sink : public GrpcSink {

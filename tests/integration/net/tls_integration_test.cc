@@ -1,7 +1,6 @@
-// Goal: TLS listeners shake hands with whom they should, on the files as they are now, and wait for
-// nobody for ever.
-// Method: loopback; authorities, certificates and revocation lists made here; time-outs on a clock
-// that the test moves.
+// Tests TLS listeners over loopback: which clients they accept, how they reload changed files, and
+// how they time out stalled handshakes. The tests generate their own CAs, certificates and
+// revocation lists, and advance the server's clock to trigger timeouts and expiry.
 #include <gmock/gmock.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
@@ -28,7 +27,7 @@ using testing::Authority;
 using testing::CertificateSpec;
 using ::testing::HasSubstr;
 
-// Collects the log while it exists.
+// Captures the server log during its lifetime.
 class TlsLog : public LogSink {
  public:
   TlsLog() { SetLogSink(this); }
@@ -57,7 +56,7 @@ class TlsTest : public NetTest {
     Make("one");
   }
   ~TlsTest() override {
-    server = nullptr;  // its last handshake may still be under way, with `tls`
+    server = nullptr;  // Destroy the server first, because a handshake may still be using `tls`.
     std::filesystem::remove_all(dir);
   }
   void Make(const std::string& host) {
@@ -79,7 +78,8 @@ class TlsTest : public NetTest {
     std::string alpn, text, names, cipher;
     int version = 0;
   };
-  // `own`: the client shows dir/own.cert.
+  // Performs a TLS handshake and, unless ALPN selects HTTP/2, one request. If `own` is not empty,
+  // the client presents the certificate `own`.cert from the test directory.
   Result RoundTrip(const std::string& alpn,
              int version_max = 0,
              const std::string& own = "",
@@ -144,8 +144,9 @@ TEST_F(TlsTest, ServesHttp1WithoutAlpnAndHttp2WithIt) {
   EXPECT_EQ(RoundTrip("\x08http/1.1\x02h2").alpn, "h2");
 }
 
-// Found by a real kube-apiserver: OpenSSL writes with write(), and SIGPIPE ended the server.
-TEST_F(TlsTest, AClientThatGoesAwayMidAnswerEndsOnlyItsConnection) {
+// Regression test: OpenSSL writes with write(), so a disconnected client once killed the server
+// with SIGPIPE.
+TEST_F(TlsTest, SurvivesAClientResetDuringAResponse) {
   ServeTls({});
   for (int round = 0; round < 20; ++round) {
     Socket socket(port);
@@ -166,7 +167,7 @@ TEST_F(TlsTest, AClientThatGoesAwayMidAnswerEndsOnlyItsConnection) {
   EXPECT_TRUE(RoundTrip("").connected);
 }
 
-TEST_F(TlsTest, PlaintextGoesOnTheSamePort) {
+TEST_F(TlsTest, ServesPlaintextOnTheSamePort) {
   ServeTls({});
   Socket socket(port);
   socket.Send("GET /plain HTTP/1.1\r\nHost: x\r\n\r\n");
@@ -180,14 +181,14 @@ TEST_F(TlsTest, TheNextHandshakeUsesANewCertificate) {
   EXPECT_EQ(RoundTrip("").names, "other");
 }
 
-TEST_F(TlsTest, VersionsAreBounded) {
+TEST_F(TlsTest, EnforcesTheMinimumVersion) {
   ServeTls({.min_version = "TLS1.3"});
   EXPECT_FALSE(RoundTrip("", TLS1_2_VERSION).connected);
   EXPECT_EQ(RoundTrip("", TLS1_3_VERSION).version, TLS1_3_VERSION);
 }
 
-// In TLS 1.3 a client learns with its first read that it is refused, in 1.2 while it shakes hands
-// or, if only our own checks refuse it, with its first read too.
+// Tests client certificates. A rejected client may see the error during the handshake or only at
+// its first read, depending on the TLS version and the check. So Served() sends a request.
 class ClientCertTest : public TlsTest {
  protected:
   ClientCertTest() : authority(dir) {
@@ -199,7 +200,8 @@ class ClientCertTest : public TlsTest {
     EXPECT_EQ(RoundTrip("", TLS1_2_VERSION, own).text.find("/tls") != std::string::npos, served);
     return served;
   }
-  // The user that a client with this certificate is, or "refused".
+  // Connects with a certificate for `spec`. Returns the common name that the server saw, or
+  // "refused".
   std::string UserOf(const CertificateSpec& spec) {
     authority.Issue("it", spec);
     if (!Served("it")) {
@@ -212,7 +214,7 @@ class ClientCertTest : public TlsTest {
     std::filesystem::create_directory(dir + "/" + name);
     return dir + "/" + name;
   }
-  // Writes the files one after the other into dir/bundle.
+  // Concatenates `files` into the file "bundle" and returns its path.
   std::string Bundle(const std::vector<std::string>& files) {
     std::ofstream out(dir + "/bundle");
     for (const std::string& file : files) {
@@ -220,7 +222,7 @@ class ClientCertTest : public TlsTest {
     }
     return dir + "/bundle";
   }
-  // Sessions of both versions are resumed before `change`, and refused after it.
+  // Checks that TLS 1.2 and 1.3 sessions can be resumed before `change` and are rejected after it.
   void ExpectEndsSessions(const std::string& own, const std::function<void()>& change) {
     std::vector<Result> saved;
     for (const int version : {TLS1_2_VERSION, TLS1_3_VERSION}) {
@@ -240,13 +242,13 @@ class ClientCertTest : public TlsTest {
   Authority authority;
 };
 
-TEST_F(ClientCertTest, OneOfTheAuthorityIsNeeded) {
+TEST_F(ClientCertTest, RequiresACertificateFromTheTrustedCa) {
   ServeTls({.ca_file = authority.ca_file(), .client_auth = true});
   EXPECT_TRUE(Served("alice"));
   EXPECT_TRUE(Served("bob"));
   EXPECT_FALSE(Served(""));
   EXPECT_FALSE(RoundTrip("", TLS1_2_VERSION).connected);
-  // One of another authority with the same name.
+  // A certificate with the same name from another CA must be rejected.
   const std::string other = dir + "/other";
   ASSERT_TRUE(std::filesystem::create_directory(other));
   Authority stranger(other);
@@ -255,13 +257,13 @@ TEST_F(ClientCertTest, OneOfTheAuthorityIsNeeded) {
   EXPECT_FALSE(RoundTrip("", TLS1_2_VERSION, "other/alice").connected);
 }
 
-TEST_F(ClientCertTest, ATrustedFileAloneAsksForOneToo) {
+TEST_F(ClientCertTest, TrustedCaFileAloneRequiresACertificate) {
   ServeTls({.ca_file = authority.ca_file()});
   EXPECT_TRUE(Served("alice"));
   EXPECT_FALSE(Served(""));
 }
 
-TEST_F(ClientCertTest, OnlyAllowedNamesMayComeIn) {
+TEST_F(ClientCertTest, AcceptsOnlyAllowedHostnames) {
   ServeTls({.ca_file = authority.ca_file(),
             .client_auth = true,
             .allowed_names = {"nobody.example", "alice.example"}});
@@ -269,13 +271,13 @@ TEST_F(ClientCertTest, OnlyAllowedNamesMayComeIn) {
   EXPECT_FALSE(Served("bob"));
 }
 
-TEST_F(ClientCertTest, AnAddressIsANameToo) {
+TEST_F(ClientCertTest, AllowedHostnameMayBeAnIpAddress) {
   ServeTls({.ca_file = authority.ca_file(), .client_auth = true, .allowed_names = {"10.0.0.1"}});
   EXPECT_TRUE(Served("alice"));
   EXPECT_FALSE(Served("bob"));
 }
 
-TEST_F(ClientCertTest, OnlyAllowedCommonNamesMayComeIn) {
+TEST_F(ClientCertTest, AcceptsOnlyAllowedCommonNames) {
   ServeTls({.ca_file = authority.ca_file(),
             .client_auth = true,
             .allowed_common_names = {"carol", "bob"}});
@@ -312,7 +314,7 @@ TEST_F(ClientCertTest, RevocationListsMayBeInPem) {
       HasSubstr("expected a revocation list in DER or PEM"));
 }
 
-// The test runs the monitor's task by hand.
+// Tests TlsMonitor. Poll() runs the monitor's task directly, instead of on a thread.
 class TlsMonitorTest : public ClientCertTest {
  protected:
   ~TlsMonitorTest() override { server = nullptr; }
@@ -330,7 +332,7 @@ class TlsMonitorTest : public ClientCertTest {
     return metrics.RenderText().find("\nmainstay_tls_" + name + "{role=\"client\"} " +
                                      std::to_string(value) + "\n") != std::string::npos;
   }
-  // Makes dir/own.cert the server's certificate.
+  // Installs `own`.cert and `own`.key as the server's certificate and key.
   void Present(const std::string& own) {
     for (const std::string part : {"cert", "key"}) {
       std::filesystem::copy_file(dir + "/" + own + "." + part, dir + "/" + part,
@@ -338,7 +340,7 @@ class TlsMonitorTest : public ClientCertTest {
     }
   }
 
-  // A connection that stays open, of a client with the certificate `base`.cert.
+  // A long-lived client connection that authenticates with the certificate `base`.cert.
   struct OpenConnection {
     OpenConnection(int port, const std::string& base, SSL_SESSION* resume = nullptr)
         : socket(port), ssl(nullptr, SSL_free) {
@@ -372,7 +374,8 @@ class TlsMonitorTest : public ClientCertTest {
     clock.Advance(seconds(1));
     EXPECT_TRUE(Eventually([&] { return !connection.Works(); }));
   }
-  // Returns after the loop has looked at its connections, which shows when it closes a silent one.
+  // Waits until the event loop has checked its connections. It detects this by opening a silent
+  // connection and waiting for the loop to close it.
   void AwaitLoopTick(size_t open_connections) {
     Socket silent(port);
     ASSERT_TRUE(Eventually([&] { return server->connection_count() == open_connections + 1; }));
@@ -459,14 +462,14 @@ TEST_F(TlsMonitorTest, EachUnusableFileFallsBackToItsLastGoodVersion) {
     Poll();
     EXPECT_TRUE(HasMetric("reload_failed", 0)) << path;
   }
-  // A key that does not match must not hold up a revocation.
+  // A mismatched private key must not prevent the revocation list from being reloaded.
   std::ofstream(dir + "/key") << std::ifstream(dir + "/bob.key").rdbuf();
   authority.Revoke(0x5678);
   EXPECT_TRUE(Served("alice"));
   EXPECT_FALSE(Served("bob"));
 }
 
-TEST_F(TlsMonitorTest, TheOwnCertificateIsReportedWhileItIsExpiredRevokedOrUntrusted) {
+TEST_F(TlsMonitorTest, TheServersCertificateIsReportedWhileItIsExpiredRevokedOrUntrusted) {
   Authority other(Subdirectory("other"), nullptr, {{"other"}});
   authority.Issue("short", {.serial = 8, .end_s = 600});
   const auto problem = [&] {
@@ -476,7 +479,8 @@ TEST_F(TlsMonitorTest, TheOwnCertificateIsReportedWhileItIsExpiredRevokedOrUntru
     return text;
   };
   ServeWatched(Bundle({authority.ca_file()}), authority.Revoke(0x1234));
-  EXPECT_EQ(problem(), "");  // The clients' CA need not be the server's.
+  // The CA for client certificates need not have issued the server's certificate.
+  EXPECT_EQ(problem(), "");
   Present("alice");
   EXPECT_THAT(problem(), HasSubstr("revoked"));
   Present("short");
@@ -501,7 +505,7 @@ TEST_F(ClientCertTest, TheCommonNameReachesTheHandler) {
   EXPECT_EQ(pages.last_common_name, "alice");
 }
 
-TEST_F(ClientCertTest, M01TheCommonNameIsReadAsGoReadsIt) {
+TEST_F(ClientCertTest, CommonNameIsParsedAsInGo) {
   ServeTls({.ca_file = authority.ca_file()});
   EXPECT_EQ(UserOf({{"root\0.example"s}}), "root\0.example"s);
   EXPECT_EQ(UserOf({{"root", "guest"}}), "guest");
@@ -517,7 +521,7 @@ TEST_F(ClientCertTest, M01TheCommonNameIsReadAsGoReadsIt) {
   EXPECT_EQ(UserOf({{"\0\0\0r"s}, V_ASN1_UNIVERSALSTRING}), "refused");
 }
 
-TEST_F(ClientCertTest, M01AllowListsSeeTheSameNames) {
+TEST_F(ClientCertTest, AllowListsUseGosNameRules) {
   ServeTls({.ca_file = authority.ca_file(), .allowed_common_names = {"peer"}});
   EXPECT_EQ(UserOf({{"peer\0.example"s}}), "refused");
   EXPECT_EQ(UserOf({{"peer", "guest"}}), "refused");
@@ -528,7 +532,7 @@ TEST_F(ClientCertTest, M01AllowListsSeeTheSameNames) {
   EXPECT_EQ(UserOf({{"api.a.example"}}), "refused");
 }
 
-TEST(CertificateNamesTest, M01HostsMatchAsInGo) {
+TEST(CertificateNamesTest, HostsMatchAsInGo) {
   const x509::Names names{.common_name = "common",
                           .dns = {"*.svc", "Db.Example", "10.0.0.2", "a\0.evil"s, "*", "x.*.y"},
                           .addresses = {"10.0.0.1", "::1"}};
@@ -542,15 +546,15 @@ TEST(CertificateNamesTest, M01HostsMatchAsInGo) {
   }
 }
 
-TEST_F(ClientCertTest, M02ASessionEndsWithItsCertificate) {
+TEST_F(ClientCertTest, SessionCannotResumeAfterItsCertificateExpires) {
   ServeTls({.ca_file = authority.ca_file()});
   authority.Issue("short", {.end_s = 600});
   ExpectEndsSessions("short", [&] { clock.Advance(seconds(601)); });
-  client_options = SSL_OP_NO_TICKET;  // asks for resumption by session id
+  client_options = SSL_OP_NO_TICKET;  // Resume by session ID instead of by ticket.
   ExpectEndsSessions("alice", [&] { clock.Advance(seconds(3000)); });
 }
 
-TEST_F(ClientCertTest, M02ASessionEndsWithAnyLinkOfItsChain) {
+TEST_F(ClientCertTest, SessionCannotResumeAfterItsChainBecomesInvalid) {
   Authority middle(Subdirectory("middle"), &authority,
                    {.common_names = {"middle"}, .serial = 7, .end_s = 600});
   middle.Issue("carol", {.serial = 8});
@@ -563,7 +567,7 @@ TEST_F(ClientCertTest, M02ASessionEndsWithAnyLinkOfItsChain) {
   ExpectEndsSessions("alice", [&] { Bundle({middle.ca_file()}); });
 }
 
-TEST_F(ClientCertTest, M03EachCertificateOfTheFileIsAnAnchor) {
+TEST_F(ClientCertTest, EveryCertificateInTheCaFileIsATrustAnchor) {
   Authority middle(Subdirectory("middle"), &authority, {{"middle"}});
   Authority sister(Subdirectory("sister"), &authority, {{"sister"}});
   Authority namesake(Subdirectory("namesake"));
@@ -582,7 +586,7 @@ TEST_F(ClientCertTest, M03EachCertificateOfTheFileIsAnAnchor) {
   EXPECT_TRUE(Served("middle/carol"));
 }
 
-TEST_F(ClientCertTest, M03ALeafMayHaveTheSubjectOfItsAuthority) {
+TEST_F(ClientCertTest, LeafMayHaveTheSameSubjectAsItsCa) {
   ServeTls({.ca_file = authority.ca_file()});
   EXPECT_EQ(UserOf({.common_names = {"test authority"}, .end_s = -1}), "refused");
   EXPECT_EQ(UserOf({.common_names = {"test authority"}, .end_s = 9000}), "test authority");
@@ -591,7 +595,7 @@ TEST_F(ClientCertTest, M03ALeafMayHaveTheSubjectOfItsAuthority) {
   ExpectEndsSessions("it", [&] { clock.Advance(seconds(3601)); });
 }
 
-TEST_F(ClientCertTest, M03UsagesAndConstraintsAreGos) {
+TEST_F(ClientCertTest, KeyUsagesAndNameConstraintsMatchGo) {
   ServeTls({.ca_file = authority.ca_file()});
   EXPECT_EQ(UserOf({.extensions = {{NID_ext_key_usage, "anyExtendedKeyUsage"}}}), "name");
   EXPECT_EQ(UserOf({.extensions = {{NID_key_usage, "keyEncipherment"}}}), "name");
@@ -608,7 +612,7 @@ TEST_F(ClientCertTest, M03UsagesAndConstraintsAreGos) {
   EXPECT_TRUE(served_under(NID_name_constraints, "permitted;DNS:a.example", ""));
 }
 
-TEST_F(TlsTest, M04TheListSelectsSuitesButDoesNotRankThem) {
+TEST_F(TlsTest, CipherSuiteListSelectsButDoesNotRank) {
   ServeTls({.cipher_suites = {"TLS_RSA_WITH_RC4_128_SHA", "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA",
                               "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"}});
   EXPECT_EQ(RoundTrip("", TLS1_2_VERSION).cipher, "ECDHE-ECDSA-AES256-GCM-SHA384");
@@ -619,7 +623,7 @@ TEST_F(TlsTest, M04TheListSelectsSuitesButDoesNotRankThem) {
   EXPECT_THAT(CheckCipherSuites({"TLS_RSA_WITH_3DES_EDE_CBC_SHA"}).ToString(), HasSubstr("3DES"));
 }
 
-TEST_F(ClientCertTest, M05ARefusalIsLoggedWithAddressReasonAndSubject) {
+TEST_F(ClientCertTest, RejectionIsLoggedWithAddressReasonAndSubject) {
   ServeTls({.ca_file = authority.ca_file()});
   authority.Issue("old", {.common_names = {"old"}, .end_s = -1});
   authority.Issue("early", {.common_names = {"early"}, .begin_s = 600});
@@ -637,7 +641,7 @@ TEST_F(ClientCertTest, M05ARefusalIsLoggedWithAddressReasonAndSubject) {
   }
 }
 
-TEST_F(ClientCertTest, M05AnUnusableFileIsNamedWithItsReason) {
+TEST_F(ClientCertTest, UnusableFileGivesASpecificError) {
   std::ofstream(dir + "/empty").close();
   const auto pair =
       x509::ParseKeyPair(*x509::ReadFile(dir + "/cert"), *x509::ReadFile(dir + "/key"));
@@ -657,7 +661,7 @@ TEST_F(ClientCertTest, M05AnUnusableFileIsNamedWithItsReason) {
   EXPECT_THAT(error("/cert", "/"), HasSubstr("is a directory"));
 }
 
-TEST_F(TlsTest, ABrokenPairLeavesTheOldOneInUseUntilItIsRepaired) {
+TEST_F(TlsTest, KeepsTheOldKeyPairWhileTheNewOneIsInvalid) {
   ServeTls({});
   EXPECT_TRUE(RoundTrip("").connected);
   std::ofstream(dir + "/key") << "no key";
@@ -666,11 +670,10 @@ TEST_F(TlsTest, ABrokenPairLeavesTheOldOneInUseUntilItIsRepaired) {
   EXPECT_EQ(RoundTrip("").names, "other");
 }
 
-// C36: a handshake that does not come to its end is cut, at whatever byte it stands; what is at
-// work stays.
-TEST_F(TlsTest, HalfOpenHandshakesAreCut) {
+// The server must close a handshake that stalls at any byte, and must keep working connections.
+TEST_F(TlsTest, StalledHandshakesTimeOut) {
   ServeTls({});
-  // A whole ClientHello, to be cut.
+  // Generate a complete ClientHello, which the clients below truncate.
   SSL_CTX* ctx = SSL_CTX_new(TLS_client_method());
   SSL* ssl = SSL_new(ctx);
   BIO* const out = BIO_new(BIO_s_mem());
@@ -705,7 +708,7 @@ TEST_F(TlsTest, HalfOpenHandshakesAreCut) {
   EXPECT_TRUE(RoundTrip("").connected);
 }
 
-TEST_F(TlsTest, UnknownCiphersAndMissingFilesAreNamed) {
+TEST_F(TlsTest, ErrorsNameTheUnknownCipherOrMissingFile) {
   const auto cipher = NewTlsContext(
       {.cert_file = dir + "/cert", .key_file = dir + "/key", .cipher_suites = {"TLS_NONE"}});
   EXPECT_NE(cipher.status().ToString().find("TLS_NONE"), std::string::npos);

@@ -1,4 +1,5 @@
-// Damages the store of a stopped member, so that corruption checks can be tried from outside.
+// The damage_store command corrupts the store of a stopped member, so that tests can exercise the
+// corruption checks on real processes.
 #include <algorithm>
 #include <cstdint>
 #include <cstdio>
@@ -20,12 +21,12 @@ namespace {
 constexpr char kUsage[] = R"(Usage: damage_store DATA_DIR WHAT WHICH [WAL_DIR]
   key KEY      changes the newest value of the key
   revision N   changes each value that revision N wrote
-  page N       inverts the Nth 4 KiB (from 0) of the store's record and table files, in name order
+  page N       inverts the Nth 4 KiB page (from 0) of the value log and SST files, in name order
 A changed value gets valid checksums, so only a comparison with other members finds it.
-Stop the member with SIGTERM: after SIGKILL its newest writes are in the log, not in the store.
+Stop the member with SIGTERM: after SIGKILL its newest writes are in the WAL, not in the store.
 )";
 
-// The version of the newest put of `key`.
+// Returns the revision of the newest put of `key`.
 StatusOr<Revision> NewestPut(const backend::Backend& store, const std::string& key) {
   Revision newest;
   const auto entries = store.NewIterator(nullptr, mvcc::kRevisionEntries, mvcc::kRevisionEntriesEnd);
@@ -40,7 +41,7 @@ StatusOr<Revision> NewestPut(const backend::Backend& store, const std::string& k
   return newest;
 }
 
-// Appends the row's record anew.
+// Appends a new copy of the entry's value log record. If `changes` is true, the value is altered.
 Status Rewrite(backend::Backend& store, mvcc::RevisionEntry entry, bool changes) {
   std::string bytes;
   const backend::RecordRef ref = entry.version.ref();
@@ -48,7 +49,7 @@ Status Rewrite(backend::Backend& store, mvcc::RevisionEntry entry, bool changes)
                                        [&](size_t, std::string_view found) { bytes = found; }));
   mvcc::Record record;
   if (!mvcc::DecodeRecord(bytes, &record)) {
-    return DataLoss("the record is damaged already");
+    return DataLoss("the value log record is already corrupt");
   }
   std::string value(record.value.empty() ? " " : record.value);
   if (changes) {
@@ -64,7 +65,8 @@ Status Rewrite(backend::Backend& store, mvcc::RevisionEntry entry, bool changes)
   return store.Write(batch, store.applied());
 }
 
-// Addresses ascend with revisions, so all records behind a changed one move too.
+// Alters the newest value of `key` or, if `key` is empty, the values of `revision`. Value log
+// addresses must increase with revisions, so all later records are rewritten too.
 Status ChangeValues(const std::string& dir, const std::string& key, int64_t revision) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, backend::OpenRocks(dir, {}));
   MS_ASSIGN_OR_RETURN(const Revision newest, NewestPut(*store, key));
@@ -130,7 +132,7 @@ Status Damage(const std::vector<std::string>& args) {
   if (!PosixFileSystem().Exists(options.data_dir + "/member/member.id")) {
     return NotFound(options.data_dir + " is not a data directory of Mainstay");
   }
-  // This takes the directory's lock, so it fails while the member runs.
+  // OpenDataDir() locks the directory, so it fails while the member is running.
   MS_ASSIGN_OR_RETURN(const server::DataDir dir, server::OpenDataDir(PosixFileSystem(), options));
   if (!dir.has_store) {
     return NotFound(options.data_dir + " has no store");

@@ -1,6 +1,6 @@
-// Goal: while authentication is on, nobody reads or writes more than their roles say.
-// Method: an in-process member and gRPC C++ stubs with tokens. tests/conformance/go holds every
-// call and every error against a real etcd.
+// Tests that roles limit what each user can read and write while authentication is enabled. The
+// tests send gRPC requests with tokens to an in-process member. tests/conformance/go compares all
+// auth calls and errors with a real etcd.
 #include "tests/integration/rpc/client.h"
 
 namespace mainstay::testing {
@@ -44,7 +44,7 @@ class AuthTest : public RpcTest {
     EXPECT_EQ(Call(*auth_, &Auth::Authenticate, request, &response), kOkOutcome);
     return response.token();
   }
-  // Users root and u; u may read and write [a, c).
+  // Creates the users root and u, and enables authentication. User u may read and write [a, c).
   void SetUp() override {
     for (const char* name : {"root", "u"}) {
       pb::AuthUserAddRequest add;
@@ -93,7 +93,7 @@ class AuthTest : public RpcTest {
   std::string user_token_, root_token_;
 };
 
-TEST_F(AuthTest, RolesDecideWhoReadsAndWritesWhatC32) {
+TEST_F(AuthTest, RolesLimitReadsAndWrites) {
   EXPECT_EQ(Write(user_token_, "a"), kOkOutcome);
   EXPECT_EQ(Write(user_token_, "c"), kDenied);
   EXPECT_EQ(Write(root_token_, "c"), kOkOutcome);
@@ -106,7 +106,7 @@ TEST_F(AuthTest, RolesDecideWhoReadsAndWritesWhatC32) {
   EXPECT_EQ(Read("", "a"), kNoMember);
 }
 
-TEST_F(AuthTest, TheBranchNotTakenCountsTooC33) {
+TEST_F(AuthTest, TxnNeedsPermissionForBothBranches) {
   pb::TxnRequest txn;
   txn.add_success()->mutable_request_put()->set_key("a");
   txn.add_failure()->mutable_request_txn()->add_failure()->mutable_request_delete_range()->set_key(
@@ -125,8 +125,8 @@ TEST_F(AuthTest, ARestartKeepsUsersAndForgetsTokens) {
   EXPECT_EQ(Read(LogIn("u"), "a"), kOkOutcome);
 }
 
-// Case C30: what the member does on its own needs no login.
-TEST_F(AuthTest, LeasesEndC30) {
+// The member revokes expired leases by itself, and must not need a token to do so.
+TEST_F(AuthTest, LeasesExpireWhileAuthIsEnabled) {
   pb::LeaseGrantRequest grant;
   grant.set_ttl(1);
   pb::LeaseGrantResponse lease;

@@ -1,4 +1,5 @@
-// What the tests of this folder share: a member, gRPC C++ stubs to it, short ways to ask.
+// The shared fixture of the RPC integration tests: an in-process member, gRPC C++ stubs that are
+// connected to it, and helpers for common requests.
 #pragma once
 
 #include <grpcpp/grpcpp.h>
@@ -22,6 +23,7 @@ inline std::shared_ptr<grpc::Channel> Connect(const TestMember& member) {
   return grpc::CreateCustomChannel(member.address(), grpc::InsecureChannelCredentials(), arguments);
 }
 
+// A gRPC status that tests can compare and print.
 struct Outcome {
   grpc::StatusCode code;
   std::string text;
@@ -51,7 +53,7 @@ class RpcTest : public ::testing::Test {
     auth_ = pb::Auth::NewStub(channel_);
   }
 
-  // One unary call with a deadline that only a broken server meets.
+  // Makes a unary call with a generous deadline, so that a hung server fails the test.
   template <class Stub, class Request, class Response>
   static Outcome Call(Stub& stub,
                       grpc::Status (Stub::*method)(grpc::ClientContext*, const Request&, Response*),
@@ -126,7 +128,7 @@ class RpcTest : public ::testing::Test {
   std::unique_ptr<pb::Auth::Stub> auth_;
 };
 
-// A Watch call that a test steps by hand.
+// A Watch stream on which a test sends requests and reads responses one at a time.
 class WatchStream {
  public:
   explicit WatchStream(pb::Watch::Stub& stub) {
@@ -162,7 +164,7 @@ class WatchStream {
     ASSERT_TRUE(stream_->Write(request));
   }
   void HalfClose() { stream_->WritesDone(); }
-  // The next message; an empty one if the stream ended.
+  // Returns the next response. If the stream has ended, fails the test and returns an empty one.
   pb::WatchResponse Next() {
     pb::WatchResponse response;
     EXPECT_TRUE(stream_->Read(&response)) << "the stream ended";

@@ -1,6 +1,6 @@
-// Goal: HTTP/1.1 on the client port answers as etcd 3.7.1's, byte for byte where a client looks;
-// cases C37 (its half that needs no auth) and C39. Method: an in-process member and a plain socket;
-// expectations were taken from a real etcd's answers.
+// Tests the HTTP endpoints of the client port: health checks, metrics, the JSON gateway and
+// WebSockets. The expected responses were taken from etcd 3.7.1. The file also tests the limits on
+// slow clients and large responses. All tests run against an in-process member.
 #include <arpa/inet.h>
 #include <poll.h>
 #include <sys/socket.h>
@@ -22,7 +22,7 @@ struct Response {
   }
 };
 
-// A connection that a test uses for several requests.
+// A minimal blocking HTTP/1.1 client on one persistent connection.
 class Http {
  public:
   explicit Http(int port) : fd_(::socket(AF_INET, SOCK_STREAM, 0)) {
@@ -38,12 +38,12 @@ class Http {
   Http(const Http&) = delete;
   Http& operator=(const Http&) = delete;
 
-  // Writes give up after a second in which the other end takes nothing.
+  // Makes a write fail if the server accepts no data for one second.
   void SetSendTimeout() {
     const timeval timeout{.tv_sec = 1, .tv_usec = 0};
     ::setsockopt(fd_, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout);
   }
-  // False if not all of it could be written.
+  // Returns false if `text` could not be written completely.
   bool TryWrite(const std::string& text) {
     return ::send(fd_, text.data(), text.size(), MSG_NOSIGNAL) == static_cast<ssize_t>(text.size());
   }
@@ -133,7 +133,7 @@ class HttpTest : public RpcTest {
   Http http_;
 };
 
-TEST_F(HttpTest, HealthEndpointsAnswerAsEtcd) {
+TEST_F(HttpTest, HealthEndpointsMatchEtcd) {
   Response reply = http_.RoundTrip("GET", "/health");
   EXPECT_EQ(reply.status, 200);
   EXPECT_EQ(reply.body, "{\"health\":\"true\",\"reason\":\"\"}");
@@ -198,7 +198,7 @@ TEST_F(HttpTest, TheGatewayServesUnaryCalls) {
   EXPECT_NE(reply.body.find(R"("grantedTTL":"100")"), std::string::npos) << reply.body;
 }
 
-TEST_F(HttpTest, TheGatewaysErrorsAreEtcds) {
+TEST_F(HttpTest, GatewayErrorsMatchEtcd) {
   Response reply = http_.RoundTrip("POST", "/v3/kv/range", R"({"key":)");
   EXPECT_EQ(reply.status, 400);
   EXPECT_EQ(reply.body, R"({"code":3,"message":"unexpected EOF"})");
@@ -215,7 +215,7 @@ TEST_F(HttpTest, TheGatewaysErrorsAreEtcds) {
   EXPECT_EQ(reply.body, R"({"code":3,"message":"etcdserver: user name is empty"})");
 }
 
-TEST_F(HttpTest, C37AWrongTokenWhileAuthIsOffIsIgnoredAndTheConnectionStays) {
+TEST_F(HttpTest, InvalidTokenIsIgnoredWhileAuthIsDisabled) {
   for (const char* token : {"", "Authorization: none\r\n", "Authorization: Bearer x.1\r\n"}) {
     EXPECT_EQ(http_.RoundTrip("POST", "/v3/kv/range", R"({"key":"Zm9v"})", token).status, 200);
   }
@@ -243,14 +243,14 @@ TEST_F(HttpTest, TheGatewayStreamsKeepAlivesAndWatches) {
       << event;
 }
 
-// ---- the gateway over a WebSocket; expectations are etcd 3.7.1's, but for the close frame that
-// ends a stream, where etcd only closes the connection.
+// Tests the gateway over a WebSocket. The behavior matches etcd 3.7.1, except that Mainstay ends a
+// stream with a close frame, where etcd only closes the connection.
 class SocketTest : public HttpTest {
  protected:
   static constexpr std::string_view kKey = "dGhlIHNhbXBsZSBub25jZQ==";
   static constexpr int kText = 0x81, kClose = 0x88, kPing = 0x89, kPong = 0x8A;
   struct Frame {
-    int first = 0;  // -1: the connection is at its end
+    int first = 0;  // The first byte of the frame, or -1 if the connection has ended.
     std::string payload;
   };
   Response Upgrade(const std::string& path, const std::string& fields = "") {
@@ -270,7 +270,8 @@ class SocketTest : public HttpTest {
         frame += static_cast<char>(payload.size() >> shift);
       }
     }
-    frame += std::string("\0\0\0\0", 4) + payload;  // a mask of zeros masks nothing
+    // An all-zero mask leaves the payload unchanged.
+    frame += std::string("\0\0\0\0", 4) + payload;
     http_.Write(frame);
   }
   Frame ReadFrame() {
@@ -295,7 +296,7 @@ class SocketTest : public HttpTest {
   }
 };
 
-TEST_F(SocketTest, AWatchSpeaksOneJsonTextAFrame) {
+TEST_F(SocketTest, WatchSendsOneJsonDocumentPerFrame) {
   const Response reply = Upgrade("/v3/watch");
   EXPECT_EQ(reply.status, 101);
   EXPECT_TRUE(reply.Has("Upgrade: websocket")) << reply.head;
@@ -312,7 +313,7 @@ TEST_F(SocketTest, AWatchSpeaksOneJsonTextAFrame) {
   text = ReadText();
   EXPECT_NE(text.find(R"("events":[{"kv":{"key":"Zm9v","create_revision":"2")"), std::string::npos)
       << text;
-  // The client goes on talking: a second watch, a ping between fragments, a cancel.
+  // Create a second watch in two fragments with a ping between them, and then cancel it.
   SendFrame(0x01, R"({"create_request":{"key":"YQ==",)");
   SendFrame(kPing, "still there?");
   const Frame pong = ReadFrame();
@@ -322,7 +323,7 @@ TEST_F(SocketTest, AWatchSpeaksOneJsonTextAFrame) {
   EXPECT_NE(ReadText().find(R"("watch_id":"9","created":true)"), std::string::npos);
   SendFrame(kText, R"({"cancel_request":{"watch_id":9}})");
   EXPECT_NE(ReadText().find(R"("watch_id":"9","canceled":true)"), std::string::npos);
-  // And ends it: its code comes back, then the end of the connection.
+  // The server must echo the client's close code and then close the connection.
   SendFrame(kClose,
       "\x03\xe8"
       "bye");
@@ -332,7 +333,7 @@ TEST_F(SocketTest, AWatchSpeaksOneJsonTextAFrame) {
   EXPECT_EQ(ReadFrame().first, -1);
 }
 
-TEST_F(SocketTest, KeepAlivesAndUnaryCallsGoToo) {
+TEST_F(SocketTest, ServesLeaseKeepAlives) {
   http_.RoundTrip("POST", "/v3/lease/grant", R"({"ID":7,"TTL":100})");
   EXPECT_EQ(Upgrade("/v3beta/lease/keepalive").status, 101);
   SendFrame(kText, R"({"ID":7}{"ID":"8"})");
@@ -340,7 +341,7 @@ TEST_F(SocketTest, KeepAlivesAndUnaryCallsGoToo) {
   EXPECT_NE(ReadText().find(R"("ID":"8"}})"), std::string::npos);
 }
 
-TEST_F(SocketTest, AnAnswerThatEndsTheCallEndsTheSocket) {
+TEST_F(SocketTest, UnaryResponseClosesTheSocket) {
   EXPECT_EQ(Upgrade("/v3/kv/range").status, 101);
   SendFrame(kText, R"({"key":"Zm9v"})");
   EXPECT_EQ(ReadText().find("{\"header\":"), 0u);
@@ -348,31 +349,31 @@ TEST_F(SocketTest, AnAnswerThatEndsTheCallEndsTheSocket) {
   EXPECT_EQ(ReadFrame().first, -1);
 }
 
-TEST_F(SocketTest, UnknownRoutesAndBadJsonAreSaidInAText) {
+TEST_F(SocketTest, UnknownRouteIsReportedInATextFrame) {
   EXPECT_EQ(Upgrade("/v3/nope").status, 101);
   EXPECT_EQ(ReadText(), R"({"code":5,"message":"Not Found"})");
   EXPECT_EQ(ReadFrame().first, kClose);
   EXPECT_EQ(ReadFrame().first, -1);
 }
 
-// Tried on etcd 3.7.1: its gateway hears no more requests of that stream, and does not say why.
-TEST_F(SocketTest, BadJsonEndsTheRequestsWithoutAText) {
+// Like etcd 3.7.1, the gateway silently ignores further requests on the stream.
+TEST_F(SocketTest, InvalidJsonProducesNoErrorFrame) {
   EXPECT_EQ(Upgrade("/v3/watch").status, 101);
   SendFrame(kText, R"({"create_request":{"key":]}})");
   SendFrame(kPing, "here");
   EXPECT_EQ(ReadFrame().first, kPong);
 }
 
-TEST_F(SocketTest, FramesThatBreakTheRulesEndIt) {
+TEST_F(SocketTest, InvalidFrameClosesTheSocket) {
   EXPECT_EQ(Upgrade("/v3/watch").status, 101);
-  http_.Write("\x81\x02{}");  // not masked
+  http_.Write("\x81\x02{}");  // Client frames must be masked, and this one is not.
   const Frame close = ReadFrame();
   EXPECT_EQ(close.first, kClose);
   EXPECT_EQ(close.payload, "\x03\xea");
   EXPECT_EQ(ReadFrame().first, -1);
 }
 
-TEST_F(SocketTest, HandshakesOutOfOrderAreRefusedAsByGorilla) {
+TEST_F(SocketTest, InvalidHandshakesAreRejectedAsInEtcd) {
   Response reply =
       http_.RoundTrip("POST", "/v3/watch", "", "Connection: Upgrade\r\nUpgrade: websocket\r\n");
   EXPECT_EQ(reply.status, 405);
@@ -382,18 +383,18 @@ TEST_F(SocketTest, HandshakesOutOfOrderAreRefusedAsByGorilla) {
   EXPECT_EQ(reply.status, 400);
   EXPECT_EQ(reply.body, "Bad Request\n");
   EXPECT_TRUE(reply.Has("Sec-Websocket-Version: 13")) << reply.head;
-  // Elsewhere an upgrade is not for us to make.
+  // Outside the gateway, the server ignores the upgrade request.
   EXPECT_EQ(Upgrade("/version").status, 200);
 }
 
-TEST_F(SocketTest, TheSubprotocolBearerIsAnswered) {
+TEST_F(SocketTest, AcceptsTheBearerSubprotocol) {
   const Response reply = Upgrade("/v3/kv/range", "Sec-WebSocket-Protocol: Bearer, token.1\r\n");
   EXPECT_EQ(reply.status, 101);
   EXPECT_TRUE(reply.Has("Sec-Websocket-Protocol: Bearer")) << reply.head;
 }
 
-// A client that asks and never reads is not read for ever.
-TEST_F(SocketTest, AClientThatReadsNothingIsStopped) {
+// The server must stop reading from a client that sends requests but never reads the responses.
+TEST_F(SocketTest, AppliesBackpressureToAClientThatDoesNotRead) {
   EXPECT_EQ(Upgrade("/v3/lease/keepalive").status, 101);
   http_.SetSendTimeout();
   std::string frames;
@@ -406,12 +407,12 @@ TEST_F(SocketTest, AClientThatReadsNothingIsStopped) {
     taken += frames.size();
   }
   EXPECT_LT(taken, kFlood);
-  // The others are served meanwhile.
+  // Other clients must still be served.
   Http other(member_.port());
   EXPECT_EQ(other.RoundTrip("GET", "/version").status, 200);
 }
 
-// One that asks for all it will ever want before it reads its first answer gets them all.
+// A client that sends all its requests before reading any response must still get every response.
 TEST_F(SocketTest, AFloodOfWatchesIsSlowedDownAndNotRefused) {
   EXPECT_EQ(Upgrade("/v3/watch").status, 101);
   constexpr int kWatches = 40000;
@@ -422,7 +423,7 @@ TEST_F(SocketTest, AFloodOfWatchesIsSlowedDownAndNotRefused) {
               std::string("\0\0\0\0", 4) + json;
   }
   std::thread writer([&] { http_.Write(frames); });
-  // Until what the server may keep for this stream is full, or nearly: it goes on either way.
+  // Give the stream's buffers time to fill. The test is valid even if they are not quite full.
   ::poll(nullptr, 0, 500);
   int created = 0;
   for (std::string text = ReadText(); text.find("\"created\":true") != std::string::npos;
@@ -435,7 +436,7 @@ TEST_F(SocketTest, AFloodOfWatchesIsSlowedDownAndNotRefused) {
   EXPECT_EQ(created, kWatches);
 }
 
-// A member whose clients are soon found slow, and which lets one snapshot be made at a time.
+// Configures a member that detects slow clients quickly and allows one snapshot at a time.
 class SlowClientTest : public HttpTest {
  protected:
   static TestMember::Config Impatient() {
@@ -444,7 +445,7 @@ class SlowClientTest : public HttpTest {
     config.services.slow_snapshot_period = std::chrono::seconds(2);
     config.services.slow_progress_bytes_min = 1;
     config.services.snapshots_max = 1;
-    // More than sockets and windows hold.
+    // The snapshot is larger than the socket buffers and the flow control windows.
     config.open_snapshot = [](const auto&, const auto&) {
       return std::make_unique<TextStream>(std::string(32 << 20, 's'));
     };
@@ -471,7 +472,7 @@ class SlowClientTest : public HttpTest {
     return std::string{0, static_cast<char>(name.size())} + name +
            std::string{static_cast<char>(value.size())} + value;
   }
-  // A call over HTTP/2 for all keys, by a client that grants no more than the first 65,535 bytes.
+  // Requests all keys over HTTP/2, and never extends the initial window of 65,535 bytes.
   static void RequestAllKeys(Http& http, const std::string& path) {
     const std::string body{0, 0, 0, 0, 6, 0x0a, 1, 0, 0x12, 1, 0};
     http.Write("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + Frame(4, 0, 0, "") +
@@ -480,11 +481,11 @@ class SlowClientTest : public HttpTest {
                          Field(":authority", "localhost") +
                          Field("content-type", "application/grpc") + Field("te", "trailers")) +
                Frame(0, 1, 1, body));
-    EXPECT_EQ(http.ReadBytes(32768).size(), 32768u) << "so the view is held";
+    EXPECT_EQ(http.ReadBytes(32768).size(), 32768u) << "the server must have begun to respond";
   }
 };
 
-// Its view kept every later compaction from removing anything: the store only grew.
+// Regression test: the view of a stalled reader once blocked all later compactions.
 TEST_F(SlowClientTest, AReaderThatStopsDoesNotStopCompactions) {
   for (const std::string method : {"Range", "RangeStream"}) {
     Http stalled(member_.port());
@@ -494,9 +495,9 @@ TEST_F(SlowClientTest, AReaderThatStopsDoesNotStopCompactions) {
   }
 }
 
-TEST_F(SlowClientTest, AReaderThatKeepsJustEnoughPaceCannotDelayACompactionForEver) {
+TEST_F(SlowClientTest, ASlowReaderCannotDelayACompactionForever) {
   member_.Stop();
-  member_.config().services.slow_progress_bytes_min = 0;  // Every pace is enough.
+  member_.config().services.slow_progress_bytes_min = 0;  // Any rate counts as progress.
   member_.config().services.slow_range_periods_max = 2;
   member_.Start();
   Reconnect();
@@ -506,8 +507,8 @@ TEST_F(SlowClientTest, AReaderThatKeepsJustEnoughPaceCannotDelayACompactionForEv
   EXPECT_NE(member_.MetricsText().find("\nmainstay_readers_ended_total 1\n"), std::string::npos);
 }
 
-// Each snapshot under way holds the state that it is made of.
-TEST_F(SlowClientTest, SnapshotsThatAreNotReadHoldNothingForEver) {
+// A snapshot in progress pins the store's state, so the server must abort a stalled one.
+TEST_F(SlowClientTest, AStalledSnapshotIsAborted) {
   Http stalled(member_.port());
   stalled.SendRequest("POST", "/v3/maintenance/snapshot", "{}", "");
   EXPECT_EQ(stalled.ReadHead().status, 200);
@@ -529,9 +530,9 @@ TEST_F(SlowClientTest, SnapshotsThatAreNotReadHoldNothingForEver) {
   EXPECT_EQ(outcome, kOkOutcome);
 }
 
-// 128 ranges of the whole store in one txn: more than gRPC's length can say, and once the end of
-// the process.
-TEST(AnswerLimitTest, AnswersBeyondTheLimitAreRefusedWithEtcdsText) {
+// Regression test: a transaction with 128 ranges over the whole store once crashed the server,
+// because its response exceeded the maximum length of a gRPC message.
+TEST(ResponseLimitTest, OversizedResponsesFailWithEtcdsError) {
   TestMember::Config config = TestMember::DefaultConfig();
   config.services.response_bytes_max = 5 << 20;
   TestMember member(config);
@@ -575,7 +576,7 @@ TEST(AnswerLimitTest, AnswersBeyondTheLimitAreRefusedWithEtcdsText) {
   pb::RangeResponse found;
   range.set_key("written");
   ASSERT_EQ(call(*kv, &pb::KV::Stub::Range, range, &found), kOkOutcome);
-  EXPECT_EQ(found.count(), 1) << "as in etcd: done, only not told";
+  EXPECT_EQ(found.count(), 1) << "as in etcd, the write is applied although the response fails";
   for (const char* key : {"d", "e", "f"}) {
     put.set_key(key);
     ASSERT_EQ(call(*kv, &pb::KV::Stub::Put, put, &done), kOkOutcome);
@@ -606,7 +607,7 @@ class BigRequestTest : public HttpTest {
   BigRequestTest() : HttpTest(Config()) {}
 };
 
-TEST_F(BigRequestTest, C39BigAnswersPassBothWays) {
+TEST_F(BigRequestTest, LargeResponsesWorkOverGrpcAndTheGateway) {
   const std::string value(1 << 20, 'v');
   for (int i = 0; i < 5; ++i) {
     Put("k" + std::to_string(i), value);
@@ -639,8 +640,9 @@ TEST_F(WhitelistTest, OtherHostsAreMisdirectedAndOtherOriginsGetNoCors) {
   EXPECT_EQ(reply.head.find("ccess-"), std::string::npos);
 }
 
-TEST_F(HttpTest, M21TimersEndWithTheirCalls) {
-  Put("a", std::string(300 << 10, 'v'));  // The answer is sent in parts, under a timer of its own.
+TEST_F(HttpTest, TimersEndWithTheirCalls) {
+  // A large response is sent in parts and has its own timer.
+  Put("a", std::string(300 << 10, 'v'));
   for (int i = 0; i < 3; ++i) {
     EXPECT_EQ(http_
                   .RoundTrip("POST", "/v3/kv/range", R"({"key":"YQ==","range_end":"eg=="})",
@@ -651,7 +653,7 @@ TEST_F(HttpTest, M21TimersEndWithTheirCalls) {
   EXPECT_EQ(member_.TimerCount(), 0u);
 }
 
-TEST_F(HttpTest, M54MetricsAreCompressedOnRequest) {
+TEST_F(HttpTest, MetricsAreCompressedOnRequest) {
   const Response plain = http_.RoundTrip("GET", "/metrics", "", "Accept-Encoding: gzip;q=0\r\n");
   const Response packed = http_.RoundTrip("GET", "/metrics", "", "Accept-Encoding: br, GZIP;q=0.5\r\n");
   EXPECT_TRUE(plain.body.starts_with("# HELP"));
@@ -668,7 +670,7 @@ class AbandonedRequestTest : public RpcTest {
     return config;
   }
   AbandonedRequestTest() : RpcTest(SmallBudget()) {}
-  // Repeats a put of 2 KB until it has this outcome. False if that does not happen.
+  // Repeats a 2 KB put until its outcome is `wanted`. Returns false after 5,000 attempts.
   bool PutUntil(const Outcome& wanted) {
     pb::PutRequest put;
     put.set_key("large");
@@ -684,7 +686,7 @@ class AbandonedRequestTest : public RpcTest {
 };
 
 TEST_F(AbandonedRequestTest, RequestsThatStillWaitAfterTheirClientHasGoneAreLimitedInBytes) {
-  // A physical compaction waits for as long as this view lives.
+  // Holding this view keeps the physical compaction below from finishing.
   mvcc::ReadView view = member_.server().View();
   pb::CompactionRequest request;
   request.set_revision(Put("k", "v").header().revision());
@@ -708,7 +710,7 @@ TEST_F(AbandonedRequestTest, RequestsThatStillWaitAfterTheirClientHasGoneAreLimi
 
 using LeaseKeyListTest = RpcTest;
 
-TEST_F(LeaseKeyListTest, MoreCallsThanHaveATurnAreAllServed) {
+TEST_F(LeaseKeyListTest, CallsBeyondTheConcurrencyLimitAreAllServed) {
   pb::LeaseGrantResponse granted;
   ASSERT_EQ(Grant(7, 600, &granted), kOkOutcome);
   Put("leased", "v", 7);

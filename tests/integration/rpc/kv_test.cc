@@ -1,5 +1,5 @@
-// Goal: etcdserverpb.KV over real gRPC behaves as etcd 3.7.1's: answers, headers, errors by text;
-// and the cases C13, C15, C17, C19, C20, C53. Method: an in-process member and gRPC C++ stubs.
+// Tests that the KV service returns the same responses, headers and error messages as etcd 3.7.1.
+// The tests use gRPC C++ stubs and an in-process member.
 #include "tests/integration/rpc/client.h"
 
 namespace mainstay::testing {
@@ -25,7 +25,7 @@ class KvTest : public RpcTest {
     }
     return keys;
   }
-  // delete(key, end) and put(put_key) in one txn.
+  // Runs one transaction that deletes the range [key, end) and then puts `put_key`.
   Outcome DeleteAndPut(const std::string& key,
                        const std::string& end,
                        const std::string& put_key,
@@ -56,7 +56,7 @@ TEST_F(KvTest, AFreshStoreIsAtRevisionOneAndTheFirstWriteGetsTwo) {
   EXPECT_EQ(after.count(), 1);
 }
 
-TEST_F(KvTest, PutGivesThePreviousPairWhenAsked) {
+TEST_F(KvTest, PutReturnsPrevKvOnRequest) {
   Put("a", "1");
   pb::PutRequest request;
   request.set_key("a");
@@ -106,7 +106,7 @@ TEST_F(KvTest, ErrorsHaveEtcdsTexts) {
                                               "etcdserver: too many operations in txn request"}));
 }
 
-TEST_F(KvTest, ARequestBeyondTheLimitIsRefusedByName) {
+TEST_F(KvTest, OversizedRequestFailsWithASpecificError) {
   pb::PutRequest put;
   put.set_key("a");
   put.set_value(std::string(1572864, 'x'));
@@ -117,7 +117,7 @@ TEST_F(KvTest, ARequestBeyondTheLimitIsRefusedByName) {
   EXPECT_EQ(Call(*kv_, &pb::KV::Stub::Put, put, &response).code, StatusCode::RESOURCE_EXHAUSTED);
 }
 
-TEST_F(KvTest, TheKubernetesTxnAnswersBothWays) {
+TEST_F(KvTest, KubernetesCreateTxnSucceedsOnceAndThenReads) {
   pb::TxnRequest create;
   auto* compare = create.add_compare();
   compare->set_key("/registry/pods/a");
@@ -139,9 +139,9 @@ TEST_F(KvTest, TheKubernetesTxnAnswersBothWays) {
   EXPECT_EQ(response.responses(0).response_range().kvs(0).value(), "v1");
 }
 
-// Long ranges are read and sent after the write is done; the client sees what the txn saw in
-// between, though the keys have changed since.
-TEST_F(KvTest, LongRangesOfAWriteTxnSeeTheirOwnMoment) {
+// A large range in a write transaction is read after the transaction has been applied. It must
+// still show the state at its position in the transaction.
+TEST_F(KvTest, LargeRangesInAWriteTxnSeeTheStateAtTheirPosition) {
   constexpr int kKeys = 300;
   const auto key = [](int i) { return "long/" + std::to_string(1000 + i); };
   for (int i = 0; i < kKeys; ++i) {
@@ -170,7 +170,7 @@ TEST_F(KvTest, LongRangesOfAWriteTxnSeeTheirOwnMoment) {
     pb::TxnResponse response;
     ASSERT_EQ(Txn(txn, &response), kOkOutcome);
     ASSERT_EQ(response.responses_size(), 6);
-    const int before = kKeys + round;  // "long/new" is there from the first round on
+    const int before = kKeys + round;  // The key "long/new" exists after the first round.
     const auto check = [&](const pb::RangeResponse& r, int kvs, int count, bool more) {
       ASSERT_EQ(r.kvs_size(), kvs);
       EXPECT_EQ(r.count(), count);
@@ -274,7 +274,7 @@ TEST_F(KvTest, RangeStreamRefusesSortingAndFilters) {
             (Outcome{StatusCode::UNIMPLEMENTED, "RangeStream does not support revision filters"}));
 }
 
-TEST_F(KvTest, CompactionMovesTheWatermark) {
+TEST_F(KvTest, CompactionRemovesOlderRevisions) {
   for (int i = 0; i < 5; ++i) {
     Put("a", std::to_string(i));
   }
@@ -288,10 +288,10 @@ TEST_F(KvTest, CompactionMovesTheWatermark) {
   request.set_revision(4);
   ASSERT_EQ(Range(request, &response), kOkOutcome);
   EXPECT_EQ(response.kvs(0).value(), "2");
-  EXPECT_EQ(response.header().revision(), 6) << "the current revision, not the asked one";
+  EXPECT_EQ(response.header().revision(), 6) << "the current revision, not the requested one";
 }
 
-TEST_F(KvTest, C13OpenEndedDeletesDoNotCollideFiniteOnesDo) {
+TEST_F(KvTest, OnlyBoundedDeletesConflictWithPutsInATxn) {
   for (bool nested : {false, true}) {
     EXPECT_EQ(DeleteAndPut("a", "c", "b", nested), kDuplicateKey);
     EXPECT_EQ(DeleteAndPut("b", "", "b", nested), kDuplicateKey);
@@ -301,7 +301,7 @@ TEST_F(KvTest, C13OpenEndedDeletesDoNotCollideFiniteOnesDo) {
   }
 }
 
-TEST_F(KvTest, C15ARangeThatFailsKeepsThePutFromHappening) {
+TEST_F(KvTest, TxnWithAFailingRangeWritesNothing) {
   for (int i = 0; i < 12; ++i) {
     Put("k", std::to_string(i));
   }
@@ -318,7 +318,7 @@ TEST_F(KvTest, C15ARangeThatFailsKeepsThePutFromHappening) {
   EXPECT_EQ(Get("m").count(), 0);
 }
 
-TEST_F(KvTest, C17CountIgnoresRevisionFilters) {
+TEST_F(KvTest, CountIgnoresRevisionFilters) {
   Put("/k1", "");
   const int64_t second = Put("/k2", "").header().revision();
   pb::RangeRequest request;
@@ -336,7 +336,7 @@ TEST_F(KvTest, C17CountIgnoresRevisionFilters) {
   EXPECT_EQ(response.kvs_size(), 0);
 }
 
-TEST_F(KvTest, C19PagesAtAFixedRevisionSkipAndRepeatNothing) {
+TEST_F(KvTest, PagesAtAFixedRevisionSkipAndRepeatNothing) {
   for (char c = 'a'; c < 'k'; ++c) {
     Put(std::string("/p/") + c, "");
   }
@@ -368,7 +368,7 @@ TEST_F(KvTest, C19PagesAtAFixedRevisionSkipAndRepeatNothing) {
   EXPECT_EQ(seen, "abcdefghij");
 }
 
-TEST_F(KvTest, C20RangeEdges) {
+TEST_F(KvTest, HandlesRangeEdgeCases) {
   const std::string zero(1, '\0');
   const std::vector<std::string> keys = {"a", "a\xff", "b", "\xff", "\xff\xff"};
   for (const std::string& key : keys) {
@@ -390,7 +390,7 @@ TEST_F(KvTest, C20RangeEdges) {
   EXPECT_EQ(Txn(txn, &txn_response), kEmptyKey);
 }
 
-TEST_F(KvTest, WhatWasAcknowledgedIsThereAfterARestart) {
+TEST_F(KvTest, AcknowledgedWritesSurviveARestart) {
   Put("a", "1");
   Put("b", "2");
   Delete("a");
@@ -415,7 +415,7 @@ class SmallQuotaTest : public RpcTest {
   SmallQuotaTest() : RpcTest(Config()) {}
 };
 
-TEST_F(SmallQuotaTest, C53NoSpaceRefusesWritesOnlyAndCompactionWithDisarmEndsIt) {
+TEST_F(SmallQuotaTest, NoSpaceBlocksOnlyWritesUntilCompactionAndDisarm) {
   const Outcome no_space{StatusCode::RESOURCE_EXHAUSTED,
                          "etcdserver: mvcc: database space exceeded"};
   pb::PutRequest put;
@@ -446,7 +446,7 @@ TEST_F(SmallQuotaTest, C53NoSpaceRefusesWritesOnlyAndCompactionWithDisarmEndsIt)
   EXPECT_EQ(Call(*kv_, &pb::KV::Stub::Put, put, &put_response), kOkOutcome);
 }
 
-TEST_F(KvTest, M41KeysOnlyKeepsTheLease) {
+TEST_F(KvTest, KeysOnlyKeepsTheLease) {
   pb::LeaseGrantResponse granted;
   ASSERT_EQ(Grant(7, 3600, &granted), kOkOutcome);
   Put("k", "v", 7);
@@ -466,7 +466,7 @@ TEST_F(KvTest, M41KeysOnlyKeepsTheLease) {
 }
 
 TEST_F(KvTest, ASortTargetWithoutAnOrderSortsBeforeTheLimit) {
-  Put("k9", "a");  // the last key is the lowest by every other target
+  Put("k9", "a");  // This key sorts last by name, but first by every other target.
   for (int i = 0; i < 10; ++i) {
     Put("k" + std::to_string(i % 5), "z");
   }
@@ -500,7 +500,7 @@ TEST_F(KvTest, ASortTargetWithoutAnOrderSortsBeforeTheLimit) {
   }
 }
 
-TEST_F(KvTest, M42RangeStreamWithASortTargetEqualsRange) {
+TEST_F(KvTest, RangeStreamWithASortTargetEqualsRange) {
   for (int i = 0; i < 20; ++i) {
     Put("k" + std::to_string(i * 7 % 13), std::string(9000, static_cast<char>('z' - i)));
   }

@@ -1,6 +1,6 @@
-// Goal: locks and elections go to the oldest key, one at a time, whatever becomes of those who
-// wait. Method: an in-process member and gRPC C++ stubs; many calls at once through a completion
-// queue. tests/conformance/go holds the same services against a real etcd.
+// Tests the Lock and Election services on an in-process member. Waiters must acquire a lock one at
+// a time, oldest key first, even if other waiters cancel or lose their leases. tests/conformance/go
+// compares these services with a real etcd.
 #include <map>
 #include <set>
 #include <vector>
@@ -16,7 +16,7 @@ using grpc::StatusCode;
 
 class LockTest : public RpcTest {
  protected:
-  // A Lock call that goes on while the test does other things.
+  // An asynchronous Lock call.
   struct Waiter {
     grpc::ClientContext context;
     v3lockpb::LockResponse response;
@@ -44,7 +44,7 @@ class LockTest : public RpcTest {
     waiter.reader->Finish(&waiter.response, &waiter.status, &waiter);
     return waiter;
   }
-  // The next call that ends.
+  // Waits for the next Lock call to finish and returns it.
   Waiter& Next() {
     void* tag = nullptr;
     bool ok = false;
@@ -61,7 +61,7 @@ class LockTest : public RpcTest {
     pb::LeaseGrantResponse granted;
     ASSERT_EQ(Grant(id, 60, &granted), kOkOutcome);
   }
-  // Returns once the queue has so many keys.
+  // Waits until the lock has `count` keys, one for the holder and one for each waiter.
   void AwaitKeys(int64_t count) {
     WatchStream watch(*watch_);
     watch.Create("l/", 2, "l0");
@@ -106,14 +106,14 @@ TEST_F(LockTest, ManyWaitersTakeTurnsInTheOrderOfTheirKeys) {
     older.set_max_create_revision(before - 1);
     pb::RangeResponse found;
     ASSERT_EQ(Range(older, &found), kOkOutcome);
-    EXPECT_EQ(found.kvs_size(), 0) << "somebody else holds the lock";
+    EXPECT_EQ(found.kvs_size(), 0) << "an older waiter still holds the lock";
     Unlock(first.response.key());
   }
 }
 
-// Case C31: the lease of one who waits ends. etcd says so once the lock is free; here it is known
-// at once.
-TEST_F(LockTest, C31WaiterWithoutALeaseIsToldAndTheNextOneFollows) {
+// A waiter's lease is revoked. etcd reports the error only when the lock becomes free, but Mainstay
+// reports it at once.
+TEST_F(LockTest, WaiterWithARevokedLeaseFailsAndIsSkipped) {
   for (int64_t lease : {1, 2, 3}) {
     GrantMinute(lease);
   }
@@ -145,7 +145,7 @@ TEST_F(LockTest, CancelledWaiterLeavesNoKey) {
   EXPECT_EQ(Get("l/1").kvs_size(), 1);
 }
 
-TEST_F(LockTest, ObserverHearsOfEachLeaderOnceAndOfEachProclamation) {
+TEST_F(LockTest, ObserverSeesEachLeaderAndProclamationOnce) {
   auto elections = v3electionpb::Election::NewStub(channel_);
   using Stub = v3electionpb::Election::Stub;
   GrantMinute(1);
@@ -167,7 +167,8 @@ TEST_F(LockTest, ObserverHearsOfEachLeaderOnceAndOfEachProclamation) {
   v3electionpb::CampaignResponse won;
   ASSERT_EQ(Call(*elections, &Stub::Campaign, campaign, &won), kOkOutcome);
   EXPECT_EQ(next(), "e/1=0");
-  // An older key than the last proclamation: it must be told all the same.
+  // This candidate's key is older than the last proclamation, but it must still be reported when it
+  // becomes leader.
   Put("e/2", "second", 2);
   for (int i = 1; i <= 50; ++i) {
     v3electionpb::ProclaimRequest proclaim;

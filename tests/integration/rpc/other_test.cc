@@ -1,5 +1,5 @@
-// Goal: Maintenance, Cluster, Auth, health and reflection over real gRPC; the gate; what is not
-// served says so by name. Method: an in-process member and gRPC C++ stubs.
+// Tests the Maintenance, Cluster, health and reflection services on an in-process member, and the
+// request handling that all services share.
 #include <grpcpp/generic/generic_stub.h>
 #include <openssl/sha.h>
 
@@ -19,7 +19,7 @@ namespace {
 
 using grpc::StatusCode;
 
-// Sends messages, and ends well if just their bytes are reported as written.
+// Sends messages, and finishes with OK only if OnWritten() reports exactly their total size.
 class CountingHandler : public rpc::StreamHandler {
  public:
   static constexpr size_t kMessages = 100;
@@ -37,13 +37,14 @@ class CountingHandler : public rpc::StreamHandler {
   }
 
  private:
-  static constexpr std::string_view kMessage = "\x1a\x04wxyz";  // a blob
+  static constexpr std::string_view kMessage = "\x1a\x04wxyz";  // An encoded SnapshotResponse.blob.
   rpc::Call& call_;
   size_t written_ = 0;
 };
 
-// With gRPC's prefixes counted too, the credit of a watch stream ran ahead without a bound.
-TEST(WrittenBytesTest, AHandlerIsToldOfItsOwnBytesOnly) {
+// Regression test: OnWritten() once counted gRPC's length prefixes too, so the flow control credit
+// of a watch stream grew without bound.
+TEST(WrittenBytesTest, OnWrittenExcludesGrpcFraming) {
   TestMember::Config config = TestMember::DefaultConfig();
   config.snapshot_handler = [](const rpc::CallPtr& call) -> std::unique_ptr<rpc::StreamHandler> {
     return std::make_unique<CountingHandler>(*call);
@@ -63,7 +64,7 @@ TEST(WrittenBytesTest, AHandlerIsToldOfItsOwnBytesOnly) {
 
 class MaintenanceTest : public RpcTest {};
 
-TEST_F(MaintenanceTest, StatusTellsVersionSizesAndLeader) {
+TEST_F(MaintenanceTest, StatusReportsVersionSizesAndLeader) {
   Put("a", "1");
   pb::StatusResponse status;
   ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Status, pb::StatusRequest(), &status),
@@ -119,9 +120,9 @@ TEST_F(MaintenanceTest, SnapshotComesInChunksWithAChecksumAtTheEnd) {
   EXPECT_EQ(file.substr(database.size()), std::string(reinterpret_cast<char*>(sum), sizeof sum));
 }
 
-class UpkeepTest : public RpcTest {
+class MaintenancePoolTest : public RpcTest {
  protected:
-  UpkeepTest() : RpcTest(WithOpener()) {}
+  MaintenancePoolTest() : RpcTest(WithOpener()) {}
   std::function<Status(const WorkControl&)> open_;
 
  private:
@@ -132,8 +133,8 @@ class UpkeepTest : public RpcTest {
   }
 };
 
-// Lists used to wait behind hashes, snapshots and defragmentation: 0.6 s on a store of 1.7 GB.
-TEST_F(UpkeepTest, HoldsUpNeitherReadsNorWatches) {
+// Regression test: lists once queued behind hashes, snapshots and defragmentation.
+TEST_F(MaintenancePoolTest, BusyPoolDelaysNeitherReadsNorWatches) {
   std::latch all_busy(TestMember::kMaintenanceThreads);
   std::latch responded(1);
   open_ = [&](const WorkControl&) {
@@ -166,8 +167,8 @@ TEST_F(UpkeepTest, HoldsUpNeitherReadsNorWatches) {
   }
 }
 
-// Each went on to walk over the whole store, and held one of few places meanwhile.
-TEST_F(UpkeepTest, ASnapshotWhoseClientHasGoneEnds) {
+// Regression test: a canceled snapshot once kept scanning the store and occupied a snapshot slot.
+TEST_F(MaintenancePoolTest, SnapshotStopsWhenItsClientCancels) {
   std::latch begun(1);
   std::latch ended(1);
   open_ = [&](const WorkControl& control) {
@@ -185,7 +186,7 @@ TEST_F(UpkeepTest, ASnapshotWhoseClientHasGoneEnds) {
   EXPECT_EQ(Of(reader->Finish()).code, StatusCode::CANCELLED);
 }
 
-TEST_F(MaintenanceTest, DefragmentHashMoveLeaderAndDowngradeAnswer) {
+TEST_F(MaintenanceTest, ServesDefragmentHashMoveLeaderAndDowngrade) {
   pb::DefragmentResponse defragmented;
   EXPECT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Defragment, pb::DefragmentRequest(),
                  &defragmented),
@@ -252,7 +253,7 @@ Outcome CallWithBytes(const std::shared_ptr<grpc::Channel>& channel,
   return Of(status);
 }
 
-TEST_F(MaintenanceTest, M46EveryMethodReadsItsRequestAsGoDoes) {
+TEST_F(MaintenanceTest, RequestsAreDecodedAsInGo) {
   for (const char* method : {"KV/Put", "KV/Compact", "KV/RangeStream", "Watch/Watch",
                              "Lease/LeaseKeepAlive", "Maintenance/Status", "Auth/RoleAdd"}) {
     const Outcome outcome = CallWithBytes(channel_, method, "78ffffffffffffffffff7f");
@@ -268,7 +269,7 @@ TEST_F(MaintenanceTest, M46EveryMethodReadsItsRequestAsGoDoes) {
   EXPECT_EQ(Get("k").kvs().at(0).value(), "v");
 }
 
-TEST_F(MaintenanceTest, OddAlarmRequestsAreRefusedOrHarmless) {
+TEST_F(MaintenanceTest, UnusualAlarmRequestsAreRefusedOrHarmless) {
   const Outcome unknown_enum{StatusCode::INVALID_ARGUMENT,
                              "mainstay: an enum field holds a number that is not defined"};
   const auto alarm = [this](const std::string& wire) {
@@ -282,7 +283,7 @@ TEST_F(MaintenanceTest, OddAlarmRequestsAreRefusedOrHarmless) {
   EXPECT_EQ(alarm({"\x08\x01\x18\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", 13}), unknown_enum);
   EXPECT_EQ(alarm({"\x08\x01\x18\x01\x53\x54", 6}), kOkOutcome) << "an unknown group";
 
-  // 2^32 + 1: an enum keeps the lower 32 bits. As bytes, since a stub would write 1.
+  // An enum keeps the low 32 bits of 2^32 + 1. Send raw bytes, because a stub would encode 1.
   EXPECT_EQ(CallWithBytes(channel_, "Maintenance/Alarm", "088180808010188180808010"), kOkOutcome);
 
   pb::AlarmResponse alarms;
@@ -303,7 +304,7 @@ TEST_F(MaintenanceTest, MemberListHasNoRevision) {
   EXPECT_EQ(response.members(0).clienturls(0), "http://127.0.0.1:2379");
 }
 
-TEST_F(MaintenanceTest, AuthIsOffAndSaysSo) {
+TEST_F(MaintenanceTest, AuthIsReportedAsDisabled) {
   pb::AuthStatusResponse status;
   ASSERT_EQ(Call(*auth_, &pb::Auth::Stub::AuthStatus, pb::AuthStatusRequest(), &status), kOkOutcome);
   EXPECT_FALSE(status.enabled());
@@ -314,7 +315,7 @@ TEST_F(MaintenanceTest, AuthIsOffAndSaysSo) {
       (Outcome{StatusCode::FAILED_PRECONDITION, "etcdserver: authentication is not enabled"}));
 }
 
-TEST_F(MaintenanceTest, HealthKnowsTheServerOnly) {
+TEST_F(MaintenanceTest, HealthServiceKnowsOnlyTheEmptyServiceName) {
   auto health = ::grpc::health::v1::Health::NewStub(channel_);
   using Stub = ::grpc::health::v1::Health::Stub;
   ::grpc::health::v1::HealthCheckRequest request;
@@ -329,7 +330,7 @@ TEST_F(MaintenanceTest, HealthKnowsTheServerOnly) {
   EXPECT_EQ(list.statuses().at("").status(), ::grpc::health::v1::HealthCheckResponse::SERVING);
 }
 
-TEST_F(MaintenanceTest, TheGateRefusesBadMetadataAndCountsVersions) {
+TEST_F(MaintenanceTest, RequestsAreCountedByClientApiVersion) {
   pb::RangeRequest range;
   range.set_key("a");
   pb::RangeResponse response;
@@ -343,7 +344,7 @@ TEST_F(MaintenanceTest, TheGateRefusesBadMetadataAndCountsVersions) {
   EXPECT_NE(text.find("grpc_server_handled_total{"), std::string::npos);
 }
 
-TEST_F(MaintenanceTest, M22ReflectionFindsSymbolsAndDoesNotSearchForLongNames) {
+TEST_F(MaintenanceTest, ReflectionFindsSymbolsAndDoesNotSearchForLongNames) {
   namespace reflection = ::grpc::reflection::v1;
   const auto find = [&](const std::string& symbol) {
     reflection::ServerReflectionRequest request;
@@ -360,11 +361,11 @@ TEST_F(MaintenanceTest, M22ReflectionFindsSymbolsAndDoesNotSearchForLongNames) {
   };
   EXPECT_TRUE(find("etcdserverpb.KV").has_file_descriptor_response());
   EXPECT_EQ(find("no.such").error_response().error_message(), "not found: no.such");
-  // A search for this would take an hour.
+  // The server must reject this name without a search, which would take about an hour.
   EXPECT_EQ(find(std::string(1 << 20, '.')).error_response().error_code(), StatusCode::NOT_FOUND);
 }
 
-TEST_F(MaintenanceTest, M22CompressedMessagesThatWaitForTheirTurnAreAllServed) {
+TEST_F(MaintenanceTest, QueuedCompressedMessagesAreAllServed) {
   grpc::ClientContext context;
   context.set_compression_algorithm(GRPC_COMPRESS_GZIP);
   const auto stream = watch_->Watch(&context);
@@ -382,7 +383,7 @@ TEST_F(MaintenanceTest, M22CompressedMessagesThatWaitForTheirTurnAreAllServed) {
   context.TryCancel();
 }
 
-TEST_F(MaintenanceTest, M22ARequestOfAMillionFieldsIsNotDecoded) {
+TEST_F(MaintenanceTest, ARequestOfAMillionFieldsIsNotDecoded) {
   pb::MemberAddRequest request;
   for (int i = 0; i < 1'000'000; ++i) {
     request.add_peerurls();

@@ -1,5 +1,4 @@
-// Goal: Watch and Lease over real gRPC, and the cases C01, C02, C04, C06, C11, C24, C25, C57.
-// Method: an in-process member and gRPC C++ stubs.
+// Tests the Watch and Lease services, using gRPC C++ stubs and an in-process member.
 #include <thread>
 
 #include "tests/integration/rpc/client.h"
@@ -32,7 +31,7 @@ TEST_F(WatchTest, EventsComeInOrderAndFiltersAndCancelWork) {
     }
   }
   EXPECT_EQ(events, (std::vector<std::string>{"put a", "put b", "delete a"}));
-  stream.Cancel(77);  // unknown: no answer
+  stream.Cancel(77);  // Canceling an unknown watch produces no response.
   stream.Cancel(0);
   const pb::WatchResponse canceled = stream.Next();
   EXPECT_TRUE(canceled.canceled());
@@ -66,7 +65,7 @@ TEST_F(WatchTest, RefusedCreatesLeaveTheStreamUsable) {
   EXPECT_EQ(stream.Next().watch_id(), 5);
 }
 
-TEST_F(WatchTest, C01ProgressNeverOvertakesEvents) {
+TEST_F(WatchTest, ProgressNeverOvertakesEvents) {
   for (int i = 0; i < 2000; ++i) {
     Put("k" + std::to_string(i % 50), "v");
   }
@@ -103,14 +102,14 @@ TEST_F(WatchTest, C01ProgressNeverOvertakesEvents) {
   writer.join();
 }
 
-TEST_F(WatchTest, C02ProgressOnAWatchWithoutEventsIsAnswered) {
+TEST_F(WatchTest, IdleWatchRespondsToProgressRequests) {
   Put("other", "1");
   Put("other", "2");
   for (int64_t start : {int64_t{3}, int64_t{1}}) {
     WatchStream stream(*watch_);
     stream.Create("quiet", start);
     EXPECT_TRUE(stream.Next().created());
-    // Dropped while the watch is not synced: ask until it is.
+    // Request progress several times, in case the watch is not synced yet.
     for (int i = 0; i < 5; ++i) {
       stream.Progress();
       Put("other", "x");
@@ -122,7 +121,7 @@ TEST_F(WatchTest, C02ProgressOnAWatchWithoutEventsIsAnswered) {
   }
 }
 
-TEST_F(WatchTest, C04ADeleteAtTheCompactRevisionIsDelivered) {
+TEST_F(WatchTest, ADeleteAtTheCompactRevisionIsDelivered) {
   for (int i = 0; i < 3; ++i) {
     Put("k", std::to_string(i));
   }
@@ -151,7 +150,7 @@ TEST_F(WatchTest, C04ADeleteAtTheCompactRevisionIsDelivered) {
   }
 }
 
-TEST_F(WatchTest, C06ANegativeStartIsRefusedAndHarmsNobody) {
+TEST_F(WatchTest, NegativeStartRevisionIsRejectedWithoutAffectingOtherWatches) {
   for (int i = 0; i < 500; ++i) {
     Put("k", "v");
   }
@@ -175,7 +174,7 @@ TEST_F(WatchTest, C06ANegativeStartIsRefusedAndHarmsNobody) {
   }
 }
 
-TEST_F(WatchTest, C11BelowTheCompactRevisionIsCreatedThenCancelled) {
+TEST_F(WatchTest, WatchBelowTheCompactRevisionIsCreatedThenCanceled) {
   for (int i = 0; i < 100; ++i) {
     Put("k", "v");
   }
@@ -193,7 +192,7 @@ TEST_F(WatchTest, C11BelowTheCompactRevisionIsCreatedThenCancelled) {
   EXPECT_EQ(stream.Next().events(0).kv().mod_revision(), 101);
 }
 
-TEST_F(WatchTest, C57GaugesReturnToZero) {
+TEST_F(WatchTest, GaugesReturnToZero) {
   for (int i = 0; i < 10; ++i) {
     Put("k", "v");
   }
@@ -206,7 +205,7 @@ TEST_F(WatchTest, C57GaugesReturnToZero) {
       stream.Cancel(0);
     }
   }
-  // The server learns of closed streams by and by.
+  // The server notices closed streams asynchronously, so poll the metrics.
   const auto end = std::chrono::steady_clock::now() + std::chrono::seconds(10);
   bool rest = false;
   while (!rest && std::chrono::steady_clock::now() < end) {
@@ -249,7 +248,7 @@ TEST_F(LeaseTest, GrantAttachTimeToLiveRevoke) {
   EXPECT_EQ(ttl.grantedttl(), 0);
 }
 
-TEST_F(LeaseTest, KeepAliveAnswersInOrderAndEndsWithTheClient) {
+TEST_F(LeaseTest, KeepAliveRespondsInOrderAndEndsWithTheClient) {
   pb::LeaseGrantResponse granted;
   ASSERT_EQ(Grant(7, 60, &granted), kOkOutcome);
   grpc::ClientContext context;
@@ -265,14 +264,14 @@ TEST_F(LeaseTest, KeepAliveAnswersInOrderAndEndsWithTheClient) {
     pb::LeaseKeepAliveResponse response;
     ASSERT_TRUE(stream->Read(&response));
     EXPECT_EQ(response.id(), i % 2 == 0 ? 7 : 8);
-    EXPECT_EQ(response.ttl(), i % 2 == 0 ? 60 : 0) << "a lost lease is an answer with TTL 0";
+    EXPECT_EQ(response.ttl(), i % 2 == 0 ? 60 : 0) << "an unknown lease is reported with TTL 0";
   }
   pb::LeaseKeepAliveResponse none;
   EXPECT_FALSE(stream->Read(&none));
   EXPECT_EQ(Of(stream->Finish()), kOkOutcome);
 }
 
-TEST_F(LeaseTest, C24RevokingALeaseWithoutKeysTakesNoRevision) {
+TEST_F(LeaseTest, RevokingALeaseWithoutKeysTakesNoRevision) {
   pb::LeaseGrantResponse granted;
   ASSERT_EQ(Grant(1, 60, &granted), kOkOutcome);
   ASSERT_EQ(Revoke(1), kOkOutcome);
@@ -295,7 +294,7 @@ TEST_F(LeaseTest, C24RevokingALeaseWithoutKeysTakesNoRevision) {
   EXPECT_EQ(response.events(1).kv().mod_revision(), 6);
 }
 
-TEST_F(LeaseTest, C25AnyIdWorksAndSurvivesARestart) {
+TEST_F(LeaseTest, NegativeIdsWorkAndSurviveARestart) {
   pb::LeaseGrantResponse granted;
   for (int64_t id : {int64_t{-1}, INT64_MIN}) {
     ASSERT_EQ(Grant(id, 600, &granted), kOkOutcome);

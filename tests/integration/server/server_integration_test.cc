@@ -1,6 +1,6 @@
-// Goal: the real thing: four threads, RocksDB, the log on a real disk. Acknowledged writes survive
-// restarts; concurrent writers each get a revision of their own. Method: a member in the test's own
-// temporary folder; the test waits for answers, never for time.
+// Tests server::Server with real threads, RocksDB and a WAL in a temporary directory, but without a
+// network. Acknowledged writes must survive restarts, and each concurrent write must get its own
+// revision.
 #include <gtest/gtest.h>
 #include <unistd.h>
 
@@ -29,7 +29,7 @@ class WaitingSink : public ReplySink {
   Reply Wait(uint64_t call) {
     std::unique_lock lock(mu_);
     changed_.wait_for(lock, seconds(60), [&] { return replies_.contains(call); });
-    EXPECT_TRUE(replies_.contains(call)) << "call " << call << " was never answered";
+    EXPECT_TRUE(replies_.contains(call)) << "call " << call << " got no reply";
     Reply reply = std::move(replies_[call]);
     replies_.erase(call);
     return reply;
@@ -137,7 +137,7 @@ TEST_F(ServerIntegrationTest, WritesSurviveRestarts) {
   EXPECT_TRUE(server_->ReadBarrierInline());
 }
 
-TEST_F(ServerIntegrationTest, ConcurrentWritersGetRevisionsOfTheirOwn) {
+TEST_F(ServerIntegrationTest, ConcurrentWritesGetDistinctRevisions) {
   Start();
   constexpr int kWriters = 6;
   constexpr int kPuts = 300;
@@ -150,7 +150,7 @@ TEST_F(ServerIntegrationTest, ConcurrentWritersGetRevisionsOfTheirOwn) {
             Put(static_cast<uint64_t>(w * 100000 + i), "w" + std::to_string(w), std::to_string(i));
         revisions[static_cast<size_t>(w)].push_back(reply.revision);
         EXPECT_GE(server_->View().revision(), reply.revision)
-            << "an answer is visible before it is sent";
+            << "a write must be visible before its reply is sent";
       }
     });
   }
@@ -168,7 +168,7 @@ TEST_F(ServerIntegrationTest, ConcurrentWritersGetRevisionsOfTheirOwn) {
   EXPECT_EQ(*all.rbegin(), 1 + kWriters * kPuts);
 }
 
-TEST_F(ServerIntegrationTest, LogIsReleasedBehindTheFlushedStore) {
+TEST_F(ServerIntegrationTest, RestartsAfterOldWalSegmentsAreReleased) {
   options_.snapshot_count = 100;
   options_.snapshot_catchup_entries = 10;
   options_.wal_segment_bytes = 256 << 10;

@@ -1,7 +1,9 @@
-// Goal: a stock etcd takes our links for those of another etcd: streams both ways, calls,
-// snapshots. Method: a cluster of two. One member is a real etcd, the other is a Network behind
-// which a follower of a few lines votes and acknowledges; etcd needs it for every write.
-// MAINSTAY_ETCD_BIN names the folder of the etcd binary; skipped without it.
+// Tests that the peer transport interoperates with a stock etcd: message streams in both
+// directions, peer calls and snapshots.
+//
+// Each test forms a two-member cluster. One member is a real etcd process. The other is Mainstay's
+// transport with a minimal fake follower, whose acknowledgment etcd needs for every write.
+// MAINSTAY_ETCD_BIN must name the directory of the etcd binary, or the tests are skipped.
 #include <gtest/gtest.h>
 #include <netinet/in.h>
 #include <spawn.h>
@@ -46,7 +48,7 @@ int FreePort() {
   return std::atoi(text.substr(text.rfind(':') + 1).c_str());
 }
 
-// The follower. Everything it hears it also writes down.
+// A fake follower that grants all votes, acknowledges appends and records every message.
 class Follower : public RecordingHost {
  public:
   using RecordingHost::RecordingHost;
@@ -95,8 +97,9 @@ class Follower : public RecordingHost {
     RecordingHost::OnWholeSnapshot(std::move(message), std::move(image));
   }
   Network* network = nullptr;
-  std::atomic<bool> leads_{false};  // the test speaks, nobody else
-  std::atomic<uint64_t> last_{2};   // the two entries with which both members are born
+  std::atomic<bool> leads_{false};  // If true, the test acts as leader and no replies are sent.
+  // The last log index. The initial log has one entry for each member.
+  std::atomic<uint64_t> last_{2};
 };
 
 class EtcdTest : public ::testing::Test {
@@ -190,7 +193,7 @@ class EtcdTest : public ::testing::Test {
     out << in.rdbuf();
     return out.str();
   }
-  // A write through the real member: it needs our follower's acknowledgement.
+  // Writes through the etcd member, which needs the fake follower's acknowledgment to commit.
   bool Put() {
     const auto response = CallUrl(client_url_,
                                 {.method = "POST",
@@ -213,13 +216,13 @@ class EtcdTest : public ::testing::Test {
   std::unique_ptr<Network> network_;
 };
 
-TEST_F(EtcdTest, TakesUsForOneOfItsOwn) {
+TEST_F(EtcdTest, ExchangesMessagesCallsAndSnapshotsWithEtcd) {
   StartBoth(false);
   ASSERT_TRUE(host_->WaitForEvent(etcds_, "connected", 4)) << Log();
   ASSERT_TRUE(Put()) << Log();
   ASSERT_TRUE(Put()) << Log();
 
-  // Calls.
+  // Peer calls must reach etcd.
   const auto members = CallUrl(etcd_url_, {.path = "/members"}, {}, seconds(10));
   ASSERT_TRUE(members.ok()) << members.status();
   EXPECT_EQ(members->cluster, cluster_);
@@ -231,7 +234,7 @@ TEST_F(EtcdTest, TakesUsForOneOfItsOwn) {
   ASSERT_TRUE(said.ok()) << said.status();
   EXPECT_NE(said->body.find("\"etcdserver\":\"3.7."), std::string::npos) << said->body;
 
-  // The end of its process is no secret, and neither is its return.
+  // The transport must detect that etcd has exited, and reconnect when it restarts.
   for (int i = 0; i < 60; ++i) {
     ASSERT_TRUE(Put());
   }
@@ -241,7 +244,7 @@ TEST_F(EtcdTest, TakesUsForOneOfItsOwn) {
   host_->last_ = 0;
   StartEtcd();
 
-  // A follower that has lost its log is sent a snapshot, since etcd has cut its own.
+  // The follower now reports an empty log. etcd has compacted its own log, so it sends a snapshot.
   ASSERT_TRUE(host_->WaitForSnapshots(1)) << Log();
   auto [message, image] = host_->TakeSnapshots().front();
   EXPECT_EQ(message.from, etcds_);
@@ -249,10 +252,11 @@ TEST_F(EtcdTest, TakesUsForOneOfItsOwn) {
   EXPECT_EQ(message.snapshot->meta.conf_state.voters.size(), 2u);
   std::string head;
   ASSERT_TRUE((*PosixFileSystem().Open(image->path(), OpenMode::kRead))->ReadAt(0, 20, &head).ok());
-  EXPECT_EQ(head.substr(16), "\xED\xDA\x0C\xED");  // bbolt's magic number in the first page
+  EXPECT_EQ(head.substr(16), "\xED\xDA\x0C\xED");  // This is bbolt's magic number.
   ASSERT_TRUE(Put()) << "after the snapshot";
 
-  // It goes back the way it came: etcd stores it, and ignores what it has already.
+  // Send the snapshot back. etcd receives it and then ignores it, because it has that state
+  // already.
   std::swap(message.from, message.to);
   network_->SendSnapshot(message, SnapshotSourceOf(*image));
   ASSERT_TRUE(host_->WaitForEvent(etcds_, "sent")) << Log();
@@ -272,9 +276,8 @@ TEST_F(EtcdTest, TalksOverMutualTls) {
   EXPECT_EQ(Log().find("rejected connection"), std::string::npos) << Log();
 }
 
-// The other way round: etcd takes entries from us as its leader, in both forms of the msgapp
-// stream.
-TEST_F(EtcdTest, FollowsUs) {
+// Here the test acts as leader. etcd must accept entries in both encodings of the msgappv2 stream.
+TEST_F(EtcdTest, EtcdAcceptsAppendsAsAFollower) {
   StartBoth(false);
   host_->leads_ = true;
   ASSERT_TRUE(host_->WaitForEvent(etcds_, "connected", 4)) << Log();

@@ -55,12 +55,12 @@ async fn transactions(c: &mut Client, t: &mut Checks) -> Result<(), Error> {
             .or_else([TxnOp::get("rs/t", None)])
     };
     for (what, succeeded) in [("txn taken", true), ("txn not taken", false)] {
-        let answer = c.txn(txn()).await?;
-        let value = match answer.op_responses().pop() {
+        let response = c.txn(txn()).await?;
+        let value = match response.op_responses().pop() {
             Some(TxnOpResponse::Get(got)) => got.kvs()[0].value().to_vec(),
             other => format!("{other:?}").into_bytes(),
         };
-        t.check(what, (answer.succeeded(), value), (succeeded, b"2".to_vec()));
+        t.check(what, (response.succeeded(), value), (succeeded, b"2".to_vec()));
     }
     Ok(())
 }
@@ -77,8 +77,8 @@ async fn watches(c: &mut Client, t: &mut Checks) -> Result<(), Error> {
         let mut stream = c.watch("rs/w", Some(options)).await?;
         let mut seen = Vec::new();
         while seen.len() < wanted.len() {
-            let Some(answer) = stream.message().await? else { break };
-            for event in answer.events() {
+            let Some(response) = stream.message().await? else { break };
+            for event in response.events() {
                 seen.push((event.event_type(), event.kv().map(|kv| kv.value().to_vec()).unwrap_or_default()));
             }
         }
@@ -89,9 +89,9 @@ async fn watches(c: &mut Client, t: &mut Checks) -> Result<(), Error> {
     c.compact(now, None).await?;
     let mut stream = c.watch("rs/w", Some(WatchOptions::new().with_start_revision(first))).await?;
     let (mut canceled, mut compacted) = (false, 0);
-    while let Ok(Some(answer)) = stream.message().await {
-        if answer.canceled() {
-            (canceled, compacted) = (true, answer.compact_revision());
+    while let Ok(Some(response)) = stream.message().await {
+        if response.canceled() {
+            (canceled, compacted) = (true, response.compact_revision());
             break;
         }
     }
@@ -106,7 +106,7 @@ async fn leases(c: &mut Client, t: &mut Checks) -> Result<(), Error> {
     t.check("time to live", (info.granted_ttl(), info.keys().to_vec()), (60, vec![b"rs/l".to_vec()]));
     let (mut keeper, mut stream) = c.lease_keep_alive(lease.id()).await?;
     keeper.keep_alive().await?;
-    t.check("keep-alive", stream.message().await?.map(|answer| answer.ttl()), Some(60));
+    t.check("keep-alive", stream.message().await?.map(|response| response.ttl()), Some(60));
     c.lease_revoke(lease.id()).await?;
     t.check("revoked with its key", c.get("rs/l", None).await?.kvs().len(), 0);
     let unknown = c.lease_revoke(lease.id()).await;
