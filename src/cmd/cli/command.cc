@@ -138,7 +138,11 @@ std::string UsageLine(const std::string& program, const std::vector<const Comman
   return command.plain_usage_line ? line : line + " [flags]";
 }
 
-std::string OptionsHint(const std::string& program) {
+// Returns the line that points to the `options` command, or "" if this binary has no such command.
+std::string OptionsHint(const std::string& program, const Command& root) {
+  if (std::ranges::find(root.subcommands, "options", &Command::name) == root.subcommands.end()) {
+    return "";
+  }
   return fmt::format(
       "Use \"{} options\" for a list of global command-line options (applies to all commands).\n",
       program);
@@ -210,7 +214,7 @@ std::string UsageText(const std::string& program, const std::vector<const Comman
 std::string HelpText(const std::string& program, const std::vector<const Command*>& path) {
   const Command& command = *path.back();
   const std::string& text = command.description.empty() ? command.summary : command.description;
-  return text + "\n\n" + UsageText(program, path) + OptionsHint(program);
+  return text + "\n\n" + UsageText(program, path) + OptionsHint(program, *path.front());
 }
 
 namespace {

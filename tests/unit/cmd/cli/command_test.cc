@@ -86,6 +86,11 @@ TEST(HelpTextTest, HasUsageCommandsAndHint) {
   EXPECT_EQ(help.find("--endpoints"), std::string::npos);
 }
 
+TEST(HelpTextTest, DoesNotMentionAnOptionsCommandThatIsMissing) {
+  const Command root{.name = "tool", .summary = "A binary without subcommands"};
+  EXPECT_EQ(HelpText("tool", {&root}).find("tool options"), std::string::npos);
+}
+
 TEST(CompletionTest, KnowsCommandsAndFlagsOfEachShell) {
   const Command root = MainstayctlRoot();
   for (const char* shell : {"bash", "zsh", "fish", "powershell"}) {
