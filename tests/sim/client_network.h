@@ -1,6 +1,6 @@
-// ClientNetwork carries requests from simulated clients to members, and responses back. It adds
-// delays and can lose either message. It replaces gRPC and the handlers in src/api/rpc, and calls
-// server::Server directly.
+// ClientNetwork carries requests from simulated clients to members, and responses back, with random
+// delays. A response is lost if the member crashes or the request times out. The class replaces
+// gRPC and the handlers in src/api/rpc, and calls server::Server directly.
 //
 // Threads     Everything runs on the simulator's only thread. A callback never runs inside the call
 //             that registered it.
@@ -52,6 +52,7 @@ class ClientNetwork {
   void MoveLeader(int node, MemberId to, Span timeout, Done done);
   void HashKv(int node, int64_t revision, Span timeout, Done done);
 
+  // Sets the range of one-way delays and the percentage of lost messages, which is 0 by default.
   void SetDelays(Span min, Span max, double lost_percent) {
     delay_min_ = min;
     delay_max_ = max;
@@ -86,7 +87,7 @@ class ClientNetwork {
   server::Responder ResponderOf(uint64_t call, bool barrier = false);
   void OnReply(uint64_t call, server::Reply&& reply, bool barrier);
   void ServeRange(uint64_t call);
-  // Sends a response from the member to the client. The network may lose it.
+  // Sends a response from the member to the client.
   void Respond(uint64_t call, Response response);
   void Refuse(uint64_t call, Error error);
   void Complete(uint64_t call, Response response);
