@@ -191,8 +191,7 @@ TEST_F(ImportTest, UnknownBucketWithDataIsRejected) {
   EXPECT_TRUE(Import().ok());  // An unknown bucket is accepted while it is empty.
   buckets_["quotas"]["a"] = "1";
   EXPECT_EQ(ImportError(),
-            "snapshot: bucket \"quotas\" is unknown to this version, and what it holds would be "
-            "lost");
+            "snapshot: bucket \"quotas\" is unknown to this version, so its data would be lost");
 }
 
 TEST_F(ImportTest, NewerVersionsAreRejected) {
