@@ -34,7 +34,8 @@ std::string ErrorText(int error) {
 
 }  // namespace
 
-// An outgoing connection, which serves one exchange at a time. The event loop owns it.
+// An outgoing connection. It carries one Exchange (a request and its response) at a time. The event
+// loop owns the connection.
 class Exchange::Connection : public Pollable {
  public:
   Connection(Client& client, int fd, std::string target, std::string peer)
@@ -48,14 +49,16 @@ class Exchange::Connection : public Pollable {
   ~Connection() override = default;
 
   // ---- Connection lifecycle
+  //
+  // Attaches the exchange `user` to this new connection, and starts the timeout for connecting.
   void Dial(Exchange& user) {
     user_ = &user;
     user.connection_ = this;
     deadline_.Set(client_.options_.dial_timeout, [this] { Fail(ETIMEDOUT, "i/o timeout"); });
   }
-  // Attaches the exchange `user` to this connection and sends its request.
+  // Attaches the exchange `user` to this connection, and sends that exchange's request.
   void Serve(Exchange& user);
-  // Closes the connection without a further call to the sink.
+  // Closes the connection. The ResponseSink of the attached exchange is not notified.
   void Close();
   bool kept() const { return user_ == nullptr && phase_ == Phase::kOpen; }
   MonoTime idle_since() const { return idle_since_; }
@@ -106,9 +109,11 @@ class Exchange::Connection : public Pollable {
   void Read();
   void Feed(std::string_view input);
   void Complete();
-  // Handles a failure while connecting. The exchange then tries the next address.
+  // Closes this connection because connecting has failed. The exchange then tries the server's next
+  // IP address.
   void Fail(int error, std::string reason);
-  // Handles a failure of an established connection.
+  // Closes this connection because it failed after it was established. The attached exchange is
+  // retried if that is safe, and otherwise ends with `kind` and `reason`.
   void Lose(Ended::Kind kind, const std::string& reason);
 
   Client& client_;
@@ -162,8 +167,9 @@ void Exchange::Connection::Fail(int error, std::string reason) {
 
 void Exchange::Connection::Lose(Ended::Kind kind, const std::string& reason) {
   Exchange* const user = user_;
-  // The server may close an idle connection just as it is reused. A GET has no side effects, so it
-  // is retried on a new connection.
+  // A reused connection can fail merely because the server closed it for being idle, just as the
+  // request was sent. In that case, retry the request on a new connection, but only if it is a GET,
+  // which is safe to repeat.
   const bool again = reused_ && !response_started_ && kind == Ended::Kind::kLost && user != nullptr &&
                      user->request_.method == "GET";
   if (user != nullptr && !reused_ && (!response_started_ || kind == Ended::Kind::kBadResponse)) {
@@ -183,7 +189,9 @@ void Exchange::Connection::Advance() {
     Connected();
   }
   if (phase_ == Phase::kHandshake && Handshake()) {
-    readable_ = true;  // OpenSSL may already have buffered application data.
+    // Try a read now, because OpenSSL may have buffered response data during the handshake, and
+    // epoll does not report that data.
+    readable_ = true;
     Opened();
   }
   if (phase_ == Phase::kOpen && readable_) {
@@ -246,7 +254,8 @@ void Exchange::Connection::Serve(Exchange& user) {
   drained_ = false;
   const ClientRequest& request = user.request_;
   std::string head = fmt::format("{} {} HTTP/1.1\r\n", request.method, request.path);
-  // A caller that signs its request (for S3) supplies the Host header itself.
+  // Add a Host header unless the caller has supplied one. The S3 client does so, because its
+  // request signature covers that header.
   if (std::none_of(request.headers.begin(), request.headers.end(),
                    [](const auto& field) { return field.first == "host"; })) {
     head += fmt::format("Host: {}\r\n", user.url_.authority());
@@ -314,8 +323,8 @@ void Exchange::Connection::Read() {
           return Complete();
         }
         if (io_.ssl() != nullptr && io_.error() == EPROTO) {
-          // In TLS 1.3, the server's rejection of the client certificate arrives after the
-          // handshake.
+          // Report the TLS error as the reason. In TLS 1.3, the client learns that the server has
+          // rejected its certificate only here, on the first read after the handshake.
           return Lose(Ended::Kind::kLost, TlsFailure(io_.ssl()));
         }
         return Lose(Ended::Kind::kLost,
@@ -326,7 +335,9 @@ void Exchange::Connection::Read() {
     total += got;
     Feed({buffer.data(), got});
     if (io_.ssl() == nullptr && got < buffer.size() && !hung_up_) {
-      readable_ = false;  // A short read has emptied the socket. Wait for the next epoll event.
+      // The read returned less than was requested, so the socket is empty. Wait for the next epoll
+      // event.
+      readable_ = false;
       return;
     }
   }
@@ -334,10 +345,12 @@ void Exchange::Connection::Read() {
 
 void Exchange::Connection::Feed(std::string_view input) {
   response_started_ = true;
-  // Any call into the sink may destroy the exchange, which closes this connection.
+  // Check phase_ in every iteration, because any call into the sink may destroy the exchange, which
+  // closes this connection.
   while (phase_ == Phase::kOpen) {
     if (user_ == nullptr) {
-      return input.empty() ? void() : Close();  // An idle connection must not receive data.
+      // No request is in progress, so any data from the server is a protocol error.
+      return input.empty() ? void() : Close();
     }
     switch (parser_.Next(&input)) {
       case Http1Parser::Event::kNeedMore:
@@ -483,7 +496,7 @@ void Exchange::DialNext() {
   Connection* const raw = connection.get();
   raw->Dial(*this);
   if (!client_.loop_.Add(std::move(connection))) {
-    // Loop::Add() has already destroyed the connection.
+    // Loop::Add() destroys the connection when it fails, so remove the dangling pointers to it.
     connection_ = nullptr;
     std::erase(client_.all_, raw);
     DialFailed(ENOMEM, fmt::format("dial {}: cannot watch the socket", peer));

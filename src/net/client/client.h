@@ -37,8 +37,11 @@ namespace mainstay::net {
 
 struct ClientOptions {
   TlsDialer* tls = nullptr;  // Required for https URLs. Must outlive the client.
-  std::chrono::nanoseconds dial_timeout = std::chrono::seconds(2);  // Applies to each address.
-  std::chrono::nanoseconds handshake_timeout = std::chrono::seconds(5);  // For the TLS handshake.
+  // The time limit for establishing a TCP connection. If a host has several IP addresses, each
+  // address gets this much time.
+  std::chrono::nanoseconds dial_timeout = std::chrono::seconds(2);
+  // The time limit for the TLS handshake.
+  std::chrono::nanoseconds handshake_timeout = std::chrono::seconds(5);
   // How long an idle connection is kept for reuse.
   std::chrono::nanoseconds idle_timeout = std::chrono::milliseconds(4500);
   size_t idle_max = 4;  // Maximum number of idle connections kept for each server.
@@ -53,11 +56,13 @@ struct ClientRequest {
   // The request's header fields. The client adds Host and Content-Length.
   std::vector<std::pair<std::string, std::string>> headers{};
   BufferChain body{};
-  // The total size of the body, if Exchange::Write() will supply the rest of it. Otherwise 0.
+  // Set this to stream the request body. It is the total size of `body` and of all the bytes that
+  // Exchange::Write() will add later. Leave it 0 if `body` is the whole body.
   uint64_t body_bytes = 0;
   // The time limit for the whole exchange, up to the last byte of the response.
   std::chrono::nanoseconds timeout = std::chrono::nanoseconds::max();
-  // Allows the request to use an idle connection, and keeps its connection open afterward.
+  // If true, the request may reuse an idle connection, and its connection is kept open for later
+  // requests.
   bool reuse = false;
 };
 
@@ -66,7 +71,8 @@ struct Ended {
   enum class Kind : uint8_t {
     kComplete,  // The whole response has arrived.
     kRefused,  // Every address refused the connection.
-    kNotReached,  // No connection could be made, for another reason.
+    // Connecting failed for a reason other than a refusal, such as a DNS or TLS error.
+    kNotReached,
     kLost,  // The connection broke after it was established.
     kTimeout,  // ClientRequest::timeout expired.
     kBadResponse,  // The response was not valid HTTP.
@@ -86,10 +92,10 @@ class ResponseSink {
   virtual void OnHead(int status, const Headers& headers) = 0;
   // Called with each part of the body. `bytes` is valid only during the call.
   virtual void OnBody(std::string_view bytes) = 0;
-  // Called when the kernel has accepted all request bytes so far, so more of the body can be
-  // written.
+  // Called when all request bytes queued so far have been written to the socket. A caller that
+  // streams the request body can then pass the next part to Exchange::Write().
   virtual void OnDrained() {}
-  // Called once when the exchange has succeeded or failed. No other call follows.
+  // Called once when the request has succeeded or failed. This is the last callback.
   virtual void OnEnd(const Ended& ended) = 0;
 };
 
@@ -101,7 +107,8 @@ class Exchange {
   Exchange(const Exchange&) = delete;
   Exchange& operator=(const Exchange&) = delete;
   ~Exchange();
-  // Appends `bytes` to the request body. REQUIRES: ClientRequest::body_bytes includes these bytes.
+  // Appends `bytes` to the request body. REQUIRES: The total size announced in
+  // ClientRequest::body_bytes includes these bytes.
   void Write(const Buffer& bytes);
   // Returns the number of request bytes that the kernel has not accepted yet.
   size_t unsent_bytes() const;
@@ -135,11 +142,12 @@ class Client {
   Client(const Client&) = delete;
   Client& operator=(const Client&) = delete;
   ~Client();
-  // Starts a request. `sink` must outlive the returned exchange, and is never called before Start()
-  // returns.
+  // Starts sending `request` to `url`. The response is passed to `sink`, which must outlive the
+  // returned Exchange. `sink` is never called before Start() returns.
   std::unique_ptr<Exchange> Start(Url url, ClientRequest request, ResponseSink& sink);
-  // Ends the backoff for `url`. While a server is in backoff, its exchanges fail with kNotReached
-  // without a connection attempt.
+  // Allows the next request to `url` to connect immediately. After a failure such as a rejected
+  // certificate, the client otherwise backs off: for a while, it fails all requests to that server
+  // with kNotReached without trying to connect.
   void ResetBackoff(const Url& url) { backoff_.Reset(url.target()); }
 
  private:

@@ -76,7 +76,8 @@ namespace {
 
 struct Inflated {
   Buffer message;
-  GrpcCode code = GrpcCode::kOk;  // On failure, `code` and `error` are those of grpc-go.
+  // On failure, `code` and `error` hold the status that grpc-go returns for the same input.
+  GrpcCode code = GrpcCode::kOk;
   std::string error;
 };
 
@@ -84,8 +85,8 @@ Inflated NotInflated(std::string_view step, std::string_view why) {
   return {{}, GrpcCode::kInternal, fmt::format("grpc: failed to {}: {}", step, why)};
 }
 
-// Converts a zlib failure to grpc-go's error, whose text depends on whether the failure was in the
-// gzip header (`in_head`) or after it.
+// Converts a zlib failure to the error that grpc-go would return. `in_head` is true if the failure
+// occurred in the gzip header, for which grpc-go uses a different text.
 Inflated GzipError(const z_stream& z, bool in_head) {
   const std::string_view step = in_head ? "decompress the message" : "read decompressed data";
   if (z.avail_in == 0) {
@@ -98,7 +99,8 @@ Inflated GzipError(const z_stream& z, bool in_head) {
                                : "flate: corrupt input");
 }
 
-// Decompresses one message. Like Go's gzip reader, it accepts several concatenated gzip members.
+// Decompresses one gRPC message. Like Go's gzip reader, this function accepts several gzip streams
+// that are concatenated.
 Inflated Gunzip(std::string_view bytes, size_t bytes_max) {
   z_stream z{};
   if (bytes.empty()) {
@@ -119,7 +121,8 @@ Inflated Gunzip(std::string_view bytes, size_t bytes_max) {
     z.avail_out = kStep;
     const int rc = inflate(&z, Z_NO_FLUSH);
     out.append(block.data(), kStep - z.avail_out);
-    // A gzip header is at least ten bytes long.
+    // Track whether zlib is still in the 10-byte gzip header, because GzipError() words errors in
+    // the header differently.
     in_head = in_head && z.total_in < 10;
     if (out.size() > bytes_max) {
       result = {
@@ -151,8 +154,9 @@ char* PutPrefix(uint64_t length, char* to) {
   return to + kPrefixBytes;
 }
 
-// Limits how many bytes an event loop decompresses per iteration (kBytesMax plus one message). The
-// usual fairness limit counts received bytes, which is not enough because gzip can expand them a
+// Limits how many bytes an event loop decompresses per iteration, so that compressed requests
+// cannot starve other clients. The limit is kBytesMax plus one message. Connections already limit
+// the bytes that they read per iteration, but that is not enough, because gzip data can expand a
 // thousandfold.
 class InflateBudget {
  public:
@@ -172,8 +176,8 @@ class InflateBudget {
   size_t bytes_ = 0;
 };
 
-// Implements one call. It splits the HTTP/2 request body into gRPC messages for the service, and
-// frames the service's responses.
+// Implements one gRPC call. It splits the HTTP/2 request body into gRPC messages for the service,
+// and adds the gRPC length prefix to each of the service's responses.
 class ServerCall final : public StreamSink, public GrpcCall, public InCachedBlock {
  public:
   ServerCall(Stream& stream, GrpcRouter& router, GrpcOptions options)
@@ -197,7 +201,8 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
     const std::string_view encoding = head.headers.Get("grpc-encoding");
     gzip_ = encoding == "gzip";
     if (!encoding.empty() && encoding != "identity" && !gzip_) {
-      // The gRPC protocol requires the list of supported encodings here, although grpc-go omits it.
+      // The client uses an unsupported compression. The gRPC protocol requires this error response
+      // to list the supported encodings, although grpc-go does not do so.
       AddTrailer("grpc-accept-encoding", "identity,gzip");
       return Finish(
           GrpcCode::kUnimplemented,
@@ -209,7 +214,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
         return RefuseHttp(kHttpBadRequest, GrpcCode::kInternal,
                           fmt::format("malformed grpc-timeout: {}", text));
       }
-      // Saturate the deadline, because adding the longest valid timeout to `now` would overflow.
+      // Cap the deadline at kNever, because adding a very long timeout to `now` would overflow.
       const MonoTime now = stream_->loop().now();
       deadline_ = *timeout > kNever - now ? kNever : now + *timeout;
       timer_ = stream_->loop().After(*timeout, [this] {
@@ -308,8 +313,9 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
       SendBegin(message.size());
       return SendPart(std::move(message));
     }
-    // A small message is copied into the socket's queue soon anyway, and one contiguous buffer is
-    // cheaper to handle than several.
+    // The message is small, so copy its prefix and all its parts into a single buffer. One buffer
+    // is cheaper to queue than several, and the socket's output queue would copy such small parts
+    // anyway.
     NeedHead();
     MutableBuffer whole(kPrefixBytes + message.size());
     char* to = PutPrefix(message.size(), whole.data());
@@ -362,7 +368,8 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
       return;
     }
     if (message_left_ > 0 && pending_prefix_.empty()) {
-      // Trailers in the middle of a message would look like corruption to the client.
+      // A response message is only partly sent, so reset the stream instead of sending the status.
+      // To the client, trailers in the middle of a message would look like corruption.
       return ResetStream(code);
     }
     finished_ = true;
@@ -415,8 +422,11 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
                    : code == GrpcCode::kInternal        ? kHttp2InternalError
                                                         : kHttp2Cancel);
   }
-  // Pauses or resumes input. Input is paused while the sink wants that, the output is full, or
-  // decompression waits for a later loop iteration.
+  // Pauses or resumes the delivery of request messages. Delivery is paused while any of these
+  // holds:
+  // - The service has called SetInputPaused(true).
+  // - Too many response bytes are unsent.
+  // - A compressed message is waiting for a later event loop iteration.
   void Throttle() {
     const bool pause = sink_full_ || output_full_ || (next_turn_ && next_turn_->armed());
     if (pause == paused_) {
@@ -424,7 +434,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
     }
     paused_ = pause;
     if (!paused_) {
-      Deframe();  // This may pause the call again, or finish it.
+      Deframe();  // Deliver the buffered messages. Doing so may pause the call again, or finish it.
     }
     if (finished_ || stream_ == nullptr) {
       return;
@@ -536,8 +546,9 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
       sink_->OnMessage(std::move(bytes));
     }
   }
-  // Postpones decompression to a later loop iteration. A call that has just delivered a message
-  // waits longer, so that other calls go first.
+  // Pauses this call briefly, because the event loop has used up its decompression budget for this
+  // iteration. `had_turn` is true if this call has just delivered a message. It then pauses longer,
+  // so that other waiting calls go first.
   void WaitForNextTurn(bool had_turn) {
     if (!next_turn_) {
       next_turn_ = std::make_unique<LoopTimer>(loop());
@@ -545,8 +556,9 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
     next_turn_->Set(std::chrono::milliseconds(had_turn ? 2 : 1), [this] { Throttle(); });
     Throttle();
   }
-  // Delivers all complete messages in input_. If the sink reenters this function, the inner call
-  // returns immediately and the outer call continues.
+  // Delivers all complete messages in input_ to the sink. A sink's callback can cause a nested call
+  // to this function. The nested call returns immediately, and the outer call delivers the
+  // remaining messages.
   void Deframe() {
     if (std::exchange(deframing_, true)) {
       return;
@@ -559,8 +571,8 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
         break;
       }
       if (input.size() - kPrefixBytes < length) {
-        // Reserve the full size only after an eighth of the message has arrived, so that a client
-        // cannot consume memory just by announcing a large length.
+        // The message is incomplete. Reserve memory for all of it only after an eighth has arrived,
+        // so that a client cannot consume memory just by announcing a large length.
         if (input.size() >= length / 8) {
           input_.Reserve(kPrefixBytes + length);
         }
@@ -586,13 +598,16 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
   const GrpcOptions options_;
   std::optional<Loop::Timer> timer_;
   Loop* timer_loop_ = nullptr;
-  std::unique_ptr<LoopTimer> next_turn_;  // Armed while a compressed message waits.
+  // This timer is armed while the call is paused by WaitForNextTurn().
+  std::unique_ptr<LoopTimer> next_turn_;
   std::unique_ptr<GrpcSink> sink_;
   InQueue input_;
-  // Request bytes delivered since the last response was sent. The service may still hold them.
+  // Request bytes passed to the service since it last sent a response. They count toward the
+  // connection's memory budget, because the service may still hold them.
   size_t delivered_bytes_ = 0;
   bool delivered_any_ = false;
-  uint64_t message_left_ = 0;  // Bytes of the current response message that are still to come.
+  // Bytes of the current response message that SendPart() has yet to receive.
+  uint64_t message_left_ = 0;
   Buffer pending_prefix_;
   std::optional<MonoTime> deadline_;
   std::vector<std::pair<std::string, std::string>> initial_, trailers_;
@@ -600,9 +615,10 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
   bool head_sent_ = false;
   bool half_closed_ = false;
   bool half_close_delivered_ = false;
-  bool sink_full_ = false;  // The sink has paused the input with SetInputPaused().
-  bool output_full_ = false;  // Unsent output has exceeded kUnsentPauseBytes.
-  bool paused_ = false;  // Input is paused, for any of the reasons in Throttle().
+  bool sink_full_ = false;  // True if the service has paused the input with SetInputPaused().
+  // True while the input is paused because too many response bytes are unsent (kUnsentPauseBytes).
+  bool output_full_ = false;
+  bool paused_ = false;  // True while the input is paused for any reason. Throttle() sets it.
   bool deframing_ = false;
   bool finished_ = false;
 };

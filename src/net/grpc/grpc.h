@@ -37,13 +37,14 @@ class GrpcCall {
   virtual ~GrpcCall() = default;
   // Returns the method name in the form "/package.Service/Method".
   virtual std::string_view path() const = 0;
-  // Returns the first value of the request metadata `key`, or a view with null data if the key is
-  // absent. Binary ("-bin") values are still base64-encoded.
+  // Returns the first value of the request metadata `key`. If the key is absent, the result's
+  // data() is null. The values of binary ("-bin") keys are returned base64-encoded.
   virtual std::string_view Metadata(std::string_view key) const = 0;
   virtual const Headers& metadata() const = 0;
   virtual const Peer& peer() const = 0;
   virtual Loop& loop() const = 0;
-  // Returns the interface that keeps large responses within the connection's memory budget.
+  // Returns this call's ResponseMemory. A service uses it to keep a large response within the
+  // connection's memory budget.
   virtual ResponseMemory& memory() const = 0;
   // Returns the deadline from the client's grpc-timeout header, if it sent one.
   virtual std::optional<MonoTime> deadline() const = 0;
@@ -60,20 +61,22 @@ class GrpcCall {
   // Queues the next part of the message that SendBegin() started. The parts must add up to its
   // length.
   virtual void SendPart(BufferChain part) = 0;
-  // Ends the call with the given status. If a message is only partly sent, this resets the stream
-  // instead, as FinishUnread() does.
+  // Ends the call with the given status, which is sent after the queued messages. If a message
+  // started with SendBegin() is still incomplete, the HTTP/2 stream is reset instead.
   virtual void Finish(GrpcCode code, std::string_view message) = 0;
-  // Ends the call without waiting for the peer to read. If anything is unsent, it is dropped and
-  // the stream is reset with the HTTP/2 error that is closest to `code`.
+  // Like Finish(), but does not wait for a slow client to read the queued responses. If any
+  // response data is still unsent, that data is dropped and the HTTP/2 stream is reset with the
+  // error code that is closest to `code`.
   virtual void FinishUnread(GrpcCode code, std::string_view message) = 0;
-  // Ends the call with HTTP/2's REFUSED_STREAM, which makes gRPC clients retry it once, even if it
-  // is a write. REQUIRES: The request has had no effect, and nothing was sent.
+  // Ends the call with the HTTP/2 error REFUSED_STREAM. gRPC clients automatically retry a refused
+  // call once, even if it is a write. REQUIRES: The request has had no effect, and no response has
+  // been sent.
   virtual void Refuse() = 0;
   // Returns the number of response bytes that are still queued on this stream.
   virtual size_t unsent_bytes() const = 0;
-  // Pauses or resumes the call's input. While it is paused, the sink gets no messages and no
-  // half-close, and the client's flow-control window is not replenished. Resuming may call
-  // OnMessage() and OnHalfClose() before this method returns.
+  // Pauses or resumes the delivery of request messages. During a pause, GrpcSink::OnMessage() and
+  // OnHalfClose() are not called, and HTTP/2 flow control eventually stops the client from sending.
+  // On resuming, those callbacks may run before this method returns.
   virtual void SetInputPaused(bool paused) = 0;
 };
 
@@ -85,10 +88,12 @@ class GrpcSink {
   virtual void OnMessage(Buffer message) = 0;
   // Called when the client has sent its last message.
   virtual void OnHalfClose() = 0;
-  // Called when `bytes` of queued responses have moved to the socket's output queue.
+  // Called when response data has moved from this call's queue to the socket's output queue.
+  // `bytes` is the size of that data.
   virtual void OnWritten(size_t bytes) { (void)bytes; }
-  // Called if the call ends without Finish(). `code` is kCancelled for a reset, a lost connection
-  // or a malformed request, or kDeadlineExceeded. No other callback follows.
+  // Called if the call ends before the service has called Finish(). `code` is kDeadlineExceeded if
+  // the deadline has passed. It is kCancelled after a stream reset, a lost connection or a
+  // malformed request. This is the last callback.
   virtual void OnGone(GrpcCode code) = 0;
 };
 
@@ -99,12 +104,13 @@ class GrpcRouter {
   // Returns the sink for a new call. Returns null for an unknown method, which fails the call with
   // Unimplemented.
   virtual std::unique_ptr<GrpcSink> OnCall(GrpcCall& call) = 0;
-  // Returns true if `service` exists. This selects the error text for an unknown method.
+  // Returns true if `service` exists. When OnCall() returns null, this method decides whether the
+  // client gets the error "unknown method" or "unknown service".
   virtual bool HasService(std::string_view service) const = 0;
 };
 
-// When a call has more unsent output than this, its input is paused until the output has shrunk to
-// half of this size.
+// When a call's unsent responses exceed this many bytes, the server stops delivering that call's
+// requests. Delivery resumes when the unsent responses have shrunk to half of this size.
 inline constexpr size_t kUnsentPauseBytes = 1 << 20;
 
 struct GrpcOptions {

@@ -47,8 +47,8 @@ struct Peer {
 class Headers {
  public:
   void Add(std::string_view name, std::string_view value);
-  // Returns the first value of the field `name`, or a view with null data if there is no such
-  // field.
+  // Returns the first value of the field `name`. If there is no such field, the result's data() is
+  // null.
   std::string_view Get(std::string_view name) const;
   bool Has(std::string_view name) const { return Get(name).data() != nullptr; }
   size_t size() const { return spans_.size(); }
@@ -77,8 +77,9 @@ struct RequestHead {
 
 using FieldList = std::vector<std::pair<std::string_view, std::string_view>>;
 
-// The server's end of one request. To respond, either call Respond() or RespondHeadOnly() once, or
-// call SendHead(), SendBody() any number of times, and End().
+// The server's end of one request. There are two ways to respond:
+// - Call Respond() or RespondHeadOnly() once.
+// - Call SendHead(), then SendBody() any number of times, and finally End().
 class Stream : public ResponseMemory {
  public:
   const RequestHead& head() const { return head_; }
@@ -124,19 +125,20 @@ class StreamSink {
   virtual ~StreamSink() = default;
   // Called with each part of the request body.
   virtual void OnBody(Buffer data) = 0;
-  // Returns the bytes of input that the sink holds. They count toward the connection's memory
-  // budget.
+  // Returns how many bytes of the request the sink holds in memory. They count toward the
+  // connection's memory budget.
   virtual size_t held_bytes() const { return 0; }
-  // Returns true while the sink needs more of the body before it can act. A silent client times out
-  // only in this state.
+  // Returns true while the sink cannot act until more of the request body arrives. The server times
+  // out a client that stops sending only while this method returns true.
   virtual bool mid_message() const { return true; }
-  // Returns true if the response may take unlimited time, as for a watch or a lock. Such a request
-  // is canceled as soon as the client closes its side of the connection. Other requests get a short
-  // grace period to respond.
+  // Returns true if the response may take unlimited time, as for a watch or a lock request. An
+  // open-ended request is canceled as soon as the client closes its side of the connection. Other
+  // requests get a short grace period to finish their response.
   virtual bool open_ended() const { return false; }
   // Called when the whole request has arrived.
   virtual void OnEnd() = 0;
-  // Called when `bytes` from SendBody() have moved to the socket's output queue.
+  // Called when data from SendBody() has moved to the socket's output queue. `bytes` is the size of
+  // that data.
   virtual void OnWritten(size_t bytes) { (void)bytes; }
   // Called last, whether the request succeeded or not. The stream can no longer be used.
   virtual void OnClosed() {}
@@ -145,8 +147,9 @@ class StreamSink {
 class Handler {
  public:
   virtual ~Handler() = default;
-  // Called when the request headers have arrived. It must return a sink, and may respond
-  // immediately. Several event loops may call it concurrently.
+  // Called when the headers of a request have arrived. Returns the sink for the request body, which
+  // must not be null. The handler may respond before it returns. Several event loops may call this
+  // method concurrently.
   virtual std::unique_ptr<StreamSink> OnRequest(Stream& stream) = 0;
 };
 

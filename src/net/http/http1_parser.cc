@@ -22,7 +22,8 @@ constexpr size_t kFieldsMax = 200;
 constexpr int kInterimMax = 10;
 constexpr std::string_view kCrLf = "\r\n";
 
-// The results that Beast's callbacks have collected for the current message.
+// The parts of the current HTTP message that the callbacks of Boost.Beast's parser have collected
+// so far.
 struct Parsed {
   RequestHead head;
   int status = 0;
@@ -58,7 +59,8 @@ template <bool kIsRequest>
 class BeastParser final : public beast::http::basic_parser<kIsRequest> {
  public:
   BeastParser(Parsed& out, uint64_t body_bytes_max) : out_(out) {
-    this->header_limit(UINT32_MAX);  // Http1Parser enforces the header size limit itself.
+    // Disable Boost.Beast's limit on the header size, because Http1Parser enforces its own.
+    this->header_limit(UINT32_MAX);
     this->body_limit(body_bytes_max);
   }
 
@@ -168,7 +170,8 @@ class Http1Parser::Impl {
     line_at_ = collected_ = 0;
   }
 
-  // Returns how many bytes Beast has consumed.
+  // Passes `bytes` to Boost.Beast's parser, and returns how many of them it consumed. Sets
+  // error_status_ if the input is invalid.
   size_t Put(std::string_view bytes) {
     using beast::http::error;
     beast::error_code code;
@@ -225,9 +228,13 @@ class Http1Parser::Impl {
       lines_.clear();
       line_at_ = 0;
     } else if (part_ == Part::kChunkEnd) {
-      part_ = Part::kChunkSize;  // Beast needs this CRLF and the next size line together.
+      // Keep the CRLF that ends a chunk in lines_, because Beast parses it only together with the
+      // next chunk's size line.
+      part_ = Part::kChunkSize;
     } else if (part_ == Part::kChunkSize) {
-      part_ = Part::kTrailer;  // Beast consumes the last chunk only together with the trailer.
+      // Beast consumes a chunk size line at once, unless it announces the last chunk. For the last
+      // chunk, Put() returns 0 and the trailer must be collected first.
+      part_ = Part::kTrailer;
       if (Put(lines_) > 0) {
         Expect(Part::kData);
       }
@@ -241,7 +248,8 @@ class Http1Parser::Impl {
 
   void OnStartLine() {
     part_ = Part::kFields;
-    // Beast requires a space after the status code, which some servers omit.
+    // Some servers send a status line such as "HTTP/1.1 200", without a space after the code.
+    // Insert that space, because Beast requires it.
     if (!is_request() && lines_.size() == std::string_view("HTTP/1.1 200\r\n").size()) {
       lines_.insert(lines_.size() - kCrLf.size(), 1, ' ');
     }
@@ -266,8 +274,8 @@ class Http1Parser::Impl {
         parsed_.head.authority = parsed_.head.headers.Get("host");
       }
     } else if (parsed_.status < kHttpOk) {
-      // Skip an interim response. Status 101 is an error, because this client never requests a
-      // protocol upgrade.
+      // Skip an interim (1xx) response and wait for the final one. Status 101 (Switching Protocols)
+      // is an error, because this client never requests a protocol upgrade.
       Require(parsed_.status >= 100 && parsed_.status != kHttpSwitchingProtocols &&
               ++interim_ <= kInterimMax);
       if (error_status_ == 0) {
@@ -284,7 +292,9 @@ class Http1Parser::Impl {
   Part part_ = Part::kStartLine;
   std::string lines_;  // Buffered lines that Beast has not consumed yet.
   size_t line_at_ = 0;  // Offset of the incomplete last line in lines_.
-  size_t collected_ = 0;  // Bytes buffered for this head, or since the last chunk.
+  // Bytes buffered for the current header section or chunk boundary. limits_.head_bytes_max limits
+  // this number.
+  size_t collected_ = 0;
   int error_status_ = kHttpBadRequest;
 };
 
@@ -346,7 +356,8 @@ std::string_view Http1Parser::body() const {
 
 std::string_view ReasonPhrase(int status) {
   if (status == kHttpTooLarge) {
-    return "Request Entity Too Large";  // Go still uses this older phrase from RFC 2616.
+    // Use the same phrase as Go's HTTP server, which still follows RFC 2616.
+    return "Request Entity Too Large";
   }
   const auto known = beast::http::int_to_status(static_cast<unsigned>(status));
   return known == beast::http::status::unknown ? "Status" : beast::http::obsolete_reason(known);

@@ -26,7 +26,8 @@
 namespace mainstay::net {
 
 struct Http1Limits {
-  // Maximum size of the head, including any empty lines before it. It also limits the trailer.
+  // Maximum total size of the start line, the header fields and any empty lines before them. The
+  // trailer fields of a chunked body have the same limit.
   size_t head_bytes_max = 64 << 10;
   uint64_t body_bytes_max = UINT64_MAX;
 };
@@ -34,11 +35,11 @@ struct Http1Limits {
 class Http1Parser {
  public:
   enum class Event : uint8_t {
-    kNeedMore,  // All input is consumed.
-    kHead,      // The head is complete.
-    kBody,      // body() holds the next part.
+    kNeedMore,  // All input has been consumed, and the message is still incomplete.
+    kHead,  // The start line and all header fields have been parsed.
+    kBody,  // body() returns the next part of the message body.
     kEnd,  // The message is complete. Call StartRequest() or StartResponse() next.
-    kBad,       // See error_status(). The connection must be closed.
+    kBad,  // The input is invalid (see error_status()). The connection must be closed.
   };
   // The value of error_status() if the input does not look like HTTP at all.
   static constexpr int kNotHttp = -1;
@@ -63,18 +64,18 @@ class Http1Parser {
   // Returns the size of the parser's line buffer, for memory accounting.
   size_t held_bytes() const;
 
-  // The following methods are valid once Next() has returned Event::kHead.
-  //
-  // Moves the request's head out of the parser.
+  // Moves the request line and the header fields out of the parser. This method and the ones below
+  // it are valid only after Next() has returned Event::kHead.
   RequestHead ReleaseHead();
   int status() const;
   const Headers& headers() const;
   bool http10() const;
   bool keep_alive() const;
-  // Returns the number of body bytes that are still to come, or nullopt if the head does not
-  // declare a length.
+  // Returns the number of body bytes that are still to come, or nullopt if the header fields do not
+  // declare the body's length.
   std::optional<uint64_t> body_bytes_left() const;
-  // After Event::kBody, returns that part of the body. It points into the input of the last Next().
+  // After Next() has returned Event::kBody, returns the part of the body that was just parsed. The
+  // result points into the input that was passed to Next().
   std::string_view body() const;
 
  private:

@@ -29,7 +29,7 @@ bool AcceptsGzip(std::string_view accept_encoding) {
   for (const absl::string_view item : absl::StrSplit(ToAbsl(accept_encoding), ',')) {
     const std::pair<absl::string_view, absl::string_view> parts = absl::StrSplit(item, ';');
     if (absl::EqualsIgnoreCase(absl::StripAsciiWhitespace(parts.first), "gzip")) {
-      // A weight of zero ("q=0", "q=0.0") forbids the encoding.
+      // gzip is allowed unless its weight is zero, as in "gzip;q=0" or "gzip;q=0.0".
       return parts.second.empty() ||
              parts.second.find_first_of("123456789") != absl::string_view::npos;
     }

@@ -20,8 +20,8 @@
 namespace mainstay::net {
 namespace {
 
-// Returns the IP address in "ip:port". An IPv4-mapped address from a dual-stack listener is
-// converted to plain IPv4.
+// Returns the IP part of `address`, which has the form "ip:port". An IPv4-mapped IPv6 address, such
+// as ::ffff:10.0.0.1, is converted to IPv4.
 std::string HostOf(const std::string& address) {
   return x509::CanonicalAddress(address.substr(0, address.rfind(':'))).value_or(address);
 }
@@ -65,7 +65,8 @@ bool MatchesDnsNames(const std::string& host, const std::vector<std::string>& dn
 struct AddressCheck::State {
   Mutex mu;
   size_t lookups ABSL_GUARDED_BY(mu) = 0;
-  // The expiry time of each cached success, keyed by IP address and the certificate's DNS names.
+  // A cache of successful checks. The key is the client's IP address and the certificate's DNS
+  // names, and the value is the time at which the entry expires.
   std::map<std::pair<std::string, std::vector<std::string>>, MonoTime> good_until
       ABSL_GUARDED_BY(mu);
 };

@@ -32,9 +32,10 @@ class AddressCheck {
   explicit AddressCheck(Clock& clock);
   // Receives the reason for rejecting the client, or an empty string if the client is accepted.
   using Done = absl::AnyInvocable<void(std::string refusal)>;
-  // Checks the certificate `leaf` against `address`, which has the form "ip:port". If no DNS lookup
-  // is needed, returns the result in the same form as for Done. Otherwise returns nullopt and calls
-  // `done` later on another thread.
+  // Checks the client certificate `leaf` against `address`, which has the form "ip:port". The
+  // result is the reason for rejecting the client, or an empty string if the client is accepted. If
+  // no DNS lookup is needed, this method returns the result directly. Otherwise it returns nullopt,
+  // and later passes the result to `done` on another thread.
   std::optional<std::string> Check(X509* leaf, const std::string& address, Done done);
 
  private:

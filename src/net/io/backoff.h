@@ -29,6 +29,7 @@ class Backoff {
       until_ = now + pause_;
     }
   }
+  // Ends the current pause. The next failure starts again with kPauseMin.
   void Reset() { *this = {}; }
   bool Paused(MonoTime now) const { return now < until_; }
   std::chrono::nanoseconds pause() const { return pause_; }
@@ -38,9 +39,9 @@ class Backoff {
   MonoTime until_{};
 };
 
-// Keeps a Backoff for each Url::target() whose connections fail before the first response, for
-// example because a certificate is rejected or only one side uses TLS. Without backoff, every retry
-// would cost both sides a handshake.
+// Delays reconnecting to servers whose connections fail before the first response, for example
+// because a certificate is rejected or only one side uses TLS. Without a delay, every retry would
+// cost both sides a TLS handshake. Each server, identified by Url::target(), has its own Backoff.
 class DialBackoff {
  public:
   static constexpr size_t kTargetsMax = 1024;
@@ -49,8 +50,8 @@ class DialBackoff {
   // once a minute.
   void Failed(const std::string& target, const std::string& reason, MonoTime now);
   void Reset(const std::string& target) { targets_.erase(target); }
-  // Returns the reason for the last failure if `target` is in backoff, or nullopt if it may be
-  // dialed.
+  // If connections to `target` are currently being delayed, returns the reason for the last
+  // failure. Returns nullopt if a connection may be attempted now.
   std::optional<std::string> Paused(const std::string& target, MonoTime now) const;
 
  private:

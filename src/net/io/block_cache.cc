@@ -8,8 +8,9 @@
 
 namespace mainstay::net {
 
-// Detect AddressSanitizer directly, because this build never sets Abseil's macro for it (see
-// tools/cmake/abseil_as_installed.h).
+// Sanitizer builds disable the cache, because reusing blocks would hide memory errors. The
+// condition does not use ABSL_HAVE_ADDRESS_SANITIZER, because this build never defines that macro
+// (see tools/cmake/abseil_as_installed.h).
 #if defined(__SANITIZE_ADDRESS__) || ABSL_HAVE_FEATURE(address_sanitizer) || \
     defined(ABSL_HAVE_THREAD_SANITIZER)
 constexpr size_t kCachedBlocksMax = 0;
@@ -29,11 +30,13 @@ struct SpareList {
   SpareBlock* first = nullptr;
   size_t capacity_left = 0;
 };
-// The free lists have no destructor, so they remain safe to use while the thread exits.
+// This thread's lists of free blocks, one per size class. They have no destructor, so other
+// thread-local objects can still free blocks safely while the thread exits.
 constinit thread_local std::array<SpareList, kBlockSizeCount> spare_lists;
 
-// Enables a thread's free lists when it is constructed, and empties and disables them when the
-// thread exits.
+// Manages the lifetime of a thread's spare_lists. The constructor allows the lists to hold blocks.
+// The destructor, which runs when the thread exits, frees the cached blocks and stops further
+// caching.
 struct SpareListsOwner {
   SpareListsOwner() { spare_lists.fill({.capacity_left = kCachedBlocksMax}); }
   ~SpareListsOwner() {
@@ -50,7 +53,8 @@ bool IsCachedSize(size_t bytes) {
   return kCachedBlocksMax > 0 && bytes > 0 && bytes <= kBlockSizeCount * kBlockStepBytes;
 }
 
-// The slow path of TakeBlock(). It is kept out of line so that the fast path can be inlined.
+// Allocates a new block when TakeBlock() finds the free list empty. This function is not inlined,
+// so that TakeBlock() stays small enough to be inlined.
 [[gnu::noinline]] void* NewCachedBlock(size_t index) {
   static thread_local const SpareListsOwner owner;
   return ::operator new((index + 1) * kBlockStepBytes);

@@ -1,5 +1,6 @@
-// A per-thread cache of small memory blocks for the objects that each request allocates. Hundreds
-// of requests start and finish in one batch, which would overflow malloc's own thread cache.
+// A per-thread cache of small memory blocks for the objects that each request allocates. malloc's
+// own per-thread cache is too small for this purpose, because an event loop allocates and frees the
+// objects of hundreds of requests at a time.
 //
 // Threads     All functions are thread-safe. One thread may allocate a block and another return it.
 // Ownership   A thread frees its cached blocks when it exits.

@@ -4,8 +4,9 @@
 
 namespace mainstay::net {
 
-// The reservations are listed in the order of ConnectionKind. The one for peers allows for two
-// streams, two probes and a few POST requests from each other member.
+// reserved_ holds the number of connections that are set aside for each ConnectionKind, in this
+// order: client, peer, metrics, outgoing. The number for peers allows each other member two Raft
+// streams, two health probes and a few POST requests.
 ConnectionLimit::ConnectionLimit(size_t connections_max)
     : connections_max_(connections_max),
       reserved_{connections_max / 2,

@@ -19,7 +19,8 @@
 
 namespace mainstay::net {
 
-// What a connection is used for. kOutgoing is a call to another member on behalf of a client.
+// What a connection is used for. kOutgoing is a connection on which this member sends an HTTP
+// request to another member, for example on behalf of a client.
 enum class ConnectionKind : uint8_t { kClient, kPeer, kMetrics, kOutgoing };
 
 class ConnectionLimit {
@@ -32,9 +33,10 @@ class ConnectionLimit {
   using Slot = std::unique_ptr<ConnectionLimit, Release>;
 
   explicit ConnectionLimit(size_t connections_max);
-  // Returns a slot for a connection of this kind, or null if none is available.
+  // Returns a slot, which permits one open connection of this kind. Returns null if the limit has
+  // been reached.
   Slot Acquire(ConnectionKind kind);
-  // Returns the number of slots that this kind of connection can still acquire.
+  // Returns how many more connections of this kind may be opened.
   size_t Available(ConnectionKind kind) const;
 
  private:

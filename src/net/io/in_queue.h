@@ -32,7 +32,8 @@ class InQueue {
   size_t size() const { return bytes_.size() - at_; }
   bool empty() const { return size() == 0; }
   size_t held_bytes() const { return empty() ? 0 : bytes_.capacity(); }
-  // Returns the total bytes that Consume() has copied on this thread. Tests use it to check I1.
+  // Returns the total bytes that Consume() has copied on this thread. Tests use this number to
+  // check that the copying takes linear time (invariant I1).
   static uint64_t moved_bytes() { return moved_bytes_; }
 
  private:

@@ -15,13 +15,14 @@ namespace mainstay::net {
 namespace {
 constexpr std::chrono::nanoseconds kTick = std::chrono::seconds(1);
 
-// How long LockLoop() spins before it blocks. A thread that runs the loop inline has often just
-// sent a response, and the woken client then preempts that thread for about this long.
+// How long LockLoop() spins before it blocks on the loop's mutex. The mutex is typically held by
+// another thread that has just sent a response for this loop. A client on the same machine wakes up
+// on that response and preempts the sending thread for about this long.
 constexpr std::chrono::nanoseconds kTurnSpin = std::chrono::microseconds(30);
 
-// An epoll tag has the item's address in the low 48 bits and a sequence number in the high bits.
-// The sequence number prevents a stale event for a removed item from reaching a new item at the
-// same address.
+// Each epoll event carries a 64-bit tag that identifies its Pollable. The low 48 bits are the
+// Pollable's address, and the high bits are a sequence number. Without the sequence number, a late
+// event for a destroyed Pollable could reach a new one at the same address.
 constexpr int kAddressBits = 48;
 
 uint64_t TagOf(const Pollable* item, uint64_t number) {
@@ -99,14 +100,17 @@ Loop::Turn::~Turn() {
 
 void Loop::Turn::RunOnOwnThread() {
   const uint64_t one = 1;
-  // The eventfd counter is never reset, but it would take 2^64 wake-ups to overflow.
+  // This write cannot fail by overflowing the eventfd's counter. Nothing resets the counter, but
+  // filling it would take 2^64 wake-ups.
   [[maybe_unused]] const ssize_t n = ::write(event, &one, sizeof one);
 }
 
 void Loop::Turn::RunInline() {
   const std::unique_lock lock(running, std::try_to_lock);
   if (!lock.owns_lock()) {
-    RunOnOwnThread();  // The thread that holds the lock may already have checked for posted work.
+    // Another thread is running the loop, and it may already be past the point where it takes
+    // posted work. Wake the loop so that it runs one more iteration.
+    RunOnOwnThread();
   } else if (loop != nullptr) {
     loop->RunInline();
   }
@@ -114,7 +118,8 @@ void Loop::Turn::RunInline() {
 
 void Loop::RunInline() {
   if (!dirty_.empty()) {
-    // Leave pending output to the loop's own thread, because it may take long.
+    // Some connections still have output to flush, which may take long. Wake the loop's dedicated
+    // thread instead of running the loop on the calling thread.
     return turn_->RunOnOwnThread();
   }
   now_ = clock_.Now();
@@ -158,11 +163,12 @@ void Loop::MarkDirty(Pollable* item) {
   dirty_.push_back(item);
 }
 
-// Returns how many milliseconds the loop may sleep before the next timer or tick is due.
+// Returns how many milliseconds the loop may sleep before the next timer or the next once-a-second
+// OnTick() is due.
 int Loop::PlanSleep() {
   sleeps_until_ = timers_.empty() ? next_tick_ : std::min(next_tick_, timers_.begin()->first);
   if (!dirty_.empty()) {
-    return 0;  // Output remains after both flush passes (pipelining or a long response).
+    return 0;  // Do not sleep, because some connections still have output to flush.
   }
   const auto left = std::chrono::ceil<std::chrono::milliseconds>(sleeps_until_ - clock_.Now());
   return static_cast<int>(std::clamp<int64_t>(left.count(), 0, 1000));
@@ -217,13 +223,15 @@ void Loop::Handle(const epoll_event& event) {
   }
 }
 
-// Finishes a loop iteration: runs the batch-end hook, flushes output, and destroys removed items.
+// Finishes a loop iteration: runs the hook from set_batch_end(), flushes output, and destroys the
+// Pollables that were removed.
 void Loop::FinishTurn() {
   if (batch_end_) {
     batch_end_();
   }
-  // A flush can make items dirty again, for example by unblocking a stream, so flush twice.
-  // Anything that is still dirty, and any newly posted work, waits for the next iteration.
+  // Flush in two passes, because OnFlush() can produce new output and call MarkDirty() again, for
+  // example when it resumes a paused stream. Output that remains after the second pass waits for
+  // the next iteration.
   for (int pass = 0; pass < 2 && !dirty_.empty(); ++pass) {
     std::vector<Pollable*> dirty;
     dirty.swap(dirty_);
@@ -234,8 +242,9 @@ void Loop::FinishTurn() {
     }
   }
   removed_.clear();
-  // Run the hook again, because a flush may have read more requests, and a closed connection may
-  // have queued work to undo one of its requests.
+  // Run the batch_end_ hook a second time, because the steps above can create more work for it.
+  // OnFlush() may have read more requests, and destroying a connection may have queued work that
+  // undoes one of its requests.
   if (batch_end_) {
     batch_end_();
   }
@@ -272,8 +281,9 @@ std::unique_lock<std::mutex> Loop::LockLoop() {
   return running;
 }
 
-// Destroys everything on the loop. This runs on the loop's own thread, because the destructors of
-// the items may depend on that.
+// Destroys all Pollables, timers and posted work when the loop stops. This function runs on the
+// loop's dedicated thread, because the destructors of Pollables may call methods that are not
+// thread-safe.
 void Loop::Finish() {
   std::lock_guard running(turn_->running);
   turn_->loop = nullptr;

@@ -1,14 +1,13 @@
 // Loop is an event loop: one edge-triggered epoll instance with its connections, timers and posted
 // work. All network I/O of the server runs on Loops. See docs/internals/threads.md.
 //
-// Invariants  I1 Each iteration handles ready input, then posted work and timers, then the
-//                batch-end hook, and finally flushes the output of each connection.
-//             I2 Only one thread at a time runs the loop, and comments call it "the loop's thread".
-//                Normally this is the loop's own thread. A standby thread takes over while that
-//                thread waits for the disk, and short posted work may run on the thread that posted
-//                it (see base/env/inline_runner.h).
-//             I3 A timer can be delayed only while a thread is blocked on the disk, and by at most
-//                one tick (1 s).
+// Invariants  I1 Each iteration handles ready input, then posted work and timers, then the hook
+//                from set_batch_end(), and finally flushes the output of each connection.
+//             I2 Only one thread at a time runs the loop. Comments call that thread "the loop's
+//                thread". Normally it is the thread dedicated to this loop. While the dedicated
+//                thread waits for the disk, a standby thread takes over. Work from PostShort() may
+//                also run on the thread that posted it (see base/env/inline_runner.h).
+//             I3 A timer fires late only while a thread is blocked on the disk, and by at most 1 s.
 // Threads     Post() and PostShort() are thread-safe. The owner calls Start() and Stop(). All other
 //             methods must run on the loop's thread.
 // Limits      The queue of posted work is unbounded, so callers must limit what they post. Most
@@ -46,8 +45,8 @@ class Pollable {
   virtual int fd() const = 0;
   virtual void OnReadable() = 0;
   virtual void OnWritable() = 0;
-  // Called when the peer has closed its side or the connection has broken. OnReadable() is called
-  // next and must read to the end of the input, because no further event will arrive.
+  // Called when the remote end has closed its side or the connection has broken. OnReadable() is
+  // called next and must read to the end of the input, because epoll will report no further event.
   virtual void OnHangup() {}
   // Called at the end of a loop iteration in which Loop::MarkDirty() was called for this object.
   virtual void OnFlush() {}
@@ -70,8 +69,9 @@ class Loop : LoopThreads::Body {
 
   // Queues `work` to run on the loop's thread.
   void Post(absl::AnyInvocable<void()> work);
-  // Like Post(), for work that takes only microseconds. If the calling thread has an InlineRunner,
-  // the work may run on that thread, which saves waking the loop. `work` must not call PostShort().
+  // Like Post(), but for work that takes only microseconds. To save the cost of waking the loop's
+  // thread, the calling thread may run the work itself, if it has an InlineRunner
+  // (base/env/inline_runner.h). `work` must not call PostShort().
   void PostShort(absl::AnyInvocable<void()> work);
   using Timers = std::multimap<MonoTime, absl::AnyInvocable<void()>>;
   using Timer = Timers::iterator;
@@ -85,12 +85,13 @@ class Loop : LoopThreads::Body {
   // Sets a hook that runs twice per iteration: after input has been handled, and after output has
   // been flushed.
   void set_batch_end(absl::AnyInvocable<void()> hook) { batch_end_ = std::move(hook); }
-  // Stores an opaque pointer, so that request handlers can find their per-loop state from a Stream.
+  // Attaches an arbitrary pointer to this loop. Request handlers store their per-loop state here,
+  // and retrieve it with Stream::loop().context().
   void set_context(void* context) { context_ = context; }
   void* context() const { return context_; }
 
-  // Starts monitoring `item`. If epoll rejects it (out of memory or watches), destroys `item` and
-  // returns false.
+  // Starts monitoring the file descriptor of `item`. If epoll rejects the descriptor, for example
+  // because the kernel is out of memory, destroys `item` and returns false.
   bool Add(std::unique_ptr<Pollable> item);
   // Stops monitoring `item`, and destroys it at the end of the current iteration.
   void Remove(Pollable* item);
@@ -105,12 +106,13 @@ class Loop : LoopThreads::Body {
   size_t timer_count() const { return timers_.size(); }
 
  private:
-  // Holds the lock that a thread needs to run the loop. It is shared, because an InlineRunner may
-  // still refer to it after the Loop has been destroyed.
+  // Lets other threads run this loop inline or wake it. It contains the mutex that a thread must
+  // hold to run the loop. It is owned by a shared_ptr, because an InlineRunner may still refer to
+  // it after the Loop has been destroyed.
   struct Turn : InlineTask {
     ~Turn() override;
     void RunInline() override;
-    void RunOnOwnThread() override;  // Wakes up the loop's own thread.
+    void RunOnOwnThread() override;  // Wakes up the thread that is dedicated to this loop.
 
     int event = -1;
     std::mutex running;  // Held by the thread that is running the loop.

@@ -17,10 +17,11 @@ namespace mainstay::net {
 
 class LoopGate : public std::enable_shared_from_this<LoopGate> {
  public:
+  // Returns an open gate that posts work to `loop`.
   static std::shared_ptr<LoopGate> Open(Loop& loop) {
     return std::shared_ptr<LoopGate>(new LoopGate(loop));
   }
-  // Runs `work` on the loop unless Close() comes first.
+  // Posts `work` to the event loop. If Close() is called before `work` starts, `work` is discarded.
   void Post(absl::AnyInvocable<void()> work) {
     MutexLock lock(mu_);
     if (loop_ != nullptr) {

@@ -7,7 +7,8 @@
 
 namespace mainstay::net {
 namespace {
-// Seconds of overuse before requests are canceled. An ordinary burst of requests ends sooner.
+// A connection must exceed its share of the memory budget for this many seconds before its requests
+// are canceled. The delay lets an ordinary burst of requests finish undisturbed.
 constexpr int kTicksBeforeShedding = 3;
 }  // namespace
 
@@ -23,7 +24,8 @@ MemoryAccount::~MemoryAccount() {
 
 void MemoryAccount::Publish() {
   if (used_ != published_) {
-    // If the usage has shrunk, unsigned wraparound turns this into a subtraction.
+    // If used_ is less than published_, the unsigned difference wraps around, so fetch_add()
+    // correctly decreases the total.
     budget_.used_.fetch_add(used_ - published_, std::memory_order_relaxed);
     published_ = used_;
   }
@@ -45,7 +47,8 @@ bool MemoryAccount::MustShed() const {
 }
 
 std::string_view MemoryAccount::RecordRefusal(std::string_view address, MonoTime now) {
-  // Report whichever of the two limits is closer to being exhausted.
+  // The error text names the limit that is closer to being exhausted. A connection's limit is half
+  // of the total budget, hence the factor 2.
   const std::string_view text = 2 * used_ >= budget_.used()
                                     ? "mainstay: the memory budget of this connection is used up"
                                     : "mainstay: the memory budget of all connections is used up";

@@ -26,12 +26,13 @@
 
 namespace mainstay::net {
 
-// A connection that holds at most this much memory is served even if the budget is exhausted.
+// A connection that holds at most this much memory may still make requests when the server's memory
+// budget is exhausted.
 inline constexpr size_t kSmallAccountBytes = 32 << 10;
 // The memory that a queued Buffer uses in addition to its contents.
 inline constexpr size_t kBufferOverheadBytes = 48;
 
-// The memory limit and the current total of all connections of one Server.
+// Holds a Server's memory limit, and the total memory that all of its connections currently use.
 class MemoryBudget {
  public:
   explicit MemoryBudget(size_t bytes_max) : bytes_max_(bytes_max) {}
@@ -58,14 +59,16 @@ class MemoryAccount {
 
   size_t used() const { return used_; }
   size_t bytes_max() const { return budget_.bytes_max() / 2; }
-  // Returns true if the account could grow by `headroom` bytes and stay within both its own limit
-  // and the server's budget.
+  // Returns true if this connection could use `headroom` more bytes without exceeding its own limit
+  // or the server's budget. Always returns true while the connection uses at most
+  // kSmallAccountBytes.
   bool Fits(size_t headroom = 0) const {
     return used_ <= kSmallAccountBytes ||
            (used_ + headroom <= bytes_max() && budget_.used() + headroom <= budget_.bytes_max());
   }
   bool budget_half_used() const { return budget_.used() > budget_.bytes_max() / 2; }
-  // Updates the state behind MustShed(). Call it once a second.
+  // Counts for how many consecutive seconds this connection has used more than its share of the
+  // budget. MustShed() depends on that count. Call this method once a second.
   void Tick();
   // Returns true while this connection must cancel requests to free memory for other connections.
   bool MustShed() const;
@@ -87,11 +90,12 @@ class MemoryAccount {
 
   MemoryBudget& budget_;
   size_t used_ = 0;
-  size_t published_ = 0;  // The amount last reported to the budget's total.
+  size_t published_ = 0;  // The value of used_ that was last added to the budget's total.
   int ticks_above_share_ = 0;
 };
 
-// Charges a number of bytes to an account until Set() changes it or the charge is destroyed.
+// Counts the size of one buffer toward a connection's MemoryAccount. Set() updates the size, and
+// the destructor removes it from the account.
 class MemoryCharge {
  public:
   explicit MemoryCharge(MemoryAccount& account) : account_(account) {}

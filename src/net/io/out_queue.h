@@ -77,7 +77,8 @@ class OutQueue {
       chunks_.pop_front();
     }
     if (chunks_.empty()) {
-      // Nothing refers to the tail block any more, so reuse it from the start.
+      // The queue is empty, so no chunk refers to tail_, the block that Copy() writes into. Reuse
+      // that block from its start.
       tail_used_ = 0;
     }
   }
@@ -95,7 +96,9 @@ class OutQueue {
   struct Chunk {
     Buffer owner;  // Keeps `bytes` alive.
     std::string_view bytes;
-    bool in_tail;  // True if the bytes were copied into a tail block, where Extend() can grow them.
+    // True if Copy() wrote these bytes into one of the queue's own blocks. Extend() can then append
+    // to this chunk.
+    bool in_tail;
   };
   void NewTail() {
     if (tail_ != nullptr) {
@@ -157,9 +160,10 @@ class BodyQueue {
     chunks_.clear();
     first_ = bytes_ = copied_ = seen_ = 0;
   }
-  // Replaces small buffers that have been queued since the previous call with copies. A small
-  // buffer is often a slice of a shared 64 KiB block, and would keep that whole block alive without
-  // being charged for it.
+  // Frees memory when a client reads slowly. A small buffer is often a slice of a shared 64 KiB
+  // block. It keeps that whole block alive, although only the slice counts toward the memory
+  // budget. This method therefore replaces each small buffer with a copy, if the buffer was already
+  // queued at the previous call.
   void CopyWaitingSlices() {
     for (size_t i = std::max(first_, copied_); i < seen_; ++i) {
       if (chunks_[i].size() < kSliceBytesMax) {
@@ -173,7 +177,9 @@ class BodyQueue {
   static constexpr size_t kSliceBytesMax = 32 << 10;
   absl::InlinedVector<Buffer, 2> chunks_;
   size_t first_ = 0;
-  size_t copied_ = 0, seen_ = 0;  // Indexes into chunks_ that track CopyWaitingSlices().
+  // State of CopyWaitingSlices(). It has handled the chunks before index copied_, and the chunks
+  // before index seen_ were already queued at its previous call.
+  size_t copied_ = 0, seen_ = 0;
   size_t bytes_ = 0;
 };
 

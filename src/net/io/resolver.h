@@ -3,9 +3,10 @@
 // Threads     Use it only on the loop's thread. Lookups run on detached threads, because the
 //             system's resolver can hang for a minute if its DNS servers are unreachable.
 // Errors      Errors come from LookUpHost(). If a lookup fails or takes longer than kFallbackDelay,
-//             and the name was resolved before, the old addresses are returned instead.
-// Limits      At most kLookupsMax lookups run at once, and at most one per name. The cache holds
-//             kNamesMax names, and an entry is used without a new lookup for kFresh.
+//             and the name was resolved before, the previous addresses are returned instead.
+// Limits      At most kLookupsMax lookups run at once, and at most one per name. The cache holds up
+//             to kNamesMax names. A cached result is used without a new lookup until it is older
+//             than kFresh.
 #pragma once
 
 #include <chrono>
@@ -54,7 +55,9 @@ class Resolver {
   struct Waiter {
     std::string host;
     Done done;
-    std::unique_ptr<LoopTimer> fallback{};  // Returns the cached addresses if the lookup is slow.
+    // If the DNS lookup is slow, this timer completes the request with the addresses from the
+    // previous lookup.
+    std::unique_ptr<LoopTimer> fallback{};
   };
   void StartLookup(const std::string& host);
   void OnLookupDone(const std::string& host, StatusOr<Addresses> result);

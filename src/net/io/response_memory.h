@@ -17,25 +17,27 @@ namespace mainstay::net {
 
 class ResponseMemory {
  public:
-  // Where the response's data comes from. A response from memory is usually small, so it may
-  // overtake responses that are waiting to read from disk.
+  // Where the data of a response comes from. A response that is built from memory is usually small,
+  // so HasCapacity() lets it go ahead of responses that are waiting to read from disk.
   enum class Source : uint8_t { kMemory, kDisk };
 
   virtual ~ResponseMemory() = default;
-  // Returns false while the connection has too many response bytes unsent or being read from the
-  // store.
+  // Returns true if the caller may produce more response data now. Returns false while the
+  // connection's unsent responses, together with the reads announced by Expect(), are too large.
   virtual bool HasCapacity(Source) const { return true; }
-  // Runs `resume` when the connection has capacity again. If the stream ends first, `resume` never
-  // runs. A stream may have only one such callback at a time.
+  // Runs `resume` when the connection can take more response data. If the stream ends first,
+  // `resume` never runs. A stream may have only one such callback at a time.
   virtual void WhenCapacityAvailable(absl::AnyInvocable<void()> resume) { resume(); }
-  // Announces a read of about the given number of bytes. They count against the connection's
-  // capacity until the stream next sends data or waits.
+  // Announces that the caller is about to read roughly this many bytes from the store for the
+  // response. HasCapacity() treats these bytes as unsent output, until the stream sends data or
+  // calls WhenCapacityAvailable().
   virtual void Expect(size_t) {}
-  // Charges the given number of bytes for a response that is being built in memory, until the
-  // stream next sends data. Returns false if they do not fit in the budget.
+  // Reserves this many bytes of the connection's memory budget for a response that the caller is
+  // about to build. Returns false if they do not fit. The reservation ends when the stream next
+  // sends data.
   [[nodiscard]] virtual bool Reserve(size_t) { return true; }
-  // Excludes this stream's output from the budget. Use it for data that streams share and that has
-  // its own limit, such as watch events.
+  // Stops counting this stream's output toward the memory budget. Use it for data that is limited
+  // elsewhere, such as watch events, whose buffers many streams share.
   virtual void Exempt() {}
 };
 

@@ -28,8 +28,9 @@ IoResult SocketIo::TlsResult(int n) {
   if (error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE) {
     return IoResult::kAgain;
   }
-  // Many peers close without sending close_notify. That is not an error here, because HTTP detects
-  // truncated messages itself.
+  // Many TLS implementations close the socket without sending the close_notify alert, which OpenSSL
+  // reports as an unexpected EOF. Treat that as a normal close (error_ = 0), because the HTTP layer
+  // detects truncated messages itself.
   error_ = error == SSL_ERROR_SYSCALL ? saved : error == SSL_ERROR_SSL ? EPROTO : 0;
   if (error == SSL_ERROR_SSL &&
       ERR_GET_REASON(ERR_peek_error()) == SSL_R_UNEXPECTED_EOF_WHILE_READING) {
@@ -79,8 +80,9 @@ IoResult SocketIo::Write(OutQueue& out) {
     } else {
       ERR_clear_error();
       errno = 0;
-      // Combine small buffers into one TLS record. A retry after kAgain starts with the same bytes,
-      // as OpenSSL requires.
+      // Copy small buffers together so that they are sent as one TLS record. OpenSSL requires that
+      // a write which would have blocked is retried with the same bytes. That holds here, because
+      // the bytes stay in `out` until they are written.
       static thread_local ScratchBytes<kTlsRecord> record;
       std::string_view front = out.front();
       if (front.size() < record.size() && front.size() < out.size()) {

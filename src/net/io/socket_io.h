@@ -16,8 +16,9 @@
 
 namespace mainstay::net {
 
-// A byte array for thread-local scratch buffers. The alignment works around the mold 1.10 linker:
-// if all thread-local data of a binary is byte-aligned, the binary may fail to start.
+// A byte array for thread-local scratch buffers. The 64-byte alignment works around a bug in the
+// mold 1.10 linker: a binary may fail to start if all of its thread-local variables have an
+// alignment of one byte.
 template <size_t kBytes>
 struct alignas(64) ScratchBytes : std::array<char, kBytes> {};
 
@@ -51,8 +52,8 @@ class SocketIo {
   IoResult Receive(char* to, size_t size, size_t* got);
   // Writes until the queue is empty (kOk) or the socket is full (kAgain).
   IoResult Write(OutQueue& out);
-  // After kClosed, returns the errno that ended the connection, or 0 if the peer closed it
-  // normally.
+  // After a read or write has returned kClosed, returns the errno that ended the connection, or 0
+  // if the remote end closed the connection normally.
   int error() const { return error_; }
 
  private:

@@ -18,24 +18,25 @@ namespace {
 constexpr std::string_view kHttp2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 // Limits how much one connection reads per loop iteration, so that it cannot starve the others.
 constexpr size_t kReadPerWakeup = 512 << 10;
-// After sending its last byte, a connection reads and discards input for up to this long. Closing a
-// socket with unread input sends a TCP reset, which could destroy the response before the peer
-// reads it.
+// After sending its last byte, a connection reads and discards input for up to this long before it
+// closes. Closing a socket that has unread input sends a TCP reset, which could make the client
+// lose the response.
 constexpr std::chrono::nanoseconds kLingerMax = std::chrono::seconds(2);
-// A connection is closed if the peer accepts no output for this long.
+// A connection is closed if the client reads none of the pending output for this long.
 constexpr std::chrono::nanoseconds kStallMax = std::chrono::minutes(2);
-// After the peer has closed its side, the connection is closed if it produces no output for this
-// long.
+// After the client has closed its sending side, the server keeps the connection open to finish a
+// response. It closes the connection once it has written nothing for this long.
 constexpr std::chrono::nanoseconds kHangupGrace = std::chrono::milliseconds(750);
 // After spending this long on input, a connection yields until the next loop iteration.
 constexpr std::chrono::nanoseconds kReadTimePerWakeup = std::chrono::milliseconds(1);
 constexpr size_t kSmallReadBytes = 2 << 10;
 constexpr size_t kBytesPerWrite = 256 << 10;
-// When fewer connection slots than this are free, idle connections are closed.
+// When the ConnectionLimit allows fewer than this many further connections, idle connections are
+// closed to make room for new ones.
 constexpr size_t kFewSlots = 4;
 
-// A session that reads no request. It only sends GOAWAY or status 503, so that the client
-// reconnects.
+// A session that ignores all requests. It only sends GOAWAY (HTTP/2) or status 503 (HTTP/1.1),
+// which makes the client reconnect.
 class RejectingSession : public Session {
  public:
   explicit RejectingSession(bool http2) : response_(http2 ? kHttp2 : kHttp1) {}
@@ -195,7 +196,9 @@ void Connection::HandshakeDone() {
         leaf, peer_.address, [this, gate = address_check_gate_](const std::string& found) {
           gate->Post([this, found] {
             OnAddressChecked(found);
-            readable_ = true;  // The client may have sent data during the lookup.
+            // Try a read now, because the client may have sent data while reading was suspended for
+            // the DNS lookup.
+            readable_ = true;
             WantFlush();
           });
         });
@@ -223,7 +226,8 @@ void Connection::OnAddressChecked(const std::string& refusal) {
 void Connection::Begin(bool http2) {
   phase_ = Phase::kServing;
   if (io_.ssl() != nullptr) {
-    // Treat a FIN without close_notify as a half-close, so that the response can still be sent.
+    // If the client closes its sending side without a TLS close_notify alert, make OpenSSL report a
+    // normal EOF instead of a fatal error. The response can then still be sent.
     SSL_set_options(io_.ssl(), SSL_OP_IGNORE_UNEXPECTED_EOF);
   }
   session_ = reject_requests_ ? std::make_unique<RejectingSession>(http2)
@@ -237,12 +241,15 @@ void Connection::Feed(std::string_view bytes) {
     preface_.append(bytes);
     const size_t n = std::min(preface_.size(), kHttp2Preface.size());
     const bool may_be_http2 = std::string_view(preface_).substr(0, n) == kHttp2Preface.substr(0, n);
-    // Three bytes identify HTTP/2, because no HTTP/1.1 method starts with "PRI".
+    // Wait until three bytes have arrived. That is enough to recognize the HTTP/2 preface, because
+    // no HTTP/1.1 method starts with "PRI".
     if (may_be_http2 && n < 3) {
       return;
     }
     if (may_be_http2 && listener_.protocols == Protocols::kHttpOnly) {
-      return Close();  // As with etcd, a gRPC client then fails over to its other addresses.
+      // This listener does not serve gRPC, so close the HTTP/2 connection, as etcd does. A gRPC
+      // client then tries its other addresses.
+      return Close();
     }
     Begin(may_be_http2);
     return FeedSession(std::exchange(preface_, {}));
@@ -293,7 +300,7 @@ void Connection::Read() {
   std::chrono::nanoseconds spent{0};
   while (readable_ && !input_ended_ && !closed_ && !closing_ && phase_ != Phase::kAddressCheck) {
     if (InputWaits()) {
-      return;  // OnFlush() resumes reading.
+      return;  // Input is paused. OnFlush() resumes reading later.
     }
     if (total >= kReadPerWakeup || yielded_at_ == loop_.now()) {
       return WantFlush();  // Yield to other connections. OnFlush() resumes reading.
@@ -313,7 +320,8 @@ void Connection::Read() {
       case IoResult::kOk:
         break;
     }
-    // Count a minimum per read, because even a tiny TLS record takes time.
+    // Count each read as at least kSmallReadBytes toward the limit per loop iteration. Otherwise a
+    // client could occupy the loop with many tiny TLS records.
     total += std::max(got, kSmallReadBytes);
     spent += TimedFeed({buffer.data(), got});
     if (spent >= kReadTimePerWakeup) {
@@ -322,8 +330,9 @@ void Connection::Read() {
     if (got >= kSmallReadBytes) {
       CollectOutput();
     }
-    // A short read means that the socket is empty. After a hangup, keep reading until EOF, because
-    // epoll will not report another event.
+    // Without TLS, a read that returns less than was requested has emptied the socket, so stop
+    // reading. The exception is a client that has closed its side: epoll will report no further
+    // event for it, so reading must continue until EOF.
     if (io_.ssl() == nullptr && got < wanted && !hung_up_) {
       readable_ = false;
     }
@@ -342,8 +351,9 @@ void Connection::OnHangup() {
 
 void Connection::StartHangupTimer() {
   hangup_timer_.Set(kHangupGrace, [this] {
-    // If output is still queued, the peer is alive and merely slow. A peer that had closed
-    // completely would have responded to the output with a TCP reset.
+    // Keep the connection open if output is still queued, because the client is then only reading
+    // slowly. If the client had closed its socket completely, the output would have caused a TCP
+    // reset, which closes the connection.
     if (out_.empty()) {
       Close();
     }
@@ -379,7 +389,7 @@ void Connection::Drain() {
     }
     total += static_cast<size_t>(n);
   }
-  WantFlush();  // OnFlush() continues draining.
+  WantFlush();  // Yield to other connections. OnFlush() calls Drain() again.
 }
 
 void Connection::OnReadable() {
@@ -399,7 +409,9 @@ void Connection::OnReadable() {
 void Connection::OnWritable() {
   if (phase_ == Phase::kHandshake) {
     if (Handshake()) {
-      readable_ = true;  // OpenSSL may already have buffered application data.
+      // Try a read now, because OpenSSL may have buffered request data during the handshake, and
+      // epoll does not report that data.
+      readable_ = true;
       Read();
     }
     return;
@@ -430,7 +442,7 @@ bool Connection::Write() {
     }
     if (result == IoResult::kAgain) {
       stalled_since_ = std::min(stalled_since_, loop_.now());
-      break;  // OnWritable() resumes writing.
+      break;  // The socket's buffer is full. OnWritable() resumes writing.
     }
     if (before < kBytesPerWrite) {
       break;
@@ -476,9 +488,10 @@ void Connection::OnFlush() {
   }
 }
 
-// Returns true if this connection is idle and should be closed because connection slots are scarce.
-// Peers and metrics scrapers reconnect automatically, so their idle connections qualify. A client
-// connection qualifies only if it has never started an HTTP session.
+// Returns true if this connection is idle and should be closed because the process is near its
+// connection limit. Any idle connection from a peer or a metrics scraper may be closed, because
+// those reconnect automatically. A client's connection may be closed only if the client has never
+// started to speak HTTP.
 bool Connection::ShouldYieldSlot() {
   const bool client = options_.kind == ConnectionKind::kClient;
   const bool unused = session_ == nullptr || (!client && session_->idle() && out_.empty());
@@ -518,8 +531,9 @@ void Connection::OnTick(MonoTime now) {
   if (stalled > kStallMax || !session_->OnTick(now)) {
     return Close();
   }
-  // The session has already freed what it could. The memory in out_ can be freed only by closing
-  // the connection.
+  // If this connection still uses too much memory and its client has stopped reading, close it.
+  // session_->OnTick() has already canceled what requests it could, and only closing frees the
+  // output that is queued in out_.
   if (memory_.MustShed() && stalled > std::chrono::seconds(1)) {
     RecordRefusal();
     Close();

@@ -1,8 +1,8 @@
 // Connection handles one accepted socket. It performs the TLS handshake, detects the HTTP version,
 // and then moves bytes between the socket and a Session.
 //
-// Invariants  I1 In every state, the connection closes within a second of the peer's FIN or reset,
-//                unless the peer is still reading a response of finite length.
+// Invariants  I1 In every state, the connection closes within a second of the client's FIN or TCP
+//                reset, unless the client is still reading a response of finite length.
 //             I2 A connection spends about 1 ms per loop iteration on input, and then yields to the
 //                other connections.
 // Threads     Any thread may construct a Connection. It is used and destroyed on its event loop.
@@ -49,10 +49,11 @@ class Connection : public Pollable, public SessionHost {
   const Peer& peer() override { return peer_; }
   MemoryAccount& memory() override { return memory_; }
 
-  // Closes the connection gracefully, after the requests in progress. If the client has not started
-  // an HTTP session yet, closes it immediately.
+  // Closes the connection gracefully, once the requests in progress have finished. If the client
+  // has not started to speak HTTP yet, the connection is closed immediately.
   void Shutdown();
-  // Like Shutdown(), but does nothing if the client has not started an HTTP session yet.
+  // Like Shutdown(), but leaves the connection open if the client has not started to speak HTTP
+  // yet.
   void ShutdownIfServing();
   // Makes the connection respond with GOAWAY or status 503 without reading any request. Call it
   // before adding the connection to its loop.
@@ -68,8 +69,9 @@ class Connection : public Pollable, public SessionHost {
   // Passes input to Feed() and returns how long that took. Small inputs are not timed and return
   // zero.
   std::chrono::nanoseconds TimedFeed(std::string_view bytes);
-  // Moves finished responses into out_ ahead of the pending flush. This frees their calls while
-  // they are still in the CPU cache, and lets the next connection's calls reuse that memory.
+  // Moves finished responses from the session into out_ now, instead of at the end of the loop
+  // iteration. This is an optimization: the objects of the finished requests are freed while they
+  // are still in the CPU cache, and the next connection's requests reuse that memory.
   void CollectOutput();
   // Writes the session's output to the socket. Returns false if the connection has been closed.
   bool Write();
@@ -94,7 +96,9 @@ class Connection : public Pollable, public SessionHost {
   absl::AnyInvocable<void()> on_gone_;
   Peer peer_;
   Phase phase_ = Phase::kSniff;
-  std::shared_ptr<LoopGate> address_check_gate_;  // Delivers the result of ListenerOptions::address_check.
+  // Brings the result of the asynchronous check of the client's certificate against its IP address
+  // back to the event loop.
+  std::shared_ptr<LoopGate> address_check_gate_;
   std::string preface_;  // The first bytes, buffered until they reveal the HTTP version.
   MemoryAccount memory_;
   MemoryCharge out_charge_{memory_};
@@ -102,18 +106,22 @@ class Connection : public Pollable, public SessionHost {
   OutQueue out_;
   MonoTime opened_;
   MonoTime linger_since_{};
-  MonoTime stalled_since_ = kNever;  // When the socket stopped accepting output.
-  // The loop iteration in which the time limit for input was reached.
+  // The time since which the socket has accepted no output, or kNever if output is not blocked.
+  MonoTime stalled_since_ = kNever;
+  // Identifies, by its Loop::now(), the last loop iteration in which this connection used up its
+  // time for processing input. The connection reads no more in that iteration.
   MonoTime yielded_at_ = kNever;
-  // Size of the next read. It shrinks while input is slow to process.
+  // The number of bytes to request in the next read. It is reduced when processing one read takes
+  // too long, so that this connection does not delay the others.
   size_t read_bytes_ = kReadChunk;
   LoopTimer hangup_timer_{loop_};
   int unused_ticks_ = 0;  // Consecutive seconds without a request or any output.
-  bool hung_up_ = false;      // The peer sends no more, but input may still be unread.
-  bool input_ended_ = false;  // All input was read.
+  // True once the client has closed its side. Its earlier input may still be unread.
+  bool hung_up_ = false;
+  bool input_ended_ = false;  // True once a read has returned EOF.
   bool dirty_ = false;
   bool readable_ = false;  // The socket may have unread input.
-  bool closing_ = false;  // Close the connection once all output is written.
+  bool closing_ = false;  // True if the connection must close once all output is written.
   bool closed_ = false;
   bool reject_requests_ = false;
   bool shutdown_after_first_request_ = false;

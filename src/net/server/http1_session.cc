@@ -19,8 +19,9 @@
 namespace mainstay::net {
 namespace {
 
-// Maximum pipelined input to buffer behind an open-ended request, such as a watch. Beyond this, the
-// input is discarded and the connection closes after the response.
+// While a request of unlimited duration, such as a watch, is running, the session buffers at most
+// this many bytes of later (pipelined) requests. If more arrive, they are discarded, and the
+// connection closes after the current response.
 constexpr size_t kPipelinedBytesMax = 64 << 10;
 // If an error response is sent before the request body has arrived, up to this much of the body is
 // read and discarded so that the connection can be reused.
@@ -70,7 +71,9 @@ class Http1Session : public Session {
   Http1Session(SessionHost& host, SessionConfig config)
       : host_(host), config_(config), charge_(host.memory()) {
     ExpectRequest();
-    state_ = State::kHead;  // A session is created only when the first bytes have arrived.
+    // Start in kHead instead of kIdle, because a session is created only after the first bytes of a
+    // request have arrived.
+    state_ = State::kHead;
   }
 
   bool OnBytes(std::string_view bytes) override {
@@ -93,8 +96,9 @@ class Http1Session : public Session {
   }
 
   bool FillOutput(OutQueue* out, size_t bytes_max) override {
-    // Parse the input that waited during a pause. SetInputPaused() cannot do this, because it would
-    // reenter the sink.
+    // If the sink has resumed the input, parse the bytes that were buffered during the pause.
+    // SetInputPaused() cannot parse them itself, because the sink is its caller, and parsing would
+    // call back into the sink.
     if (std::exchange(resume_, false)) {
       ParseQueued();
     }
@@ -113,8 +117,10 @@ class Http1Session : public Session {
     return !(close_ && output_.empty() && stream_ == nullptr) && !aborted_;
   }
 
-  // Keep reading during an open-ended request. Otherwise the socket buffer could fill up, and the
-  // client's FIN would never arrive.
+  // Reading pauses while the sink has paused the request body, or while a pipelined request waits
+  // for the current response. During a response of unlimited duration, such as a watch, pipelined
+  // input does not pause reading. Otherwise the socket's buffer could fill up, and the server would
+  // never see the client close the connection.
   bool input_paused() const override {
     return BodyPaused() || (state_ == State::kResponding && !input_.empty() && !open_ended());
   }
@@ -142,8 +148,9 @@ class Http1Session : public Session {
 
  private:
   friend class Http1Stream;
-  // In state kBody with a null stream_, the response has already been sent, and the rest of the
-  // request body is read and discarded.
+  // The progress of the current request. The response can finish before the request body has
+  // arrived. The state is then kBody with a null stream_, and the rest of the body is read and
+  // discarded.
   enum class State { kIdle, kHead, kBody, kResponding, kTunnel, kClosed };
 
   StreamSink* sink() const { return stream_ != nullptr ? stream_->sink_.get() : nullptr; }
@@ -158,7 +165,7 @@ class Http1Session : public Session {
     return stream_ != nullptr && stream_->input_paused_ && state_ != State::kResponding;
   }
 
-  // Recomputes the memory that this session charges to the connection's account.
+  // Recomputes how much memory this session holds, and updates the connection's MemoryAccount.
   void Recount() {
     size_t bytes = input_.held_bytes() + parser_.held_bytes();
     if (stream_ != nullptr) {
@@ -171,7 +178,9 @@ class Http1Session : public Session {
   void RefuseForMemory() {
     const std::string_view text = host_.RecordRefusal();
     if (!mid_message()) {
-      Abort();  // The request may have been executed, so a 429 response would be wrong.
+      // The request may already have been executed, so drop the connection. A 429 response would
+      // wrongly tell the client that the request had no effect.
+      Abort();
     }
     Fail(kHttpTooManyRequests, text);
   }
@@ -332,9 +341,12 @@ class Http1Session : public Session {
   size_t output_bytes_ = 0;
   size_t written_ = 0;
   State state_ = State::kIdle;
-  MonoTime since_{};  // Start of state kIdle or kHead, or the time of the last body byte.
-  bool resume_ = false;  // The sink has unpaused the input.
-  bool close_ = false;  // Close the connection after the current request.
+  // The start of the current timeout. In kIdle and kHead, it is when that state began. While a
+  // request body is being read, it is when the last bytes arrived.
+  MonoTime since_{};
+  // True if the sink has resumed the input, so FillOutput() must parse input_.
+  bool resume_ = false;
+  bool close_ = false;  // True if the connection must close after the current request.
   bool aborted_ = false;
   std::unique_ptr<Http1Stream> stream_;
 };
@@ -354,7 +366,8 @@ void Http1Stream::SendHead(int status, const FieldList& fields) {
     }
     out += ": ";
     for (const char c : value) {
-      out.push_back(c == '\r' || c == '\n' ? ' ' : c);  // Prevents header injection.
+      // Replace line breaks with spaces to prevent header injection.
+      out.push_back(c == '\r' || c == '\n' ? ' ' : c);
     }
     out += "\r\n";
   }

@@ -23,7 +23,8 @@ inline constexpr FieldList::value_type kStatusOkField = {":status", "200"};
 inline constexpr FieldList::value_type kGrpcTypeField = {"content-type", "application/grpc"};
 inline constexpr FieldList::value_type kGrpcOkField = {"grpc-status", "0"};
 
-// Converts one of the constant fields above, and tells nghttp2 not to copy it.
+// Converts a field with static storage, such as kGrpcOkField, to nghttp2's format, and tells
+// nghttp2 not to copy its name and value.
 inline nghttp2_nv ConstantField(const FieldList::value_type& constant) {
   nghttp2_nv field = Field(constant.first, constant.second);
   field.flags = NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE;

@@ -22,8 +22,8 @@ class Http2Pings {
     last_input_ = now;
     ping_sent_.reset();
   }
-  // Returns true if a ping must be sent now, because the client has been silent for the keepalive
-  // interval. Returns true only once until more input arrives.
+  // Returns true if the server must send a ping now, because the client has been silent for the
+  // keepalive interval. After that, it returns false until the client has sent more input.
   bool ShouldPing(MonoTime now) {
     const bool enabled =
         options_.keepalive_interval.count() > 0 && options_.keepalive_timeout.count() > 0;
@@ -37,11 +37,12 @@ class Http2Pings {
     return ping_sent_ && now - *ping_sent_ > options_.keepalive_timeout;
   }
 
-  // Records that headers or data were sent. The client's next ping is then always allowed, because
-  // gRPC clients ping after receiving data to estimate the bandwidth.
+  // Records that the server has sent headers or data. AcceptPing() then accepts the client's next
+  // ping however soon it comes, because gRPC clients send a ping after receiving data in order to
+  // estimate the bandwidth.
   void OnResponseSent() { responded_ = true; }
-  // Records a ping from the client. Returns false if too many pings have arrived too early, in
-  // which case the connection must be closed.
+  // Records a ping from the client. Returns false if the client has repeatedly pinged more often
+  // than allowed. The connection must then be closed.
   bool AcceptPing(MonoTime now, bool has_streams) {
     const auto gap = now - std::exchange(last_peer_ping_, now);
     if (std::exchange(responded_, false) || options_.ping_min_interval.count() <= 0) {

@@ -33,21 +33,24 @@ constexpr int32_t kConnectionWindow = 8 << 20;
 constexpr uint64_t kResetBurst = 20000;
 constexpr uint64_t kResetsPerSecond = 1000;
 
-// The memory that an open stream uses apart from its headers, in this file, nghttp2 and the
-// service.
+// An estimate of the memory that each open stream uses, not counting its headers. It covers the
+// Http2Stream object, nghttp2's state and the request handler's state.
 constexpr size_t kStreamOverheadBytes = 2560;
-// An estimate of the memory that a service holds while it waits in the middle of a response.
+// An estimate of the memory that a request handler holds while it is paused in the middle of a
+// large response.
 constexpr size_t kProducerOverheadBytes = 64 << 10;
-// Ordinary headers and requests are smaller than this. When memory is short, larger ones are
-// rejected first.
+// The headers and the body of a typical request are each smaller than this. When memory is short,
+// requests that exceed this size are rejected first.
 constexpr size_t kSmallRequestBytes = 4 << 10;
-// Input is paused while more frames than this are queued for a client that does not read.
+// The server stops reading from a client while more than this many outgoing frames are queued for
+// that client.
 constexpr size_t kQueuedFramesMax = 16384;
-// A SETTINGS frame can make nghttp2 iterate over all streams. This limits the number of streams
-// visited per second.
+// Protects against floods of SETTINGS frames, each of which can make nghttp2 iterate over all open
+// streams. The connection is closed if the number of SETTINGS frames in one second, multiplied by
+// the number of open streams, exceeds this limit.
 constexpr size_t kSettingsWorkMax = 1'000'000;
-// If responses are waiting for memory and the client reads nothing for this long, the streams with
-// unread output are reset.
+// A client that does not read its responses can block its own later responses, which wait for
+// memory. After this long without progress, the streams that have unread output are reset.
 constexpr std::chrono::nanoseconds kUnreadResponseTimeout = std::chrono::seconds(10);
 
 class Http2Session;
@@ -77,15 +80,16 @@ class Http2Stream final : public Stream, public InCachedBlock {
   friend class Http2Session;
   void SubmitHead(int status, const FieldList& fields, const nghttp2_data_provider* body);
   void Resume();
-  // Recomputes this stream's memory charge and its share of the session's response_bytes_.
+  // Recomputes how much memory this stream holds. Updates the connection's MemoryAccount and the
+  // session's response_bytes_.
   void Recount();
   void ResetIfOverBudget();
   // Ends the stream because memory is short, and frees its buffers. REQUIRES: No method of the sink
   // is running.
   void Refuse();
   void FreeHead();
-  // Header bytes count twice, because the strings that hold them may have twice the needed
-  // capacity.
+  // Returns the memory that this stream uses apart from its request and response bodies. Header
+  // bytes count twice, because a string's capacity can be twice its size.
   size_t fixed_bytes() const { return kStreamOverheadBytes + 2 * header_bytes_; }
   size_t buffered_bytes() const {
     return charge_.bytes() - std::min(charge_.bytes(), fixed_bytes());
@@ -103,15 +107,20 @@ class Http2Stream final : public Stream, public InCachedBlock {
   bool reset_ = false;
   bool deferred_ = false;
   bool input_paused_ = false;
-  size_t owed_ = 0;  // Bytes received but not yet returned to the client's flow-control window.
+  // Request bytes that were received but not yet credited back to the client's flow-control window
+  // for this stream.
+  size_t owed_ = 0;
   bool grpc_ = false;
   bool exempt_ = false;
   size_t expected_ = 0;
   size_t reserved_ = 0;
-  size_t response_bytes_ = 0;  // This stream's share of the session's response_bytes_.
+  // The amount that this stream contributes to Http2Session::response_bytes_.
+  size_t response_bytes_ = 0;
   absl::AnyInvocable<void()> on_capacity_;
   BodyQueue body_;
-  bool ok_trailer_ = false;  // The only trailer is kGrpcOkField, and `trailers_` is empty.
+  // True if the only trailer is "grpc-status: 0". This common case is not stored in trailers_,
+  // which saves an allocation.
+  bool ok_trailer_ = false;
   std::vector<std::pair<std::string, std::string>> trailers_;
 };
 
@@ -133,10 +142,11 @@ class Http2Session : public Session {
     MS_CHECK(nghttp2_option_new(&option) == 0);
     nghttp2_option_set_max_outbound_ack(option, 256);
     nghttp2_option_set_stream_reset_rate_limit(option, kResetBurst, kResetsPerSecond);
-    // By default nghttp2 retains an unlimited number of closed streams for stream priorities, which
-    // this server does not use.
+    // Make nghttp2 forget closed streams. By default it keeps an unlimited number of them to
+    // support stream priorities, which this server does not use.
     nghttp2_option_set_no_closed_streams(option, 1);
-    // OnData() replenishes the flow-control windows explicitly, so that a stream can be paused.
+    // Turn off automatic WINDOW_UPDATE frames. OnData() updates the flow-control windows itself, so
+    // that it can withhold the update from a paused stream.
     nghttp2_option_set_no_auto_window_update(option, 1);
     MS_CHECK(nghttp2_session_server_new3(&session_, callbacks, this, option,
                                          Http2Memory::Functions()) == 0);
@@ -147,7 +157,8 @@ class Http2Session : public Session {
          {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE,
           static_cast<uint32_t>(config.options->header_bytes_max)},
          {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, config.options->max_concurrent_streams}}};
-    // If there is no stream limit, omit the last setting. A client then assumes that there is none.
+    // If the number of streams is unlimited, omit the last setting, MAX_CONCURRENT_STREAMS. Clients
+    // take its absence to mean that there is no limit.
     const bool limited = config.options->max_concurrent_streams != UINT32_MAX;
     nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings.data(), limited ? 3 : 2);
     nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kConnectionWindow);
@@ -160,9 +171,12 @@ class Http2Session : public Session {
   bool OnBytes(std::string_view bytes) override {
     pings_.OnInput(host_.loop().now());
     host_.WantFlush();
-    // nghttp2 silently ignores DATA frames on closed streams, so this loop scans the frame headers
-    // for them.
-    bool reset = false;  // True if a RST_STREAM was scanned that nghttp2 has not processed yet.
+    // A DATA frame on a stream that the client has already ended is a connection error (RFC 9113),
+    // but nghttp2 silently ignores it. This loop therefore scans the frame headers itself. At each
+    // suspect DATA frame, it lets nghttp2 process the input up to that point, and then checks the
+    // stream.
+    // True if the scan has passed a RST_STREAM frame that nghttp2 has not processed yet.
+    bool reset = false;
     std::string_view rest = bytes;
     while (const auto head = heads_.Next(&rest)) {
       reset |= head->type == NGHTTP2_RST_STREAM;
@@ -194,8 +208,8 @@ class Http2Session : public Session {
       out->Copy({reinterpret_cast<const char*>(data), static_cast<size_t>(n)});
     }
     out_ = nullptr;
-    // Call OnWritten() only after nghttp2 has returned, because the sink may send more data or end
-    // the stream.
+    // Tell each sink how many of its bytes were written. This cannot be done from inside nghttp2's
+    // callbacks, because OnWritten() may send more data or end the stream.
     for (size_t i = 0; i < written_.size(); ++i) {
       if (const auto found = streams_.find(written_[i].first);
           found != streams_.end() && found->second->sink_ != nullptr) {
@@ -260,8 +274,8 @@ class Http2Session : public Session {
 
   static Http2Session& Self(void* user) { return *static_cast<Http2Session*>(user); }
 
-  // Closes the connection if HEADERS arrive on a stream that the client has skipped or already
-  // ended.
+  // Closes the connection if a HEADERS frame reuses an old stream ID: either one that the client
+  // skipped when it opened a higher ID, or one whose stream the client has already ended.
   static int OnBeginFrame(nghttp2_session* session, const nghttp2_frame_hd* head, void* user) {
     Http2Session& me = Self(user);
     const int32_t id = head->stream_id;
@@ -276,8 +290,9 @@ class Http2Session : public Session {
     return 0;
   }
 
-  // Closes the connection if the client itself had ended stream `id`. Frames on a stream that the
-  // server reset are tolerated, because they may already have been in flight.
+  // Handles a frame that arrived on the closed stream `id`. If the client itself had ended that
+  // stream, the frame is a protocol error and the connection is closed. If the server had reset the
+  // stream, the frame is tolerated, because the client may have sent it before it saw the reset.
   void RefuseFinished(int32_t id) {
     if (ids_.WasEndedByPeer(id)) {
       nghttp2_session_terminate_session(session_, NGHTTP2_STREAM_CLOSED);
@@ -290,8 +305,9 @@ class Http2Session : public Session {
       return 0;
     }
     const int32_t id = frame->hd.stream_id;
-    // Header blocks never overlap, so an unfinished previous block must have been rejected. Free
-    // its headers now, because its stream remains until the reset has been sent.
+    // A client sends the headers of only one request at a time. If the previous request's headers
+    // never completed, they must therefore have been rejected. Free them now, because that
+    // request's stream object stays alive until its RST_STREAM has been sent.
     const int32_t before = std::exchange(me.last_head_id_, id);
     if (Http2Stream* refused = me.open_heads_ > 0 ? me.Find(before) : nullptr;
         refused != nullptr && !refused->head_received_) {
@@ -352,7 +368,9 @@ class Http2Session : public Session {
     Http2Stream* const stream = me.Find(frame->hd.stream_id);
     if (stream == nullptr) {
       if (frame->hd.type == NGHTTP2_RST_STREAM) {
-        me.ids_.OnEndedByPeer(frame->hd.stream_id);  // Both sides have reset it.
+        // The stream is already closed, but record that the client has reset it too. Any later
+        // frame on it is then an error.
+        me.ids_.OnEndedByPeer(frame->hd.stream_id);
       }
       return 0;
     }
@@ -382,14 +400,16 @@ class Http2Session : public Session {
     const ListenerOptions& listener = *config_.listener;
     stream.grpc_ = stream.head_.headers.Get("content-type").starts_with("application/grpc");
     if (stream.grpc_ && listener.protocols == Protocols::kHttpOnly) {
-      // A gRPC client retries a refused stream, and after a GOAWAY it picks another address.
+      // This listener does not serve gRPC, so send GOAWAY and refuse the stream. A gRPC client
+      // retries a refused stream, and the GOAWAY makes it use another address for the retry.
       Shutdown();
       stream.FreeHead();
       return stream.Reset(NGHTTP2_REFUSED_STREAM);
     }
     stream.Recount();
-    // Admit a new stream only if some memory remains for the open streams. A stream with large
-    // headers is admitted only while less than a quarter of the account is in use.
+    // Refuse a new stream unless it leaves some free memory for the streams that are already open.
+    // The required margin is 1/64 of the connection's memory limit, or 3/4 of that limit if the new
+    // stream has large headers.
     const MemoryAccount& memory = host_.memory();
     const bool large = stream.header_bytes_ > kSmallRequestBytes;
     if (!memory.Fits(large ? memory.bytes_max() / 4 * 3 : memory.bytes_max() / 64)) {
@@ -411,14 +431,17 @@ class Http2Session : public Session {
     return last_found_;
   }
 
-  // Returns the limit on unsent and expected response bytes, above which no new disk read starts.
+  // Returns the limit for response_bytes_. At or above this limit, no stream may start reading more
+  // response data from disk. The limit is much lower once half of the server's memory budget is in
+  // use.
   size_t ResponseBytesMax() const {
     const MemoryAccount& memory = host_.memory();
     return memory.bytes_max() / (memory.budget_half_used() ? 256 : 8);
   }
 
   void ResumeProducers() {
-    // Resume each waiting producer at most once, because it may add itself to the queue again.
+    // Resume the streams that wait in WhenCapacityAvailable(). Visit only those that are queued
+    // now, because a resumed stream may add itself to the queue again.
     for (size_t n = waiting_.size(); n > 0 && response_bytes_ < ResponseBytesMax(); --n) {
       Http2Stream* const stream = Find(waiting_.front());
       waiting_.pop_front();
@@ -431,15 +454,18 @@ class Http2Session : public Session {
     }
   }
 
-  // Cancels streams to free memory, largest first. This happens if the client has stopped reading
-  // while other responses wait, or if other connections need the memory.
+  // Cancels streams to free memory, starting with the largest. Streams are canceled in two cases:
+  // - The client has stopped reading, and its unread responses are blocking its other responses.
+  // - This connection uses more than its share of the server's memory budget.
   void ShedStreams(MonoTime now) {
     if (std::exchange(output_progressed_, false) || waiting_.empty()) {
       last_progress_at_ = now;
     }
     if (!waiting_.empty()) {
       std::erase_if(waiting_, [this](int32_t id) { return !streams_.contains(id); });
-      host_.WantFlush();  // Other connections may have freed memory.
+      // The flush calls ResumeProducers(). Waiting streams may be able to continue, because other
+      // connections may have freed memory.
+      host_.WantFlush();
     }
     const bool stuck = now - last_progress_at_ > kUnreadResponseTimeout;
     const MemoryAccount& memory = host_.memory();
@@ -456,8 +482,8 @@ class Http2Session : public Session {
     std::sort(by_size.begin(), by_size.end(), std::greater<>());
     for (const auto& [bytes, id] : by_size) {
       Http2Stream& stream = *Find(id);
-      // Cancel a stream that uses little memory, such as an idle watch, only if the connection as a
-      // whole uses a lot.
+      // Spare small streams, such as idle watches, unless the connection as a whole uses more than
+      // an eighth of its memory limit.
       const bool costly = bytes > 2 * kSmallRequestBytes || memory.used() > memory.bytes_max() / 8;
       if ((stuck && stream.body_.bytes() > 0 && !stream.exempt_) || (costly && memory.MustShed())) {
         stream.Refuse();
@@ -478,8 +504,9 @@ class Http2Session : public Session {
     return 0;
   }
 
-  // Passes request data to the sink. The connection's flow-control window is replenished
-  // immediately, so that a paused stream does not block the other streams.
+  // Passes request data to the stream's sink. The data is credited back to the connection-level
+  // flow-control window immediately, even if this stream is paused, so that a paused stream does
+  // not block the other streams.
   static int OnData(nghttp2_session* session,
                     uint8_t flags,
                     int32_t id,
@@ -529,7 +556,9 @@ class Http2Session : public Session {
     if (stream->peer_done_) {
       me.ids_.OnEndedByPeer(id);
     }
-    // Stop the header timeout for a header block that was rejected as too large or malformed.
+    // If this stream's headers never completed, for example because they were too large or
+    // malformed, remove the stream from open_heads_. Otherwise the header timeout would later close
+    // the connection.
     if (!stream->head_received_) {
       --me.open_heads_;
     }
@@ -540,8 +569,8 @@ class Http2Session : public Session {
     return 0;
   }
 
-  // If the response ends before the request does, this sends RST_STREAM to stop the client from
-  // sending more.
+  // Called by nghttp2 after each frame that it sends. If the frame completes a response while the
+  // client is still sending the request, this function sends RST_STREAM to tell the client to stop.
   static int OnFrameSent(nghttp2_session* session, const nghttp2_frame* frame, void* user) {
     if (frame->hd.type == NGHTTP2_HEADERS) {
       Self(user).pings_.OnResponseSent();
@@ -568,7 +597,9 @@ class Http2Session : public Session {
                           void*) {
     auto& stream = *static_cast<Http2Stream*>(source->ptr);
     if (stream.reset_) {
-      return NGHTTP2_ERR_DEFERRED;  // A truncated body must not look complete.
+      // The stream is being reset. Send nothing more, in particular no END_STREAM flag, which would
+      // make the truncated body look complete.
+      return NGHTTP2_ERR_DEFERRED;
     }
     const size_t n = std::min(length, stream.body_.bytes());
     if (n == stream.body_.bytes() && stream.ended_) {
@@ -609,8 +640,8 @@ class Http2Session : public Session {
       me.output_progressed_ |= !stream.exempt_;
       stream.Recount();
     }
-    // Pause when the output queue is full. Otherwise nghttp2 would continue until the client's
-    // window is used up.
+    // Tell nghttp2 to pause when the output queue is full. Otherwise it would keep producing DATA
+    // frames until the client's flow-control window is used up.
     return me.out_->size() >= me.out_bytes_max_ ? NGHTTP2_ERR_PAUSE : 0;
   }
 
@@ -619,12 +650,18 @@ class Http2Session : public Session {
   nghttp2_session* session_ = nullptr;
   Streams streams_;
   Http2Stream* last_found_ = nullptr;  // Cache for Find(): null or an entry of streams_.
-  size_t response_bytes_ = 0;  // Unsent and expected response bytes of all non-exempt streams.
-  std::deque<int32_t> waiting_;  // Streams that wait for capacity, oldest first.
-  const Http2Stream* resumed_ = nullptr;  // The stream that ResumeProducers() is running.
-  bool output_progressed_ = false;  // True if response data was sent since the last tick.
+  // The unsent response bytes of all streams, plus the bytes announced with Expect(). The output of
+  // streams that called Exempt() is not counted.
+  size_t response_bytes_ = 0;
+  // IDs of the streams that are waiting in WhenCapacityAvailable(), oldest first.
+  std::deque<int32_t> waiting_;
+  // The stream whose callback ResumeProducers() is currently running, or null.
+  const Http2Stream* resumed_ = nullptr;
+  bool output_progressed_ = false;  // True if response data was sent since the last OnTick().
   MonoTime last_progress_at_{};
-  size_t settings_work_ = 0;  // Streams visited for SETTINGS frames since the last tick.
+  // The number of open streams, summed over all SETTINGS frames since the last OnTick(). See
+  // kSettingsWorkMax.
+  size_t settings_work_ = 0;
   int32_t last_head_id_ = 0;
   OutQueue* out_ = nullptr;
   size_t out_bytes_max_ = 0;
@@ -693,8 +730,8 @@ void Http2Stream::ResetIfOverBudget() {
 void Http2Stream::FreeHead() {
   const RequestHead freed = std::exchange(head_, {});
   header_bytes_ = 0;
-  // Streams that only wait to send their last frame are not charged. kQueuedFramesMax limits their
-  // number.
+  // Stop counting this stream toward the memory budget. It now only waits for its last frame to be
+  // sent, and kQueuedFramesMax limits how many streams can be in that state.
   charge_.Set(0);
 }
 
@@ -708,9 +745,12 @@ void Http2Stream::Refuse() {
   if (head_sent_ || reset_) {
     Reset(kHttp2EnhanceYourCalm);
   } else if (!not_begun) {
-    Reset(kHttp2Cancel);  // The request may have run, so it must not be reported as refused.
+    // The request may already have been executed, so cancel the stream. A "resource exhausted"
+    // response would wrongly suggest that the request had no effect.
+    Reset(kHttp2Cancel);
   } else {
-    // Send no body, because flow control could delay it. gRPC status 8 is ResourceExhausted.
+    // Reject the request with headers only, because flow control could delay a response body. gRPC
+    // status 8 is ResourceExhausted.
     RespondHeadOnly(grpc_ ? kHttpOk : kHttpTooManyRequests,
                     {{"content-type", grpc_ ? "application/grpc" : "text/plain"},
                      {"grpc-status", "8"},

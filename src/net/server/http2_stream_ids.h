@@ -1,6 +1,6 @@
-// Helpers that detect frames on streams that the client has skipped or already ended. nghttp2
-// ignores such frames, but RFC 9113 (sections 5.1 and 5.1.1) requires a connection error. See
-// decision D9.
+// Helpers that detect HTTP/2 frames with an invalid stream ID. An ID is invalid if the client has
+// already ended that stream, or has skipped the ID by opening a higher one. nghttp2 ignores these
+// frames, but RFC 9113 (sections 5.1 and 5.1.1) requires a connection error. See decision D9.
 //
 // Threads     Use these classes only on the connection's event loop.
 // Limits      Only the last 16 skipped ranges and the last 64 ended streams are remembered. Frames
@@ -52,12 +52,15 @@ class FrameHeads {
   }
 
  private:
-  size_t skip_ = 24;  // Bytes left to skip in the client preface or in a frame's payload.
+  // Bytes to skip before the next frame header. It starts at 24, the size of the HTTP/2 client
+  // preface. Later it is the rest of the current frame's payload.
+  size_t skip_ = 24;
   size_t have_ = 0;
   char head_[9];
 };
 
-// Tracks which stream IDs the client has opened, skipped or ended. Client stream IDs are odd.
+// Tracks which stream IDs the client has opened, ended, or skipped by opening a higher ID. The IDs
+// of client streams are odd numbers.
 class StreamIds {
  public:
   // Records `id` and returns true if it opens a new stream, that is, if it is higher than all

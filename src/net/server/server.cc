@@ -32,11 +32,13 @@ namespace mainstay::net {
 namespace {
 
 constexpr int kBacklog = 4096;
-// A flood of new connections must not keep the loop from serving the open ones.
+// The maximum number of connections to accept in one loop iteration, so that a flood of new
+// connections cannot starve the open ones.
 constexpr int kAcceptsPerWakeup = 256;
 constexpr std::chrono::nanoseconds kAcceptPause = std::chrono::milliseconds(50);
 
-// Usage counters. They are shared with the metric registry, which outlives the server.
+// The server's memory and connection counters. They are held by a shared_ptr, because the metric
+// registry reads them and outlives the server.
 struct ServerUsage {
   explicit ServerUsage(size_t memory_bytes_max) : memory(memory_bytes_max) {}
   MemoryBudget memory;
@@ -103,9 +105,11 @@ struct Server::Impl {
   std::atomic<size_t> next{0};
   std::atomic<bool> stopping{false};
   std::atomic<bool> holding{false};
-  std::atomic<bool> trickling{false};  // Has an effect only while `holding` is true.
+  // True after Trickle(), and false after Hold(). It is ignored unless `holding` is true.
+  std::atomic<bool> trickling{false};
   std::atomic<std::chrono::nanoseconds> hold_period{};
-  // Declared last, because destroying a loop's connections updates the fields above.
+  // This field is declared last so that it is destroyed first. Destroying a loop destroys its
+  // connections, whose destructors update the fields above.
   std::vector<std::unique_ptr<Loop>> loops;
 };
 
@@ -200,8 +204,9 @@ class Server::Impl::Acceptor : public Pollable {
           .Error("too many connections for the limit on open files");
     }
   }
-  // Handles running out of file descriptors. It frees the spare descriptor to accept and close one
-  // connection, so that the client fails fast, and then pauses the listener briefly.
+  // Called when accept() fails for lack of file descriptors. Closes spare_, a descriptor that is
+  // kept open for this purpose, so that one waiting connection can be accepted and closed. That
+  // client then fails fast instead of hanging. Afterward, the listener pauses briefly.
   void Exhausted() {
     MS_LOG(kWarn, "out of file descriptors; refusing connections for a moment")
         .Error(std::generic_category().message(errno));
@@ -231,8 +236,8 @@ void Server::Impl::AssignToLoop(int fd,
                         ConnectionLimit::Slot slot) {
   Loop& loop = *loops[next.fetch_add(1) % loops.size()];
   usage->connections.fetch_add(1);
-  // Construct the Connection before posting. If the loop stops and discards the posted work, the
-  // destructor still closes the socket and releases the slot.
+  // Construct the Connection here instead of in the posted work. If the loop stops without running
+  // that work, the Connection's destructor still closes the socket and releases `slot`.
   auto connection = std::make_unique<Connection>(
       fd, loop, options, listener, usage->memory, std::move(address),
       [this, client = std::move(client), slot = std::move(slot)] { Gone(client); });
@@ -300,7 +305,8 @@ Status BindUnix(const ListenerOptions& listener, int* fd) {
     return ListenError(listener, "bind", EINVAL);
   }
   std::memcpy(address.sun_path, listener.address.data(), listener.address.size());
-  // Replace a stale socket file, but not one on which a process is still listening.
+  // A file left at the socket's path is deleted below. First make sure that no running process is
+  // listening on it.
   if (IsListening(address)) {
     return ListenError(listener, "bind", EADDRINUSE);
   }
@@ -312,8 +318,9 @@ Status BindUnix(const ListenerOptions& listener, int* fd) {
   return absl::OkStatus();
 }
 
-// Opens a TCP socket for `address`. As in Go, "0.0.0.0" and "[::]" both mean all IPv4 and IPv6
-// addresses if the system has IPv6; `address` is then changed to "[::]".
+// Opens a TCP socket for `address`. As in Go, both "0.0.0.0" and "[::]" mean all IPv4 and IPv6
+// addresses, provided that the system supports IPv6. In that case, this function opens a dual-stack
+// socket and changes `address` to "[::]".
 int OpenListeningSocket(SocketAddress& address) {
   constexpr int kType = SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC;
   const std::string text = address.text();
@@ -325,7 +332,8 @@ int OpenListeningSocket(SocketAddress& address) {
   SetOption(fd, IPPROTO_IPV6, IPV6_V6ONLY, 0);
   sockaddr_in6 both{};
   both.sin6_family = AF_INET6;
-  // The port has the same offset in both families.
+  // `address` may be IPv4 or IPv6. Reading its port through sockaddr_in works for both, because the
+  // port has the same offset in sockaddr_in6.
   both.sin6_port = reinterpret_cast<const sockaddr_in&>(address.storage).sin_port;
   std::memcpy(&address.storage, &both, sizeof both);
   address.length = sizeof both;
@@ -442,8 +450,8 @@ void Server::Impl::StartAcceptors() {
     }
     Loop& loop = *loops[i++ % loops.size()];
     const int fd = std::exchange(listener.fd, -1);
-    // Construct the Acceptor before posting, so that its destructor closes the socket even if the
-    // loop stops first.
+    // Construct the Acceptor here instead of in the posted work. If the loop stops without running
+    // that work, the Acceptor's destructor still closes the socket.
     loop.Post([&loop, acceptor = std::make_unique<Acceptor>(*this, fd, *listener.options,
                                                             loop)]() mutable {
       loop.Add(std::move(acceptor));

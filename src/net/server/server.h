@@ -31,11 +31,12 @@ namespace mainstay::net {
 struct ServerOptions {
   int loops = 2;  // Number of event loops.
   uint32_t max_concurrent_streams = UINT32_MAX;
-  // The connection limit that all servers of the process share. It must outlive them. Null means no
-  // limit.
+  // Limits the total number of connections. All Servers of the process share this object, which
+  // must outlive them. Null means no limit.
   ConnectionLimit* connections = nullptr;
   ConnectionKind kind = ConnectionKind::kClient;
-  size_t connections_per_client_max = 0;  // Limit per client IP address. 0 means no limit.
+  // Maximum number of connections from one IP address. 0 means no limit.
+  size_t connections_per_client_max = 0;
   size_t header_bytes_max = 64 << 10;  // Maximum size of a request's headers.
   size_t body_bytes_max = 512 << 20;  // Maximum size of an HTTP/1.1 request body.
   // A connection stops reading while this much output is queued for its socket.
@@ -45,11 +46,11 @@ struct ServerOptions {
   size_t memory_bytes_max = 512 << 20;
   // The time limit from accepting a connection to receiving its first HTTP bytes.
   std::chrono::nanoseconds handshake_timeout = std::chrono::seconds(10);
-  // The time limit for receiving a request's headers, and for a pause in the middle of an HTTP/1.1
-  // request body.
+  // The time limit for receiving a request's headers. It is also the longest that a client may
+  // pause in the middle of an HTTP/1.1 request body.
   std::chrono::nanoseconds header_timeout = std::chrono::seconds(30);
-  // How long an HTTP/1.1 connection may be idle between requests. With 0, only TCP keepalive closes
-  // an idle connection.
+  // How long an HTTP/1.1 connection may be idle between requests. 0 means no limit, although TCP
+  // keepalive still detects a dead client.
   std::chrono::nanoseconds idle_timeout{0};
   // The minimum interval between a client's HTTP/2 pings. 0 allows any rate.
   std::chrono::nanoseconds ping_min_interval = std::chrono::seconds(5);
@@ -61,7 +62,9 @@ struct ServerOptions {
   // the system default.
   std::chrono::nanoseconds unacked_timeout{0};
   std::string name = "client";  // Names this server in log lines and metric labels.
-  std::string loop_name{};  // Thread name for a server with one loop. The default is "loop-N".
+  // The name of the event loop's thread, for a server with only one loop. If it is empty, the
+  // threads are named "loop-0", "loop-1" and so on.
+  std::string loop_name{};
 };
 
 enum class Protocols : uint8_t { kAll, kGrpcOnly, kHttpOnly };
@@ -89,33 +92,38 @@ class Server {
   // Binds a listening socket. New connections wait in the kernel's backlog until Accept() is
   // called.
   Status Listen(ListenerOptions listener);
-  // Sets the handlers of all listeners, for an owner that must bind before its handlers exist.
-  // HTTP-only listeners do not get `grpc`. REQUIRES: Hold(), Trickle() and Accept() have not been
-  // called.
+  // Sets the request handlers of all listeners. Use it if the ports must be bound before the
+  // handlers exist. `grpc` is not set on HTTP-only listeners. REQUIRES: Hold(), Trickle() and
+  // Accept() have not been called.
   void SetHandlers(Handler* grpc, Handler* http);
   // Returns the bound ports in the order of the Listen() calls. A Unix socket has port 0.
   std::vector<int> ports() const;
   // Starts the event loops, and makes the process ignore SIGPIPE.
   Status Start();
-  // Keeps clients waiting until Accept() is called, without reading any request. Connections wait
-  // in the kernel's backlog, and every `period` they are accepted and closed with GOAWAY or status
-  // 503. gRPC does not treat that as a failure, so clients reconnect immediately instead of backing
-  // off for up to two minutes. They are therefore already waiting when Accept() is called.
+  // Keeps clients waiting, without serving any request, until Accept() is called.
+  //
+  // New connections wait in the kernel's backlog. Every `period`, the server accepts them and
+  // closes them with GOAWAY or status 503. A gRPC client reconnects immediately after a GOAWAY,
+  // whereas failed connection attempts would make it back off for up to two minutes. Clients are
+  // therefore served as soon as Accept() is called.
   void Hold(std::chrono::nanoseconds period);
-  // Like Hold(), but after waiting, each connection may make one request before it is shut down. A
-  // client that balances over several members then rarely uses this one, while a client that
-  // targets only this member still gets a response.
+  // Serves clients slowly until Accept() is called. New connections wait in the kernel's backlog
+  // for up to `period`. Each may then make one request before the server closes it. As a result, a
+  // client that balances over several members rarely uses this member, but a client that knows only
+  // this member still gets a response.
   void Trickle(std::chrono::nanoseconds period);
   // Starts accepting connections normally on all listeners, and ends Hold() or Trickle().
   void Accept();
-  // Gracefully closes all current connections with GOAWAY or "Connection: close", so that clients
-  // move to another member. Requests in progress continue, and clients that reconnect are served.
-  // This method is thread-safe.
+  // Gracefully closes all current connections with GOAWAY or "Connection: close", to encourage
+  // clients to switch to another member. Requests in progress are completed, and the server keeps
+  // accepting new connections. This method is thread-safe.
   void DrainConnections();
   // Stops accepting connections and gracefully closes the open ones. Waits up to `timeout` for them
   // to finish, then drops the rest and stops the event loops.
   void Shutdown(std::chrono::nanoseconds timeout);
+  // Returns the event loops that serve the connections.
   const std::vector<std::unique_ptr<Loop>>& loops() const;
+  // Returns the number of open connections.
   size_t connection_count() const;
 
  private:

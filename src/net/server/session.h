@@ -17,7 +17,8 @@ namespace mainstay::net {
 class SessionHost {
  public:
   virtual ~SessionHost() = default;
-  // Tells the connection that the session has output, which it should fetch with FillOutput().
+  // Tells the connection that the session has output. The connection then calls
+  // Session::FillOutput() at the end of the event loop iteration.
   virtual void WantFlush() = 0;
   virtual Loop& loop() = 0;
   virtual const Peer& peer() = 0;
@@ -33,8 +34,8 @@ class Session {
   // Processes input from the client. Returns false if the connection must be closed after the
   // remaining output is written.
   virtual bool OnBytes(std::string_view bytes) = 0;
-  // Moves output into `out` until that holds `bytes_max` bytes. Returns false if the connection
-  // must be closed after the output is written.
+  // Moves pending output into `out`, and stops once `out` holds `bytes_max` bytes or more. Returns
+  // false if the connection must be closed after the output is written.
   virtual bool FillOutput(OutQueue* out, size_t bytes_max) = 0;
   // Returns true while the connection should stop reading, for example because too much output is
   // queued.
@@ -43,15 +44,16 @@ class Session {
   virtual void Shutdown() = 0;
   // Returns true if no request is in progress.
   virtual bool idle() const = 0;
-  // Returns true if a response is in progress that the client may still read after closing its
-  // sending side.
+  // Returns true if the session still has a response of finite length to send. The connection then
+  // stays open even if the client has closed its sending side.
   virtual bool owes_response() const { return false; }
   // Returns true if the response was aborted, so the queued output can be discarded.
   virtual bool aborted() const { return false; }
   // Called once a second. Returns false if the client has timed out and the connection must be
   // closed.
   virtual bool OnTick(MonoTime now) = 0;
-  // Called when the connection has closed. Calls OnClosed() on every StreamSink.
+  // Called when the connection has closed. The session must then call StreamSink::OnClosed() for
+  // each request in progress.
   virtual void OnClosed() = 0;
 };
 
@@ -60,6 +62,8 @@ struct SessionConfig {
   const ListenerOptions* listener;
 };
 
+// Each of these functions creates the session for a new connection. `host` and the options in
+// `config` must outlive the session.
 std::unique_ptr<Session> NewHttp2Session(SessionHost& host, SessionConfig config);
 std::unique_ptr<Session> NewHttp1Session(SessionHost& host, SessionConfig config);
 

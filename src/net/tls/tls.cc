@@ -47,7 +47,9 @@ std::string ClientCommonName(const SSL* ssl) {
     return {};
   }
   const StatusOr<x509::Names> names = x509::ReadNames(*leaf);
-  MS_CHECK(names.ok());  // The handshake has already rejected certificates with unreadable names.
+  // Reading the names cannot fail, because the handshake rejects a certificate whose names are
+  // unreadable.
+  MS_CHECK(names.ok());
   return names->common_name;
 }
 

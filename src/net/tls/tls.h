@@ -29,23 +29,24 @@ class TlsMonitor;
 
 // Configures how a TlsMonitor (net/tls/tls_monitor.h) watches one set of TLS files.
 struct TlsWatch {
-  // If this is null, the files are read only at handshakes, and changes do not affect open
-  // connections.
+  // The monitor that watches the files. If it is null, the files are read only during handshakes,
+  // and changes to them do not affect open connections.
   TlsMonitor* monitor = nullptr;
-  std::string role = {};  // Identifies the files in metrics and log lines, for example "client".
+  // A name for this set of files in metrics and log lines, for example "client".
+  std::string role = {};
   // Whether to monitor the validity of this process's own certificate. Set it to false if nobody
   // verifies that certificate, as with --auto-tls.
   bool check_own_certificate = true;
-  // Called on the monitor's thread after a change. The argument is true if the CA file or the
-  // revocation list have changed, and false if only the key pair has.
+  // Called on the monitor's thread after a file has changed. `trust_changed` is true if the CA file
+  // or the revocation list has changed, and false if only the certificate or its key has changed.
   std::function<void(bool trust_changed)> on_change = {};
 };
 
 // TLS settings of a listener.
 struct TlsOptions {
   std::string cert_file = {}, key_file = {};
-  // The CAs that may sign client certificates. Setting this implies client_auth. If it is empty and
-  // client_auth is true, the system's root CAs are used.
+  // The CAs that may sign client certificates. Setting this file implies client_auth. If no file is
+  // set and client_auth is true, the system's root CAs are used.
   std::string ca_file = {};
   std::string crl_file = {};
   bool client_auth = false;  // Requires and verifies a client certificate.
@@ -53,7 +54,8 @@ struct TlsOptions {
   // certificate.
   std::vector<std::string> allowed_names = {};
   std::vector<std::string> allowed_common_names = {};
-  // The TLS 1.2 cipher suites to allow, by their Go names.
+  // The TLS 1.2 cipher suites to allow, named as in Go's crypto/tls package. An empty list selects
+  // the defaults.
   std::vector<std::string> cipher_suites = {};
   std::string min_version = "TLS1.2", max_version = {};
   const Clock* clock = &SystemClock();  // Used to check the validity period of certificates.
@@ -74,13 +76,15 @@ StatusOr<std::unique_ptr<TlsContext>> NewTlsContext(TlsOptions options);
 // TLS settings for outgoing connections. The defaults trust the system's root CAs and present no
 // client certificate.
 struct ClientTlsOptions {
-  std::string cert_file = {}, key_file = {};  // Presented if the server requests a certificate.
+  // The client certificate and its key, which are used if the server requests a certificate.
+  std::string cert_file = {}, key_file = {};
   // The CAs that may sign server certificates. If this is empty, the system's root CAs are used.
   std::string ca_file = {};
   std::string crl_file = {};
   std::string server_name = {};  // Replaces the URL's host for SNI and certificate verification.
   bool skip_verify = false;  // Accepts any server certificate. Used for --peer-auto-tls.
-  // If either list is not empty, the server's certificate must match one of its names.
+  // If allowed_names or allowed_common_names is not empty, the server's certificate must match a
+  // name in that list.
   std::vector<std::string> allowed_names = {};
   std::vector<std::string> allowed_common_names = {};
   std::vector<std::string> cipher_suites = {};
@@ -97,7 +101,8 @@ class TlsDialer {
   virtual StatusOr<ssl_st*> NewClient(const std::string& host) = 0;
 };
 
-// Returns a dialer. Fails if a certificate or CA file in `options` is unusable.
+// Returns a TlsDialer for outgoing connections. Fails if a certificate or CA file in `options` is
+// unusable.
 StatusOr<std::unique_ptr<TlsDialer>> NewTlsDialer(ClientTlsOptions options);
 
 // Checks whether the remote end of an established connection is still trusted. Returns the reason
@@ -117,8 +122,8 @@ std::string TlsFailure(const ssl_st* ssl);
 // presented none.
 std::string ClientCommonName(const ssl_st* ssl);
 
-// Validates --cipher-suites. Returns InvalidArgument if a name is unknown to Go, or if the list has
-// only 3DES and RC4 suites.
+// Validates the value of --cipher-suites. Returns InvalidArgument if a name is not a cipher suite
+// of Go's crypto/tls package, or if the list contains only the insecure 3DES and RC4 suites.
 Status CheckCipherSuites(const std::vector<std::string>& names);
 
 // Generates a self-signed ECDSA P-521 certificate and its key for --auto-tls, and writes them to

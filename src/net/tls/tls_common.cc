@@ -18,10 +18,12 @@ namespace mainstay::net {
 
 namespace {
 
-// With common key types, verifying one chain takes at most half a millisecond.
+// The maximum number of certificate chains that RecheckTls() verifies per second on one event loop.
+// Verifying a chain takes up to half a millisecond with common key types, so this limit keeps the
+// loop responsive.
 constexpr int kRechecksPerTickMax = 500;
-// Limits the intermediate certificates stored in a session ticket. OpenSSL fails the handshake if a
-// ticket would exceed 64 KiB.
+// The maximum total size of the intermediate certificates that are stored in a TLS session ticket.
+// A limit is needed because OpenSSL fails the handshake if a ticket would exceed 64 KiB.
 constexpr size_t kTicketChainBytesMax = 16 << 10;
 
 struct CipherSuite {
@@ -29,8 +31,9 @@ struct CipherSuite {
   std::string_view go, openssl;
   Use use;
 };
-// The cipher suites that Go knows, in Go's order of preference. --cipher-suites selects from them
-// but does not reorder them. TLS 1.3 suites are always enabled, and kBroken suites never are.
+// The cipher suites of Go's crypto/tls package, in Go's order of preference. --cipher-suites
+// selects from this list but does not reorder it. TLS 1.3 suites are always enabled, and suites
+// marked kBroken are never enabled.
 constexpr CipherSuite kCipherSuites[] = {
     {"TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", "ECDHE-ECDSA-AES128-GCM-SHA256",
      CipherSuite::kDefault},
@@ -140,7 +143,8 @@ Status UsePair(SSL_CTX* ctx, const x509::KeyPair& pair, const std::string& cert_
             : InvalidArgument(fmt::format("tls: {} ({})", LastTlsError(), cert_file));
 }
 
-// Per-connection state for the handshake and for later rechecks. The SSL object owns it.
+// The data that the certificate callbacks and RecheckTls() need for one connection. The
+// connection's SSL object owns it.
 struct HandshakeState {
   std::shared_ptr<TlsFactory> factory;
   // The configuration against which the remote certificate was last verified.
@@ -189,14 +193,16 @@ std::vector<x509::Certificate> PresentedChain(const SSL* ssl) {
   return out;
 }
 
-// Verifies the remote certificate in place of OpenSSL's own verification. It also stores the
-// chain's validity period and the intermediate certificates in the session ticket, because OpenSSL
-// keeps only the leaf certificate of a resumed session.
+// The OpenSSL callback that verifies the remote end's certificate, replacing OpenSSL's built-in
+// verification. It also stores the chain's validity period and the intermediate certificates in the
+// session ticket. They are needed to check a resumed session, for which OpenSSL itself keeps only
+// the leaf certificate.
 int VerifyOtherEnd(X509_STORE_CTX* store, void*) {
   auto* const ssl =
       static_cast<SSL*>(X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx()));
   HandshakeState& state = HandshakeState::Of(ssl);
-  const STACK_OF(X509)* const sent = X509_STORE_CTX_get0_untrusted(store);  // The leaf comes first.
+  // The certificates that the remote end sent, starting with the leaf.
+  const STACK_OF(X509)* const sent = X509_STORE_CTX_get0_untrusted(store);
   std::vector<x509::Certificate> presented;
   for (int i = 0; i < sk_X509_num(sent); ++i) {
     X509_up_ref(presented.emplace_back(sk_X509_value(sent, i), X509_free).get());
@@ -210,7 +216,9 @@ int VerifyOtherEnd(X509_STORE_CTX* store, void*) {
   }
   state.intermediates = EncodeDer(std::span(presented).subspan(1));
   if (state.intermediates.size() > kTicketChainBytesMax) {
-    return 1;  // Store nothing. CheckTicket() then forces a full handshake next time.
+    // Accept the certificate, but do not store its chain, which is too large for a session ticket.
+    // CheckTicket() then refuses to resume this session.
+    return 1;
   }
   const std::string data =
       std::string(reinterpret_cast<const char*>(&verdict.valid), sizeof verdict.valid) +
@@ -218,8 +226,9 @@ int VerifyOtherEnd(X509_STORE_CTX* store, void*) {
   return SSL_SESSION_set1_ticket_appdata(SSL_get_session(ssl), data.data(), data.size());
 }
 
-// Decides whether a session may be resumed. If the ticket's certificate chain has expired, this
-// forces a full handshake, in which the client can present a new certificate.
+// The OpenSSL callback that decides whether a client may resume a TLS session from its ticket. If
+// the certificate chain stored in the ticket has expired, the callback forces a full handshake, in
+// which the client can present a new certificate.
 SSL_TICKET_RETURN CheckTicket(
     SSL* ssl, SSL_SESSION* session, const unsigned char*, size_t, SSL_TICKET_STATUS status, void*) {
   void* data = nullptr;
@@ -259,7 +268,8 @@ int SelectAlpn(SSL*,
 void RequireCertificate(SSL_CTX* ctx, const x509::Policy& policy) {
   SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nullptr);
   SSL_CTX_set_cert_verify_callback(ctx, VerifyOtherEnd, nullptr);
-  // Only a server uses the following two settings.
+  // The rest of this function affects only servers. It installs the check of session tickets, and
+  // lists the acceptable CAs in the request for a client certificate.
   SSL_CTX_set_session_ticket_cb(ctx, nullptr, CheckTicket, nullptr);
   for (const x509::Certificate& authority : policy.authorities) {
     MS_CHECK(SSL_CTX_add_client_CA(ctx, authority.get()) == 1);
@@ -272,10 +282,12 @@ Status BuildContext(TlsFactory::Side side, const TlsOptions& options, TlsFactory
   SSL_CTX_set_options(ctx, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION);
   SSL_CTX_set_mode(ctx, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |
                             SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
-  // With read-ahead, one recv() fetches all available TLS records. Without it, each record takes
-  // two calls.
+  // Enable read-ahead, so that one recv() fetches all available TLS records. Without it, OpenSSL
+  // calls recv() twice for each record.
   SSL_CTX_set_read_ahead(ctx, 1);
-  // Sessions are resumed by ticket only, as in Go. A cached session would bypass CheckTicket().
+  // Turn off OpenSSL's session cache, so that TLS sessions can be resumed only with a ticket, as in
+  // Go. A session resumed from the cache would skip CheckTicket(), which detects expired
+  // certificates.
   SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
   if (side == TlsFactory::Side::kServer) {
     static constexpr unsigned char kSessionContext[] = "mainstay";
@@ -314,7 +326,8 @@ Status TlsFactory::UpdatePair(const Contents& contents, Loaded& next) const {
   MS_RETURN_IF_ERROR(contents.cert.status());
   MS_RETURN_IF_ERROR(contents.key.status());
   MS_ASSIGN_OR_RETURN(x509::KeyPair pair, x509::ParseKeyPair(*contents.cert, *contents.key));
-  // OpenSSL can refuse a well-formed pair, for example because of a weak key.
+  // Try the key pair on a temporary SSL_CTX before accepting it, because OpenSSL can reject a
+  // well-formed pair, for example if the key is too weak.
   MS_ASSIGN_OR_RETURN(const std::shared_ptr<SSL_CTX> trial, NewSslContext(side_));
   MS_RETURN_IF_ERROR(UsePair(trial.get(), pair, options_.cert_file));
   next.cert = *contents.cert;
@@ -371,7 +384,8 @@ void TlsFactory::ReportReload(const Status& status) {
 
 StatusOr<std::shared_ptr<const TlsFactory::Loaded>> TlsFactory::Load() {
   MutexLock lock(load_mu_);
-  // Compare the contents, because a replaced file can have the same size and timestamp.
+  // Detect changes by reading the files and comparing their contents. Comparing sizes and
+  // timestamps is not enough, because both can stay the same when a file is replaced.
   Contents contents{x509::ReadFile(options_.cert_file), x509::ReadFile(options_.key_file),
                     x509::ReadFile(options_.ca_file), x509::ReadFile(options_.crl_file)};
   if (loaded_ != nullptr && contents == last_read_) {
@@ -389,7 +403,9 @@ StatusOr<std::shared_ptr<const TlsFactory::Loaded>> TlsFactory::Load() {
         next->trust_version != loaded_->trust_version) {
       if (const Status built = BuildContext(side_, options_, *next); !built.ok()) {
         ReportReload(built);
-        return loaded_;  // last_read_ stays unchanged, so the next call tries these files again.
+        // Keep the old configuration. last_read_ is not updated, so the next call tries the new
+        // files again.
+        return loaded_;
       }
       loaded_ = next;
     }

@@ -2,8 +2,8 @@
 // implementation of TlsContext and TlsDialer (net/tls/tls.h).
 //
 // Invariants  Each version of the files gets its own SSL_CTX, and therefore its own session ticket
-//             keys. A session thus cannot be resumed after the CA file or the revocation list has
-//             changed.
+//             keys. A TLS session thus cannot be resumed after the CA file or the revocation list
+//             has changed.
 // Threads     All methods are thread-safe.
 #pragma once
 
@@ -29,25 +29,28 @@ std::string LastTlsError();
 // Returns the wall time in seconds since the Unix epoch.
 std::time_t UnixSeconds(const Clock& clock);
 
-// A TlsFactory must be owned by a shared_ptr, because its connections keep it alive.
+// A TlsFactory must be owned by a shared_ptr, because each SSL object that it creates keeps a
+// shared_ptr to the factory.
 class TlsFactory : public std::enable_shared_from_this<TlsFactory> {
  public:
   enum class Side : uint8_t { kServer, kClient };
 
-  // The last good version of each file, and the objects built from them. It is immutable once
-  // published.
+  // One TLS configuration: the last usable version of each file, and the objects built from those
+  // files. It does not change after Load() has returned it.
   struct Loaded {
     x509::File cert, key, authorities, revoked;
-    x509::KeyPair pair;  // Empty for a dialer without a client certificate.
+    x509::KeyPair pair;  // Empty for outgoing connections that use no client certificate.
     x509::Policy policy;
     std::shared_ptr<SSL_CTX> ctx;
     uint64_t trust_version = 0;  // Increases whenever `policy` changes.
   };
 
-  // On either side, `options.client_auth` says whether the other end's certificate is verified.
+  // `options.client_auth` says whether to verify the remote end's certificate. Despite its name, it
+  // also applies to Side::kClient, where the remote end is the server.
   TlsFactory(Side side, TlsOptions options) : side_(side), options_(std::move(options)) {}
 
-  // Loads the files for the first time, and registers with the monitor of the options, if any.
+  // Loads the files for the first time. If `options.watch.monitor` is set, also registers this
+  // factory with that TlsMonitor.
   Status Open();
   // Reads the files, parses those that have changed, and returns the configuration to use. After
   // the first success it never fails, because it falls back to the last good configuration.
@@ -56,32 +59,40 @@ class TlsFactory : public std::enable_shared_from_this<TlsFactory> {
   // the server's certificate must match. On the server side it must be nullopt.
   StatusOr<SSL*> NewSsl(std::optional<std::string> server_name);
 
-  // Makes RecheckTls() verify connections against `loaded` if they were verified against an older
-  // version.
+  // Applies the configuration `loaded` to connections that are already open. RecheckTls() then
+  // verifies a connection's certificate again if it was verified against an older CA file or
+  // revocation list.
   void Enforce(std::shared_ptr<const Loaded> loaded);
   // Returns the configuration from the last Enforce() call, or null. Never blocks on disk I/O.
   std::shared_ptr<const Loaded> enforced() const;
 
   const TlsOptions& options() const { return options_; }
-  // Returns true while a file is unusable and its last good version is in use.
+  // Returns true if one of the TLS files is currently unusable, so that its last good version is
+  // being used instead.
   bool reload_failed() const { return reload_failed_.load(); }
-  // Returns the counter of connections that RecheckTls() has rejected.
+  // Returns the counter of connections that were closed because RecheckTls() no longer trusted
+  // their certificate.
   std::atomic<uint64_t>& connections_closed() { return connections_closed_; }
 
  private:
-  // The result of reading each file once.
+  // The contents of the four TLS files. A file that could not be read has an error instead.
   struct Contents {
     StatusOr<x509::File> cert, key, authorities, revoked;
     bool operator==(const Contents&) const = default;
   };
-  // Each of these two methods copies its usable files into `next` and returns the first error.
+  // Updates the certificate and the key in `next` from `contents`. If either is unusable, keeps the
+  // old pair and returns the error.
   Status UpdatePair(const Contents& contents, Loaded& next) const;
+  // Updates the trusted CAs and the revocation list in `next` from `contents`. If one of the two
+  // files is unusable, keeps its old version and returns the error.
   Status UpdatePolicy(const Contents& contents, Loaded& next) const;
   void ReportReload(const Status& status);
 
   const Side side_;
   const TlsOptions options_;
-  Mutex load_mu_;  // Held while reading the files, so that versions are published in order.
+  // Held for all of Load(), so that a thread that read older files cannot overwrite a newer
+  // configuration.
+  Mutex load_mu_;
   Contents last_read_ ABSL_GUARDED_BY(load_mu_);
   std::shared_ptr<const Loaded> loaded_ ABSL_GUARDED_BY(load_mu_);
   mutable Mutex mu_;

@@ -32,7 +32,9 @@ class OpenSslDialer : public TlsDialer {
     std::string name = server_name_.empty() ? host : server_name_;
     MS_ASSIGN_OR_RETURN(SSL* const ssl, factory_->NewSsl(name));
     if (!x509::CanonicalAddress(name)) {
-      name.erase(name.find_last_not_of('.') + 1);  // Go's server rejects SNI with a trailing dot.
+      // Remove trailing dots from the name, because Go's TLS server rejects an SNI name that ends
+      // in a dot.
+      name.erase(name.find_last_not_of('.') + 1);
       SSL_set_tlsext_host_name(ssl, name.c_str());
     }
     return ssl;
@@ -47,9 +49,10 @@ class OpenSslDialer : public TlsDialer {
 
 StatusOr<std::unique_ptr<TlsDialer>> NewTlsDialer(ClientTlsOptions options) {
   auto dialer = std::make_unique<OpenSslDialer>(options);
-  // Load explicitly configured files now, so that errors appear at startup. The system's root CAs
-  // are loaded only at the first dial, because most members never need them and loading them would
-  // double a small member's startup time.
+  // If a certificate or CA file is configured, load the files now, so that errors appear at
+  // startup. Otherwise only the system's root CAs are needed, and loading them waits until the
+  // first TLS connection. Most members never need them, and loading them would double a small
+  // member's startup time.
   if (!options.cert_file.empty() || !options.ca_file.empty()) {
     MS_RETURN_IF_ERROR(dialer->Open());
   }

@@ -50,7 +50,7 @@ class TlsMonitor::Watched {
   }
 
   void Poll() {
-    // Load() cannot fail after TlsFactory::Open() has succeeded.
+    // Calling value() is safe, because Load() cannot fail once TlsFactory::Open() has succeeded.
     const LoadedPtr current = files_->Load().value();
     if (std::exchange(last_read_, current) != current) {
       return;
@@ -112,13 +112,15 @@ class TlsMonitor::Watched {
 
   const std::shared_ptr<TlsFactory> files_;
   LoadedPtr last_read_;
-  // The configuration whose certificate last passed the check, and the period for which that result
-  // is valid.
+  // The last configuration whose certificate passed CheckOwnCertificate(), or null. The check is
+  // skipped while this configuration is current and the time is within good_during_.
   LoadedPtr checked_;
   x509::Period good_during_;
   // The most recent certificate of this process that was issued by a CA in the CA file.
   x509::Certificate trusted_leaf_;
-  Gauge* invalid_ = nullptr;  // Null if there is no certificate to check.
+  // The metric mainstay_tls_certificate_invalid, or null if this process's own certificate is not
+  // checked.
+  Gauge* invalid_ = nullptr;
   Gauge* expiry_ = nullptr;
   mutable Mutex mu_;
   std::string problem_ ABSL_GUARDED_BY(mu_);

@@ -1,10 +1,10 @@
 // TlsMonitor is a background task that watches the TLS files of the process for changes, and checks
 // that the process's own certificates are still valid.
 //
-// Role        The monitor reads the files twice a second. It enforces a new version on open
-//             connections (see RecheckTls() in net/tls/tls.h) only after two consecutive reads have
-//             returned that version. A CA bundle that is briefly incomplete while it is being
-//             written therefore closes no connections.
+// Role        The monitor reads the files twice a second. When they have changed, it makes open
+//             connections verify their certificates again (see RecheckTls() in net/tls/tls.h). It
+//             does so only after two consecutive reads have returned the same contents, so a
+//             half-written CA file does not close any connections.
 // Threads     Call Add() before the task starts. RunOnce() and NextWake() run on the task's thread.
 //             CertificateProblem() is thread-safe.
 // Ownership   The clock and the metric registry must outlive the monitor.
@@ -28,17 +28,19 @@ class TlsMonitor : public Task {
   TlsMonitor(const Clock& clock, MetricRegistry& metrics);
   ~TlsMonitor() override;
 
-  // Starts watching `files`, checks their certificate immediately, and registers the mainstay_tls_*
-  // metrics for their role. NewTlsContext() and NewTlsDialer() call this if TlsWatch::monitor is
-  // set.
+  // Starts watching the TLS files of `files`. Also checks this process's certificate among them,
+  // and registers the mainstay_tls_* metrics, labeled with TlsWatch::role. NewTlsContext() and
+  // NewTlsDialer() call this method if TlsWatch::monitor is set.
   void Add(std::shared_ptr<TlsFactory> files);
   bool empty() const { return watched_.empty(); }
 
-  // Returns why the remote end is likely to reject this process's certificate for `role`, or an
-  // empty string if no problem is known. The possible problems are:
+  // Checks this process's own certificate for `role` (see TlsWatch::role). Returns why the remote
+  // end is likely to reject the certificate, or an empty string if no problem is known. The
+  // possible problems are:
   // - The certificate has expired or is not valid yet.
-  // - A CA in the CA file issued it, but its chain is invalid or revoked.
-  // - Its CA has been removed from the CA file.
+  // - A CA in the CA file issued the certificate, but its chain is invalid or revoked.
+  // - The CA that issued the certificate has been removed from the CA file.
+  //
   // A certificate whose CA was never in the CA file is not a problem, because servers and clients
   // may use different CAs.
   std::string CertificateProblem(std::string_view role) const;
