@@ -44,7 +44,8 @@ class Acceptor::MessageSink : public net::StreamSink {
       body_.Append(std::move(data));
     }
   }
-  // OnEnd() makes a contiguous copy, so each byte counts twice.
+  // Report twice the buffered size to the memory budget, because OnEnd() copies the whole body into
+  // one contiguous buffer.
   size_t held_bytes() const override {
     return 2 * (body_.size() + body_.part_count() * net::kBufferOverheadBytes);
   }
@@ -85,8 +86,8 @@ class Acceptor::MessageSink : public net::StreamSink {
   bool responded_ = false;
 };
 
-// Collects a request that is not part of rafthttp, passes it to Host::OnCall(), and sends the
-// response.
+// Handles a peer's request that is not Raft traffic, such as GET /version. It collects the request
+// body, passes the request to Host::OnCall(), and sends the response.
 class Acceptor::CallSink : public net::StreamSink {
  public:
   CallSink(Acceptor& acceptor, net::Stream& stream)
@@ -126,7 +127,9 @@ class Acceptor::CallSink : public net::StreamSink {
           gate->Post([this, response = std::move(response)] { Respond(response); });
         });
   }
-  // Cancel the callbacks here, because the sink may outlive the stream for a moment.
+  // Cancels the timeout and any pending response from Host::OnCall(), because both would use the
+  // closed stream. The destructor would do this too late, because this object can outlive its
+  // stream.
   void OnClosed() override {
     responded_ = true;
     gate_->Close();
@@ -203,8 +206,9 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
     RespondError(stream, kHttpPreconditionFailed, kClusterMismatch, cluster_);
     return discard();
   }
-  // Check the history only if the request has the header. etcd does not send it, and neither does a
-  // member that is about to join.
+  // Reject a sender whose data descends from a different bootstrap or restore (another "history").
+  // Skip this check if the request has no history header, because neither etcd nor a member that is
+  // about to join sends one.
   if (!head.headers.Get(kHistoryHeader).empty() && !IsServedToAnyHistory(head.path) &&
       !AdmitHistory(stream)) {
     return discard();
@@ -227,7 +231,8 @@ SnapshotReceiver::Refusal Acceptor::CheckMessage(const raft::Message& message) c
     MS_LOG(kWarn, "rejected Raft message to mismatch member")
         .Hex("local-member-id", self.value())
         .Hex("mismatch-member-id", message.to.value());
-    // etcd responds with 403 here, but that would make the sender believe that it has been removed.
+    // Respond with 412. etcd uses 403 for this error, but 403 would make the sender believe that it
+    // has been removed from the cluster.
     return {kHttpPreconditionFailed, "cannot process message to mismatch member"};
   }
   return {};
@@ -274,8 +279,8 @@ std::unique_ptr<net::StreamSink> Acceptor::OpenStream(net::Stream& stream) {
   const MemberId from =
       slash == std::string_view::npos ? MemberId() : ParseMemberId(rest.substr(slash + 1));
   const auto refuse = [&](int status, std::string_view text) {
-    // Include the version even in errors, because etcd's stream reader checks it before it reads
-    // the error text.
+    // Include X-Server-Version even in an error response, because an etcd member checks that header
+    // before it reads the error text.
     const std::string id = HexId(identity.cluster.value());
     stream.Respond(status,
                    {{"Content-Type", "text/plain; charset=utf-8"},

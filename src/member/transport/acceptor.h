@@ -3,10 +3,12 @@
 // Role        It serves the rafthttp paths itself (streams, messages, snapshots and probes), and
 //             passes all other requests to Host::OnCall().
 // Threads     All methods run on the "peer" event loop.
-// Errors      docs/internals/peer-protocol.md lists the HTTP errors. etcd shuts down when it
-//             receives status 403 or 410, so these are sent only to a member that has been removed.
-// Limits      At most kCallsMax calls run at once. Each may have a body of kCallBytesMax bytes and
-//             take kCallTimeout. A Raft message may have kFrameBytesMax bytes.
+// Errors      docs/internals/peer-protocol.md lists the HTTP errors. An etcd member shuts down when
+//             it receives status 403 or 410, so these two are sent only to a member that has been
+//             removed.
+// Limits      Host::OnCall() handles at most kCallsMax requests at once. Each of them may have a
+//             body of up to kCallBytesMax bytes, and times out after kCallTimeout. A Raft message
+//             may have up to kFrameBytesMax bytes.
 #pragma once
 
 #include <memory>
@@ -19,9 +21,11 @@
 
 namespace mainstay::transport {
 
-// How long the Host may take to respond to a call.
+// How long Host::OnCall() may take to respond to a peer's request, such as GET /version. After
+// that, the peer gets status 503.
 inline constexpr std::chrono::nanoseconds kCallTimeout = std::chrono::seconds(30);
-// Replaces kCallTimeout for kHashKvPath, which reads the whole store.
+// The timeout that replaces kCallTimeout for GET /members/hashkv. That request takes much longer,
+// because it reads the whole store.
 inline constexpr std::chrono::nanoseconds kHashCallTimeout = std::chrono::minutes(15);
 
 class Acceptor : public net::Handler {
@@ -32,6 +36,7 @@ class Acceptor : public net::Handler {
     links_ = &links;
     cluster_ = links.context().identity.cluster;
   }
+  // Stops serving requests.
   void Close() { links_ = nullptr; }
 
   std::unique_ptr<net::StreamSink> OnRequest(net::Stream& stream) override;
@@ -41,20 +46,23 @@ class Acceptor : public net::Handler {
   class CallSink;
   std::unique_ptr<net::StreamSink> OpenStream(net::Stream& stream);
   std::unique_ptr<net::StreamSink> ReceiveSnapshot(net::Stream& stream);
-  // Rejects a POSTed message if its sender has been removed or it is addressed to another member.
+  // Checks a Raft message that arrived in a POST request. Returns an HTTP error if the sender has
+  // been removed from the cluster, or if the message is addressed to another member.
   SnapshotReceiver::Refusal CheckMessage(const raft::Message& message) const;
-  // Checks the sender's version, cluster ID and history, and remembers its URLs if it is not a
-  // known member yet. If a check fails, responds with an error and returns false.
+  // Checks the sender's version and cluster ID, and calls AdmitHistory(). If a check fails,
+  // responds with an error and returns false. If the sender is not a known member yet, also creates
+  // a link to it, so that Raft can reply.
   bool Admit(net::Stream& stream);
-  // Returns true if the Host accepts the sender's history. Otherwise responds with an error and
-  // returns false.
+  // Returns true if Host::AdmitHistory() accepts the sender, which means that the sender's data
+  // descends from the same bootstrap or restore as this member's. Otherwise responds with an error
+  // and returns false.
   bool AdmitHistory(net::Stream& stream);
 
   Links* links_ = nullptr;
   ClusterId cluster_{};
   size_t calls_ = 0;
-  // Each snapshot being received holds a copy of this pointer, so its use count tracks their
-  // number.
+  // Counts the snapshots that are being received. Each SnapshotReceiver holds a copy of this
+  // pointer, so the count is use_count() - 1.
   const std::shared_ptr<char> snapshots_ = std::make_shared<char>();
 };
 

@@ -71,7 +71,7 @@ void OutgoingCall::OnEnd(const net::Ended& ended) {
 }
 
 Caller::~Caller() {
-  // Each callback removes its own call from calls_.
+  // This loop terminates because each callback removes its own entry from calls_.
   while (!calls_.empty()) {
     calls_.begin()->second->ReleaseDone()(Unavailable("the member has stopped"));
   }
@@ -101,8 +101,8 @@ void Caller::SendCall(MemberId to,
       timeout,
       [this, id, slot = std::move(slot),
        done = std::move(done)](StatusOr<UrlResponse> response) mutable {
-        // Remove the call from the map first, because `done` may start another call. The object
-        // itself is destroyed after `done` returns.
+        // Remove the entry from calls_ before invoking `done`, because `done` may start another
+        // call. `call_over` keeps the OutgoingCall alive until `done` has returned.
         const std::unique_ptr<OutgoingCall> call_over = std::move(calls_[id]);
         calls_.erase(id);
         if (response.ok()) {
@@ -132,7 +132,8 @@ StatusOr<UrlResponse> CallUrl(const std::string& url,
   net::Loop loop("call", SystemClock());
   MS_RETURN_IF_ERROR(loop.Start());
   const auto finish = [&](StatusOr<UrlResponse> result) {
-    // Clean up in posted work, because the client cannot be destroyed inside its own callback.
+    // This callback runs inside the HTTP client, so it must not destroy the client. Post the
+    // cleanup to run after the callback has returned.
     loop.Post([&, result = std::move(result)]() mutable {
       work.call = nullptr;
       work.client = nullptr;

@@ -15,12 +15,14 @@
 
 namespace mainstay::transport {
 
-// One call in progress. It is sent to the first of `urls` that can be reached.
+// One HTTP request to another member that is in progress. The request is sent to the first of that
+// member's URLs that can be reached.
 class OutgoingCall : public net::ResponseSink {
  public:
   using Done = absl::AnyInvocable<void(StatusOr<UrlResponse>)>;
-  // Starts the call. `done` is called once, after the constructor has returned, and may destroy
-  // this object. Destroying the object first cancels the call without calling `done`.
+  // Starts the request. `done` is called once with the result, never from inside the constructor,
+  // and may destroy this object. Destroying this object earlier cancels the request without calling
+  // `done`.
   OutgoingCall(net::Loop& loop,
                net::Client& client,
                std::vector<net::Url> urls,
@@ -33,7 +35,8 @@ class OutgoingCall : public net::ResponseSink {
   void OnHead(int status, const net::Headers& headers) override;
   void OnBody(std::string_view bytes) override;
   void OnEnd(const net::Ended& ended) override;
-  // Takes back the callback, so that the owner can fail an unfinished call.
+  // Moves the `done` callback out of this object, so that the owner can invoke it with an error
+  // while the request is still unfinished.
   Done ReleaseDone() { return std::move(done_); }
 
  private:
@@ -51,10 +54,12 @@ class OutgoingCall : public net::ResponseSink {
   std::unique_ptr<net::Exchange> exchange_;
 };
 
-// Owns all outgoing calls of this member that are in progress.
+// Sends this member's non-Raft HTTP requests ("calls") to other members, and owns them while they
+// are in progress.
 class Caller {
  public:
-  // Each call holds a slot of `connections`, unless that is null.
+  // Each request in progress counts as one connection toward the limit `connections`. Null means no
+  // limit.
   Caller(const LinkContext& context, net::ConnectionLimit* connections)
       : context_(context), connections_(connections) {}
   Caller(const Caller&) = delete;
@@ -62,7 +67,8 @@ class Caller {
   // Fails all unfinished calls with Unavailable.
   ~Caller();
   // Sends `call` to the member `to` at `urls`, and passes the result to `done`. Fails with
-  // Unavailable if a limit is reached or the member belongs to another history.
+  // Unavailable if too many calls or connections are open, or if Host::Refuses() returns true for
+  // that member.
   void SendCall(MemberId to,
            std::vector<net::Url> urls,
            Call call,

@@ -15,16 +15,20 @@ namespace mainstay::transport {
 struct Identity {
   MemberId self{};
   ClusterId cluster{};
-  std::string version{};  // Must be strict semver, because etcd exits on any other format.
+  // The server version. It must be a valid semantic version, because an etcd peer exits if it
+  // cannot parse it.
+  std::string version{};
   std::vector<std::string> peer_urls{};  // The URLs at which this member can be reached.
 };
 
 inline constexpr std::string_view kMinClusterVersion = "3.0.0";
-// A response header of a stream: the longest interval, in milliseconds, between two frames. etcd
-// does not send this header, and uses a third of its read timeout as the interval.
+// The header in which the writer of a Raft stream announces its heartbeat interval in milliseconds.
+// The stream is never silent for longer than that, so the reader can detect a dead connection
+// quickly. etcd does not send this header; its interval is a third of its read timeout.
 inline constexpr std::string_view kHeartbeatHeader = "x-mainstay-heartbeat-ms";
-// The sender's history claim, which tells the receiver whether both members descend from the same
-// bootstrap or restore. It is sent with requests and with the response to a stream request.
+// The header that describes which bootstrap or restore the sender's data descends from (its
+// "history"). The receiver uses it to reject a member with a different history. It is sent with
+// requests, and with the response that opens a Raft stream.
 inline constexpr std::string_view kHistoryHeader = "x-mainstay-history";
 
 inline constexpr std::string_view kIncompatibleVersion = "incompatible version";
@@ -42,7 +46,7 @@ RequestHeaders HeadersOf(const Identity& identity);
 // acceptable. Otherwise logs a warning and returns kIncompatibleVersion or kClusterMismatch. A
 // missing version counts as 2.0.0, and an unparsable version is incompatible.
 std::string_view CheckSender(const net::Headers& headers, const Identity& identity);
-// Returns true if the server that sent the response `headers` is new enough to serve rafthttp
+// Returns true if the server version in the response `headers` is new enough to support rafthttp
 // streams.
 bool ServesStreams(const net::Headers& headers, const Identity& identity);
 
@@ -50,7 +54,7 @@ bool ServesStreams(const net::Headers& headers, const Identity& identity);
 MemberId ParseMemberId(std::string_view text);
 // Returns the member ID in the X-Server-From header, or kNoMember if it is missing or malformed.
 MemberId SenderOf(const net::Headers& headers);
-// Returns the valid URLs in the X-PeerURLs header, at most 16.
+// Returns the valid URLs in the X-PeerURLs header. Only the first 16 are returned.
 std::vector<std::string> PeerUrlsOf(const net::Headers& headers);
 
 }  // namespace mainstay::transport

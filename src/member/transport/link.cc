@@ -133,8 +133,8 @@ void Link::SendHeartbeat() {
 }
 
 std::unique_ptr<net::StreamSink> Link::Attach(StreamType type, net::Stream& stream) {
-  // The peer has reached this member, so whatever made the outgoing connections fail has probably
-  // been fixed.
+  // The peer has just connected successfully, so any problem that made connections to it fail, such
+  // as a bad certificate, has probably been fixed. Reset all backoffs to reconnect immediately.
   for (const net::Url& url : picker_.InOrder()) {
     context_.streams.ResetBackoff(url);
     context_.posts.ResetBackoff(url);
@@ -166,9 +166,9 @@ void Link::OnStreamDown(const char* what, const std::string& reason) {
   UpdateActive(reason);
 }
 
-// Updates whether the peer counts as active. Only incoming streams prove that it is alive, because
-// they time out when it goes silent. The kernel of a frozen peer keeps outgoing streams open for
-// hours.
+// Updates whether the peer counts as active, which it does while at least one incoming stream is
+// up. Incoming streams time out when the peer stops sending. Outgoing streams prove nothing,
+// because the peer's kernel can keep them open for hours after the peer's process has frozen.
 void Link::UpdateActive(const std::string& reason) {
   const bool active = message_reader_->up() || app_reader_->up();
   if (std::exchange(active_, active) == active) {
@@ -220,8 +220,9 @@ void Link::OnMessages(std::vector<raft::Message> messages, size_t bytes) {
 }
 
 void Link::OnRefused(const net::Url&) {
-  // Report the peer as down only if every URL refuses connections and no stream is left. A member
-  // that is shutting down closes its listener before its streams.
+  // Report the peer as down only if all of its URLs refuse connections and all streams have closed.
+  // Refused connections alone are not enough, because a member that is shutting down closes its
+  // listener while its streams are still in use.
   if (++refused_ >= picker_.size() && streams_up_ == 0 &&
       std::exchange(reported_connected_, false)) {
     MS_LOG(kWarn, "peer is down: its streams are closed and it refuses connections")

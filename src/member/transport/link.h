@@ -35,18 +35,19 @@ class Link : private StreamEvents, private ReaderEvents {
   const std::vector<std::string>& urls() const { return urls_; }
   void SetUrls(std::vector<std::string> urls);
 
-  // Queues `message` on the best open channel: the msgappv2 stream (for appends only), then the
-  // message stream, then the Pipeline. If that queue is full, drops the message and calls
-  // Host::OnUnreachable().
+  // Queues `message` for the peer. An append message goes on the msgappv2 stream if that stream is
+  // open. Otherwise the message goes on the general message stream or, if that is down too, in a
+  // POST request. If the chosen queue is full, drops the message and calls Host::OnUnreachable().
   void Send(raft::Message message);
   // Writes the queued messages to the streams. Call it after a batch of Send() calls.
   void Flush();
   // Starts sending a snapshot. Host::OnSnapshotSent() reports the result.
   void SendSnapshot(raft::Message message, SnapshotSource snapshot);
-  // Sends a link heartbeat on each idle outgoing stream. Call it every LinkTimes::heartbeat.
+  // Sends a keepalive frame on each idle outgoing stream, so that the peer's read timeout does not
+  // expire. Call this method at the interval LinkTimes::heartbeat.
   void SendHeartbeat();
-  // Handles the peer's request to open a stream, on which this member then writes. Returns the sink
-  // for that request. REQUIRES: kind() == kMember.
+  // Accepts the peer's HTTP request to open a Raft stream. This member then sends its messages in
+  // the response body. Returns the sink for that request. REQUIRES: kind() == kMember.
   std::unique_ptr<net::StreamSink> Attach(StreamType type, net::Stream& stream);
   UrlPicker& picker() { return picker_; }
 
@@ -68,10 +69,15 @@ class Link : private StreamEvents, private ReaderEvents {
   const std::unique_ptr<Metrics> metrics_;
   int streams_up_ = 0;
   bool active_ = false;  // True while at least one incoming stream is up.
-  size_t refused_ = 0;  // Number of consecutive connection attempts that were refused.
-  bool reported_connected_ = false;  // True between Host::OnConnected() and Host::OnDisconnected().
-  bool reported_unreachable_ = false;  // Limits Host::OnUnreachable() to one call per Flush().
-  // Total incoming messages dropped because the Host's queue was full.
+  // Number of consecutive connection attempts that failed with "connection refused".
+  size_t refused_ = 0;
+  // Set when this link calls Host::OnConnected(), and cleared when it calls Host::OnDisconnected().
+  bool reported_connected_ = false;
+  // True if Host::OnUnreachable() has been called since the last Flush(). It prevents one call for
+  // every dropped message.
+  bool reported_unreachable_ = false;
+  // The number of Raft messages from this peer that were dropped because this member's receive
+  // queue was full.
   size_t dropped_inbound_ = 0;
 
   uint64_t last_snapshot_ = 0;

@@ -1,5 +1,6 @@
-// The limits, timeouts and dependencies that the links to all peers share. Except for ActiveTable,
-// everything here is used only on the "peer" event loop.
+// The limits, timeouts and dependencies that all Link objects share. A Link manages the connections
+// to one peer. Except for ActiveTable, everything in this file is used only on the "peer" event
+// loop.
 #pragma once
 
 #include <chrono>
@@ -18,34 +19,48 @@
 
 namespace mainstay::transport {
 
-// Fixed limits. Where etcd has an equivalent limit, the value is the same.
-inline constexpr size_t kStreamQueueMax = 4096;  // Messages queued for one stream.
-inline constexpr size_t kPipelineQueueMax = 64;  // Messages queued for one Pipeline.
-inline constexpr size_t kPipelinePostsMax = 4;  // Concurrent POST requests to one member.
-// Concurrent snapshot transfers to each member, and from all members together.
+// The limits below are not configurable. Where etcd has an equivalent limit, the value is the same.
+//
+// Maximum number of Raft messages queued for one outgoing stream.
+inline constexpr size_t kStreamQueueMax = 4096;
+// Maximum number of Raft messages that wait to be sent to one peer as POST requests.
+inline constexpr size_t kPipelineQueueMax = 64;
+// Maximum number of concurrent POST requests that carry Raft messages to one peer.
+inline constexpr size_t kPipelinePostsMax = 4;
+// Maximum number of snapshots that are sent to one peer at a time. The same limit applies to the
+// snapshots that are received from all peers together.
 inline constexpr size_t kSnapshotsMax = 4;
-inline constexpr size_t kRemotesMax = 64;  // Links to senders that are not members yet.
-inline constexpr size_t kCallsMax = 1024;  // Concurrent calls in each direction.
-inline constexpr size_t kCallBytesMax = 64 << 10;  // Body size of an incoming call.
+// Maximum number of links to servers that have contacted this member but are not in its member list
+// yet.
+inline constexpr size_t kRemotesMax = 64;
+// Maximum number of concurrent non-Raft requests between members ("calls"), such as GET /version.
+// Incoming and outgoing calls are counted separately.
+inline constexpr size_t kCallsMax = 1024;
+// Maximum body size of a non-Raft request from a peer.
+inline constexpr size_t kCallBytesMax = 64 << 10;
 inline constexpr size_t kCallResponseBytesMax = 64 << 20;
 inline constexpr std::chrono::nanoseconds kRedialMax = std::chrono::milliseconds(100);
 inline constexpr std::chrono::nanoseconds kProbeInterval = std::chrono::seconds(4);
 
 struct LinkTimes {
-  // The longest interval between two frames on an outgoing stream.
+  // An idle outgoing Raft stream sends a keepalive frame at this interval.
   std::chrono::nanoseconds heartbeat;
-  // The read timeout for a member that announces its heartbeat interval.
+  // An incoming Raft stream counts as broken after this long without data. This timeout applies if
+  // the peer announces its keepalive interval, as Mainstay does.
   std::chrono::nanoseconds silence;
-  // The read timeout for a member that does not announce a heartbeat interval, such as etcd.
+  // An incoming Raft stream counts as broken after this long without data, if the peer does not
+  // announce its keepalive interval. That is the case for etcd.
   std::chrono::nanoseconds read;
   // The timeout for a POST request that carries a Raft message.
   std::chrono::nanoseconds write;
 };
 
-// Records since when each peer has been continuously active. It is thread-safe.
+// Records for each peer the time since which it has been continuously active, that is, sending on a
+// Raft stream. This class is thread-safe.
 class ActiveTable {
  public:
-  // Records that `peer` has been active since `since`. kNever marks it as inactive.
+  // Records that `peer` became active at the time `since`. Pass kNever to mark the peer as
+  // inactive.
   void Set(MemberId peer, MonoTime since) {
     MutexLock lock(mu_);
     if (since == kNever) {
@@ -54,6 +69,7 @@ class ActiveTable {
       since_[peer] = since;
     }
   }
+  // Returns the time at which `peer` became active, or kNever if it is inactive.
   MonoTime Get(MemberId peer) const {
     MutexLock lock(mu_);
     const auto found = since_.find(peer);
@@ -66,7 +82,8 @@ class ActiveTable {
 };
 
 struct LinkContext {
-  // Returns the headers of a request to `peer`: this member's identity and history.
+  // Returns the headers for a request to `peer`. They identify this member, its cluster, and the
+  // bootstrap or restore that its data descends from.
   RequestHeaders HeadersFor(MemberId peer) const {
     RequestHeaders headers = HeadersOf(identity);
     headers.emplace_back(kHistoryHeader, host.HistoryClaimFor(peer));
@@ -74,8 +91,12 @@ struct LinkContext {
   }
 
   net::Loop& loop;
-  net::Client& streams;  // For streams and probes. It detects a dead server quickly.
-  net::Client& posts;  // For messages, snapshots and calls. It tolerates slow transfers.
+  // The HTTP client for Raft streams and health probes. Its short timeouts detect a dead peer
+  // quickly.
+  net::Client& streams;
+  // The HTTP client for all other requests, including snapshots. Its long timeouts tolerate slow
+  // transfers.
+  net::Client& posts;
   WorkPool& pool;
   Host& host;
   MetricRegistry& metrics;
@@ -85,8 +106,8 @@ struct LinkContext {
   const size_t queue_bytes_max;
 };
 
-// Updates etcd's metrics for one snapshot transfer. The transfer counts as in flight while this
-// object exists.
+// Holds the etcd_network_snapshot_* metrics for one snapshot transfer. The transfer counts as in
+// flight while this object exists.
 struct SnapshotMetrics {
   // `verb` is "send" or "receive".
   SnapshotMetrics(MetricRegistry& r, const std::string& verb, const MetricLabels& peer)

@@ -22,13 +22,16 @@ class Links {
   void SetMembers(const Members& members);
   // Returns the link to the cluster member `id`, or null if there is none.
   Link* FindMember(MemberId id);
-  // Like FindMember(), but also returns the link to a sender that is not a member yet.
+  // Like FindMember(), but also finds the links that AddRemote() has created for servers that are
+  // not in the member list yet.
   Link* Find(MemberId id);
   bool IsRemoved(MemberId id) const { return removed_.contains(id); }
-  // Creates a link to a sender that is not a member yet, so that it can get responses. Does nothing
-  // if `id` already has a link, has been removed, or would exceed kRemotesMax.
+  // Creates a link to the server `id`, which has contacted this member but is not in its member
+  // list yet, so that Raft can reply to that server. Does nothing if `id` already has a link or has
+  // been removed from the cluster, or if kRemotesMax such links exist.
   void AddRemote(MemberId id, std::vector<std::string> urls);
-  // Sends each message on the link to its recipient. Messages for unknown recipients are dropped.
+  // Sends each message to the member in its `to` field. A message is dropped if there is no link to
+  // that member.
   void Send(std::vector<raft::Message> messages);
   const LinkContext& context() const { return context_; }
 

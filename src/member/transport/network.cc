@@ -18,10 +18,11 @@
 namespace mainstay::transport {
 namespace {
 
-// Maximum number of messages queued from the Raft thread to the "peer" loop. The loop takes the
-// whole queue at once, so this fills up only on an overloaded machine.
+// Maximum number of Raft messages that wait in outbox_ for the "peer" event loop. The loop empties
+// the queue each time it runs, so this limit is reached only on an overloaded machine.
 constexpr size_t kOutboxMax = 16384;
-// A POST or snapshot transfer is aborted if the peer acknowledges no data for this long.
+// A POST request, including a snapshot transfer, is aborted if the data that was sent gets no TCP
+// acknowledgment for this long.
 constexpr std::chrono::nanoseconds kTransferSilence = std::chrono::seconds(30);
 
 LinkTimes TimesOf(const NetworkOptions& options) {
@@ -81,9 +82,11 @@ class NetworkImpl : public Network {
   std::unique_ptr<Running> running_;  // Accessed only on the "peer" loop.
 
   Mutex mu_;
-  std::shared_ptr<net::LoopGate> gate_ ABSL_GUARDED_BY(mu_);  // Null unless running.
+  // Posts work to the "peer" loop. It is null before Start() and after Stop().
+  std::shared_ptr<net::LoopGate> gate_ ABSL_GUARDED_BY(mu_);
   std::vector<raft::Message> outbox_ ABSL_GUARDED_BY(mu_);
-  // Peers whose messages were dropped from outbox_.
+  // The recipients of messages that were dropped because outbox_ was full. Drain() reports them as
+  // unreachable.
   std::set<MemberId> undelivered_ ABSL_GUARDED_BY(mu_);
   bool stopped_ ABSL_GUARDED_BY(mu_) = false;
 };
@@ -97,9 +100,12 @@ net::ServerOptions NetworkImpl::ServerSettings(const NetworkOptions& options) {
   out.connections = options.connections;
   out.memory_bytes_max = options.memory_bytes_max;
   out.idle_timeout = std::chrono::minutes(5);  // The same as on etcd's peer port.
-  out.body_bytes_max = SIZE_MAX;  // Snapshots can be of any size. Each sink enforces its own limit.
-  // Use the generous write timeout, because a busy peer may read slowly. A dead stream is detected
-  // sooner by its reader, which then reconnects.
+  // Set no general limit, because a snapshot can be of any size. The handlers of other requests
+  // enforce their own limits.
+  out.body_bytes_max = SIZE_MAX;
+  // Allow sent data to stay unacknowledged for the whole --raft-write-timeout, because a busy peer
+  // may read slowly. This does not delay recovery from a dead Raft stream: the member that reads
+  // the stream has a shorter timeout, and reconnects.
   out.unacked_timeout = options.write_timeout;
   out.reuse_port = options.reuse_port;
   return out;
@@ -145,7 +151,8 @@ Status NetworkImpl::Listen() {
     listener.unix_socket = url.unix_socket;
     listener.plaintext = !url.tls;
     listener.tls = url.tls ? server_tls_.get() : nullptr;
-    // Skip the address check on Unix sockets, whose clients have no IP address.
+    // Do not match client certificates against the client's IP address on a Unix socket, whose
+    // clients have no IP address.
     listener.address_check =
         options_.check_client_san && !url.unix_socket ? &address_check_ : nullptr;
     listener.protocols = net::Protocols::kHttpOnly;
@@ -277,7 +284,9 @@ void NetworkImpl::SendCall(MemberId to, Call call, std::chrono::nanoseconds time
   const auto shared = std::make_shared<CallDone>(std::move(done));
   const auto refuse = [shared] { (*shared)(Unavailable("the member is not running")); };
   if (!params_.pool.TrySubmit(refuse)) {
-    refuse();  // The pool is full. Calling `done` synchronously is better than never calling it.
+    // `done` should run asynchronously, but the pool's queue is full. Calling it here is better
+    // than never calling it.
+    refuse();
   }
 }
 

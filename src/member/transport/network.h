@@ -2,11 +2,11 @@
 // protocol, which is HTTP/1.1 on the peer port with optional TLS, so etcd and Mainstay members can
 // form one cluster. See docs/internals/peer-protocol.md.
 //
-// Role        The process creates the Network first, which binds the peer port, and then passes it
-//             to server::Member.
-// Threads     The thread-safety rules are those of Peers. All links run on a dedicated event loop,
-//             "peer", so client load never delays a heartbeat. Host methods are called on that loop
-//             and must not block.
+// Role        The process first creates the Network, which binds the peer port. It then passes the
+//             Network to server::Member.
+// Threads     The thread-safety rules are those of Peers. All peer connections run on a dedicated
+//             event loop named "peer", so client load never delays a Raft heartbeat. Host methods
+//             are called on that loop and must not block.
 // Ownership   Everything in NetworkParams must outlive the Network. The destructor calls Stop().
 // Errors      NewNetwork() fails, with etcd's error text, if a URL cannot be bound or a certificate
 //             cannot be read. Later errors affect only one link and are logged.
@@ -35,7 +35,8 @@ namespace mainstay::transport {
 struct NetworkOptions {
   std::vector<std::string> listen_urls{};  // --listen-peer-urls: http(s) or unix(s) URLs.
   std::vector<std::string> advertise_urls{};  // --initial-advertise-peer-urls, sent to peers.
-  std::string version = kEtcdVersion;  // Sent as X-Server-Version. Must be strict semver.
+  // The value of the X-Server-Version header. It must be a valid semantic version.
+  std::string version = kEtcdVersion;
 
   // TLS settings for https listen URLs, from the --peer-* flags. As in etcd, setting a CA file
   // makes client certificates mandatory.
@@ -47,20 +48,23 @@ struct NetworkOptions {
   // TLS settings for connecting to https peer URLs.
   net::ClientTlsOptions client_tls{};
 
-  // Raft's election timeout. The link timeouts are chosen to detect a dead link within this time.
+  // Raft's election timeout. The timeouts of peer connections are derived from it, so that a dead
+  // connection is detected within one election timeout.
   std::chrono::nanoseconds election_timeout = std::chrono::seconds(1);
   std::chrono::nanoseconds read_timeout = std::chrono::seconds(5);   // --raft-read-timeout
   std::chrono::nanoseconds write_timeout = std::chrono::seconds(5);  // --raft-write-timeout
   bool reuse_port = false;                                           // --socket-reuse-port
-  // Maximum bytes of messages queued for one stream. Further messages are dropped.
+  // Maximum total size of the Raft messages queued for one outgoing stream. Further messages are
+  // dropped.
   size_t queue_bytes_max = 64 << 20;
   size_t memory_bytes_max = 256 << 20;  // Memory budget for requests on the peer port.
-  net::ConnectionLimit* connections = nullptr;  // Must outlive the Network. Null means no limit.
+  // The process-wide limit on connections, or null for no limit. It must outlive the Network.
+  net::ConnectionLimit* connections = nullptr;
 };
 
 struct NetworkParams {
   Clock& clock;
-  WorkPool& pool;  // Reads outgoing snapshots from disk.
+  WorkPool& pool;  // The thread pool on which outgoing snapshots are read from disk.
   MetricRegistry& metrics;
   FileSystem& files;
 };
@@ -80,8 +84,8 @@ struct UrlResponse {
   ClusterId cluster{};  // From X-Etcd-Cluster-ID, or 0 if that header is missing.
 };
 // Sends one request to the server at `url`, such as "https://10.0.0.1:2380", and blocks until the
-// response or `timeout`. It needs no running member, so startup uses it for GET /members and GET
-// /version. It is thread-safe.
+// response arrives or `timeout` expires. This function does not need a running Network, so a
+// starting member uses it for GET /members and GET /version. It is thread-safe.
 //
 // Any HTTP status counts as a successful response. The errors are Unavailable if the server cannot
 // be reached, DeadlineExceeded, and InvalidArgument for a malformed URL or unusable TLS files.

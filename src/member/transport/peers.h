@@ -5,14 +5,15 @@
 // - Host is the member as the network sees it. The server implements it
 //   (member/server/peer_host.h).
 //
-// The network carries Raft messages, snapshots and calls. A message is one-way and may be lost,
-// delayed or duplicated. Only a proposal (kProp) is never resent, because its entries would be
-// applied twice. A call is an HTTP request with a response, such as etcd's members also send to
-// each other on the peer port.
+// The network carries Raft messages, snapshots and calls. A Raft message is one-way and may be
+// lost, delayed or duplicated. The exception is a proposal (kProp), which is never duplicated,
+// because its entries would then be applied twice. A call is an ordinary HTTP request to another
+// member's peer port, such as GET /version. etcd's members send the same requests to each other.
 //
-// A history is the lineage of a cluster's data since its bootstrap or restore. Members exchange
-// "history claims" so that members of different histories never form one cluster, even if their
-// cluster IDs are equal. See docs/backups/histories.md.
+// A "history" is the lineage of a cluster's data since its bootstrap or restore. Each member sends
+// its peers a description of its history, called a "history claim". This keeps members with
+// different histories from forming one cluster, even if their cluster IDs are equal. See
+// docs/backups/histories.md.
 //
 // Sources     The paths and status codes follow etcd's rafthttp. See
 //             docs/internals/peer-protocol.md.
@@ -37,15 +38,18 @@
 
 namespace mainstay::transport {
 
-// The path that returns a member's key-value hash. It is the only call whose duration grows with
-// the size of the store.
+// The path that returns a member's key-value hash. Unlike other requests between members, this one
+// takes longer as the store grows.
 inline constexpr char kHashKvPath[] = "/members/hashkv";
-// The path that returns a member's history claim.
+// The path at which a member reports its history, that is, which bootstrap or restore its data
+// descends from.
 inline constexpr char kHistoryPath[] = "/mainstay/history";
-// The start of the error text with which a member of another history is rejected.
+// The start of the error text that a peer receives if its data descends from a different bootstrap
+// or restore than this member's.
 inline constexpr char kHistoryMismatch[] = "history mismatch";
-// Returns true for the paths that members use to compare their histories. These are served even to
-// a member of another history.
+// Returns true if requests for `path` are allowed even between members whose data descends from
+// different bootstraps or restores (different "histories"). Members need these paths to find out
+// whether their histories match.
 inline bool IsServedToAnyHistory(std::string_view path) {
   return path == kHistoryPath || path == "/members";
 }
@@ -57,7 +61,9 @@ struct Call {
   std::string path{};
   std::string content_type{};
   std::string body{};
-  std::string authorization{};  // A client's auth token to forward. Empty omits the header.
+  // A client's auth token to forward in the Authorization header. If it is empty, the header is
+  // omitted.
+  std::string authorization{};
 };
 struct CallResponse {
   int status = kHttpOk;  // The HTTP status code.
@@ -73,17 +79,18 @@ using CallDone = absl::AnyInvocable<void(StatusOr<CallResponse>)>;
 // receiver can import as it arrives.
 enum class SnapshotFormat : uint8_t { kDatabase, kEntryStream };
 
-// A snapshot to send, in both formats. The network reads the one that the peer supports, and keeps
-// it until the peer has responded. Reading may block on the disk.
+// A snapshot to send, offered in both formats. The network reads only the stream whose format the
+// peer supports, and keeps that stream open until the peer has responded. Reading a stream may
+// block on the disk.
 struct SnapshotSource {
   std::unique_ptr<ByteStream> database;
   std::unique_ptr<ByteStream> entry_stream;
 };
 
 // Receives the data of an incoming snapshot. Its methods are called on the "peer" event loop, one
-// at a time: the next call comes only after `done` has reported success. `done` may be called on
-// any thread. Destroying the sink before Finish() abandons the snapshot. The sink must not outlive
-// Peers::Stop().
+// at a time: the next method is called only after the previous one has reported success through
+// `done`. `done` may be called on any thread. Destroying the sink before Finish() abandons the
+// snapshot. The sink must be destroyed by the time Peers::Stop() returns.
 class SnapshotSink {
  public:
   using Done = absl::AnyInvocable<void(Status)>;
@@ -100,19 +107,21 @@ class SnapshotSink {
 class Host {
  public:
   virtual ~Host() = default;
-  // Returns this member's history claim, as one line of text to send to `peer`.
+  // Returns this member's "history claim" for `peer`: one line of text that describes which
+  // bootstrap or restore this member's data descends from. The peer passes the text to its
+  // AdmitHistory().
   virtual std::string HistoryClaimFor(MemberId peer) const = 0;
-  // Checks the history claim that came with a stream or request from `peer`. `claim` is empty if
-  // the peer sent none. The network rejects the stream or request unless this returns OK.
-  // FailedPrecondition means that the peer belongs to another history, and Unavailable that this is
-  // not known yet.
+  // Checks that the data of `peer` descends from the same bootstrap or restore (the same "history")
+  // as this member's. `claim` is the result of the peer's HistoryClaimFor(), or empty if the peer
+  // sent none. Returns FailedPrecondition if the histories differ, and Unavailable if that cannot
+  // be decided yet. On either error, the network rejects the peer's stream or request.
   virtual Status AdmitHistory(MemberId peer, std::string_view claim) = 0;
-  // Returns true if `peer` has not passed the history check. The network then sends it nothing that
-  // could change its state, even on streams that are already open. This is cheap enough to call for
-  // each message.
+  // Returns true if `peer` is currently rejected by the check in AdmitHistory(). The network then
+  // sends that peer nothing that could change its state, even on streams that are already open.
+  // This method is cheap enough to call for each message.
   virtual bool Refuses(MemberId peer) const = 0;
-  // Delivers a Raft message from a member of this cluster. Returns false if the member's queue is
-  // full and the message was dropped.
+  // Delivers a Raft message from another member of this cluster. Returns false if the message was
+  // dropped because this member's receive queue is full.
   virtual bool OnMessage(raft::Message message) = 0;
   // Called when a snapshot starts to arrive. `message` has the type kSnap. Returns the sink for the
   // snapshot's data, or an error to reject the snapshot.
@@ -129,8 +138,9 @@ class Host {
   virtual void OnDisconnected(MemberId peer) = 0;
   // Reports that, according to the member `by`, this member has been removed from the cluster.
   virtual void OnRemoved(MemberId by) = 0;
-  // Handles a call from another member. `from` is kNoMember if the caller did not identify itself.
-  // `done` must be called once, on any thread.
+  // Handles a non-Raft HTTP request from another member, such as GET /version. `from` is kNoMember
+  // if the sender did not identify itself. `done` must be called once with the response, on any
+  // thread.
   virtual void OnCall(MemberId from, Call call, absl::AnyInvocable<void(CallResponse)> done) = 0;
 };
 
@@ -150,18 +160,19 @@ struct Members {
 class Peers {
  public:
   virtual ~Peers() = default;
-  // Starts connecting to the peers and calling `host`. REQUIRES: Start() has not been called
-  // before.
+  // Starts connecting to the peers. From now on, the network reports incoming messages and other
+  // events to `host`. REQUIRES: Start() has not been called before.
   virtual void Start(Host& host, ClusterId cluster, MemberId self, Members members) = 0;
-  // Stops the network. Unfinished calls fail before this returns, and the Host is not called
-  // afterward. Send(), SendSnapshot() and SetMembers() then do nothing. It is safe to call Stop()
-  // twice.
+  // Stops the network. Unfinished SendCall() requests fail before this method returns. Afterward,
+  // no Host method is called, and Send(), SendSnapshot() and SetMembers() do nothing. It is safe to
+  // call Stop() twice.
   virtual void Stop() = 0;
-  // Updates the membership, which opens links to new members and closes those to removed ones.
+  // Updates the membership. The network connects to new members and disconnects from removed
+  // members.
   virtual void SetMembers(Members members) = 0;
 
-  // Sends each message to the member in its `to` field. A message that does not fit in that link's
-  // queue is dropped and reported through Host::OnUnreachable(). Use SendSnapshot() for kSnap
+  // Sends each message to the member in its `to` field. If the send queue for that member is full,
+  // the message is dropped and Host::OnUnreachable() is called. Use SendSnapshot() for kSnap
   // messages.
   virtual void Send(std::vector<raft::Message> messages) = 0;
   // Sends a kSnap message together with the snapshot's data. Host::OnSnapshotSent() reports the
@@ -169,8 +180,9 @@ class Peers {
   virtual void SendSnapshot(raft::Message message, SnapshotSource snapshot) = 0;
   // Sends `call` to the member `to`, and passes the result to `done` asynchronously.
   virtual void SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) = 0;
-  // Returns since when `peer` has been continuously active, or kNever if it is silent or is this
-  // member. Silence is detected within an election timeout, or within 5 s if the peer is etcd.
+  // Returns the time since which `peer` has been continuously sending on a Raft stream. Returns
+  // kNever if `peer` has gone silent or is this member. A silent Mainstay peer is detected within
+  // an election timeout, and a silent etcd peer within the read timeout (5 s by default).
   virtual MonoTime ActiveSince(MemberId peer) const = 0;
 };
 

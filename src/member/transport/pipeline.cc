@@ -53,7 +53,8 @@ class Pipeline::Post : public net::ResponseSink {
     } else {
       pipeline_.urls_.Failed(url_);
     }
-    pipeline_.Done(this, failure, ended.ok());  // This call destroys the Post.
+    // Done() destroys this object, so it must be the last statement.
+    pipeline_.Done(this, failure, ended.ok());
   }
 
  private:
@@ -92,7 +93,7 @@ void Pipeline::StartSome() {
 }
 
 void Pipeline::Done(Post* post, const std::string& failure, bool reached) {
-  MS_CHECK(posts_.erase(post) == 1);  // Invariant I1.
+  MS_CHECK(posts_.erase(post) == 1);  // Each request completes exactly once (invariant I1).
   if (!failure.empty()) {
     if (reached && failure != logged_) {
       logged_ = failure;

@@ -26,8 +26,9 @@ class Pipeline {
   Pipeline(const Pipeline&) = delete;
   Pipeline& operator=(const Pipeline&) = delete;
   ~Pipeline();
-  // Moves `message` into the queue. Returns false, and leaves `message` unchanged, if the queue is
-  // full or the peer is in backoff.
+  // Moves `message` into the send queue. Returns false, and leaves `message` unchanged, if the
+  // queue is full, the peer has no URL, or sending is paused because the peer recently responded
+  // with status 412.
   bool Offer(raft::Message& message);
 
  private:
@@ -41,14 +42,15 @@ class Pipeline {
   StreamEvents& events_;
   std::deque<raft::Message> queue_;
   std::map<Post*, std::unique_ptr<Post>> posts_;
-  // Backs off while the peer responds with status 412, as for a cluster ID mismatch.
+  // Pauses sending, for increasing periods, while the peer keeps rejecting messages with status
+  // 412. One cause of that status is a cluster ID mismatch.
   net::Backoff mismatches_;
   std::string logged_;  // The last error that was logged, to avoid repeating it.
 };
 
-// Returns true if a response says that this member has been removed from the cluster. The status
-// alone is not enough, because etcd also responds with 403 to a message addressed to another
-// member.
+// Returns true if a peer's response says that this member has been removed from the cluster. This
+// function checks `body` as well as `status`, because etcd also uses status 403 for a message that
+// was delivered to the wrong member.
 bool SaysRemoved(int status, std::string_view body);
 
 }  // namespace mainstay::transport

@@ -1,8 +1,9 @@
-// PoolRunner runs blocking disk work on a WorkPool, one job at a time, and then continues on the
-// event loop.
+// PoolRunner runs a blocking disk job on a WorkPool, and then runs a completion callback on the
+// event loop. It runs one job at a time.
 //
-// Threads     Use it only on the loop's thread. If it is destroyed while a job runs, the job
-//             finishes but its callback is skipped, so a job must own everything that it accesses.
+// Threads     Use a PoolRunner only on the loop's thread. If the PoolRunner is destroyed while a
+//             job runs, the job finishes but its callback is skipped. A job must therefore own all
+//             the data that it accesses.
 // Limits      If the pool's queue is full, the job is submitted again every 20 ms.
 #pragma once
 

@@ -32,7 +32,8 @@ std::optional<WallTime> ParseProbeResponse(std::string_view json) {
       !absl::ParseTime(absl::RFC3339_full, response["Now"].String(), &now, nullptr)) {
     return std::nullopt;
   }
-  // The clamp keeps the caller's arithmetic from overflowing.
+  // Clamp the time that the peer sent, so that an absurd value cannot overflow the calculation of
+  // the clock drift.
   return WallTime(std::clamp<int64_t>(absl::ToUnixNanos(now), 0, INT64_MAX / 2));
 }
 

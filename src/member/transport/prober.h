@@ -40,7 +40,8 @@ class Prober : public net::ResponseSink {
   MonoTime sent_at_{};
   // Smoothed round-trip time, or 0 before the first response.
   std::chrono::nanoseconds smoothed_{};
-  bool healthy_ = true;  // False after a failure has been logged, until a probe succeeds.
+  // False if the last probe failed. Only the first of several consecutive failures is logged.
+  bool healthy_ = true;
   net::LoopTimer timer_;
 };
 

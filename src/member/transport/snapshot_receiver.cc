@@ -159,7 +159,7 @@ void SnapshotReceiver::Fail(int status, std::string_view text) {
   }
   waiting_.clear();
   sink_.reset();
-  // Respond now, without waiting for the rest of the snapshot.
+  // Send the error now, even if the peer is still uploading the snapshot.
   RespondError(stream_, status, text, cluster_);
 }
 

@@ -2,9 +2,9 @@
 // message at the start of the body, and streams the rest to the member's SnapshotSink.
 //
 // Threads     All methods run on the "peer" event loop.
-// Limits      The Raft message may have kSnapshotMessageMax bytes. The receiver stops reading when
-//             it has buffered kSnapshotBufferBytes, in addition to the data that the sink is
-//             writing.
+// Limits      The Raft message may have up to kSnapshotMessageMax bytes. The receiver stops reading
+//             from the socket while kSnapshotBufferBytes of data are waiting to be passed to the
+//             SnapshotSink.
 #pragma once
 
 #include <functional>
@@ -24,14 +24,16 @@ inline constexpr size_t kSnapshotBufferBytes = 1 << 20;
 
 class SnapshotReceiver : public net::StreamSink {
  public:
-  // An HTTP error with which to reject a request. Status 0 means that the request is accepted.
+  // The result of checking a request: the HTTP status and text with which to reject it, or status 0
+  // to accept it.
   struct Refusal {
     int status = 0;
     std::string text{};
   };
-  // Decides whether to accept the snapshot's Raft message.
+  // A callback that checks the Raft message at the start of the snapshot request, before any
+  // snapshot data is accepted.
   using Check = std::function<Refusal(const raft::Message&)>;
-  // Returns the current LinkContext, or null once the network has stopped.
+  // A callback that returns the network's LinkContext, or null once the network has stopped.
   using Context = std::function<const LinkContext*()>;
   SnapshotReceiver(net::Stream& stream, SnapshotFormat format, Context context, Check check);
   ~SnapshotReceiver() override;

@@ -13,8 +13,8 @@
 
 namespace mainstay::transport {
 
-// The snapshot being read. The pool's thread accesses it while disk_ is busy, and the event loop at
-// all other times.
+// The snapshot and the result of the last read from it. This struct needs no lock: a pool thread
+// accesses it only while disk_.busy() is true, and the event loop only while it is false.
 struct SnapshotSender::Source {
   std::unique_ptr<ByteStream> snapshot;
   uint64_t size = 0;
@@ -46,8 +46,8 @@ SnapshotSender::SnapshotSender(const LinkContext& context,
 
 SnapshotSender::~SnapshotSender() = default;
 
-// Queries the peer before every snapshot, because it may have switched between etcd and Mainstay
-// since the last one.
+// Asks the peer which snapshot format it accepts. The result is not cached, because the peer may
+// have switched between etcd and Mainstay since the previous snapshot.
 void SnapshotSender::QueryFormat() {
   if (urls_.size() == 0) {
     return Finish("the member has no URL");
@@ -109,7 +109,8 @@ void SnapshotSender::ReadNext() {
           return Finish(std::string(Message(source_->status)));
         }
         offset_ += source_->chunk.size();
-        MS_CHECK_LE(offset_, source_->size);  // Invariant I1.
+        // The body must not exceed its announced Content-Length (invariant I1).
+        MS_CHECK_LE(offset_, source_->size);
         exchange_->Write(std::exchange(source_->chunk, {}));
       });
 }
@@ -123,8 +124,9 @@ void SnapshotSender::OnBody(std::string_view bytes) {
 }
 
 void SnapshotSender::OnEnd(const net::Ended& ended) {
-  // A peer without the entry stream format responds with 404, but a proxy in between may use any
-  // 4xx status.
+  // If this is the response to QueryFormat(), it selects the snapshot format. Status 204 selects
+  // Mainstay's entry stream, and any 4xx status selects etcd's bbolt file. etcd responds with 404,
+  // but a proxy in between may change that to another 4xx status.
   const bool unknown = status_ >= kHttpBadRequest && status_ < kHttpInternalError;
   if (ended.ok() && source_->snapshot == nullptr && (status_ == kHttpNoContent || unknown)) {
     return Begin(status_ == kHttpNoContent ? SnapshotFormat::kEntryStream : SnapshotFormat::kDatabase);

@@ -1,6 +1,6 @@
 // SnapshotSender sends one snapshot to a peer. It first sends a GET request to find out whether the
-// peer accepts Mainstay's entry stream format. It then POSTs the Raft message, followed by the
-// snapshot's data.
+// peer accepts Mainstay's own snapshot format (the "entry stream") or needs etcd's bbolt file. It
+// then POSTs the Raft message, followed by the snapshot's data.
 //
 // Invariants  I1 The request body never exceeds its announced length.
 // Threads     All methods run on the "peer" event loop. The snapshot is read on the work pool.
@@ -30,7 +30,8 @@ inline constexpr std::chrono::nanoseconds kSnapshotResponseTimeout = std::chrono
 
 class SnapshotSender : public net::ResponseSink {
  public:
-  // Called once, with the error text or an empty string on success. It may destroy the sender.
+  // Called once with the result, which is an error text, or an empty string on success. The
+  // callback may destroy the SnapshotSender.
   using Done = absl::AnyInvocable<void(const std::string& failure)>;
   // Starts the transfer. `urls` must outlive the sender.
   SnapshotSender(const LinkContext& context,
@@ -56,7 +57,9 @@ class SnapshotSender : public net::ResponseSink {
   const raft::Message message_;
   UrlPicker& urls_;
   Done done_;
-  SnapshotSource offered_;  // Holds both formats until the peer's format is known.
+  // The snapshot in both formats. It is cleared once the peer's response to QueryFormat() has
+  // selected one of them.
+  SnapshotSource offered_;
   const std::shared_ptr<Source> source_;
   const std::unique_ptr<SnapshotMetrics> metrics_;
   const MonoTime began_;

@@ -1,11 +1,11 @@
 // Encoders and decoders for the two stream formats of etcd's rafthttp (see
 // docs/internals/peer-protocol.md):
 //
-// - "message" carries any Raft message. Each frame is a big-endian 64-bit length followed by a
-//   raftpb.Message. A kHeartbeat from and to member 0 is a link heartbeat, which only shows that
-//   the connection is alive.
-// - "msgappv2" carries only append messages (kApp). If the entries directly follow the previous
-//   ones in the same term, they are sent without the surrounding message.
+// - A "message" stream carries any Raft message. Each frame is a big-endian 64-bit length followed
+//   by a raftpb.Message. A kHeartbeat message whose sender and recipient are both 0 is not meant
+//   for Raft. It is a keepalive frame, which etcd calls a "link heartbeat".
+// - A "msgappv2" stream carries only append messages (kApp). If a message's entries directly follow
+//   those of the previous message in the same term, only the entries and the commit index are sent.
 //
 // Threads     Each stream has its own encoder and decoder. They are not thread-safe.
 // Ownership   Large payloads are not copied. Encoded frames refer to the entries' buffers, and
@@ -29,7 +29,8 @@ namespace mainstay::transport {
 
 enum class StreamType : uint8_t { kMessage, kMsgAppV2 };
 
-inline constexpr uint64_t kFrameBytesMax = 512 << 20;  // The same limit as in etcd.
+// Maximum size of one encoded Raft message. etcd has the same limit.
+inline constexpr uint64_t kFrameBytesMax = 512 << 20;
 
 class StreamEncoder {
  public:
@@ -37,20 +38,21 @@ class StreamEncoder {
   // Appends the frame for `message` to `out`. REQUIRES: On a kMsgAppV2 stream, `message` has the
   // type kApp.
   virtual void Encode(const raft::Message& message, BufferChain* out) = 0;
-  // Appends a link heartbeat to `out`.
+  // Appends a keepalive frame, which etcd calls a "link heartbeat", to `out`.
   virtual void EncodeHeartbeat(BufferChain* out) = 0;
 };
+// Returns an encoder for a new stream of the given type.
 std::unique_ptr<StreamEncoder> NewStreamEncoder(StreamType type);
 
 class StreamDecoder {
  public:
   virtual ~StreamDecoder() = default;
-  // Consumes all of `bytes` and appends each completed message to `out`. Link heartbeats are
-  // skipped.
+  // Consumes all of `bytes`, and appends each Raft message that is now complete to `out`. Keepalive
+  // frames are skipped.
   virtual Status Feed(std::string_view bytes, std::vector<raft::Message>* out) = 0;
 };
-// Returns a decoder. Compact msgappv2 frames omit the receiver and the sender, so the decoder fills
-// in `local` and `remote`.
+// Returns a decoder for a stream on which the member `remote` sends to the member `local`. The
+// decoder needs both IDs because most msgappv2 frames omit the sender and the recipient.
 std::unique_ptr<StreamDecoder> NewStreamDecoder(StreamType type, MemberId local, MemberId remote);
 
 // Appends a big-endian 64-bit length and the encoded `message` to `out`. The body of a snapshot
@@ -72,10 +74,12 @@ class ByteCollector {
   }
   // Consumes bytes from the front of `in`. Returns true once all wanted bytes have been collected.
   bool Feed(std::string_view* in);
-  // The next three methods return the collected data as a single byte, a big-endian 64-bit number,
-  // or a buffer. REQUIRES: Feed() has returned true.
+  // Returns the first collected byte. REQUIRES: Feed() has returned true, and at most kSmall bytes
+  // were wanted.
   char first() const { return small_[0]; }
+  // Returns the 8 collected bytes as a big-endian number. REQUIRES: Feed() has returned true.
   uint64_t number() const;
+  // Returns the collected bytes as a buffer. REQUIRES: Feed() has returned true.
   Buffer Finish();
 
  private:
@@ -84,7 +88,7 @@ class ByteCollector {
   uint64_t want_ = 0;
   uint64_t got_ = 0;
   char small_[kSmall] = {};
-  BufferOwner* block_ = nullptr;  // Holds the data if more than kSmall bytes are wanted.
+  BufferOwner* block_ = nullptr;  // Holds the collected bytes if they do not fit in small_.
 };
 
 }  // namespace mainstay::transport

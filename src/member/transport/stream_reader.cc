@@ -15,7 +15,8 @@ namespace mainstay::transport {
 namespace {
 
 constexpr std::chrono::nanoseconds kFirstStep = std::chrono::milliseconds(5);
-// The minimum delay before retrying after an HTTP error. A failed connection is retried sooner.
+// The minimum delay before reconnecting after the peer has rejected the stream with an HTTP error.
+// After a network error, the reader reconnects sooner.
 constexpr std::chrono::nanoseconds kAfterRefusal = std::chrono::milliseconds(500);
 constexpr size_t kRefusalBytesMax = 1024;
 
@@ -55,8 +56,8 @@ void StreamReader::Dial() {
   request.headers = context_.HeadersFor(remote_);
   request.headers.emplace_back("X-Raft-To", HexId(remote_.value()));
   exchange_ = context_.streams.Start(url_, std::move(request), *this);
-  // Use the read timeout while waiting for the response headers. The HTTP client has its own
-  // timeout for connecting.
+  // Give up if the response headers do not arrive within the read timeout. OnHead() then chooses
+  // the timeout for the open stream.
   silence_max_ = context_.times.read;
   last_received_ = context_.loop.clock().Now();
   ArmReadTimeout();
@@ -91,12 +92,15 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
     return;
   }
   if (!context_.host.AdmitHistory(remote_, headers.Get(kHistoryHeader)).ok()) {
-    // The Host has already logged the reason. Cancel the request, because a stream's response never
-    // ends.
+    // The peer's data may descend from a different bootstrap or restore, and AdmitHistory() has
+    // logged the details. Cancel the request, whose response would otherwise never end, and try
+    // again later.
     exchange_ = nullptr;
     return DialAfter(kAfterRefusal);
   }
-  // A member that announces frequent heartbeats gets a shorter timeout.
+  // Choose how long the stream may be silent before it counts as broken. If the peer announces its
+  // keepalive interval, allow four intervals, but at least times.silence. Otherwise use the read
+  // timeout.
   const std::string_view promise = headers.Get(kHeartbeatHeader);
   uint32_t beat_ms = 0;
   std::from_chars(promise.data(), promise.data() + promise.size(), beat_ms);
@@ -168,8 +172,8 @@ void StreamReader::Refused(const std::string& text) {
         .Hex("local-member-cluster-id", context_.identity.cluster.value())
         .Error(reason);
   }
-  // Retry sooner after status 404. It means that the peer does not know this member yet, which is
-  // usually temporary.
+  // Wait before reconnecting. The minimum wait is shorter after status 404, which means that the
+  // peer does not know this member yet and is usually temporary.
   refusals_.Failed(context_.loop.clock().Now());
   DialAfter(std::max(refusals_.pause(), status_ == kHttpNotFound ? kRedialMax : kAfterRefusal));
 }

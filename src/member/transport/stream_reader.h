@@ -1,6 +1,6 @@
-// StreamReader opens one of the two streams on which a peer's messages arrive, and reconnects
-// whenever it breaks. In rafthttp the reading member opens the stream, with a GET request whose
-// response never ends.
+// StreamReader opens one of the two streams on which a peer's Raft messages arrive, and reconnects
+// whenever that stream breaks. In rafthttp, the member that receives the messages opens the stream.
+// It sends a GET request, and the messages arrive in a response body that never ends.
 //
 // Threads     All methods run on the "peer" event loop.
 // Errors      A broken stream is reopened immediately, and then with delays that grow up to
@@ -23,7 +23,8 @@ namespace mainstay::transport {
 class ReaderEvents {
  public:
   virtual ~ReaderEvents() = default;
-  // Delivers the messages that were completed by `bytes` bytes of input.
+  // Delivers the Raft messages that were decoded from the latest input. `bytes` is the size of that
+  // input, for metrics.
   virtual void OnMessages(std::vector<raft::Message> messages, size_t bytes) = 0;
   // Reports that the connection to `url` was refused.
   virtual void OnRefused(const net::Url& url) = 0;
@@ -31,7 +32,8 @@ class ReaderEvents {
 
 class StreamReader : public net::ResponseSink {
  public:
-  // Starts connecting. `urls` belongs to the Link, which may change it at any time.
+  // Starts connecting to the peer `remote`. `urls` holds the peer's URLs. The Link owns `urls` and
+  // may change them at any time.
   StreamReader(const LinkContext& context,
                MemberId remote,
                StreamType type,
@@ -73,7 +75,8 @@ class StreamReader : public net::ResponseSink {
   std::chrono::nanoseconds silence_max_{};
   MonoTime last_received_{};
   MonoTime up_since_{};
-  // The delay before the next attempt, if the current one fails.
+  // How long to wait before reconnecting if the current connection fails. It doubles with each
+  // failure, up to kRedialMax.
   std::chrono::nanoseconds next_step_{};
   std::string logged_;  // The last error that was logged, to avoid repeating it.
   net::Backoff refusals_;

@@ -9,7 +9,8 @@
 namespace mainstay::transport {
 namespace {
 
-// Flush() stops encoding messages while the connection has this many bytes unsent.
+// Flush() stops moving messages from the queue to the connection while the connection has this many
+// unsent bytes.
 constexpr size_t kWindowBytes = 1 << 20;
 
 }  // namespace
@@ -70,8 +71,9 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(MemberId reader, net::Stre
   const std::string beat = std::to_string(
       std::chrono::duration_cast<std::chrono::milliseconds>(context_.times.heartbeat).count());
   const std::string claim = context_.host.HistoryClaimFor(reader);
-  // kWindowBytes already limits the output, and other connections must not be able to starve Raft
-  // of memory.
+  // Exempt this stream from the peer port's memory budget, so that other connections that use up
+  // the budget cannot interrupt Raft traffic. The stream's memory is still bounded, because Flush()
+  // limits its unsent output to about kWindowBytes.
   stream.Exempt();
   stream.SendHead(kHttpOk, {{"X-Server-Version", context_.identity.version},
                             {"X-Etcd-Cluster-ID", cluster},
@@ -83,7 +85,8 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(MemberId reader, net::Stre
   encoder_ = NewStreamEncoder(type_);
   events_.OnStreamUp(NameOf(type_));
   if (replaced) {
-    // Queued messages go out on the new stream, but those in the old stream's buffers may be lost.
+    // Report a possible loss, because messages that were already written to the old stream may not
+    // have arrived. The count is 0, because the messages in queue_ will be sent on the new stream.
     events_.OnDropped(0);
     events_.OnStreamDown(NameOf(type_), "the peer has opened a new stream");
   }
@@ -112,7 +115,8 @@ void StreamWriter::Flush() {
     encoder_->Encode(queue_.front(), &out);
     queue_.pop_front();
   }
-  MS_CHECK(queue_.empty() == (queue_bytes_ == 0));  // Invariant I1.
+  // queue_bytes_ must match the contents of the queue (invariant I1).
+  MS_CHECK(queue_.empty() == (queue_bytes_ == 0));
   events_.OnSent(out.size());
   sent_since_heartbeat_ = true;
   stream_->SendBody(std::move(out));

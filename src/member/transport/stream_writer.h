@@ -1,5 +1,6 @@
-// StreamWriter writes Raft messages to one of the two streams that go to a peer. The peer opens the
-// stream, so it can be down at any time. The Link then uses the other stream or the Pipeline.
+// StreamWriter writes Raft messages to one of the two streams that go to a peer. Only the peer can
+// open the stream, so the writer cannot reconnect by itself. While the stream is down, the Link
+// sends messages on the other stream or as POST requests (see Pipeline).
 //
 // Invariants  I1 queue_bytes_ is the sum of CostOf() over the queued messages.
 // Threads     All methods run on the "peer" event loop.
@@ -19,7 +20,7 @@
 
 namespace mainstay::transport {
 
-// Receives the events of a link's streams.
+// Receives the events of the Raft streams to and from one peer. Link implements this interface.
 class StreamEvents {
  public:
   virtual ~StreamEvents() = default;
@@ -28,8 +29,9 @@ class StreamEvents {
   // Reports that a stream has ended. It is called once for each OnStreamUp().
   virtual void OnStreamDown(const char* what, const std::string& reason) = 0;
   virtual void OnSent(size_t bytes) = 0;
-  // Reports that `count` queued messages were dropped. `count` may be 0 if only messages already in
-  // the socket's buffers may have been lost.
+  // Reports that outgoing messages were lost. `count` is the number of queued messages that were
+  // dropped. It can be 0, because a broken connection may also lose an unknown number of messages
+  // that were already written to the socket.
   virtual void OnDropped(size_t count) = 0;
 };
 
@@ -40,8 +42,9 @@ class StreamWriter {
   StreamWriter& operator=(const StreamWriter&) = delete;
   ~StreamWriter();
 
-  // Accepts the stream request of the member `reader`, and writes to that stream from now on.
-  // Closes the previous stream, if any. Returns the sink for the request.
+  // Accepts the HTTP request with which the peer `reader` opens this stream. From now on, messages
+  // are sent in the response to that request. Closes the previous stream, if any. Returns the sink
+  // for the request.
   std::unique_ptr<net::StreamSink> Attach(MemberId reader, net::Stream& stream);
   bool up() const { return sink_ != nullptr; }
   // Moves `message` into the queue. Returns false, and leaves `message` unchanged, if the queue is
@@ -50,7 +53,7 @@ class StreamWriter {
   // Writes as many queued messages as the connection accepts. Call it after a batch of Offer()
   // calls.
   void Flush();
-  // Sends a link heartbeat, unless something was sent since the last call.
+  // Sends a keepalive frame, unless Raft messages were sent since the previous call.
   void SendHeartbeat();
 
  private:
