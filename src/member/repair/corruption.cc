@@ -24,7 +24,8 @@ bool SameBase(const mvcc::ReadView::KvHash& a, const mvcc::ReadView::KvHash& b) 
 std::optional<PeerHashResponse> ParseHashResponse(const transport::CallResponse& result) {
   PeerHashResponse out;
   if (result.status == kHttpBadRequest) {
-    // etcd distinguishes these two errors only by their texts.
+    // etcd responds with status 400 for both a compacted and a future revision. Only the error text
+    // tells the two apart.
     if (result.body.find("required revision has been compacted") != std::string::npos) {
       out.error = Error::kCompacted;
       return out;
@@ -61,7 +62,9 @@ bool CorruptionMonitor::Due(MonoTime* at, std::chrono::nanoseconds every, MonoTi
     return false;
   }
   *at = now + every;
-  // Skip the checks during a migration, when two members may hold different parts of one revision.
+  // Only the leader runs these checks, and not during a live migration from etcd. A migration can
+  // write one revision in several Raft entries, so two healthy members may have different hashes at
+  // the same revision.
   return p_.peers != nullptr && p_.shared.leadership.leads() && !p_.cluster.migrating();
 }
 
@@ -110,9 +113,10 @@ void CorruptionMonitor::QueryPeers(int64_t revision,
       });
 }
 
-// If asked for the revision of a compaction, a member returns the hash that it stored before that
-// compaction, which is not comparable with `own`. In that case request each peer's current hash
-// instead, which is always computed afresh.
+// Normally requests each peer's hash at the revision of `own`. That does not work if the store was
+// compacted at exactly that revision: a peer would return the hash that it saved before the
+// compaction, while `own` was computed after it. In that case, this function requests each peer's
+// current hash, which is always computed afresh, and ignores peers at other revisions.
 void CorruptionMonitor::QueryComparableHashes(const PeerHashResponse& own,
                                       std::chrono::nanoseconds own_hash_took,
                                       absl::AnyInvocable<void(PeerResponses)> then) {
@@ -133,9 +137,10 @@ void CorruptionMonitor::QueryComparableHashes(const PeerHashResponse& own,
 
 // ---- The initial check
 
-// Runs a read barrier first. At startup the store lacks the entries that are only in the WAL and
-// those committed while this member was down. If they include a compaction, no peer could produce a
-// comparable hash.
+// Catches up with the leader through a read barrier, and then compares this member's hash with its
+// peers' hashes. Catching up is necessary because the store is out of date at startup. The peers
+// may already have compacted the store's revision away, and could then not compute a hash for that
+// revision.
 void CorruptionMonitor::CheckAtStart() {
   p_.barrier([this](bool reached) {
     if (!reached) {
@@ -210,7 +215,8 @@ void CorruptionMonitor::JudgeStart(const PeerHashResponse& own, const PeerRespon
   const bool compared_nothing = tally.compared == 0 && !peers.empty() && !tally.confirmed;
   if ((disputed || compared_nothing) && tally.compared < peers.size() &&
       ++start_rounds_ < kStartRoundsMax) {
-    start_running_.store(false);  // Retry at the next tick, when more peers may be comparable.
+    // Too few peers could be compared. The next Tick() repeats the check.
+    start_running_.store(false);
     return;
   }
   if (disputed) {
@@ -238,8 +244,9 @@ void CorruptionMonitor::JudgeStart(const PeerHashResponse& own, const PeerRespon
 // ---- The periodic check
 
 void CorruptionMonitor::CheckPeriodically() {
-  // Hash this member's store twice. The peers' hashes are compared with the first hash. The second
-  // is taken after a read barrier, so no healthy peer can have reported a later revision than it.
+  // Hash this member's store before and after querying the peers. The peers' hashes are compared
+  // with `before`. `after` is computed after a read barrier, so its revision is at least that of
+  // every healthy peer. A peer that reported a higher revision is corrupt.
   p_.hash(0, [this, began = p_.clock.Now()](const PeerHashResponse& before) {
     if (before.error != Error::kOk) {
       periodic_running_.store(false);
@@ -265,7 +272,8 @@ void CorruptionMonitor::CheckPeriodically() {
 void CorruptionMonitor::JudgePeriodic(const PeerHashResponse& before,
                                       const PeerHashResponse& after,
                                       const PeerResponses& peers) {
-  // The first corrupt member found. One alarm is enough to stop all writes.
+  // `wrong` is the first corrupt member that is found. Only that member gets a CORRUPT alarm,
+  // because one alarm is enough to stop all writes.
   std::optional<MemberId> wrong;
   const auto found = [&](MemberId id, std::string_view what) {
     MS_LOG(kWarn, what)
@@ -318,7 +326,8 @@ void CorruptionMonitor::CheckCompactions() {
   CheckCompaction(std::move(hashes), 0);
 }
 
-// Checks hashes[at], and continues with older compactions until one gives a conclusive result.
+// Compares this member's compaction hash hashes[at] with the peers' hashes of the same compaction.
+// If the result is inconclusive, continues with the next older compaction.
 void CorruptionMonitor::CheckCompaction(std::vector<mvcc::ReadView::KvHash> hashes, size_t at) {
   if (at >= hashes.size() || !p_.shared.accepting.load()) {
     MS_LOG(kInfo, "finished compaction hash check").Unsigned("number-of-hashes-checked", at);

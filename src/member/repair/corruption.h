@@ -53,7 +53,8 @@ namespace mainstay::server {
 
 // A member's response to a request for its hash at a revision.
 struct PeerHashResponse {
-  // kCompacted or kFutureRev. Any other error means that there was no usable response.
+  // kOk if `hash` is valid. kCompacted or kFutureRev if the member does not have the requested
+  // revision. Any other error means that the member sent no usable response.
   Error error = Error::kOk;
   mvcc::ReadView::KvHash hash{};
   int64_t revision = 0;  // The member's current revision at the time of the response.
@@ -64,8 +65,8 @@ struct PeerHashResponse {
   }
 };
 
-// Parses a response to GET /members/hashkv. Returns nullopt if it is neither a hash nor a revision
-// error.
+// Parses a response to GET /members/hashkv. Returns nullopt unless the response holds a hash or
+// reports a compacted or future revision.
 std::optional<PeerHashResponse> ParseHashResponse(const transport::CallResponse& result);
 
 class CorruptionMonitor {
@@ -82,14 +83,16 @@ class CorruptionMonitor {
     // Computes this member's hash at `revision`, or at the current revision for 0. Calls `then`
     // once, on any thread.
     std::function<void(int64_t revision, HashThen then)> hash;
-    // Returns the hashes at the most recent compactions, newest first.
+    // Returns the store hashes that this member computed at its most recent compactions, newest
+    // first.
     std::function<std::vector<mvcc::ReadView::KvHash>()> compactions;
     // Runs a read barrier. Calls `then` with true once all previously acknowledged writes are
     // applied on this member, or with false if the barrier failed.
     std::function<void(absl::AnyInvocable<void(bool)> then)> barrier;
-    // Raises a CORRUPT alarm for a member. ID 0 means that the member is unknown.
+    // Raises a CORRUPT alarm for the given member. ID 0 means that the corrupt member could not be
+    // identified.
     std::function<void(MemberId)> raise_alarm;
-    // Called when this member's store differs from that of a quorum of the other members.
+    // Called when a quorum of voters agrees on a hash that differs from this member's hash.
     std::function<void(const std::string& reason)> diverged;
   };
   explicit CorruptionMonitor(Params params);
@@ -115,8 +118,8 @@ class CorruptionMonitor {
   void QueryPeers(int64_t revision,
                 std::chrono::nanoseconds own_hash_took,
                 absl::AnyInvocable<void(PeerResponses)> then);
-  // Requests from all other members a hash that can be compared with `own`, the hash of this
-  // member's current revision.
+  // Requests from every other member a hash that is comparable with `own`. `own` is this member's
+  // hash at its current revision.
   void QueryComparableHashes(const PeerHashResponse& own,
                      std::chrono::nanoseconds own_hash_took,
                      absl::AnyInvocable<void(PeerResponses)> then);
@@ -135,8 +138,9 @@ class CorruptionMonitor {
   void JudgePeriodic(const PeerHashResponse& before, const PeerHashResponse& after, const PeerResponses& peers);
   void CheckCompactions();
   void CheckCompaction(std::vector<mvcc::ReadView::KvHash> hashes, size_t at);
-  // Compares the hashes of one compaction and raises alarms for mismatches. Returns true if the
-  // result is conclusive: every peer was compared, or a mismatch was found.
+  // Compares the hashes that the members computed at one compaction, and raises alarms for
+  // mismatches. Returns true if the result is conclusive: every peer was compared, or a mismatch
+  // was found.
   bool JudgeCompaction(const mvcc::ReadView::KvHash& own, const PeerResponses& peers);
   bool Due(MonoTime* at, std::chrono::nanoseconds every, MonoTime now) const;
 
@@ -146,7 +150,8 @@ class CorruptionMonitor {
   std::atomic<int> start_rounds_{0};
   std::atomic<bool> periodic_running_{false};
   std::atomic<bool> compaction_running_{false};
-  // Revision of the newest compaction that was checked conclusively.
+  // The revision of the newest compaction for which JudgeCompaction() gave a conclusive result.
+  // This compaction and older ones are not checked again.
   std::atomic<int64_t> compaction_checked_{0};
   // ---- Used only on the timer thread
   MonoTime next_periodic_;

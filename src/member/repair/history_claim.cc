@@ -16,14 +16,15 @@ bool KnownAndDifferent(const T& a, const T& b) {
   return a != T() && b != T() && a != b;
 }
 
-// Returns a description of how the claim `suspect` contradicts what `witness` knows, or an empty
-// string if it does not.
+// Checks what one member says about itself (`suspect`) against what the other member knows
+// (`witness`). Returns a description of the contradiction, or an empty string if there is none.
 std::string_view Contradiction(const HistoryClaim& witness, const HistoryClaim& suspect) {
   if (suspect.unused && witness.receiver == Service::kServed) {
     return "one was restored and has not served yet, but the other has seen it serve";
   }
-  // Initial members that started from the same data may apply the first entries at different times,
-  // so one may not know yet that the other has served.
+  // Normally it is a conflict if the suspect has published its client URLs and the witness has
+  // never seen that happen. Initial members that started from the same data are exempt, because the
+  // witness may simply not have applied the suspect's Raft entry yet.
   const bool same_origin = !witness.history.origin.empty() &&
                            witness.history.origin == suspect.history.origin &&
                            witness.history.start == suspect.history.start &&

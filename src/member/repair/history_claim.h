@@ -1,9 +1,10 @@
-// A history is one unbroken sequence of committed writes. A restore or --force-new-cluster starts a
-// new history. A claim is what a member tells a peer about its history. This file defines claims
-// and the rules that decide whether two claims conflict.
+// Defines HistoryClaim, the message in which a member tells a peer which cluster history it belongs
+// to, and the rules that decide whether two such messages conflict. A cluster history is one
+// unbroken sequence of committed writes. A restore or --force-new-cluster starts a new history.
 //
-// If both members know their history ID, only the IDs are compared. The other rules apply if at
-// least one member has no ID yet.
+// If both members know their history ID, the rules compare only the IDs. If a member has no ID yet,
+// the rules compare the data that the members started from, and which members have published their
+// client URLs.
 //
 // Threads     All functions are pure and thread-safe.
 // Sources     "Histories" in docs/internals/peer-protocol.md, and decision D100.
@@ -18,25 +19,26 @@
 
 namespace mainstay::server {
 
-// Whether a member has served in a history, which means that it has published its client URLs.
+// What is known about whether a member has ever been in service in a cluster history. A member
+// enters service when it publishes its client URLs through Raft.
 enum class Service : uint8_t {
-  kUnknown,  // There is no evidence either way.
-  kServed,  // The member has served, or it was removed.
-  kNever,  // The member has not served, although a quorum has.
+  kUnknown,  // It is not known whether the member has published its client URLs.
+  kServed,  // The member has published its client URLs, or was removed from the cluster.
+  kNever,  // The member has never published its client URLs, although a quorum has done so.
 };
 
-// What a member (the sender) tells a peer (the receiver) about its history.
+// The message in which a member (the sender) tells a peer (the receiver) which cluster history the
+// sender belongs to.
 struct HistoryClaim {
   History history;
-  // True if the sender was restored and has never proposed its client URLs. See
-  // StoredHistory::unused.
+  // True if the sender was restored from a snapshot and has not tried to publish its client URLs
+  // since. See StoredHistory::unused.
   bool unused = false;
   // True if the sender has no history ID yet and will derive one from the Raft log.
   bool awaits_id = false;
-  // True if the sender's state shows that the sender has served, that is, published its client
-  // URLs.
+  // True if the sender's own member list shows that the sender has published its client URLs.
   bool served = false;
-  // Whether the receiver has served, according to the sender's state.
+  // Whether the receiver has published its client URLs, as far as the sender knows.
   Service receiver = Service::kUnknown;
   // The revision of the sender's store. 0 means unknown.
   int64_t revision = 0;
@@ -47,8 +49,9 @@ std::string EncodeClaim(const HistoryClaim& claim);
 // Parses the result of EncodeClaim(). Returns nullopt if `text` is malformed.
 std::optional<HistoryClaim> DecodeClaim(std::string_view text);
 
-// Returns why two members belong to different histories, or an empty string if nothing shows that
-// they do. Each claim must be addressed to the other member. The result is symmetric.
+// Compares the claims that two members have sent to each other. Returns the reason why the members
+// belong to different cluster histories, or an empty string if the claims show no conflict. The
+// order of the arguments does not matter.
 std::string_view HistoryConflict(const HistoryClaim& a, const HistoryClaim& b);
 
 // Returns a description for operators, such as

@@ -43,11 +43,13 @@ std::vector<membership::Member> MemberListOf(const MemberResponse& response) {
       .value_or(std::vector<membership::Member>());
 }
 
-// Builds a claim for a peer that sends none, such as an etcd member, from the peer's member list.
+// Builds a HistoryClaim on behalf of a peer that does not send one, such as an etcd member.
+// `members` is that peer's member list.
 HistoryClaim ClaimFromMembers(const std::vector<membership::Member>& members,
                               MemberId peer,
                               MemberId self) {
-  // If this member is missing from the peer's list, it was removed, which counts as having served.
+  // Start with kServed, which is the result if this member is missing from the peer's list. A
+  // missing member was removed, and a removed member counts as having been in service.
   HistoryClaim out{.history = {}, .receiver = Service::kServed};
   for (const membership::Member& member : members) {
     if (member.id == peer) {
@@ -96,8 +98,9 @@ void HistoryGuard::BeforePublishEntry(std::string_view entry) {
     if (!AwaitsId(*p_.cluster.view())) {
       return;
     }
-    // An initial member may start late in a cluster that etcd bootstrapped. That cluster has
-    // already generated a random history ID, so adopt it.
+    // Normally the history ID is derived from the entry. But if etcd bootstrapped the cluster and
+    // this initial member starts late, the other members have already generated a random history
+    // ID. Adopt their ID in that case.
     if (const History* offered = OfferedHistory();
         offered != nullptr && offered->start == HistoryStart::kInherited) {
       SetHistory(*offered);
@@ -116,7 +119,8 @@ const History* HistoryGuard::OfferedHistory() const {
     if (!peer.sends_claims || !peer.verdict.ok()) {
       continue;
     }
-    // A member without data admits peers of any history, so prefer the history of its leader.
+    // Prefer the leader's history. A member without data admits peers of any history, so the
+    // admitted peers may disagree, and this member's data will come from the leader.
     if (id == p_.shared.leadership.leader()) {
       return peer.claim->history.id != 0 ? &peer.claim->history : nullptr;
     }
@@ -163,7 +167,8 @@ bool HistoryGuard::MayPublish() {
     publishing_ = true;
     const bool first_call = std::exchange(stored_.unused, false);
     if (!first_call) {
-      return !saved_.unused;  // If the write failed, Tick() retries it.
+      // Wait until the cleared flag is on disk. Tick() retries a failed write.
+      return !saved_.unused;
     }
   }
   SaveLater();
@@ -213,8 +218,8 @@ std::vector<MemberId> HistoryGuard::ReviewPeers(MonoTime now, bool ready) {
   CountRefusals();
   std::vector<MemberId> out;
   for (auto& [id, peer] : peers_) {
-    // While this member was catching up, it may have admitted the peer only for lack of
-    // information.
+    // Recheck a peer that was admitted without proof that it belongs to this cluster history. While
+    // this member was still catching up, it may have known too little to reject the peer.
     if (ready && peer.verdict.ok() && !peer.vouched) {
       SetVerdict(id, peer, Judge(id, peer));
     }
@@ -239,11 +244,13 @@ void HistoryGuard::Query(const std::vector<MemberId>& peers,
   QueryMembers(*p_.peers, peers, {.path = path}, kHistoryRequestTimeout, std::move(then));
 }
 
-// Handles the peers' claims and decides whether this member generates the history ID. At most one
-// member may do so. All other members must have responded that they have no ID and will not derive
-// one, and this member must have the lowest member ID among those that could generate it. If a
-// member with a lower ID replaces an etcd member during this round, its own request sets
-// `outranked_` here before it can generate an ID.
+// Handles the peers' responses to a kHistoryPath query, and decides whether this member generates
+// the history ID. At most one member may generate it, so two conditions must hold:
+//   - Every peer has responded that it has no history ID and will not derive one from the Raft log.
+//   - This member has the lowest member ID of all members that are able to generate a history ID.
+// An etcd peer with a lower member ID may be replaced by Mainstay after it has responded. That peer
+// queries this member before it generates an ID. Its query sets `outranked_`, which stops this
+// member from generating a second ID.
 void HistoryGuard::OnClaims(const std::vector<MemberResponse>& responses, bool may_generate) {
   std::vector<MemberId> without_claim;
   {
@@ -263,13 +270,13 @@ void HistoryGuard::OnClaims(const std::vector<MemberResponse>& responses, bool m
     querying_claims_ = may_generate;
   }
   if (!may_generate) {
-    // A response may have offered a history ID, which Tick() adopts.
+    // Wake the timer thread, so that Tick() adopts any history ID that a peer has just reported.
     return p_.shared.timer.Wake();
   }
-  // A peer without a claim is either etcd or an older Mainstay. An older Mainstay may be running on
-  // a directory that still holds a history ID from before a rollback. etcd cannot, because
-  // `mainstayutl export` removes the ID. Tell them apart by the state hash endpoint, which only
-  // etcd lacks.
+  // Generate the history ID only if all peers that lack the history endpoint run etcd. Such a peer
+  // could also be an older Mainstay, whose data directory may still hold a history ID from before a
+  // version rollback. An etcd data directory never holds one, because `mainstayutl export` removes
+  // the ID. To tell the two apart, query the state hash endpoint, for which only etcd returns 404.
   Query(without_claim, kStateHashPath, [this](std::vector<MemberResponse> all) {
     GenerateIdIf(std::ranges::all_of(all, [](const MemberResponse& one) {
       return one.result.ok() && one.result->status == kHttpNotFound;
@@ -293,9 +300,9 @@ void HistoryGuard::GenerateIdIf(bool nobody_has_one) {
 std::string HistoryGuard::Respond(MemberId peer) {
   MutexLock lock(mu_);
   if (peer != raft::kNoMember && peer != p_.self) {
-    // The peer may generate a history ID based on this response. Remember the peer, so that this
-    // member queries it before generating an ID, even if the entry that added the peer is not
-    // applied yet.
+    // The peer may generate a history ID after it receives this response. Add the peer to `peers_`,
+    // so that this member queries the peer before it generates an ID of its own. The member list is
+    // not enough, because this member may not have applied the peer's addition yet.
     Remember(peer);
     outranked_ = outranked_ || peer < p_.self;
   }
@@ -339,9 +346,11 @@ Service HistoryGuard::ServiceOf(MemberId peer, const membership::View& view) con
   if (view.removed.contains(peer) || (member != nullptr && HasServed(*member))) {
     return Service::kServed;
   }
-  // Only the IDs of initial members can recur in another history, and initial members have names
-  // from the start, so IsStarted() is true for them. After a restore, the members that were added
-  // in the old history are unknown here.
+  // The peer has not published its client URLs in this cluster history. Only two kinds of such
+  // peers can come from another history (`suspect`):
+  //   - An initial member, because a restore can reuse the IDs of initial members. Initial members
+  //     have a name from the beginning, so IsStarted() is true for them.
+  //   - A peer that is not in the member list, because it may have been added before a restore.
   const bool suspect =
       member != nullptr ? member->IsStarted() : stored_.history.start != HistoryStart::kInherited;
   const bool well_informed =
@@ -417,8 +426,8 @@ Status HistoryGuard::Judge(MemberId id, Peer& peer) {
   }
   const HistoryClaim own = OwnClaim(id);
   const uint64_t their_id = peer.claim ? peer.claim->history.id : 0;
-  // Forget the older snapshot if the peer has since emptied its data directory or presented the
-  // same history ID.
+  // A peer that sent a snapshot with a lower revision stays rejected. Lift that rejection if the
+  // peer has since emptied its data directory, or now reports this member's history ID.
   if (peer.claim && (!peer.claim->served || (their_id != 0 && their_id == own.history.id))) {
     peer.sent_older_store = false;
   }
@@ -475,8 +484,9 @@ void HistoryGuard::SetVerdict(MemberId id, Peer& peer, Status verdict) {
     next_round_ = MonoTime{0};
     p_.shared.timer.Wake();
   }
-  // The peer belongs to this history if it has served in it or is the leader. A peer that has never
-  // served is safe too, because it can only start serving in this history.
+  // The peer is proven to belong to this cluster history if it is the leader or has published its
+  // client URLs in this history. A peer that has never published client URLs anywhere is safe too,
+  // because it has no other history.
   const bool proved = (member != nullptr && HasServed(*member)) ||
                       id == p_.shared.leadership.leader() || (peer.claim && !peer.claim->served);
   peer.vouched = peer.vouched || (verdict.ok() && proved);
@@ -493,8 +503,9 @@ bool HistoryGuard::Refuses(MemberId peer) const {
   return found != peers_.end() && !found->second.verdict.ok();
 }
 
-// Handles the peers' member lists. A peer may have served in this history while this member was
-// down, and the member list of a trusted peer then shows that.
+// Handles the peers' responses to GET /members. A rejected peer may in fact have joined this
+// cluster history while this member was down. If the member list of a trusted peer shows the
+// rejected peer's client URLs, that peer becomes trusted too.
 void HistoryGuard::OnMemberLists(const std::vector<MemberResponse>& responses) {
   MutexLock lock(mu_);
   querying_members_ = false;
@@ -523,7 +534,8 @@ void HistoryGuard::OnMemberLists(const std::vector<MemberResponse>& responses) {
 }
 
 Status HistoryGuard::AdmitSnapshot(MemberId id, Index index, int64_t revision) {
-  // Raft ignores a snapshot at or below the commit index, so such a snapshot is harmless.
+  // Accept the snapshot unless it would lower the revision of a healthy store. A snapshot at or
+  // below the commit index cannot do that, because Raft ignores it.
   if (!p_.shared.repair.store_ok() || revision >= p_.shared.revision.load() ||
       index.value() <= p_.shared.commit_index.load()) {
     return absl::OkStatus();
@@ -532,7 +544,8 @@ Status HistoryGuard::AdmitSnapshot(MemberId id, Index index, int64_t revision) {
   Peer& peer = Remember(id);
   if (peer.sends_claims && peer.claim->history.id != 0 &&
       peer.claim->history.id == stored_.history.id) {
-    // The history is the same, so this store has diverged and must be replaced.
+    // The sender has the same history ID, a later index and a lower revision. So this member's
+    // store has diverged, and the snapshot should replace it.
     return absl::OkStatus();
   }
   peer.sent_older_store = true;

@@ -10,8 +10,9 @@
 //   - If all peers respond that they have no history ID, the member with the lowest member ID
 //     generates one. This happens after a takeover from etcd and after an upgrade from 0.1.0.
 //
-// Peers exchange claims (history_claim.h) whenever they open a stream or send a request. etcd sends
-// no claim, so the guard builds one from that peer's member list when needed.
+// Whenever a member opens a stream or sends a request to a peer, it describes its history in a
+// HistoryClaim (history_claim.h). An etcd peer sends no HistoryClaim, so the guard builds one from
+// that peer's member list when needed.
 //
 // Threads     Tick() and MayPublish() run on the timer thread, and BeforePublishEntry() runs on the
 //             apply thread. The other methods are thread-safe.
@@ -48,64 +49,70 @@ class HistoryGuard {
     Random& random;  // Used only by the constructor.
     MetricRegistry& metrics;
     FileSystem& files;
-    WorkPool& pool;  // Must be closed before this object is destroyed.
+    WorkPool& pool;  // Runs jobs that use this object, so close it before destroying this object.
     SharedState& shared;
     const membership::Cluster& cluster;
-    transport::Peers* peers;  // Null if this member has no peer port.
+    transport::Peers* peers;  // Null if the member runs without a peer transport.
     MemberId self;
     std::string member_dir;
     StoredHistory stored;  // The contents of the history file at startup.
   };
   explicit HistoryGuard(Params params);
 
-  // Returns this member's history as currently known. Its ID changes at most once, from 0 to the
-  // final value.
+  // Returns the cluster history that this member belongs to. The history ID is 0 until the member
+  // has learned it, and never changes afterward.
   History history() const;
 
   // ---- Determining the history ID
 
-  // Adopts or generates a history ID, saves the history file, and queries the peers again if any is
-  // rejected. Does not block. `ready` is true once this member has published its client URLs since
+  // Does the periodic work without blocking. It adopts or generates a history ID if this member
+  // needs one, and saves any change to the history file. While any peer is rejected, it also
+  // queries the peers again. `ready` is true once this member has published its client URLs since
   // startup.
   void Tick(MonoTime now, bool ready);
-  // Returns true if this member may propose its client URLs. A restored member must first record in
-  // the history file that it is in use, so its first call starts that write and returns false.
+  // Returns true if this member may publish its client URLs through Raft. A member that was just
+  // restored from a snapshot must first clear the `unused` flag in its history file. The first call
+  // starts that write, and calls return false until the write has finished.
   bool MayPublish();
-  // Must be called before applying an entry that publishes a member's client URLs. If this is the
-  // first such entry of the history, the call derives the history ID and blocks until the history
-  // file is written.
+  // Must be called before applying a Raft entry that publishes a member's client URLs. The first
+  // such entry of a cluster history determines the history ID. For that entry, the call computes
+  // the ID and blocks until the ID is saved in the history file.
   void BeforePublishEntry(std::string_view entry);
 
   // ---- Admitting peers
 
-  // Returns the claim to send to `peer`.
+  // Returns the encoded HistoryClaim that tells `peer` which cluster history this member belongs
+  // to.
   std::string ClaimFor(MemberId peer) const;
-  // Decides whether to admit `peer`, given its claim, which is empty if the peer sent none. Returns
-  // FailedPrecondition with a message for the operator if the peer belongs to another history.
-  // Returns Unavailable if the guard must first fetch the peer's member list.
+  // Decides whether this member may communicate with `peer`. `claim` is the encoded HistoryClaim
+  // that the peer sent, or empty if it sent none. Returns FailedPrecondition with a message for the
+  // operator if the peer belongs to another cluster history. Returns Unavailable if the guard must
+  // first fetch the peer's member list.
   Status Admit(MemberId peer, std::string_view claim);
-  // Returns true if the latest decision on `peer` was not to admit it. Takes no lock while all
-  // peers are admitted.
+  // Returns true if `peer` was rejected when it was last checked. This method takes no lock while
+  // no peer is rejected.
   bool Refuses(MemberId peer) const;
-  // Decides whether a snapshot from `peer` at `index` and `revision` may replace the store. A
-  // healthy store may go back to a lower revision only if the sender has the same history ID.
-  // Otherwise this returns FailedPrecondition, and the peer stays rejected until it presents that
-  // ID.
+  // Decides whether a snapshot from `peer`, taken at `index` and `revision`, may replace the store.
+  // A snapshot that would lower the revision of a healthy store is accepted only if the peer has
+  // the same history ID as this member. Otherwise the method returns FailedPrecondition, and the
+  // peer stays rejected until it reports the same history ID.
   Status AdmitSnapshot(MemberId peer, Index index, int64_t revision);
-  // Returns the response to `peer`'s request for kHistoryPath, which is this member's claim.
+  // Handles a request from `peer` for kHistoryPath. Returns this member's encoded HistoryClaim.
   std::string Respond(MemberId peer);
 
  private:
   static constexpr size_t kPeersMax = 64;
   struct Peer {
-    // The latest claim. For a peer that sends none, it is built from the peer's member list.
+    // The peer's latest description of its cluster history. If the peer sends none, as etcd does,
+    // the description is built from the peer's member list.
     std::optional<HistoryClaim> claim;
     bool sends_claims = false;
-    // True if the peer is known to belong to this history, even if the applied membership does not
-    // show that yet.
+    // True if the peer is known to belong to this member's cluster history, even if this member's
+    // own member list does not show that yet.
     bool vouched = false;
-    // The history ID that the peer had when it was found to belong to another history. It is
-    // remembered because the evidence is gone once this member starts serving.
+    // The peer's history ID, if this member rejected the peer while StoredHistory::unused was still
+    // set. That flag is cleared when this member publishes its client URLs. The saved ID keeps the
+    // peer rejected after that.
     uint64_t foreign_id = 0;
     bool sent_older_store = false;
     Status verdict;
@@ -118,8 +125,9 @@ class HistoryGuard {
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   HistoryClaim OwnClaim(MemberId peer) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Peer& Remember(MemberId id) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
-  // Forgets non-members that have been silent, and checks again the peers that were admitted
-  // without evidence. Returns the peers to query in this round.
+  // Forgets the peers that are not members and have been silent for a while. Rechecks the admitted
+  // peers that are not yet known to belong to this cluster history. Returns the peers that Tick()
+  // should query.
   std::vector<MemberId> ReviewPeers(MonoTime now, bool ready) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void CountRefusals() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Status AdmitLocked(MemberId id, std::string_view claim) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
@@ -127,7 +135,8 @@ class HistoryGuard {
   Status Refusal(MemberId id, const Peer& peer, std::string_view reason) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void SetVerdict(MemberId id, Peer& peer, Status verdict) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
-  // Returns the history of an admitted peer that has an ID, preferring the leader's.
+  // Returns a peer's history that this member could adopt as its own, or null. Only admitted peers
+  // that have a history ID qualify, and the leader takes precedence.
   const History* OfferedHistory() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void SetHistory(History history) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void ShowHistory() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
@@ -157,8 +166,9 @@ class HistoryGuard {
   bool publishing_ ABSL_GUARDED_BY(mu_) = false;
   bool querying_claims_ ABSL_GUARDED_BY(mu_) = false;
   bool querying_members_ ABSL_GUARDED_BY(mu_) = false;
-  // True if a member with a lower member ID has requested claims since this member last did. That
-  // member then generates the history ID.
+  // True if a peer with a lower member ID has queried this member's history since this member last
+  // queried its peers. That peer may be about to generate the history ID, so this member must not
+  // generate one.
   bool outranked_ ABSL_GUARDED_BY(mu_) = false;
   bool was_ready_ ABSL_GUARDED_BY(mu_) = false;
   MonoTime next_stranger_warning_ ABSL_GUARDED_BY(mu_){0};

@@ -80,8 +80,8 @@ bool LogRepair::Admit(const raft::Message& message) {
   return false;
 }
 
-// Handles a candidate's member list. If the response is unusable, the candidate's next vote request
-// triggers another query.
+// Checks a candidate's member list to learn whether this member is new or has lost its data. If the
+// response is unusable, the candidate's next vote request triggers another query.
 void LogRepair::OnMembers(MemberId candidate, const StatusOr<transport::CallResponse>& result) {
   const auto members =
       membership::MembersFromJson(result.ok() && result->status == kHttpOk ? result->body : "");
@@ -94,7 +94,9 @@ void LogRepair::OnMembers(MemberId candidate, const StatusOr<transport::CallResp
     vouching_.insert(candidate);
     return querying_.store(false);
   }
-  // If the job is accepted, the flag stays set, so that no further queries are sent.
+  // The candidate knows client URLs of this member, so this member ran before and has lost its
+  // data. Mark the Raft log as incomplete. If the pool accepts that job, `querying_` stays true,
+  // which prevents further queries.
   querying_.store(p_.pool.TrySubmit([this] {
     const std::string fault = "the member has served before, but its data directory was emptied";
     if (const Status status = MarkLogIncomplete(p_.files, p_.member_dir, fault); !status.ok()) {
@@ -126,7 +128,8 @@ Status LogRepair::OnConflict(raft::Conflict conflict) {
   }
   const std::string fault = fmt::format(
       "{}: this directory is older than what the member has acknowledged", p_.member_dir);
-  // Persist the marker now. A supervisor will restart the member, and it must not vote then.
+  // Record on disk that the Raft log is incomplete before the member exits. A supervisor will
+  // probably restart the member, and the restarted member must not vote.
   const Status marked = MarkLogIncomplete(p_.files, p_.member_dir, fault);
   return DataLoss(fmt::format(
       "{}; put the right one back, or {}. {}", fault, replace,

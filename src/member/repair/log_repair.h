@@ -1,12 +1,13 @@
 // LogRepair keeps a member from voting while its Raft log lacks entries that it has acknowledged.
 // Such a vote could elect a leader that lacks committed writes.
 //
-// Role        It drives the log phase of RepairState, while the Raft core fetches the missing
-//             entries (raft/recovery.cc). A loss is detected at startup (member/datadir/boot.cc),
-//             from a leader's message (OnConflict()), or when a candidate knows this member from
-//             before its data directory was emptied (Admit()).
-// Threads     Tick() runs on the timer thread and Admit() on the peer thread. OnConflict() runs on
-//             the raft thread. It may block on the disk, because the member is about to exit.
+// Role        LogRepair advances RepairState::log(), while the Raft core fetches the missing
+//             entries (raft/recovery.cc). Lost entries are detected in three ways: at startup
+//             (member/datadir/boot.cc), from a leader's message (OnConflict()), or from a
+//             candidate's member list, which can show that this member's data directory was emptied
+//             (Admit()).
+// Threads     Tick() runs on the timer thread, Admit() on the peer thread, and OnConflict() on the
+//             raft thread. OnConflict() may block on the disk, because the member is about to exit.
 // Limits      At most one request for a candidate's member list is in flight.
 #pragma once
 
@@ -28,7 +29,7 @@ class LogRepair {
   struct Params {
     MetricRegistry& metrics;
     FileSystem& files;
-    WorkPool& pool;  // Must be closed before this object is destroyed.
+    WorkPool& pool;  // Runs jobs that use this object, so close it before destroying this object.
     SharedState& shared;
     transport::Peers* peers;  // Null if the member runs without a peer transport.
     MemberId self;
@@ -40,18 +41,20 @@ class LogRepair {
   };
   explicit LogRepair(Params params);
 
-  // Warns while the member waits for a leader, and removes the marker from the disk once the Raft
-  // log is complete again.
+  // While the Raft log is incomplete and there is no leader, logs a periodic warning. Once the Raft
+  // log is complete again, deletes the file that marks it as incomplete.
   void Tick(MonoTime now);
-  // Returns true if the Raft log has no entry from an elected leader. The member is then either new
-  // or its data directory was emptied. It must not publish its client URLs yet, because published
-  // URLs are what distinguishes the two cases.
+  // Returns true if the Raft log has no entry from an elected leader. Then either the member is
+  // new, or its data directory was emptied. The peers tell the two cases apart by whether the
+  // member has ever published its client URLs, so the member must not publish them while this
+  // returns true.
   bool looks_new() const {
     return p_.last_term <= kBootstrapTerm && Term(p_.shared.applied_term.load()) <= kBootstrapTerm;
   }
-  // Returns false if `message` must be dropped. A member that looks new drops the vote requests of
-  // an established candidate until that candidate's member list confirms that this member has never
-  // served.
+  // Returns false if `message` must be dropped. While looks_new() is true, this member may have
+  // lost its Raft log and must not vote in a cluster that has already had a leader. It drops a
+  // candidate's vote requests until the candidate's member list shows that this member has never
+  // published client URLs, which proves that it really is new.
   bool Admit(const raft::Message& message);
   // Returns the fatal error for a data loss that the Raft core detected, with instructions for the
   // operator.
@@ -66,7 +69,8 @@ class LogRepair {
 
   const Params p_;
   std::atomic<bool> querying_{false};
-  // Candidates that confirmed that this member is new. Used only on the peer thread.
+  // The candidates whose member lists show that this member is new and has lost no data. Used only
+  // on the peer thread.
   std::set<MemberId> vouching_;
   std::atomic<bool> unmarking_{false};
   MonoTime next_warning_{0};  // Used only on the timer thread.

@@ -130,8 +130,8 @@ bool StoreRepair::WatchReadErrors(MonoTime now) {
   }
   if (now >= give_up_at_ && !IsResourceShortage(Message(error)) && !comparing_.exchange(true)) {
     give_up_at_ = now + kUnreadableMax;
-    // Use the state hash request as a health probe. Only a member that can read its store responds
-    // with 200.
+    // Check whether another member could provide a replacement store. The state hash endpoint works
+    // as a probe, because a member responds with 200 only if it can read its own store.
     QueryMembers(*p_.peers, Others(), {.path = kStateHashPath}, kRequestTimeout,
                [this, error](const std::vector<MemberResponse>& responses) {
                  GiveUpUnreadableStore(responses, std::string(Message(error)));
@@ -155,15 +155,17 @@ void StoreRepair::GiveUpUnreadableStore(const std::vector<MemberResponse>& respo
   }
   const MemberId leader = p_.shared.leadership.leader();
   if (leader == p_.self) {
-    p_.hand_over([](bool) {});  // The next round checks whether the transfer succeeded.
+    // A leader must not abandon its store, so transfer leadership first. WatchReadErrors() tries
+    // again later.
+    p_.hand_over([](bool) {});
   } else if (leader != raft::kNoMember) {
     Fence(RepairEvent::kStoreUnreadable, reason);
   }
 }
 
 // Saves a copy of the member list outside the store, so that the member can find its peers if the
-// store is lost. An older copy must not overwrite a newer copy, so copies are written one at a time
-// and not while the WAL is replayed at startup.
+// store is lost. An older member list must never overwrite a newer one. Therefore only one write
+// runs at a time, and nothing is written while startup replays old membership changes.
 void StoreRepair::CopyMembers(MonoTime now) {
   if (!p_.ready() || copying_.load() || (copy_failed_.load() && now < next_copy_)) {
     return;
@@ -217,14 +219,16 @@ void StoreRepair::Judge(const std::vector<MemberResponse>& responses) {
     const int status = one.result.ok() ? one.result->status : 0;
     std::optional<HashSummary> summary =
         status == kHttpOk ? DecodeHashSummary(one.result->body) : std::nullopt;
-    all_heard = all_heard && (summary || status == kHttpNotFound);  // etcd members respond with 404.
+    // A 404 counts as a complete response. It comes from an etcd member, which has no state hash.
+    all_heard = all_heard && (summary || status == kHttpNotFound);
     if (summary) {
       add(one.member, *std::move(summary));
     }
   }
   add(p_.self, p_.summary());
   if (!p_.shared.repair.store_ok() || reports.empty() || reports.back().member != p_.self) {
-    return;  // The store is already fenced, or this member is not in the membership yet.
+    // The store is already known to be faulty, or this member is not in the member list yet.
+    return;
   }
   comparisons_.Add(reports.size() > 1 ? 1 : 0);
   const size_t quorum = cluster->Voters().size() / 2 + 1;
@@ -304,8 +308,8 @@ void StoreRepair::Fence(RepairEvent fault, const std::string& reason) {
   HandOverLeadership();
 }
 
-// Gives up leadership after the store was fenced. A diverged leader first tries to transfer
-// leadership. A leader that cannot read its store steps down immediately.
+// Gives up leadership because the store is faulty. If the store has diverged, the leader first
+// tries to transfer leadership. If the store is unreadable, the leader steps down immediately.
 void StoreRepair::HandOverLeadership() {
   if (p_.shared.repair.store() != StorePhase::kFenced || handing_over_.load()) {
     return;
@@ -351,12 +355,14 @@ void StoreRepair::MarkOnDisk() {
 }
 
 void StoreRepair::OnFatalStoreError(const Status& status) {
-  // Without the marker, a bad sector in a large store would make every restart fail at the same
-  // entry.
+  // If the error suggests damage, write a marker file that makes the next startup verify all of the
+  // store's files. A normal startup does not read the whole store. It would miss a bad sector, and
+  // the member would fail at the same Raft entry after every restart.
   const bool store_is_suspect =
       absl::IsDataLoss(status) || (IsRestartNeeded(status) && !IsResourceShortage(Message(status)));
-  // Do not overwrite the marker of a diverged store. Its files would pass verification, and the
-  // divergence would be forgotten.
+  // If the store has diverged, keep the marker file that says so. The new marker would only make
+  // the next startup verify the files. A diverged store passes that verification, so the member
+  // would use it again.
   if (p_.peers == nullptr || !store_is_suspect || Others().empty() ||
       p_.shared.repair.store_diverged()) {
     return;
@@ -374,8 +380,9 @@ void StoreRepair::RequestReplacementStore(MonoTime now) {
   if (p_.shared.repair.store() != StorePhase::kParked || p_.receiving()) {
     return;
   }
-  // A store that only failed to open is not marked faulty until there is a leader that can provide
-  // a replacement.
+  // Write the marker file for the faulty store if it is still missing, as it is for a store that
+  // failed to open at startup. Wait for a leader first, because no replacement store is available
+  // without one.
   if (!marked_.load() && p_.shared.leadership.has_leader()) {
     MarkOnDisk();
   }
@@ -397,10 +404,10 @@ void StoreRepair::RequestReplacementStore(MonoTime now) {
              "there is no leader from which to request a new store; if the stores of all members "
              "are faulty, restore a snapshot");
     }
-    return;  // A leader may be known by the time of the next attempt.
+    return;  // Try again after kRequestRetryInterval.
   }
-  // Try the leader first. If the leader joined after the member list was saved, start with any
-  // member.
+  // Rotate the list so that the first request goes to the leader. The leader can be missing from
+  // the list if it joined after this member last saved its member list. Then any order will do.
   const auto leader = std::find(helpers.begin(), helpers.end(), p_.shared.leadership.leader());
   std::rotate(helpers.begin(), leader == helpers.end() ? helpers.begin() : leader, helpers.end());
   const MemberId helper = helpers[next_helper_.load() % helpers.size()];

@@ -5,9 +5,10 @@
 // (member/apply/state_hash.h) and its recent compaction hashes with those of its peers. If a quorum
 // of voters agrees on a different result, the member declares its own store faulty.
 //
-// Read errors: these do not prove damage, and they may affect all members at once. Only a follower
-// abandons a store that stays unreadable, and only while another voter can read its own store. A
-// leader transfers leadership first, so the last leader always keeps its store.
+// Read errors: a read error does not prove that the store is damaged, and may affect all members at
+// once. A member therefore abandons an unreadable store only if it is a follower and another
+// voter's store is readable. A leader must transfer leadership first, so at least one member always
+// keeps its store.
 //
 // Fencing: a member with a faulty store serves neither reads nor writes, and gives up leadership.
 // Its Raft log is intact, so it continues to accept entries and to vote.
@@ -20,9 +21,8 @@
 // Invariants  I1 A member is fenced for divergence only if a quorum contradicts it. Without a
 //                quorum, the CORRUPT alarm is raised instead, which stops writes until the operator
 //                intervenes.
-//             I2 A faulty store is marked on disk (member/datadir/data_dir.h). A divergence stays
-//                in force after a restart. For any other fault, the next startup verifies all files
-//                again.
+// I2 A faulty store is marked on disk (member/datadir/data_dir.h). A diverged store is still faulty
+//    after a restart. For any other fault, the next startup verifies all files again.
 // Threads     Tick() runs on the timer thread. Any thread may call Diverged() and
 //             OnFatalStoreError(). The latter does disk I/O.
 // Errors      The only member of a cluster cannot be repaired. It exits with instructions for the
@@ -90,15 +90,17 @@ class StoreRepair {
     std::function<bool()> receiving;  // Returns true while a snapshot is being received or loaded.
     std::function<void(absl::AnyInvocable<void(bool)> done)> hand_over;
     std::function<bool()> alarm_raised;  // Returns true if any member has a CORRUPT alarm.
-    // Raises a CORRUPT alarm for a member. ID 0 means that the member is unknown.
+    // Raises a CORRUPT alarm for the given member. ID 0 means that the corrupt member could not be
+    // identified.
     std::function<void(MemberId)> raise_alarm;
   };
   explicit StoreRepair(Params params);
 
-  // Checks a healthy store, or advances the replacement of a faulty store. Does not block.
+  // While the store is healthy, checks it for read errors and divergence. While it is faulty, takes
+  // the next step toward replacing it. Does not block.
   void Tick(MonoTime now);
-  // Fences the store because another check found that a quorum has a different state. `reason` must
-  // begin with kDivergedFaultPrefix.
+  // Takes the store out of service and starts replacing it. CorruptionMonitor calls this when a
+  // quorum has different data than this member. `reason` must begin with kDivergedFaultPrefix.
   void Diverged(const std::string& reason) { Fence(RepairEvent::kStoreDiverged, reason); }
   // Called when a write to the store has failed and the member is about to exit. If the cluster has
   // other members, this marks the store as suspect. The next startup then verifies all files and
@@ -106,13 +108,15 @@ class StoreRepair {
   void OnFatalStoreError(const Status& status);
 
   static constexpr std::chrono::nanoseconds kRequestTimeout = std::chrono::seconds(2);
-  // How long reads must keep failing, after DiskRetry has given up, before the store is replaced.
+  // How long reads from the store must keep failing before the store is replaced. The time starts
+  // when the immediate retries of a read (see DiskRetry) have failed.
   static constexpr std::chrono::nanoseconds kUnreadableMax = std::chrono::seconds(5);
-  // How often a diverged leader tries to transfer leadership before it steps down without a
-  // successor.
+  // The number of times that a leader with a diverged store tries to transfer leadership. After
+  // that, it steps down without a successor.
   static constexpr int kHandOversMax = 5;
-  // The number of consecutive comparisons without a majority after which the CORRUPT alarm is
-  // raised. The delay gives an unreachable member time to return and break the tie.
+  // The CORRUPT alarm is raised after this many consecutive state hash comparisons in which the
+  // members differ and no majority agrees. The delay gives an unreachable member time to return and
+  // break the tie.
   static constexpr int kUndecidedMax = 10;
 
  private:
@@ -133,20 +137,25 @@ class StoreRepair {
 
   Params p_;
   std::atomic<bool> comparing_{false};
-  std::atomic<uint64_t> agreed_at_{0};  // The last index at which all members were found to agree.
-  std::atomic<int> undecided_{0};  // Number of consecutive comparisons without a majority.
-  // Selects the member to request a store from. 0 is the leader.
+  // The last applied index at which all members had the same state hash.
+  std::atomic<uint64_t> agreed_at_{0};
+  // Number of consecutive comparisons in which no majority had the same state hash.
+  std::atomic<int> undecided_{0};
+  // Selects the member from which to request a replacement store. 0 selects the leader, and each
+  // failed request advances to the next member.
   std::atomic<size_t> next_helper_{0};
   std::atomic<bool> copying_{false};
-  std::atomic<bool> copy_failed_{false};  // True if the last write of the member list copy failed.
-  std::atomic<bool> marked_{false};  // True once the current fault is marked on disk.
+  // True if CopyMembers() failed to save the member list last time.
+  std::atomic<bool> copy_failed_{false};
+  std::atomic<bool> marked_{false};  // True once a marker file records that the store is faulty.
   std::atomic<bool> handing_over_{false};
-  std::atomic<int> hand_overs_{0};  // Leadership transfers attempted for the current fault.
+  // Number of leadership transfers that were attempted since the store became faulty.
+  std::atomic<int> hand_overs_{0};
   Mutex mu_;
   std::string reason_ ABSL_GUARDED_BY(mu_);
   // ---- Used only on the timer thread
   std::shared_ptr<const membership::View> copied_;
-  MonoTime next_copy_{0};  // When to retry a failed write of the member list copy.
+  MonoTime next_copy_{0};  // When CopyMembers() retries after it failed to save the member list.
   bool was_faulty_ = false;
   // When to abandon the store if reads still fail. kNever while reads succeed.
   MonoTime give_up_at_ = kNever;
