@@ -59,8 +59,9 @@ std::optional<int64_t> AutoCompactor::TickPeriodic(MonoTime now,
                                                    int64_t current_revision,
                                                    bool leader) {
   std::optional<int64_t> due;
-  // Choose the target before adding the new sample. The oldest sample is then at least one
-  // retention period old.
+  // The compaction target is the oldest revision sample. Choose it before adding the new sample,
+  // which may push the oldest one out. This guarantees that the target is at least one retention
+  // period old.
   if (!samples_.empty() && leader && !outstanding_ && now - last_success_ >= wait_ &&
       samples_.front() != last_revision_) {
     due = samples_.front();

@@ -22,11 +22,12 @@ class AutoCompactor {
   // Returns the time at which Tick() next has work to do, or kNever if auto compaction is off.
   MonoTime next_tick() const { return next_tick_; }
   // Returns the revision to compact to if a compaction is due and `leader` is true. After returning
-  // a revision, it returns no other until Done() is called. Followers must call it too: it samples
-  // the current revision, so that a new leader already has a full retention window.
+  // a revision, Tick() returns nullopt until Done() is called.
+  // Followers must call Tick() too, because it records the store's revision over time. A follower
+  // that becomes the leader then already knows which revision is one retention period old.
   std::optional<int64_t> Tick(MonoTime now, int64_t current_revision, bool leader);
-  // Reports the result of the compaction to `revision`. Pass `success` = true also if that revision
-  // was already compacted. A failed compaction is due again at the next tick.
+  // Reports the result of the compaction to `revision`. The error "already compacted" counts as a
+  // success. After a failure, the next Tick() tries again.
   void Done(int64_t revision, bool success, MonoTime now);
 
  private:
@@ -39,7 +40,8 @@ class AutoCompactor {
   const std::chrono::nanoseconds interval_;
   const std::chrono::nanoseconds tick_;
   const int64_t revisions_;  // Revision mode: the number of revisions to retain.
-  const size_t samples_max_;  // Periodic mode: the number of samples that span the retention time.
+  // Periodic mode: the number of revision samples that cover one retention period.
+  const size_t samples_max_;
   MonoTime next_tick_ = kNever;
   std::chrono::nanoseconds wait_;  // Time from the last successful compaction to the next one.
   MonoTime last_success_;

@@ -7,20 +7,21 @@
 namespace mainstay::server {
 namespace {
 
-// A flush is requested when the store has this many unflushed bytes, or when changes have been
-// unflushed for this long.
+// The store is flushed when it has kUnflushedBytesMax unflushed bytes, or when it has had unflushed
+// changes for kUnflushedTimeMax.
 constexpr uint64_t kUnflushedBytesMax = 64 << 20;
 constexpr std::chrono::nanoseconds kUnflushedTimeMax = std::chrono::seconds(60);
 // If startup replays more than this many entries, the store is flushed right after the replay.
 // Otherwise a member in a crash loop would replay a longer WAL at every start.
 constexpr uint64_t kReplayedUnflushedMax = 1000;
-// Restarts and snapshot transfers take longer for a larger store, so followers fall further behind.
-// For a store of at least kLargeStoreBytesMin, the WAL that is retained for followers is therefore
-// at least the store's size divided by kLogPartOfStore. A smaller store can be sent in seconds.
+// A follower of a large store can fall far behind, because its restarts and snapshot transfers take
+// long. So if the store has at least kLargeStoreBytesMin bytes, the member keeps at least (store
+// size / kLogPartOfStore) bytes of WAL for followers to catch up from. A smaller store needs no
+// such minimum, because its snapshot can be sent in seconds.
 constexpr int64_t kLargeStoreBytesMin = int64_t{1} << 30;
 constexpr uint64_t kLogPartOfStore = 16;
 constexpr uint64_t kSamplesPerSegment = 8;
-// Upper bound on --max-wals in the calculation below. It also replaces 0, which means unlimited.
+// CatchUpBytesMax() uses this number of WAL segments if --max-wals is larger, or is 0 (unlimited).
 constexpr uint64_t kSegmentsMax = 1024;
 
 }  // namespace
@@ -76,8 +77,8 @@ uint64_t FlushScheduler::CatchUpBytesMin() const {
 }
 
 // Returns the maximum number of WAL bytes to retain for slow followers. This is normally half of
-// what --max-wals allows, which leaves the other half for entries that arrive before the next
-// release.
+// what --max-wals allows. The other half is left for the entries that arrive before old entries are
+// next deleted.
 uint64_t FlushScheduler::CatchUpBytesMax() const {
   const uint64_t segments =
       p_.options.max_wals == 0 ? kSegmentsMax : std::min(p_.options.max_wals, kSegmentsMax);
@@ -96,8 +97,9 @@ void FlushScheduler::MaybeFlush(MonoTime now) {
   if (replayed) {
     long_replay_end_.reset();
   }
-  // Check the WAL's growth as well as the store's, because rejected and no-op requests fill the WAL
-  // without writing to the store.
+  // Flush if the store has many unflushed bytes, or if the WAL has grown by a whole segment since
+  // the last flush. The second test is needed because rejected and no-op requests fill the WAL
+  // without writing to the store, and the WAL cannot shrink without a flush.
   const bool much = backend->unflushed_bytes() >= kUnflushedBytesMax ||
                     IndexBefore(p_.options.wal_segment_bytes) > flushed;
   if ((much && flush_requested_ <= flushed) || replayed || now - flush_at_ >= kUnflushedTimeMax) {
@@ -107,12 +109,14 @@ void FlushScheduler::MaybeFlush(MonoTime now) {
   }
 }
 
-// If a release is due, writes a WAL snapshot record for the flushed index and releases the entries
-// that are too old to retain for slow followers.
+// Allows the WAL to delete old entries, if enough entries or bytes have accumulated. First writes a
+// snapshot record for the store's flushed index to the WAL. The most recent entries are kept, so
+// that slow followers can catch up.
 void FlushScheduler::MaybeReleaseLog() {
   const Options& options = p_.options;
   const Index flushed = p_.stores.backend()->flushed_applied_index();
-  // A follower that is installing a snapshot will need the entries after the snapshot's index.
+  // Keep the entries that are not flushed yet. If a follower is installing a snapshot, also keep
+  // the entries after that snapshot, because the follower will need them next.
   const Index releasable = std::min(flushed, p_.hold_from().value_or(flushed));
   const Index by_bytes = std::min(releasable, IndexBefore(CatchUpBytesMax()));
   const bool due = flushed >= snapshot_record_index_ + options.snapshot_count || by_bytes > released_ ||
@@ -124,7 +128,9 @@ void FlushScheduler::MaybeReleaseLog() {
   if (flushed > snapshot_record_index_) {
     item.snapshot_record = p_.meta_at(flushed);
     if (!item.snapshot_record) {
-      return;  // A snapshot from another member has just replaced the store.
+      // `flushed` is out of date, because a snapshot from another member has just replaced the
+      // store.
+      return;
     }
     item.must_sync = true;
   }

@@ -22,9 +22,9 @@ constexpr size_t kCheckpointsMax = 1000;
 constexpr std::chrono::nanoseconds kSpaceCheck = seconds(1);
 constexpr std::chrono::nanoseconds kMaintenance = seconds(1);
 constexpr std::chrono::nanoseconds kRetry = milliseconds(500);
-// A member clears its own NOSPACE alarm after its usage has stayed below kLowPercent of the quota
-// for kLowFor. The delay lets an operator who follows etcd's procedure (compact, defragment,
-// disarm) still find the alarm to disarm.
+// A member clears its own NOSPACE alarm once the store's size has stayed below kLowPercent of the
+// quota for the duration kLowFor. The delay is for operators who follow etcd's procedure (compact,
+// defragment, disarm). They expect the alarm to still exist when they disarm it.
 constexpr int64_t kLowPercent = 90;
 constexpr std::chrono::nanoseconds kLowFor = seconds(60);
 constexpr size_t kResultsMax = 65536;
@@ -81,7 +81,8 @@ void Housekeeper::OnProposalDone(const ProposalResult& result, MonoTime now) {
   const auto slot = static_cast<size_t>(result.task);
   if (result.task == PeriodicTask::kRevoke) {
     leases_expired_.Add(result.error == Error::kOk ? 1 : 0);
-    // No retry is needed here. If the lease still exists, the lessor reports it as expired again.
+    // A failed revocation needs no retry here. If the lease still exists, the lessor reports it as
+    // expired again.
     return;
   }
   if (result.task == PeriodicTask::kPublish && result.error != Error::kOk) {
@@ -107,8 +108,9 @@ void Housekeeper::OnProposalDone(const ProposalResult& result, MonoTime now) {
       ready_.store(true, std::memory_order_release);
       then.swap(on_ready_);
     }
-    // Run maintenance now instead of at the next round, because the member might be killed before
-    // then. This flushes the replayed entries and saves the member list next to the store.
+    // Run maintenance immediately. It flushes the entries that startup has replayed, and saves a
+    // copy of the member list outside the store. A member in a crash loop might not live until the
+    // next regular maintenance.
     Maintain();
     for (auto& call : then) {
       call();
@@ -137,7 +139,8 @@ bool Housekeeper::ProposeForTask(
     outstanding_[slot] = true;
   }
   const auto done = [this, task, revision](const Reply& reply) {
-    // The number of outstanding proposals bounds this queue.
+    // Push without a capacity check. The queue cannot grow beyond the number of outstanding
+    // proposals.
     results_.Push({task, revision, reply.error});
     p_.shared.timer.Wake();
   };
@@ -244,9 +247,10 @@ MonoTime Housekeeper::NextWake() const {
   return next;
 }
 
-// Publishes this member's name and client URLs. A follower's forwarded proposal can be lost
-// silently: a connection can drop it, the leader can fail, or the entry can arrive inside a
-// snapshot. Publishing twice is harmless, so a follower retries until one attempt is applied.
+// Publishes this member's name and client URLs through Raft. A follower may never learn the result
+// of its proposal: the connection may drop the proposal, the leader may fail, or the follower may
+// receive a snapshot in place of the entry. Publishing twice is harmless, so a follower keeps
+// retrying until it has applied one of its proposals.
 void Housekeeper::Publish(MonoTime now) {
   if (ready() || !p_.shared.leadership.has_leader() || !p_.may_publish() ||
       !p_.history.MayPublish()) {
@@ -273,8 +277,9 @@ void Housekeeper::DecideVersion(MonoTime now) {
   const uint64_t applied_term = p_.shared.applied_term.load();
   const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
   versions_.Observe(*cluster);
-  // Wait until an entry of the current term is applied. Before that, the Raft log may contain a
-  // version change that the store does not show yet.
+  // Only the leader sets the cluster version, and only after it has applied an entry of its own
+  // term. Until then, the Raft log may contain a version change that this member has not applied
+  // yet.
   if (!p_.shared.leadership.leads() || Outstanding(PeriodicTask::kVersion) ||
       Term(applied_term) != p_.shared.leadership.term() || cluster->Find(p_.self) == nullptr) {
     return;
@@ -343,8 +348,9 @@ void Housekeeper::Compact(MonoTime now) {
   }
 }
 
-// Clears this member's NOSPACE alarm once usage has stayed well below the quota. Unlike etcd,
-// Mainstay frees space without a defragmentation, so the alarm needs no operator either.
+// Clears this member's NOSPACE alarm once the store's size has stayed well below the quota. In
+// etcd, an operator must defragment and then disarm the alarm. Mainstay frees space automatically,
+// so it also clears the alarm automatically.
 void Housekeeper::MaybeClearNoSpaceAlarm(MonoTime now) {
   const int64_t quota = p_.options.quota_bytes();
   const AlarmMember own{p_.self, AlarmType::kNoSpace};

@@ -51,8 +51,9 @@ class Housekeeper : public Task {
     std::function<HealthInfo()> health;
     // Runs the member's maintenance, such as flushing the store. Called about once per second.
     std::function<void()> maintain;
-    std::function<void()> free_space;  // Frees disk space. Called after OnLogGrowth().
-    // Returns false while startup checks must delay publishing the member's name and client URLs.
+    std::function<void()> free_space;  // Frees disk space. Called soon after each OnLogGrowth().
+    // Returns true once the startup checks allow the member to publish its name and client URLs
+    // through Raft.
     std::function<bool()> may_publish;
   };
   explicit Housekeeper(Params params);
@@ -68,9 +69,9 @@ class Housekeeper : public Task {
   void OnNotServing(absl::AnyInvocable<void()> then) { not_serving_ = std::move(then); }
   // Reports that this member was removed from the cluster. The member shuts down a second later.
   void OnRemoved();
-  // Reports that the WAL has grown, and schedules a call of Params::free_space. Waiting for the
-  // next maintenance round is not enough, because large requests can write hundreds of megabytes in
-  // one second.
+  // Reports that the WAL has grown, and schedules a call of Params::free_space. The regular
+  // maintenance once per second would come too late, because large requests can write hundreds of
+  // megabytes in one second.
   void OnLogGrowth();
 
  private:
@@ -86,7 +87,8 @@ class Housekeeper : public Task {
   // State of the latest attempt to publish this member's name and client URLs.
   struct PublishAttempt {
     uint64_t term = 0;  // The Raft term of the attempt, or 0 if there was no attempt yet.
-    uint64_t installs = 0;  // The number of snapshots that had been installed before the attempt.
+    // The value of SharedState::installs (the number of installed snapshots) at the attempt.
+    uint64_t installs = 0;
     MonoTime repeat_at = kNever;
     std::chrono::nanoseconds pause{0};
   };
@@ -102,8 +104,8 @@ class Housekeeper : public Task {
   void Compact(MonoTime now);
   void MaybeClearNoSpaceAlarm(MonoTime now);
   // Proposes `request` on behalf of a periodic task. OnProposalDone() later receives the result.
-  // Returns false without proposing if the task has a proposal outstanding or failed a moment ago.
-  // kRevoke and kPublish are exempt from both checks.
+  // Returns false without proposing if the task's previous proposal is still outstanding or has
+  // just failed. The tasks kRevoke and kPublish may always propose.
   bool ProposeForTask(
       PeriodicTask task, RequestKind kind, Buffer request, int64_t revision, MonoTime now, Term only_term);
   bool Outstanding(PeriodicTask task) const { return outstanding_[static_cast<size_t>(task)]; }
@@ -128,11 +130,13 @@ class Housekeeper : public Task {
   MonoTime next_checkpoint_{0};
   MonoTime next_space_check_{0};
   MonoTime next_maintenance_{0};
-  // Since when usage has been well below the quota while this member's NOSPACE alarm is active.
+  // The time at which the store's size fell below kLowPercent of the quota. kNever unless this
+  // member has a NOSPACE alarm and the size is still that low.
   MonoTime low_since_ = kNever;
   std::vector<ProposalResult> popped_;
   absl::AnyInvocable<void()> not_serving_;
-  // Starts as true, so that a member that never finds a leader is also reported as not serving.
+  // The value of HealthInfo::serving at the last check. `not_serving_` is called when it changes to
+  // false. It starts as true, so that the call also happens on a member that never finds a leader.
   bool was_serving_ = true;
   Counter& leases_expired_;
 };

@@ -10,8 +10,8 @@ namespace {
 
 // The pause before a failed call is retried. etcd uses the same value.
 constexpr std::chrono::nanoseconds kPause = std::chrono::milliseconds(50);
-// An etcd leader may wait this long for its apply loop to catch up before it responds with a
-// timeout error. The timeout of a call allows for that wait.
+// An etcd leader may wait this long for its apply loop before it responds to a lease request. This
+// time is added to the timeout of each forwarded request.
 constexpr std::chrono::nanoseconds kApplyWaitMax = std::chrono::seconds(1);
 
 }  // namespace
@@ -106,7 +106,8 @@ bool LeaderCalls::Run(MonoTime now) {
         continue;
       }
       if (leader == raft::kNoMember) {
-        // Resend as soon as a leader is known, even if the same member is elected again.
+        // There is no leader. Forget where the request was sent, so that it is sent again as soon
+        // as there is a leader, even if the same member is reelected.
         open.sent_to = raft::kNoMember;
       } else if (open.sent_to != leader || open.retry_at <= now) {
         to_send.push_back(MarkSent(at->first, open, leader, now));

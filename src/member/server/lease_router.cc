@@ -13,7 +13,8 @@ namespace {
 
 constexpr char kLeaseCallType[] = "application/protobuf";
 
-// This function and the next build the same HTTP calls that an etcd follower sends to its leader.
+// Builds the HTTP request with which a follower forwards a lease keep-alive to the leader. An etcd
+// follower sends the same request.
 LeaderCalls::Request RenewCall(const SharedState& shared, LeaseId id) {
   etcdserverpb::LeaseKeepAliveRequest request;
   request.set_id(id.value());
@@ -31,6 +32,8 @@ LeaderCalls::Request RenewCall(const SharedState& shared, LeaseId id) {
   return {{"POST", "/leases", kLeaseCallType, request.SerializeAsString()}, read};
 }
 
+// Builds the HTTP request with which a follower forwards a time-to-live query to the leader. An
+// etcd follower sends the same request.
 LeaderCalls::Request TimeToLiveCall(const SharedState& shared, LeaseId id, bool keys) {
   leasepb::LeaseInternalRequest request;
   request.mutable_leasetimetoliverequest()->set_id(id.value());
@@ -64,8 +67,9 @@ bool LeaseRouter::ApplyLags() const {
   return p_.shared.commit_index.load(std::memory_order_acquire) > applied;
 }
 
-// Returns true if this member's leadership is in doubt. A leader whose process was paused still
-// believes that it leads, although a newer leader may have revoked its leases long ago.
+// Returns true if this member must confirm with a quorum that it is still the leader. For example,
+// a leader whose process was paused still believes that it leads, although a new leader may have
+// revoked the leases long ago.
 bool LeaseRouter::MustConfirmLeadership() const {
   return p_.shared.leadership.InDoubt(p_.clock.Now()) && !p_.shared.ViewIsLinearizable();
 }
@@ -76,7 +80,8 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
   const Leadership& leadership = p_.shared.leadership;
   Step step;
   bool waited = false;
-  // Identifies the lease checkpoint that was cleared. See lease::Lessor::Renew().
+  // After this function has cleared the lease's checkpoint, this value tells the next
+  // Lessor::Renew() call so. It is 0 until then.
   uint64_t cleared_round = 0;
   while (true) {
     const bool leads = leadership.leads();
@@ -115,8 +120,10 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
       p_.consensus.ProposeOwn(RequestKind::kLeaseCheckpoint, ClearCheckpointRequest(id),
                               leadership.term(), step.responder());
     } else {
-      // A read barrier confirms the leadership. It also waits until pending entries are applied,
-      // which may include the lease's grant or the first entry of this term.
+      // Either the leadership is in doubt, or this member has not applied an entry that the renewal
+      // needs: the lease's grant, or the first entry of this term. A read barrier resolves both
+      // cases, because it confirms the leadership and waits for the committed entries to be
+      // applied.
       p_.consensus.ReadBarrier(step.responder());
     }
     const Error error = (co_await step).error;
@@ -124,7 +131,9 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
         error == Error::kTooManyRequests) {
       co_return responder.Send(error);
     }
-    // The step failed, so this leader has probably lost its quorum and cannot renew the lease.
+    // If the wait above failed, this leader has probably lost its quorum and cannot renew the
+    // lease. Fail the request, unless this member is now a follower and can forward it in the next
+    // iteration.
     if (error != Error::kOk && (leadership.leads() || from == From::kMember)) {
       co_return responder.Send(Error::kNotPrimaryLessor);
     }

@@ -15,8 +15,8 @@ namespace {
 // A member reports that it is not serving after this many election timeouts without a leader.
 // Streams that require a leader (`hasleader` metadata) are closed after the same time.
 constexpr int kLeaderlessTimeouts = 3;
-// A member that could not read its store or WAL at startup waits this long for a leader to repair
-// it from. See RestartIfDiskErrorsMayHavePassed().
+// A member that could not read its store or WAL at startup waits this long for a leader, from which
+// it could fetch the data. After that, it may restart. See RestartIfDiskErrorsMayHavePassed().
 constexpr std::chrono::seconds kUnreadableWithoutLeaderMax{10};
 // Maximum number of times that Stop() runs the tasks to finish in-flight work.
 constexpr int kDrainRoundsMax = 10000;
@@ -312,8 +312,9 @@ transport::Members Member::PeerMembers() const {
       out.members.push_back({peer.id, peer.peer_urls});
     }
   }
-  // Reject the members that --force-new-cluster removed right away, even before their removal is
-  // applied. They may still be running with a leader of their own.
+  // Treat the members that --force-new-cluster dropped as removed, even if their removal is not
+  // applied yet. They may still be running with a leader of their own, and must not be able to
+  // connect.
   for (const MemberId id : boot_.forced_out) {
     std::erase_if(out.members, [id](const transport::PeerInfo& member) { return member.id == id; });
     out.removed.push_back(id);
@@ -393,7 +394,8 @@ void Member::Stop() {
     busy = applier_.RunOnce() || busy;
   }
   leader_calls_.FailAll(Error::kStopped);
-  // This completes the keep-alives that are waiting for a lease revocation.
+  // Demoting the lessor also wakes the keep-alive requests that are waiting for an expired lease to
+  // be revoked, so that they get a response.
   boot_.lessor->Demote();
   jobs_.Stop();
   driver_.FailAll(Error::kStopped);
@@ -410,8 +412,8 @@ void Member::Stop() {
     MS_LOG(kError, "failed to close the WAL").Error(Message(status));
   }
   if (flushed.ok() && store_ok()) {
-    // This step comes last, so that a SIGKILL during a slow shutdown loses only the index
-    // checkpoint.
+    // Write the index checkpoint last. It can be slow and only speeds up the next startup, so
+    // nothing important is lost if the process is killed during this step.
     jobs_.CheckpointIndexAtShutdown();
   }
 }
@@ -436,16 +438,17 @@ void Member::Maintain() {
 void Member::FreeSpace() {
   const MonoTime now = env_.clock.Now();
   jobs_.Tick(now);
-  // Do not release the WAL while the store is faulty. The replacement store may need older entries
-  // to catch up.
+  // Do not delete old WAL entries while the store is faulty. The replacement store may need those
+  // entries to catch up.
   if (store_ok()) {
     flush_scheduler_.Tick(now);
   }
 }
 
-// Restarts the member if a possibly transient disk error made its store or WAL unreadable at
-// startup and no leader has appeared. If such errors hit a majority, there will never be a leader
-// to repair from. The files are unchanged, so a restart succeeds once the errors have stopped.
+// Exits for a restart if a disk error that may be transient made the store or the WAL unreadable at
+// startup, and no leader has appeared since. Normally the member would fetch the data from the
+// leader. But if a majority had such errors, no leader will ever be elected. The files are
+// unchanged, so a restart succeeds once the errors have stopped.
 void Member::RestartIfDiskErrorsMayHavePassed(MonoTime now) {
   if (ready() || shared_.leadership.LeaderlessFor(now) < kUnreadableWithoutLeaderMax) {
     return;
@@ -484,8 +487,8 @@ HeaderInfo Member::Header() const {
 }
 
 StatusOr<std::vector<raft::Entry>> Member::ReadLog(Index from, Index to, size_t bytes_max) const {
-  // A WAL that replaces a damaged one is not opened until its first write, so it cannot be read
-  // yet.
+  // Do not read the WAL before its first write. If startup replaced a damaged WAL, the new WAL is
+  // not open until then.
   if (shared_.persisted_seq.load(std::memory_order_acquire) == 0) {
     return NotFound("nothing has been written to the WAL yet");
   }
@@ -501,7 +504,8 @@ int64_t Member::DbSize() const {
 // Estimates the size that the data would have in an etcd database file. The estimate includes
 // leases, users and roles, although only key-values count toward the quota.
 int64_t Member::DbSizeInUse() const {
-  constexpr size_t kEmptyFileBytes = 4 * 4096;  // Includes the membership and version entries.
+  // The size of an etcd database without keys, leases, users or roles.
+  constexpr size_t kEmptyFileBytes = 4 * 4096;
   constexpr size_t kLeaseEntryBytes = 40;
   constexpr size_t kAuthEntryBytes = 128;
   const std::shared_ptr<const auth::View> users = Users();

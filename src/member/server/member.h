@@ -150,7 +150,8 @@ class Member : public Server, private watch::HeaderSource {
   void RaiseCorruptAlarm(MemberId member);
   // Drives the repair components and calls FreeSpace(). Runs on the timer thread once per second.
   void Maintain();
-  // Starts any flush, WAL release or garbage collection that is due. Runs on the timer thread.
+  // Frees disk space by starting whatever is due: a flush of the store, the deletion of old WAL
+  // entries, or a garbage collection of the value log. Runs on the timer thread.
   void FreeSpace();
 
   struct Repairs {
@@ -162,7 +163,8 @@ class Member : public Server, private watch::HeaderSource {
   // These fields are set by the constructor and never reassigned.
   const Options options_;
   Environment env_;
-  // Declared before boot_, because the backend must outlive the MVCC store in boot_.
+  // Owns the store's backend. It is declared before `boot_`, because the backend must outlive the
+  // MVCC store in `boot_`.
   StoreRegistry stores_;
   BootResult boot_;
   const ClusterId cluster_id_;
@@ -172,7 +174,7 @@ class Member : public Server, private watch::HeaderSource {
   Logins logins_;
   const Authorizer authorizer_;
   watch::StoreHistory history_;
-  // Components submit jobs that refer back to them to these pools. The destructor therefore closes
+  // The jobs in these two pools hold pointers to the components. The destructor therefore closes
   // the pools before any component is destroyed.
   TrackedPool pool_;
   TrackedPool maintenance_pool_;
@@ -194,8 +196,8 @@ class Member : public Server, private watch::HeaderSource {
   PeerHost peer_host_;
   MemberMetrics metrics_;
 
-  // These fields are used only by the thread that calls Start() and Stop().
-  // The running tasks. Empty before Start() and after Stop().
+  // The two fields below are used only by the thread that calls Start() and Stop(). `tasks_` is
+  // empty before Start() and after Stop().
   std::vector<std::unique_ptr<TaskHandle>> tasks_;
   bool stopped_ = false;
 };

@@ -46,8 +46,8 @@ MemberMetrics::MemberMetrics(MetricRegistry& r, MemberId self, int64_t quota_byt
 // store. They are exported because existing dashboards expect them.
 void MemberMetrics::AddAlwaysZeroMetrics() {
   const std::vector<double> disk = ExponentialBuckets(0.001, 2, 14);
-  // etcd times control and progress responses separately. Mainstay sends all watch responses
-  // through one path, which api/rpc/services.cc reports in the watch_stream histogram.
+  // The next two histograms stay empty. etcd times control and progress responses separately, but
+  // Mainstay records all watch responses in the watch_stream histogram (api/rpc/services.cc).
   registry_.AddHistogram(
       "etcd_debugging_server_watch_send_loop_control_stream_duration_seconds",
       "The total duration in seconds of running through the send loop control stream response.",

@@ -55,8 +55,8 @@ raft::ConfChange ToConfChange(const MemberChange& change) {
   return out;
 }
 
-// Returns the voters that remain after `change`. A newly added member is left out, because it
-// counts as down until it starts.
+// Returns the members that will be voters after `change`. A member that `change` adds is left out,
+// because it is not running yet and cannot help to form a quorum.
 std::vector<MemberId> RemainingVoters(const membership::View& cluster, const MemberChange& change) {
   std::vector<MemberId> voters = cluster.Voters();
   std::erase(voters, change.id);
@@ -69,7 +69,8 @@ std::vector<MemberId> RemainingVoters(const membership::View& cluster, const Mem
 // Returns a description such as "member m3 (8e9e05c52164694d)" for error messages. A member that
 // has never started has no name, so its peer URL is used instead.
 std::string NameOf(const membership::Member& member) {
-  // The text is sent in gRPC trailers, which clients limit to 8 KiB.
+  // Truncate long names, because error messages are sent in gRPC trailers, which clients limit to 8
+  // KiB.
   constexpr size_t kNameBytesMax = 100;
   const std::string& name =
       member.name.empty() && !member.peer_urls.empty() ? member.peer_urls.front() : member.name;
@@ -94,7 +95,7 @@ Reply NotEnoughStarted(const membership::View& cluster) {
 void LogRefusal(const MemberChange& change, MemberId self, const Reply& refusal) {
   const auto* detail = std::get_if<ErrorDetail>(&refusal.body);
   if (detail == nullptr) {
-    return;  // There is no detail beyond the error that the client receives.
+    return;  // Log nothing if there is no explanation beyond the error that the client receives.
   }
   MS_LOG(kWarn, change.kind == Kind::kAdd      ? "rejecting member add request"
                 : change.kind == Kind::kRemove ? "rejecting member remove request"
@@ -174,9 +175,9 @@ Sequence MembershipChanges::Remove(MemberChange change, Responder responder) {
   } else if (cluster->IsOnlyVoter(change.id)) {
     co_return responder.Send(Error::kLastVoter);
   }
-  // Removing the leader would leave the cluster leaderless until the next election, so transfer
-  // leadership first. If this member is the leader it picks a successor, and otherwise it becomes
-  // the successor. The removal proceeds even if the transfer fails.
+  // Removing the leader would leave the cluster without a leader until the next election, so
+  // transfer leadership first. If this member is the leader, Raft picks the successor (kNoMember).
+  // Otherwise this member becomes the successor. The removal proceeds even if the transfer fails.
   if (change.id == p_.shared.leadership.leader() && p_.cluster.view()->Voters().size() > 1) {
     const MemberId successor = change.id == p_.self ? raft::kNoMember : p_.self;
     p_.consensus.TransferLeadership(successor, 2 * p_.options.election_timeout, step.responder());
@@ -185,9 +186,10 @@ Sequence MembershipChanges::Remove(MemberChange change, Responder responder) {
   p_.consensus.ProposeConfChange(ToConfChange(change), std::move(responder));
 }
 
-// Promotes a learner. etcd forwards this request to the leader, which knows whether the learner is
-// in sync. Here the health probe shows that, so any member can decide. Forwarding would also need
-// an auth token, which a client that authenticates with a certificate does not have.
+// Promotes a learner. etcd forwards this request to the leader, because only the leader knows
+// whether the learner is in sync. Mainstay probes the learner directly, so any member can decide
+// without forwarding. That also suits clients that authenticate with a certificate, because a
+// forwarded request needs an auth token, which they do not have.
 Sequence MembershipChanges::Promote(MemberChange change, Responder responder) {
   Step step;
   Check(change, step.responder());
@@ -216,11 +218,12 @@ void MembershipChanges::CountPromotion(Error outcome) {
 
 Sequence MembershipChanges::Check(MemberChange change, Responder responder) {
   Step step;
-  // Reject obviously unsafe changes before probing. Skip this for a promotion, because this member
-  // may not know a newly added learner until the read barrier below completes.
+  // Reject obviously unsafe changes before sending health probes to the voters. Skip this early
+  // check for a promotion, because this member may not know a newly added learner until the read
+  // barrier below completes.
   Reply verdict = change.kind == Kind::kPromote ? Reply() : Evaluate(change, std::nullopt);
-  // Adding a learner does not change the quorum, so it needs no probe. The check of the peer
-  // connections above is enough.
+  // Probe the voters, unless the change adds a learner. A learner does not affect the quorum, so
+  // the check of the peer connections in Evaluate() above is enough.
   if (verdict.error == Error::kOk && !change.is_learner) {
     // The read barrier serves as this member's own health probe. It also brings the local member
     // list up to date.
@@ -266,13 +269,13 @@ Reply MembershipChanges::Evaluate(const MemberChange& change, const Probes& prob
     if (!change.is_learner && !cluster->ReadyToAddVoter()) {
       return NotEnoughStarted(*cluster);
     }
-    // Skip the quorum check when adding to a single voter. Otherwise a one-member cluster could
-    // never grow.
+    // Skip the quorum check if the cluster has a single voter. The new member counts as down, so
+    // the check would always fail, and a one-member cluster could never grow.
     return cluster->Voters().size() > 1 ? EvaluateQuorum(*cluster, change, probes) : Reply();
   }
   if (change.kind == Kind::kRemove) {
     if (member == nullptr || member->is_learner) {
-      return {};  // The set of voters does not change.
+      return {};  // Removing a learner or an unknown member cannot affect the quorum.
     }
     if (cluster->IsOnlyVoter(change.id)) {
       return Refusal(Error::kMemberNotEnoughStarted,
@@ -315,7 +318,8 @@ Reply MembershipChanges::EvaluateQuorum(const membership::View& cluster,
       causes.push_back(name + " has been connected for less than 5 seconds");
     }
   }
-  // As in etcd, a new learner is counted as the voter that it will become.
+  // An added member counts toward the size of the quorum. As in etcd, that includes a learner,
+  // because it will become a voter.
   const size_t total = voters.size() + (change.kind == Kind::kAdd ? 1 : 0);
   const size_t healthy = voters.size() - causes.size();
   if (healthy >= Quorum(total)) {
@@ -388,8 +392,8 @@ Sequence MembershipChanges::HandOver(absl::AnyInvocable<void(bool handed_over)> 
                                   step.responder());
   Error error = (co_await step).error;
   if (error == Error::kLeaderTransferTimeout && p_.shared.leadership.leads()) {
-    // The chosen successor may have stopped responding just before it was chosen. A read barrier
-    // sends heartbeats, which reveal the followers that still respond. Then try once more.
+    // The chosen successor may have just gone down. Run a read barrier, whose heartbeats show the
+    // leader which followers still respond. Then try one more transfer.
     p_.consensus.ReadBarrier(step.responder());
     co_await step;
     p_.consensus.TransferLeadership(raft::kNoMember, p_.options.election_timeout, step.responder());

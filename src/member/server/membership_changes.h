@@ -65,7 +65,8 @@ class MembershipChanges {
   // Returns why member `id` counts as unhealthy, such as "is not responding", or an empty string if
   // the member is healthy.
   std::string_view UnhealthyReason(MemberId id, const Probes& probes) const;
-  // Returns since when peer `id` has been connected, or kNever if it is not connected.
+  // Returns the time at which the current connection to peer `id` was established, or kNever if the
+  // peer is not connected.
   MonoTime ActiveSince(MemberId id) const;
   void CountPromotion(Error outcome);
 

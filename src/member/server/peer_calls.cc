@@ -41,9 +41,9 @@ struct ErrorResponse {
   std::string_view text;
 };
 
-// The HTTP responses for a failed promotion. The last two entries are specific to Mainstay. For
-// those errors etcd responds with a generic "Internal Server Error", which hides the cause while
-// the forwarding member retries until its client times out.
+// The HTTP responses for a failed promotion. Only Mainstay sends the last two. For those errors
+// etcd sends a generic "Internal Server Error", so the cause stays hidden and the forwarding member
+// retries until its client times out.
 constexpr ErrorResponse kPromoteErrors[] = {
     {Error::kMemberNotFound, kHttpNotFound, "membership: ID not found"},
     {Error::kMemberNotLearner, kHttpPreconditionFailed,
@@ -109,7 +109,7 @@ std::string MembersToJson(const membership::View& view) {
 std::string TimeToLiveBytes(LeaseId id, const LeaseTimeToLiveResult& result) {
   leasepb::LeaseInternalResponse outer;
   etcdserverpb::LeaseTimeToLiveResponse& response = *outer.mutable_leasetimetoliveresponse();
-  response.mutable_header();  // etcd sends an empty header here too.
+  response.mutable_header();  // Include an empty response header, as etcd does.
   response.set_id(id.value());
   response.set_ttl(result.ttl_s);
   response.set_grantedttl(result.granted_ttl_s);

@@ -35,8 +35,8 @@ namespace mainstay::server {
 class Member;
 
 inline constexpr char kPromotePath[] = "/members/promote/";
-// Both etcd and Mainstay perform a linearizable read before they return 200 on this path, so it
-// also serves as a health probe.
+// This path reports whether a downgrade is in progress. Mainstay also uses it to probe a peer's
+// health, because both etcd and Mainstay perform a linearizable read before they respond with 200.
 inline constexpr char kDowngradeEnabledPath[] = "/downgrade/enabled";
 
 class PeerCalls {

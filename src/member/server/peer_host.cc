@@ -65,9 +65,9 @@ void PeerHost::OnDisconnected(MemberId peer) {
   p_.driver.Report({PeerReport::Kind::kDisconnected, peer});
 }
 
-// Handles a peer's report that this member was removed. A single report is not enough, because that
-// peer may have been restarted with --force-new-cluster. The removal is believed only when the
-// voters that have not reported it no longer form a quorum.
+// Handles a peer's report that this member was removed. One report is not proof, because that peer
+// may have been restarted with --force-new-cluster. This member accepts its removal only when so
+// many voters have reported it that the remaining voters cannot form a quorum.
 void PeerHost::OnRemoved(MemberId by) {
   if (Refuses(by)) {
     return;  // The peer belongs to a different cluster history, so its report does not apply.
@@ -78,7 +78,7 @@ void PeerHost::OnRemoved(MemberId by) {
   }
   if (p_.shared.repair.store_ok() &&
       p_.shared.applied_index.load() < p_.shared.commit_index.load()) {
-    return;  // The member list is not up to date yet. The peer will soon repeat its report.
+    return;  // Do not decide with an outdated list of voters. The peer will soon repeat its report.
   }
   std::vector<MemberId> voters = p_.cluster.view()->Voters();
   const size_t quorum = voters.size() / 2 + 1;

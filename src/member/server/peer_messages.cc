@@ -19,8 +19,8 @@
 namespace mainstay::server {
 namespace {
 
-// Returns true if `text` is a cluster version that this member supports. The cluster version is
-// never higher than the version of any member.
+// Returns true if `text` is a cluster version that this member supports. A version above this
+// member's own is invalid, because a cluster runs at the lowest version of its members.
 bool IsClusterVersion(const std::string& text) {
   const std::optional<Version> version = ParseServerVersion(text);
   return version && version->Full() == text && version >= ParseServerVersion(kClusterVersionMin) &&
@@ -54,8 +54,9 @@ bool IsValidRequest(const membership::Cluster& cluster, const DecodedEntry& entr
              cluster.view()->members.contains(MemberId(request.member_id()));
     }
     case RequestKind::kMigrate: {
-      // etcd panics on this Mainstay-only request. Accept it only during a live migration, or if it
-      // is the AWAIT step with which an empty cluster starts one.
+      // This request exists only in Mainstay, and would make an etcd member panic. Accept it only
+      // during a live migration, or if it is the AWAIT step, which starts a live migration into an
+      // empty cluster.
       migrationpb::StepRequest step;
       return cluster.migrating() || (wire::Parse(entry.request, &step) &&
                                      step.action() == migrationpb::StepRequest::AWAIT);
@@ -83,8 +84,8 @@ Status AdmitConfChange(const membership::Cluster& cluster, raft::Entry* entry) {
     if (!context->is_promote || change->type == raft::ConfChangeType::kUpdateNode) {
       MS_RETURN_IF_ERROR(membership::ParseUrls(context->member.peer_urls).status());
     }
-    // Re-encode the JSON, because Go and Mainstay parse duplicate keys and differently capitalized
-    // keys differently.
+    // Re-encode the JSON, so that etcd and Mainstay members read the same change from it. Their
+    // parsers disagree on duplicate keys and on the capitalization of keys.
     change->context = Buffer::Copy(membership::ChangeContextToJson(*context));
   } else if (cluster.view()->IsOnlyVoter(change->node_id)) {
     return InvalidArgument("the ConfChange removes the only voter");
@@ -102,7 +103,8 @@ Status CheckPeerMessage(const raft::Message& message) {
                 snapshot.index.value()}) >= kPeerCounterMax) {
     return InvalidArgument("a term or an index is out of range");
   }
-  // A snapshot that is sent to repair a faulty store bypasses Raft, so its message has term 0.
+  // A snapshot cannot have a later term than the message that carries it. Messages with term 0 are
+  // exempt: they bypass Raft and carry a snapshot that replaces a faulty store.
   if (message.term != Term(0) && snapshot.term > message.term) {
     return InvalidArgument("the snapshot is from a later term than its sender");
   }
@@ -126,7 +128,8 @@ Status AdmitPeerProposal(const membership::Cluster& cluster, raft::Entry* entry)
   if (entry->is_conf_change()) {
     return AdmitConfChange(cluster, entry);
   }
-  // Do not rewrite a v2 request. The etcd 3.5 member that proposed it expects a v2 result.
+  // An etcd 3.5 member may propose a v2 request. Treat such a request as already canonical, so that
+  // it is not rewritten below. The proposer expects a v2 result.
   const bool is_v2 = ReadV2Request(entry->data.view()).kind != V2Request::Kind::kNone;
   if (is_v2 && ParseServerVersion(cluster.view()->cluster_version) > kEtcd35) {
     return InvalidArgument("the entry is a v2 request, but the cluster version is above 3.5");

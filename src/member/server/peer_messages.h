@@ -22,7 +22,8 @@ inline constexpr uint64_t kPeerCounterMax = 1'000'000'000'000'000'000;
 // frame, both of which are limited to 512 MiB.
 inline constexpr size_t kPeerEntryBytesMax = 511 << 20;
 
-// Returns InvalidArgument, with the reason, if the whole message must be dropped.
+// Validates a Raft message from a peer. Returns InvalidArgument, with the reason, if the whole
+// message must be dropped.
 Status CheckPeerMessage(const raft::Message& message);
 
 // Validates an entry that a peer proposes, and rewrites it in its canonical encoding. Returns

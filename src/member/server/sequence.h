@@ -65,8 +65,8 @@ class Step {
  private:
   Reply reply_;
   std::coroutine_handle<> waiting_;
-  // Complete() and await_suspend() may race. The first of them sets this flag, and the second
-  // continues the coroutine.
+  // Complete() and await_suspend() may run in either order, on different threads. Whichever runs
+  // first sets this flag. Whichever runs second sees the flag and continues the coroutine.
   std::atomic<bool> one_arrived_ = false;
 };
 

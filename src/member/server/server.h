@@ -83,29 +83,29 @@ struct MemberStatus {
   uint64_t raft_term = 0;
   uint64_t raft_applied_index = 0;
   bool is_learner = false;
-  std::string storage_version;  // Such as "3.7.0". Empty until the leader has set it.
-  std::string cluster_version;  // Such as "3.7.0". Empty until the leader has set it.
-  std::string downgrade_target;  // Such as "3.6.0". Empty if no downgrade is in progress.
+  std::string storage_version;  // For example "3.7.0". Empty until the leader has set it.
+  std::string cluster_version;  // For example "3.7.0". Empty until the leader has set it.
+  std::string downgrade_target;  // For example "3.6.0". Empty if no downgrade is in progress.
   std::vector<AlarmMember> alarms;  // The active alarms of all members, sorted by member and type.
   int64_t revision = 0;
 };
 
 // The facts from which /health, /livez, /readyz and grpc.health.v1 compute their responses.
 struct HealthInfo {
-  bool ready = false;  // See Server::ready().
+  bool ready = false;  // True once the member has published its client URLs. See Server::ready().
   bool has_leader = false;
   bool is_leader = false;
   bool is_learner = false;
   bool defragmenting = false;
   bool fatal = false;
   bool disk_stalled = false;  // A WAL write has been pending for an election timeout.
-  bool store_faulty = false;  // See Server::store_ok().
+  bool store_faulty = false;  // The store is damaged or has diverged. See Server::store_ok().
   // The member lost Raft log entries and does not vote until it has fetched them again.
   bool log_incomplete = false;
   bool migrating = false;  // A live migration from etcd is in progress. See membership::View.
-  // False if clients should use another member: this one has had a fatal error, its disk is
-  // stalled, its store is faulty, or it has had no leader for three election timeouts. An ordinary
-  // election does not make it false.
+  // False if clients should use another member. That is the case if this member has had a fatal
+  // error, its disk is stalled, its store is faulty, or it has had no leader for three election
+  // timeouts. The field stays true during an ordinary election.
   bool serving = true;
   std::vector<AlarmMember> alarms;
 };
@@ -119,8 +119,8 @@ class Server {
   static StatusOr<std::unique_ptr<Server>> Open(Options options, Environment env);
   virtual ~Server() = default;
 
-  // Starts the member's four tasks and returns. The tasks then replay the WAL, take part in
-  // elections and publish the member's client URLs.
+  // Starts the member's four tasks (raft, wal, apply and timer) and returns. The tasks then replay
+  // the WAL, take part in elections and publish the member's client URLs.
   virtual void Start() = 0;
   // Shuts down gracefully: rejects new requests with kStopped, finishes or fails the pending ones,
   // flushes the store and closes the WAL. Calling it again has no effect.
@@ -180,9 +180,9 @@ class Server {
   //
   // Returns the newest view of the store. Serializable reads use it without a read barrier.
   virtual mvcc::ReadView View() const = 0;
-  // Returns true if a linearizable read can skip ReadBarrier(), because a View() taken now shows
-  // every acknowledged write. That is the case while this member is the only voter and has applied
-  // an entry of its own term.
+  // Returns true if a linearizable read can skip ReadBarrier(), because View() already shows every
+  // acknowledged write. That is the case while this member is the only voter and has applied an
+  // entry of its own term.
   virtual bool ReadBarrierInline() const = 0;
   // Responds with kOk once this member has applied every write that was committed before the call.
   // A read from a View() taken after that is linearizable. Fails with kTooManyRequests, kTimeout,

@@ -10,11 +10,13 @@
 namespace mainstay::server {
 namespace {
 
-// An index checkpoint is written after 1/kIndexPart of the key index has changed, and at least
-// kIndexChangesMin changes. This bounds the work at startup, and keeps the checkpoint cost per
-// write independent of the store's size. At shutdown, 1/kIndexPartAtStop is enough.
+// The key index is checkpointed to disk when the number of changes since the last checkpoint
+// reaches both kIndexChangesMin and (index size / kIndexPart). This bounds the work at startup, and
+// keeps the checkpoint cost per write independent of the store's size.
 constexpr int64_t kIndexPart = 8;
 constexpr int64_t kIndexChangesMin = 200'000;
+// At shutdown, the key index is checkpointed if more than (index size / kIndexPartAtStop) changes
+// were made since the last checkpoint.
 constexpr int64_t kIndexPartAtStop = 64;
 // Time limit for the index checkpoint at shutdown. Supervisors commonly kill a process that takes
 // ten seconds to stop.
@@ -22,9 +24,10 @@ constexpr std::chrono::seconds kShutdownCheckpointTimeMax(5);
 // Garbage collection starts only when the value log contains at least this much garbage.
 constexpr int64_t kGarbageBytesMin = 64 << 20;
 constexpr std::chrono::minutes kBackgroundJobRetry(1);
-// A compaction is not hashed while earlier hashes cover this many entries. Each hash reads the
-// whole store and delays the deletion of compacted entries, and a follower that is catching up
-// applies compactions faster than it can hash a large store.
+// HashCompaction() skips a new hash while the pending hashes have this many entries to read in
+// total. Without the limit, hashes would pile up on a follower that is catching up, because it
+// applies compactions faster than it can hash a large store. Each pending hash also delays the
+// deletion of compacted data.
 constexpr int64_t kEntriesToHashMax = 1'000'000;
 
 }  // namespace
@@ -52,7 +55,7 @@ std::shared_ptr<StoreJobs::Canceled> StoreJobs::FollowStore() {
   const uint64_t installs = p_.shared.installs.load();
   const bool usable = !stopping_.load() && p_.shared.repair.store_ok();
   if (std::exchange(installs_, installs) != installs || !usable) {
-    canceled_->store(true);  // Invariant I1: stop the jobs that use the old or faulty store.
+    canceled_->store(true);  // Cancel the jobs that use the old or faulty store.
   }
   if (usable && canceled_->load()) {
     canceled_ = std::make_shared<Canceled>(false);
@@ -63,7 +66,9 @@ std::shared_ptr<StoreJobs::Canceled> StoreJobs::FollowStore() {
 Reply StoreJobs::RunOnHealthyStore(ClientJob& work) {
   for (auto canceled = FollowStore(); !canceled->load(); canceled = FollowStore()) {
     Reply reply = work(*canceled);
-    FollowStore();  // Discard the result if the store became faulty or was replaced during the job.
+    // This sets `canceled` if the store became faulty or was replaced during the job. The result is
+    // then discarded.
+    FollowStore();
     if (!canceled->load()) {
       return reply;
     }
@@ -71,8 +76,8 @@ Reply StoreJobs::RunOnHealthyStore(ClientJob& work) {
   return {.error = stopping_.load() ? Error::kStopped : Error::kStoreFault};
 }
 
-// Runs a client's job on the pool. The responder is kept in waiting_ instead of in the job, because
-// a pool that is closed drops its queued jobs silently and Stop() must still respond.
+// Runs a client's job on the pool. The responder is kept in `waiting_` instead of in the job, so
+// that Stop() can still respond after the pool has dropped its queued jobs.
 void StoreJobs::Run(Responder responder, ClientJob work) {
   uint64_t job = 0;
   {
@@ -141,8 +146,9 @@ void StoreJobs::Tick(MonoTime now) {
                  return p_.store.WriteIndexCheckpoint(WorkControl(canceled));
                });
   }
-  // Collect garbage when it reaches half the size of the live data. During a compaction, wait for
-  // three quarters: more garbage is about to appear, and waiting avoids copying records twice.
+  // Collect garbage when the garbage reaches half the size of the live data. During a compaction,
+  // raise the threshold to three quarters. The compaction is about to turn more records into
+  // garbage, and an early collection would copy those records needlessly.
   const auto stored = static_cast<int64_t>(p_.stores.backend()->ValueLogBytes());
   const int64_t live = p_.store.published_logical_bytes();
   if (stored - live >=
@@ -215,7 +221,8 @@ void StoreJobs::Hash(Responder responder) {
   });
 }
 
-// Skipping a hash is safe. HashKv() then computes one on demand, with the new compaction revision.
+// It is safe to skip the hash. If a peer later requests it, HashKv() computes a hash on demand.
+// That hash has a different compact revision, so the peer does not report a mismatch.
 void StoreJobs::HashCompaction(CompactionBegun begun) {
   if (entries_to_hash_.load() >= kEntriesToHashMax) {
     MS_LOG(kInfo, "skipped the hash for a compaction because an earlier hash is still running")
@@ -225,8 +232,8 @@ void StoreJobs::HashCompaction(CompactionBegun begun) {
   const uint64_t generation = compaction_hashes_.generation();
   const int64_t entries = p_.store.index_lag().size;
   entries_to_hash_ += entries;
-  // The job may wait behind long client jobs in the pool. Queue it with a HeldView, which does not
-  // keep old index memory alive as a ReadView would.
+  // The job may wait in the pool behind long client jobs. While it waits, it holds a HeldView
+  // instead of a ReadView, because a ReadView would keep outdated parts of the key index in memory.
   const bool taken = p_.pool.TrySubmit(
       [this, generation, entries, canceled = FollowStore(), held = begun.after.Hold(begun.previous),
        revision = begun.revision, previous = begun.previous]() mutable {

@@ -36,7 +36,7 @@ class StoreJobs {
     const SharedState& shared;
     StoreRegistry& stores;
     const mvcc::Store& store;
-    // Must be closed before this object is destroyed, because its jobs refer to this object.
+    // Runs jobs that use this object, so close it before destroying this object.
     WorkPool& pool;
   };
   explicit StoreJobs(Params params);
@@ -45,9 +45,9 @@ class StoreJobs {
   void Defragment(Responder responder);
   void Hash(Responder responder);
   void HashKv(int64_t revision, Responder responder);
-  // Computes the hash of the store at a compaction and saves it for later comparison with other
-  // members. The compaction deletes no entries until the hash is done. The hash is skipped if the
-  // hashes of earlier compactions still have many entries to read.
+  // Computes the hash of the store at a compaction, and saves it for later comparison with other
+  // members. The compaction deletes no data until the hash is done. If too much hashing for earlier
+  // compactions is still pending, this hash is skipped.
   void HashCompaction(CompactionBegun begun);
   // Starts an index checkpoint or a garbage collection if one is due. Called about once per second.
   void Tick(MonoTime now);
@@ -85,16 +85,17 @@ class StoreJobs {
   Histogram& hash_seconds_;
   Histogram& hash_rev_seconds_;
   CompactionHashes compaction_hashes_;
-  // Total number of entries that the unfinished HashCompaction() jobs have to hash.
+  // The total number of key index entries that the pending HashCompaction() jobs have to hash.
   std::atomic<int64_t> entries_to_hash_{0};
   std::atomic<int> defragmenting_{0};
   std::atomic<bool> stopping_{false};
-  // The earliest next start of an index checkpoint and of a garbage collection. The value is kNever
-  // while that job is running.
+  // The earliest times at which the two background jobs may start again. While a job is running,
+  // its time is kNever, which prevents a second start.
   std::atomic<MonoTime> next_index_checkpoint_{MonoTime(0)}, next_garbage_collection_{MonoTime(0)};
   Mutex mu_;
   std::shared_ptr<Canceled> canceled_ ABSL_GUARDED_BY(mu_) = std::make_shared<Canceled>(false);
-  // The value of SharedState::installs when `canceled_` was last checked.
+  // The value of SharedState::installs at the last FollowStore() call. A different value means that
+  // a snapshot has replaced the store since then.
   uint64_t installs_ ABSL_GUARDED_BY(mu_) = 0;
   uint64_t last_job_ ABSL_GUARDED_BY(mu_) = 0;
   std::map<uint64_t, Responder> waiting_ ABSL_GUARDED_BY(mu_);

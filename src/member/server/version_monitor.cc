@@ -11,14 +11,15 @@
 namespace mainstay::server {
 namespace {
 
-// The time between polling rounds. kPeriod is etcd's value. The shorter kFirstPeriod applies until
-// the cluster has a version.
+// The time between two polls of the members' versions. kPeriod is etcd's value. The shorter
+// kFirstPeriod applies until the cluster has a version.
 constexpr std::chrono::nanoseconds kPeriod = std::chrono::seconds(4);
 constexpr std::chrono::nanoseconds kFirstPeriod = std::chrono::seconds(1);
 constexpr std::chrono::nanoseconds kVersionCallTimeout = std::chrono::seconds(3);
 constexpr std::chrono::nanoseconds kRoundAgeMax = 2 * kVersionCallTimeout;
-// The members of a new cluster start one after another. If one has not responded yet, etcd sets the
-// lowest supported cluster version and raises it later. Mainstay first waits this many rounds.
+// The number of polling rounds for which a new cluster waits to hear from all members before it
+// sets its first version. The wait helps because members start one after another. etcd does not
+// wait: it sets the lowest supported version and raises it later.
 constexpr int kUnknownRoundsMax = 5;
 
 std::optional<Version> ReadVersion(const transport::CallResponse& response) {
@@ -75,8 +76,9 @@ void VersionMonitor::OnResponse(uint64_t round,
   }
 }
 
-// Returns true if a recent round is in progress. An older round is left over from an earlier term
-// as leader, and its responses may be out of date.
+// Returns true if a polling round is in progress. A round older than kRoundAgeMax does not count.
+// It is left over from an earlier time when this member was the leader, so its responses may be out
+// of date.
 bool VersionMonitor::RoundRuns(MonoTime now) const {
   MutexLock lock(mu_);
   return open_ && now - open_->began < kRoundAgeMax;
@@ -90,9 +92,10 @@ void VersionMonitor::Observe(const membership::View& cluster) {
   }
 }
 
-// Limits the version that all members support (`possible`) to the version that the cluster already
-// had. A cluster that was migrated from an older etcd thereby keeps its version, which allows a
-// rollback to that etcd (decision D57). --raise-cluster-version lifts the limit.
+// Prevents an automatic upgrade of the cluster version. `possible` is the highest version that all
+// members support. Returns `possible`, capped at the version that the cluster already had. A
+// cluster that was migrated from an older etcd thus keeps its version and can be rolled back to
+// that etcd (decision D57). --raise-cluster-version removes the cap.
 Version VersionMonitor::HoldBack(Version current, Version possible) {
   const Version found = std::max(current, before_downgrade_);
   if (p_.options.raise_cluster_version || current < kEtcd35 || possible <= found) {

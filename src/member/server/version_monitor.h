@@ -55,7 +55,8 @@ class VersionMonitor {
 
   // The fields below are used only on the timer thread.
   MonoTime next_round_{0};
-  // Number of rounds in which a member did not respond while the cluster had no version yet.
+  // The number of polling rounds that could not set the first cluster version, because some member
+  // did not respond.
   int unknown_rounds_ = 0;
   Version before_downgrade_;
   bool logged_holding_ = false;
