@@ -25,10 +25,11 @@ namespace {
 
 constexpr uint64_t kFormat = 1;
 constexpr uint64_t kSegmentEntriesMax = 1 << 20;
-// Maximum length of a string in a HistoryRecord. JSON escaping can make it six times as long.
+// Maximum length of a string in a HistoryRecord. It is far below the size limit of the whole JSON
+// object, because escaping can make a string six times as long.
 constexpr size_t kHistoryTextBytesMax = kDocumentBytesMax / 16;
-// Number of an extra InternalRaftRequest field, in which a redacted entry carries the fingerprint
-// of the original. The state machine ignores the field.
+// The number of the protobuf field that ReplaceRequest() adds to an InternalRaftRequest. The field
+// holds the fingerprint of the original entry. The state machine ignores it.
 constexpr uint32_t kFingerprintField = 20100;
 constexpr char kLabelTime[] = "%Y%m%dT%H%M%E3SZ";
 
@@ -57,8 +58,9 @@ Status CheckFormat(const std::string& name, const Json& json) {
   return absl::OkStatus();
 }
 
-// Returns the bytes that represent `entry` in a fingerprint. Fingerprints are stored unencrypted,
-// so a request is represented by its ID, time and size, which do not help to guess a key or value.
+// Returns the bytes of `entry` that are hashed into a fingerprint. For a request, these are only
+// its ID, time and size. Fingerprints are stored unencrypted, so a hash of the content could be
+// used to guess keys and values.
 std::string IdentityOf(const raft::Entry& entry) {
   server::DecodedEntry decoded;
   if (IsRequest(entry) && server::DecodeEntry(entry.data.view(), &decoded) &&
@@ -69,8 +71,8 @@ std::string IdentityOf(const raft::Entry& entry) {
   return std::string(entry.data.view());
 }
 
-// Returns the fingerprint of the position after a request entry. It does not depend on earlier
-// entries.
+// Returns the LogPoint fingerprint at a request entry, which depends only on that entry. An entry
+// that ReplaceRequest() has changed carries the fingerprint of the original.
 std::string FingerprintOfRequest(const raft::Entry& entry) {
   for (WireReader reader(entry.data.view()); reader.Next();) {
     if (reader.tag() == BytesTag(kFingerprintField) && reader.bytes().size() == kSha256Bytes) {
@@ -155,7 +157,8 @@ std::optional<Label> Label::Parse(std::string_view text) {
                   .time = ParseWallTime("%E4Y%m%dT%H%M%E*SZ", parts[2]).value_or(WallTime(0)),
                   .revision = ToInteger<int64_t>(parts[3]).value_or(0),
                   .first = ToInteger<uint64_t>(parts[4], 16).value_or(0)};
-  // Format the label again to validate it. A part that failed to parse yields different text.
+  // Validate the label by formatting it again. If any part failed to parse, the result differs from
+  // `text`.
   return out.Text() == text && out.timeline > 0 && out.index > 0 && out.first <= out.index
              ? std::optional(out)
              : std::nullopt;
@@ -271,8 +274,8 @@ StatusOr<std::vector<Label>> Archive::ListBackups(std::vector<Label>* orphans) {
     const auto label = LabelOf(name, name.ends_with(".enc") ? ".db.enc" : ".db.zst");
     if (label && orphans != nullptr &&
         !std::binary_search(names.begin(), names.end(), label->Text() + ".json")) {
-      // Check again that the manifest is missing, because a listing may be stale and the caller
-      // deletes orphans.
+      // The listing shows no manifest for this snapshot. Confirm that with a direct read, because
+      // the listing may be stale and the caller may delete the snapshot.
       const Status manifest = target_.Get(ManifestName(*label), 0, 1).status();
       if (absl::IsNotFound(manifest)) {
         orphans->push_back(*label);
@@ -368,8 +371,8 @@ StatusOr<std::vector<Label>> Archive::ListSegments(const Label& after) {
 }
 
 StatusOr<std::vector<TimelineEnd>> Archive::ListTimelineEnds(const std::vector<Label>& backups) {
-  // Skip the WAL segments before the last backup of the oldest timeline. They cannot be the end of
-  // any timeline.
+  // Shorten the listing by starting at the last full backup of the oldest timeline. A WAL segment
+  // before that backup cannot be the end of a timeline.
   Label after;
   for (size_t i = 0; i < backups.size() && backups[i].timeline == backups.front().timeline; ++i) {
     after = backups[i];

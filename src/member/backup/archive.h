@@ -31,12 +31,14 @@
 
 namespace mainstay::backup {
 
-// Plaintext size of each frame of a snapshot. Only the last frame may be shorter.
+// A snapshot is compressed and encrypted in frames of this many bytes of plaintext. Only the last
+// frame may be shorter.
 inline constexpr size_t kFrameBytes = 4 << 20;
-// Maximum size of an archived WAL segment. It must fit one entry of the largest size that the WAL
-// accepts.
+// Maximum size of an archived WAL segment. A segment must be able to hold the largest entry that
+// the WAL accepts.
 inline constexpr size_t kArchivedSegmentBytesMax = 520 << 20;
-// Maximum size of a manifest or of the backup lease.
+// Maximum size of a JSON object on the target, which is either a backup's manifest or the backup
+// lease.
 inline constexpr size_t kDocumentBytesMax = 16 << 10;
 
 // Formats `time` as RFC 3339 in UTC, with milliseconds.
@@ -44,13 +46,14 @@ std::string TimeText(WallTime time);
 // Parses an RFC 3339 time. Returns nullopt if `text` is invalid or outside the years 1970 to 2200.
 std::optional<WallTime> ParseTimeText(const std::string& text);
 
-// Returns true if the error means that the object itself is missing, damaged or unreadable with
-// this key or version. Returns false for failures to reach the target.
+// Returns true if `status` says that an object on the target is missing, is damaged, or needs
+// another encryption key or a newer version. Returns false for failures to reach the target.
 bool IsBadObject(const Status& status);
 
 // A position in one particular Raft log. The index alone is ambiguous, because a restored cluster
-// reuses indexes and terms. Its requests have different IDs, though, so the position includes a
-// fingerprint: a hash over the entries from the newest request up to `index`.
+// reuses indexes and terms. Request IDs are not reused, so a LogPoint also has a fingerprint of the
+// last request. The fingerprint is a hash of the last request entry at or before `index`, and of
+// any later entries up to `index`.
 struct LogPoint {
   uint64_t index = 0;
   std::string fingerprint{};  // Empty if the entries needed to compute it were not in the WAL.
@@ -58,18 +61,22 @@ struct LogPoint {
 };
 // Returns true if `entry` holds a request, as opposed to a configuration change or an empty entry.
 bool IsRequest(const raft::Entry& entry);
-// Returns the position after `entries`, which must directly follow `point`.
+// Returns the Raft log position of the last of `entries`. The first entry must directly follow
+// `point`.
 LogPoint Advance(LogPoint point, std::span<const raft::Entry> entries);
-// Replaces the payload of a request entry, and appends the original's fingerprint as an extra
-// field. Advance() therefore returns the same position for the changed entry as for the original.
+// Replaces the payload of a request entry, for example to remove a password. The fingerprint of the
+// original entry (see LogPoint) is appended as an extra field, so that Advance() gives the same
+// result for the changed entry as for the original.
 void ReplaceRequest(std::string_view payload, raft::Entry* entry);
 
-// Identifies a full backup or an archived WAL segment. Text() is part of the object's name.
+// Identifies a full backup or an archived WAL segment. The name of the object on the target
+// contains the label's Text().
 struct Label {
   uint32_t timeline = 0;
-  uint64_t index = 0;  // Index of the last entry that the object covers.
-  WallTime time{0};  // A time by which that entry had been applied, in whole milliseconds.
-  // The revision after that entry. It is 0 for a WAL segment if it is not known.
+  uint64_t index = 0;  // Index of the last Raft entry in the backup or WAL segment.
+  // The entry at `index` had been applied by this time. Always whole milliseconds.
+  WallTime time{0};
+  // The store's revision after the entry at `index`. A WAL segment may have 0, which means unknown.
   int64_t revision = 0;
   uint64_t first = 0;  // Index of a WAL segment's first entry, or 0 for a full backup.
 
@@ -83,8 +90,8 @@ struct Label {
 // The top-level directory that holds one cluster history on a backup target.
 struct HistoryDir {
   ClusterId cluster{};
-  // The history ID, or a number derived from it (see placement.h). It is 0 for a directory that was
-  // created without a history ID, as by Mainstay 0.1.0.
+  // The history ID, or a number derived from it (see placement.h). It is 0 if the directory was
+  // created without a history ID, for example by Mainstay 0.1.0.
   uint64_t suffix = 0;
 
   // Returns "CLUSTER-SUFFIX/", or "CLUSTER/" if the suffix is 0.
@@ -98,16 +105,19 @@ struct HistoryDir {
 struct HistoryRecord {
   History history{};
   std::string members{};  // The names of the members, separated by commas.
-  // The time of the parent history's last write to the target, as observed when this history first
-  // reached the target. The value comes from the parent's own clocks, so a later time in the
-  // parent's directory proves that the parent has written since.
+  // The parent is the history from which this history was restored. This is the time of the
+  // parent's last write to the target, recorded when this history first used the target. A later
+  // time in the parent's directory proves that the parent was still running after the restore. Both
+  // times come from the parent's clocks, so they are comparable.
   WallTime parent_seen{0};
-  // If the parent already had successors at that point, this history replaces the newest of them.
-  // These fields hold that successor's ID and the time of its last write. Otherwise both are 0.
+  // If the parent had already been restored before, this history replaces the history that came
+  // last. `replaced` is that history's ID, and `replaced_seen` is the time of its last write to the
+  // target. Both are 0 for the first restore of the parent.
   uint64_t replaced = 0;
   WallTime replaced_seen{0};
 
-  // Fills in the unknown fields from `earlier`, if that is a record of the same history.
+  // Fills in the fields that are still unknown from `earlier`. Does nothing if `earlier` describes
+  // another history.
   void Complete(const std::optional<HistoryRecord>& earlier);
 };
 // Returns the record as a JSON object, or "null". Long strings are truncated, so that the result
@@ -135,19 +145,21 @@ struct Manifest {
 // A run of consecutive committed Raft entries, as stored in one object on the target.
 struct ArchivedSegment {
   Label label{};
-  LogPoint before{};  // The position just before the first entry.
+  LogPoint before{};  // The Raft log position just before the segment's first entry.
   WallTime not_before{0};  // None of the entries was acknowledged before this time.
-  // No entry after this segment had been acknowledged by this time. 0 if it is not known.
+  // The segment contains every write up to this time: no later entry had been acknowledged yet. 0
+  // if unknown.
   WallTime as_of{0};
   int64_t keys = 0;  // Number of keys at label.revision.
   bool auth_enabled = false;  // True if authentication is known to be enabled after the last entry.
   std::vector<raft::Entry> entries{};
 };
 
-// Describes how far a timeline reaches.
+// The end of one timeline, which is a sequence of backups and archived WAL segments without a gap.
 struct TimelineEnd {
   Label last{};  // The full backup or WAL segment with the highest index.
-  // The highest revision in any label of the timeline. last.revision may be 0.
+  // The highest revision that the timeline is known to have reached. Use this field instead of
+  // `last.revision`, which can be 0 (unknown) for a WAL segment.
   int64_t revision = 0;
 };
 
@@ -180,14 +192,17 @@ class Archive {
   // Deletes a backup's manifest and then its snapshot.
   Status RemoveBackup(const Label& backup);
 
-  // Returns the WAL segments that end after `after`, in its timeline or a later one, oldest first.
+  // Returns the archived WAL segments that end after the label `after`, oldest first. The result
+  // includes the segments of later timelines.
   StatusOr<std::vector<Label>> ListSegments(const Label& after);
-  // Returns how far each timeline reaches, oldest first. `backups` is the result of ListBackups().
+  // Returns the end of each timeline, oldest timeline first. `backups` is the result of
+  // ListBackups().
   StatusOr<std::vector<TimelineEnd>> ListTimelineEnds(const std::vector<Label>& backups);
   // Writes a WAL segment and verifies it by reading it back.
   Status WriteSegment(const ArchivedSegment& segment);
   // Reads a WAL segment. Returns DataLoss if it is damaged or larger than `bytes_max`.
   StatusOr<ArchivedSegment> ReadSegment(const Label& label, size_t bytes_max = kArchivedSegmentBytesMax);
+  // Deletes an archived WAL segment. Succeeds if the segment does not exist.
   Status RemoveSegment(const Label& label);
 
  private:

@@ -19,18 +19,20 @@ namespace {
 
 constexpr int kValidityRounds = 3;
 constexpr std::chrono::seconds kValidityExtra{1};
-// A member that would immediately offer the lease again waits this many extra rounds per rank (see
-// RankOf()) before claiming it, so that better candidates go first.
+// A less suitable member waits this many extra rounds for each step of RankOf() before it takes a
+// free or expired lease. The delay lets a more suitable member take the lease first.
 constexpr int kReluctantRounds = 2;
-// Number of updates by an unrecognized writer before an error is reported. One is not enough: just
-// after installing a snapshot, a member cannot recognize positions in its own history.
+// Write() reports an error after it has seen this many lease updates whose Raft log position is not
+// in this member's WAL. Such updates suggest that another cluster uses the target. A single one
+// proves nothing, because a member's WAL is empty right after it installs a snapshot.
 constexpr int kForeignChangesMax = 3;
 
-// The default of --backup-log-every. It is assumed for leases of older versions, which do not
-// record the value.
+// The value of --backup-log-every that is assumed if the lease does not record it, as with older
+// Mainstay versions. It equals the flag's default.
 constexpr int64_t kAssumedLogEveryMs = 5000;
 
-// Returns how unsuitable the record's writer is as lease holder. A lower rank is preferred.
+// Returns how unsuitable the member that wrote `record` is as the lease holder, from 0 (suitable)
+// to 2 (it would leave a gap in the archived WAL).
 int RankOf(const BackupLeaseRecord& record) {
   return record.gap ? 2 : record.offered ? 1 : 0;
 }
@@ -79,12 +81,13 @@ Status BackupLease::Read() {
     document = std::string();
   }
   if (!document.ok()) {
-    // Restart the expiry timer. The holder probably could not reach the target either.
+    // Forget the last read, which restarts the wait for the lease to expire. The holder probably
+    // could not reach the target either, and should get time to renew the lease.
     seen_.reset();
     return document.status();
   }
-  // This member's last renewal may have failed, so it also holds the lease if the object is
-  // unchanged since it last held it.
+  // This member holds the lease if the object has the content that this member last wrote. The
+  // previous content (`last_held_`) counts too, because the last renewal may have failed.
   held_ = !document->empty() && (*document == last_written_ || *document == last_held_);
   last_held_ = held_ ? *document : "";
   changed_ = seen_ != *document;
@@ -94,8 +97,8 @@ Status BackupLease::Read() {
     const StatusOr<BackupLeaseRecord> parsed = ParseBackupLease(archive_, *seen_);
     record_ = parsed.ok() ? std::optional(*parsed) : std::nullopt;
   }
-  // Allow for a slow target. The holder makes four requests per round, each about as slow as this
-  // read.
+  // The lease is valid for kValidityRounds rounds, and a round takes longer on a slow target. The
+  // holder makes four requests per round, so add four times the duration of this read.
   validity_ = kValidityRounds * (round_ + 4 * (clock_.Now() - read_began_)) + kValidityExtra;
   return absl::OkStatus();
 }
@@ -103,7 +106,8 @@ Status BackupLease::Read() {
 Status BackupLease::Write(const BackupLeaseRecord& own, const std::function<bool(const LogPoint&)>& is_own) {
   MS_CHECK(seen_.has_value());
   if (clock_.Now() - read_began_ > validity_) {
-    return absl::OkStatus();  // The read is too old. Another member may have taken over since.
+    // The last Read() was too long ago. Another member may have taken over since.
+    return absl::OkStatus();
   }
   if (!held_) {
     const bool known = record_ && is_own(record_->point);
@@ -133,7 +137,8 @@ Status BackupLease::Write(const BackupLeaseRecord& own, const std::function<bool
                   SystemRandom().Next64()));
   Status status = archive_.target().Put(name, last_written_);
   if (absl::IsResourceExhausted(status) && !held_) {
-    // The target is full. An unfinished upload of a previous holder may be using the space.
+    // The target is too full to write the lease. Free space by deleting the unfinished uploads that
+    // a previous holder may have left.
     status.Update(archive_.target().AbortUploads(archive_.directory()));
   }
   return status;

@@ -1,9 +1,10 @@
 // backup::BackupLease elects the one member that writes backups. The lease is a small object
 // (duty.json) on the backup target. It is unrelated to etcd's leases.
 //
-// The lease holder rewrites the object in every round. Another member takes over when the object
-// stops changing, or when the holder offers the lease. A member that has claimed the lease holds it
-// only if its write is still there in the next round.
+// Every member reads the object once per round (--backup-log-every), and the lease holder also
+// rewrites it. Another member may take over when the object stops changing, or when the holder sets
+// its `offered` flag. To take over, a member overwrites the object. It holds the lease only if its
+// write is still there in the next round.
 //
 // Invariants  I1 The clocks of different machines are never compared.
 //             I2 A race can give the lease to two members for one round. That only duplicates work,
@@ -25,16 +26,19 @@ namespace mainstay::backup {
 // The content of the backup lease, as written by its holder.
 struct BackupLeaseRecord {
   MemberId member{};
-  // The holder invites a follower whose backups are not failing to take over.
+  // True if the holder wants a more suitable member to take over. The holder sets this if it is the
+  // Raft leader, if its backups keep failing, or if `gap` is set.
   bool offered = false;
-  LogPoint point{};  // The holder's applied position.
-  WallTime as_of{0};  // Every write that was acknowledged by this time is at or before `point`.
+  LogPoint point{};  // The Raft log position of the last entry that the holder has applied.
+  // The Raft log up to `point` has every write that was acknowledged by this time.
+  WallTime as_of{0};
   uint32_t timeline = 0;
-  uint64_t saved = 0;  // The Raft index up to which that timeline is archived on the target.
+  uint64_t saved = 0;  // The Raft index up to which `timeline` is archived on the target.
   bool log_failing = false;  // The holder has repeatedly failed to archive its WAL.
-  // The holder's WAL does not reach back to `saved`. Any member whose WAL does should take over.
+  // True if the holder's WAL lacks the entries right after `saved`, so the archived WAL would get a
+  // gap. A member that still has those entries should take over.
   bool gap = false;
-  int64_t revision = 0;  // The revision at `point`, or 0 if an older version wrote the record.
+  int64_t revision = 0;  // The revision at `point`, or 0 if an older Mainstay wrote the record.
   int64_t keys = 0;
   // The value of --backup-log-every, or 0 if the WAL is not archived.
   std::chrono::milliseconds log_every{0};
@@ -49,14 +53,15 @@ class BackupLease {
   // Read().
   BackupLease(Archive& archive, const Clock& clock, std::chrono::nanoseconds round);
 
-  // Starts a round by reading the lease from the target. Afterward, held() says whether this member
-  // holds the lease.
+  // Reads the backup lease from the target. Call this at the start of every round. Afterward,
+  // held() says whether this member holds the lease.
   Status Read();
-  // Writes `own` to renew the lease if this member holds it, or to claim it if it is free, expired
-  // or offered. Otherwise does nothing. `is_own` returns whether a position is in this member's
-  // Raft log.
+  // Writes `own` to the target if this member holds the lease, which renews it. Also writes `own`
+  // if the lease is free, expired or offered, which is an attempt to take over. Otherwise does
+  // nothing. `is_own` must return true if the given position is in this member's Raft log.
   // REQUIRES: Read() succeeded, and the member has since caught up with the cluster.
   Status Write(const BackupLeaseRecord& own, const std::function<bool(const LogPoint&)>& is_own);
+  // Returns true if this member held the lease at the last successful Read().
   bool held() const { return held_; }
   // Returns the lease as of the last successful Read(), or nullopt if it was missing or unreadable.
   const std::optional<BackupLeaseRecord>& record() const { return record_; }
@@ -69,7 +74,8 @@ class BackupLease {
   const std::chrono::nanoseconds round_;
   bool held_ = false;
   std::string last_written_, last_held_;
-  // The bytes of the last read. They are empty if the object was missing.
+  // The content of the lease object at the last Read(). Empty if the object was missing, and
+  // nullopt if the read failed.
   std::optional<std::string> seen_;
   std::optional<BackupLeaseRecord> record_;
   MonoTime read_began_{0};

@@ -30,7 +30,9 @@ StatusOr<HttpResponse> BlockingHttp::Call(net::ClientRequest request,
                                         const WorkControl& control) {
   MS_RETURN_IF_ERROR(control.Check());
   if (loop_ == nullptr) {
-    std::signal(SIGPIPE, SIG_IGN);  // OpenSSL writes to its socket without MSG_NOSIGNAL.
+    // Otherwise a closed connection would kill the process, because OpenSSL writes without
+    // MSG_NOSIGNAL.
+    std::signal(SIGPIPE, SIG_IGN);
     auto loop = std::make_unique<net::Loop>("backup-io", SystemClock());
     MS_RETURN_IF_ERROR(loop->Start());
     loop_ = std::move(loop);
@@ -50,7 +52,8 @@ StatusOr<HttpResponse> BlockingHttp::Call(net::ClientRequest request,
     done_ = std::move(done);
     response_ = {};
     body_bytes_max_ = body_bytes_max;
-    client_->ResetBackoff(url_);  // The caller has its own backoff between retries.
+    // Connect without delay. The caller already waits between its retries.
+    client_->ResetBackoff(url_);
     exchange_ = client_->Start(url_, std::move(request), *this);
   });
   while (result.wait_for(kControlCheckPeriod) != std::future_status::ready) {

@@ -53,13 +53,16 @@ Status ReadNewestManifest(Archive& archive, StoredHistory* out) {
   return absl::OkStatus();
 }
 
-// A history that a newer history has superseded.
+// A cluster history that a newer history has superseded, for example through a restore.
 struct Predecessor {
-  const StoredHistory* history = nullptr;  // Null if the target has no predecessor.
-  WallTime seen{0};  // The time of its last write, as observed when its successor began.
+  const StoredHistory* history = nullptr;  // Null if no predecessor was found on the target.
+  // The time of the predecessor's last write, as recorded when its successor began.
+  WallTime seen{0};
 };
 
-// Returns the history that `successor` has replaced if the target has it, and otherwise its parent.
+// Returns the history that came directly before `successor`. That is the history in
+// HistoryRecord::replaced, if it is on the target. Otherwise it is the parent, from which
+// `successor` was restored.
 Predecessor PredecessorOf(const Catalog& catalog, const StoredHistory& successor) {
   const HistoryRecord record = successor.record.value_or(HistoryRecord{});
   for (const auto& [id, seen] : {std::pair(record.replaced, record.replaced_seen),
@@ -71,7 +74,8 @@ Predecessor PredecessorOf(const Catalog& catalog, const StoredHistory& successor
   return {};
 }
 
-// Returns `history` followed by its chain of predecessors, as far as the target has them.
+// Returns `history`, its predecessor, that history's predecessor, and so on, for as long as they
+// are on the target.
 Histories LineageOf(const Catalog& catalog, const StoredHistory& history) {
   Histories out;
   for (const StoredHistory* next = &history;
@@ -98,8 +102,9 @@ Status MustChoose(const Histories& candidates, std::string_view why) {
                               why)));
 }
 
-// Returns the candidates, newest first, if they form one chain in which each superseded the next.
-// Otherwise returns an error that asks the operator to choose.
+// Sorts the candidate histories, newest first. This succeeds only if they form a single chain in
+// which each history superseded the one before it. Otherwise returns an error that asks the
+// operator to choose.
 StatusOr<Histories> OrderByLineage(const Catalog& catalog, const Histories& candidates) {
   const auto is_candidate = [&candidates](const StoredHistory* history) {
     return std::find(candidates.begin(), candidates.end(), history) != candidates.end();
@@ -124,7 +129,8 @@ StatusOr<Histories> OrderByLineage(const Catalog& catalog, const Histories& cand
   return MustChoose(candidates, "none of them is known to have replaced all the others");
 }
 
-// Where a requested moment lies relative to the part of a history that is on the target.
+// Whether the point in time to restore is before, within or after the range that a history's
+// backups cover.
 enum class Position { kBefore, kWithin, kAfter };
 
 Position PositionOf(const Moment& moment, const StoredHistory& history, bool has_parent) {
@@ -138,13 +144,15 @@ Position PositionOf(const Moment& moment, const StoredHistory& history, bool has
   if (moment.revision < first) {
     return Position::kBefore;
   }
-  // Exclude the first revision. Without --bump-revision the parent history has it too, with the
-  // same keys.
+  // The history's first revision does not count as kWithin. After a restore without
+  // --bump-revision, the parent history has the same revision with the same keys. Counting it for
+  // both histories would make the choice ambiguous.
   return moment.revision > first && moment.revision <= history.highest_revision ? Position::kWithin
                                                                                 : Position::kAfter;
 }
 
-// Returns the history in `lineage` that was current at `moment`.
+// Returns the history in `lineage` that the cluster was running at `moment`. `lineage` is ordered
+// newest first.
 StatusOr<const StoredHistory*> FindMoment(const Histories& lineage, const Moment& moment) {
   if (!moment.time && moment.revision == 0) {
     return lineage.front();
@@ -162,8 +170,8 @@ StatusOr<const StoredHistory*> FindMoment(const Histories& lineage, const Moment
   if (!within.empty()) {
     return within.front();
   }
-  // No history contains the moment. Return the closest, so that Rebuild() reports how far it
-  // reaches.
+  // No history contains the requested moment. Return the closest history anyway, so that Rebuild()
+  // fails with an error that says which range is available.
   return after.empty() ? lineage.back() : after.front();
 }
 
@@ -238,7 +246,8 @@ StatusOr<Catalog> ReadCatalog(Target& target, const FrameCodec& codec) {
   for (const HistoryDir& dir : dirs) {
     Archive archive(target, codec, dir);
     StatusOr<StoredHistory> history = ReadHistory(archive);
-    // Skip a directory that contains only a backup lease without a history ID.
+    // Leave a directory out of the catalog if it holds nothing useful: no backup, no WAL segment,
+    // no history ID, and no damage to report.
     if (!history.ok()) {
       out.push_back({.dir = dir, .id = dir.id(), .error = history.status()});
     } else if (history->end.timeline != 0 || history->history_id() != 0 || !history->damage.ok()) {
@@ -298,7 +307,8 @@ std::string DescribeHistory(const StoredHistory& history) {
                        TimeText(history.last_seen), oldest.revision, history.highest_revision);
   }
   if (history.keys) {
-    // Older versions recorded the number of keys only in manifests, not in the backup lease.
+    // The key count is current only if it comes from the backup lease. Older Mainstay versions did
+    // not record it there, so the count then comes from the newest backup.
     const bool current = history.lease && history.lease->revision != 0;
     out += fmt::format("; {} keys{}", *history.keys, current ? "" : " in the newest backup");
   }
@@ -312,7 +322,8 @@ StatusOr<Histories> FilterHistories(const Catalog& catalog, const HistoryFilter&
   Histories all, passed;
   for (const StoredHistory& history : catalog) {
     all.push_back(&history);
-    // Diverged copies of a history share its history ID, so that ID may match several directories.
+    // --history may be a directory's ID or a history ID. A history ID can match several
+    // directories, because copies of a cluster keep the same history ID when they diverge.
     const bool named = !filter.history || history.dir.id() == *filter.history ||
                        (history.history_id() == *filter.history &&
                         FindHistory(catalog, *filter.history) == nullptr) ||
@@ -362,9 +373,10 @@ StatusOr<int64_t> HighestRelatedRevision(const Catalog& catalog, const StoredHis
   const StoredHistory& root = *LineageOf(catalog, history).back();
   int64_t highest = 0;
   for (const StoredHistory& other : catalog) {
-    // Two lineages are provably unrelated only if both began as new clusters and have different
-    // cluster IDs. A lineage that began in another way may be an unrecorded restore of the other.
-    // Equal cluster IDs imply equal peer URLs, and so possibly the same clients.
+    // Skip `other` only if it is provably unrelated to `history`. That requires two things. First,
+    // the oldest ancestors of both began as new clusters. Otherwise one could be an unrecorded
+    // restore of the other. Second, their cluster IDs differ. Equal cluster IDs mean equal peer
+    // URLs, and so possibly the same clients.
     const StoredHistory& other_root = *LineageOf(catalog, other).back();
     if (bootstrapped(root) && bootstrapped(other_root) &&
         root.dir.cluster != other_root.dir.cluster) {
@@ -383,7 +395,8 @@ StatusOr<int64_t> HighestRelatedRevision(const Catalog& catalog, const StoredHis
 uint64_t BumpAbove(int64_t revision, int64_t highest, uint64_t bump) {
   MS_CHECK(bump > 0);
   if (highest <= revision || bump > INT64_MAX / 2) {
-    // No larger bump is needed, or `bump` is so large that the restore will reject it.
+    // Either `revision` is already high enough, or `bump` is so large that the restore will reject
+    // it anyway.
     return bump;
   }
   const uint64_t needed = static_cast<uint64_t>(highest - revision) + (bump + 1) / 2;

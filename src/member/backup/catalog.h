@@ -2,10 +2,10 @@
 // from. A history is an unbroken sequence of committed writes. Each restore begins a new history,
 // with its own directory on the target.
 //
-// Invariants  I1 If there are several histories, one is chosen only if the operator named it, or if
-//                all the others are its predecessors and have not written since their successors
-//                began.
-//             I2 That decision never compares the clocks of two histories.
+// Invariants  I1 If there are several histories, one is chosen only in two cases. Either the
+//                operator named it, or all other histories are its predecessors and none has
+//                written to the target since it was superseded.
+//             I2 The choice never compares the clocks of two histories.
 // Threads     The functions run on the caller's thread and only read from the target.
 // Sources     docs/backups/histories.md and decision D100.
 #pragma once
@@ -21,36 +21,36 @@
 
 namespace mainstay::backup {
 
-// A summary of one history's directory.
+// A summary of one directory on the backup target, which holds the backups of one cluster history.
 struct StoredHistory {
   HistoryDir dir{};
-  // The ID that --history accepts. It is the history ID, unless the directory has none or shares it
-  // with another directory. In those cases it is dir.id().
+  // The value of --history that selects this directory. It is normally the history ID. It is
+  // dir.id() if the directory has no history ID, or shares its history ID with another directory.
   uint64_t id = 0;
-  std::optional<HistoryRecord> record{};  // Absent if an older version wrote the directory.
+  std::optional<HistoryRecord> record{};  // Absent if an older Mainstay wrote the directory.
   std::optional<BackupLeaseRecord> lease{};  // Absent if the backup lease is missing or unreadable.
   std::vector<Label> backups{};
-  Label end{};  // The last backup or WAL segment. Its timeline is 0 if there is none.
+  Label end{};  // The last backup or WAL segment. `end.timeline` is 0 if there is none.
   int64_t highest_revision = 0;  // The highest revision that the history is known to have reached.
   std::optional<int64_t> keys{};
-  WallTime last_seen{0};  // When the history last wrote to the target, by its own clocks.
-  Status damage{};  // The error if the backup lease or the newest manifest is unreadable.
-  Status error{};  // Set by ReadCatalog() if the directory could not be read at all.
+  WallTime last_seen{0};  // The time of the last write to the directory, by the writer's clock.
+  Status damage{};  // Not OK if the backup lease or the newest manifest is damaged or unreadable.
+  Status error{};  // Not OK if ReadCatalog() could not read the directory at all.
 
   uint64_t history_id() const { return record ? record->history.id : 0; }
   bool empty() const { return !lease && end.timeline == 0 && damage.ok() && error.ok(); }
 };
 using Catalog = std::vector<StoredHistory>;
 
-// Summarizes the archive's directory. Fails if the target cannot be reached. A damaged object only
-// sets StoredHistory::damage.
+// Reads the archive's directory and returns its summary. Fails if the target cannot be reached. A
+// damaged object is not a failure, and is reported in StoredHistory::damage.
 StatusOr<StoredHistory> ReadHistory(Archive& archive);
 // Summarizes every directory that holds a history. Fails only if the target cannot be listed.
 StatusOr<Catalog> ReadCatalog(Target& target, const FrameCodec& codec);
 // Returns the history with this ID or directory ID, or null if there is none.
 const StoredHistory* FindHistory(const Catalog& catalog, uint64_t id);
-// Returns the last history in the chain of successors of `history`, or null if it has no successor.
-// If there are several chains, returns the end of the longest. ChooseHistory() fails in that case.
+// Returns the last history in the chain of restores that began at `history`, or null if `history`
+// was never restored. If there are several chains, returns the end of the longest one.
 const StoredHistory* NewestSuccessor(const Catalog& catalog, const StoredHistory& history);
 
 // Formats a history ID as 16 hex digits.
@@ -72,20 +72,23 @@ struct HistoryChoice {
   const StoredHistory* history;  // Points into the catalog.
   std::string reason;  // Completes the sentence "It was chosen because ...".
 };
-// Returns the history that contains `moment`. Returns FailedPrecondition, with a list of the
-// candidates, if the operator has to choose, and NotFound if no history matches.
+// Returns the history to restore `moment` from. Returns NotFound if no history matches `filter`. If
+// the choice is ambiguous, returns FailedPrecondition with a list of the candidates for the
+// operator.
 StatusOr<HistoryChoice> ChooseHistory(const Catalog& catalog,
                                       const HistoryFilter& filter,
                                       const Moment& moment);
 
-// Returns the highest revision that clients of `history` may have seen, according to the target.
-// Every history that cannot be proven unrelated is included. Fails if one of those is unreadable.
+// Returns the highest revision that the clients of `history` may have seen. The same clients may
+// have used other histories on the target, so the result covers every history that is not provably
+// unrelated. Fails if one of those histories is unreadable.
 StatusOr<int64_t> HighestRelatedRevision(const Catalog& catalog, const StoredHistory& history);
 
-// Returns the amount by which a restore should raise `revision`: the smallest multiple of `bump`
-// that exceeds `highest` by at least half of `bump`. That half is a margin for writes that were
-// never archived. Rounding to a multiple gives the same result on every member, even if `highest`
-// is still growing slightly. Returns `bump` if `revision` is not below `highest`.
+// Returns the amount to add to `revision` in a restore, so that the restored revision is above
+// `highest`. The amount is the smallest multiple of `bump` for which the restored revision exceeds
+// `highest` by at least `bump` / 2. That margin covers writes that were never archived. Using a
+// multiple of `bump` gives every member the same result, even if they see slightly different values
+// of `highest`. Returns `bump` if `revision` is not below `highest`.
 // REQUIRES: bump > 0.
 uint64_t BumpAbove(int64_t revision, int64_t highest, uint64_t bump);
 

@@ -31,7 +31,8 @@ namespace {
 
 constexpr long kHangingCallsMax = 4;
 constexpr size_t kFileWriteBytes = 256 << 10;
-// A temporary file of Put() that is older than this was left behind and may be deleted.
+// AbortUploads() deletes a temporary file of Put() once it is this old, because its writer must
+// have been interrupted.
 constexpr time_t kStalePartSeconds = 3600;
 
 std::string ParentOf(const std::string& path) {
@@ -52,8 +53,9 @@ Status MakeDirectories(const std::string& root, const std::string& path) {
   return absl::OkStatus();
 }
 
-// Writes `bytes` at `offset` of the temporary file `part` and syncs it. It does not follow a
-// symbolic link, so whoever controls the target cannot redirect the write to another file.
+// Writes `bytes` at `offset` of the temporary file `part` and syncs the file. Symbolic links are
+// not followed, so that someone with write access to the target cannot redirect the write to
+// another file.
 Status WritePart(const std::string& root,
                  const std::string& part,
                  uint64_t offset,
@@ -169,8 +171,9 @@ class DirectoryTarget : public Target {
   }
 
  private:
-  // An upload into a temporary file. The file is not kept open between calls, because close() can
-  // hang too and must not run on the caller's thread.
+  // An upload into a temporary file. Each Append() opens and closes the file on a helper thread.
+  // Keeping the file open would mean calling close() on the caller's thread, and close() can hang
+  // on a network file system.
   class FileUpload : public Upload {
    public:
     FileUpload(DirectoryTarget& target, const std::string& name)
@@ -226,7 +229,8 @@ class DirectoryTarget : public Target {
     return result.get();
   }
 
-  // The root directory. Each running thread holds a reference, so use_count() counts hung calls.
+  // The path of the root directory. Each thread that Run() starts holds a copy of this pointer, so
+  // use_count() shows how many earlier calls still hang.
   const std::shared_ptr<const std::string> root_;
   const WorkControl control_;
 };

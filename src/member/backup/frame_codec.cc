@@ -21,8 +21,9 @@ namespace {
 
 using namespace std::string_view_literals;
 
-// The header of an unencrypted frame. It starts a skippable zstd frame whose four-byte payload is
-// the size of the zstd frame that follows. pzstd writes the same format.
+// The first bytes of an unencrypted frame. They begin a zstd "skippable frame", which the zstd tool
+// ignores. Its four-byte payload holds the size of the compressed data that follows. pzstd writes
+// the same format.
 constexpr std::string_view kPlainHead = "\x50\x2A\x4D\x18\x04\0\0\0"sv;
 constexpr std::string_view kEncryptedMagic = "MSE1";
 constexpr size_t kKeyIdBytes = 4;
@@ -132,8 +133,8 @@ StatusOr<std::string> FrameCodec::Decode(std::string_view name,
     }
     body = *decrypted;
   }
-  // zstd reports an invalid frame or an unknown size as a huge value, so this check covers those
-  // too.
+  // The size check below also rejects an invalid zstd frame or an unknown size, because zstd
+  // reports both as a huge value.
   const uint64_t size = ZSTD_getFrameContentSize(body.data(), body.size());
   if (size > plain_bytes_max) {
     return damaged("has an invalid or too large size");

@@ -53,7 +53,8 @@ class FrameCodec {
   StatusOr<Json> Verify(std::string_view name, std::string_view document) const;
 
  private:
-  // Returns the key with the ID `id`. For unencrypted data, both the ID and the key are empty.
+  // Returns the encryption key with the ID `id`. For unencrypted data, both the ID and the returned
+  // key are empty.
   StatusOr<std::string> FindKey(std::string_view name, std::string_view id) const;
 
   std::vector<std::string> keys_;

@@ -27,7 +27,9 @@ namespace {
 
 constexpr size_t kStepBytes = 256 << 10;
 constexpr size_t kStepRevisions = 1000;
-// A small cache suffices: the snapshot's B-tree leaves are in order, with their parents at the end.
+// The number of frames that RemoteSnapshot caches during verification. A few are enough, because
+// the file is read almost sequentially: the B-tree's leaf pages are stored in order, and its branch
+// pages are at the end.
 constexpr size_t kCachedFrames = 4;
 
 struct WrittenFrame {
@@ -37,9 +39,9 @@ struct WrittenFrame {
   bool checked = false;
 };
 
-// Returns the sorted hashes of the keys that have changed since the last compaction. HashKV skips a
-// key-value at or below the compaction revision if its key has changed since. Knowing these keys in
-// advance lets the verification hash the snapshot in one pass.
+// Returns the sorted hashes of the keys that have changed since the last compaction. HashSnapshot()
+// needs them to compute etcd's HashKV in a single pass over the snapshot. HashKV skips a key-value
+// at or below the compaction revision if its key was changed later.
 StatusOr<std::vector<size_t>> ChangedKeys(const mvcc::ReadView& view, const WorkControl& control) {
   std::vector<size_t> out;
   size_t sorted = 0;
@@ -89,7 +91,8 @@ StatusOr<std::vector<WrittenFrame>> UploadSnapshot(Archive& archive,
     sha.Add(step);
     plain += step;
     done += step.size();
-    // A snapshot consists of whole pages, so a chunk never crosses a frame boundary.
+    // `plain` must not grow beyond one frame. It cannot, because the stream returns whole pages in
+    // chunks that end exactly at the frame boundaries.
     MS_CHECK(!step.empty() && plain.size() <= kFrameBytes);
     pace.EndStep();
     if (plain.size() == kFrameBytes || done == manifest->size) {
@@ -132,8 +135,8 @@ class RemoteSnapshot : public File {
   StatusOr<uint64_t> Size() const override { return size_; }
   const std::string& path() const override { return name_; }
 
-  // Returns the first error of any earlier read. Otherwise checks the frames that were not read
-  // yet.
+  // Downloads and checks the frames that have not been read yet. If an earlier read failed, returns
+  // that error instead.
   Status CheckRest() const {
     MS_RETURN_IF_ERROR(failure_);
     for (size_t number = 0; number < frames_.size(); ++number) {
@@ -188,7 +191,8 @@ StatusOr<uint32_t> HashSnapshot(const File& file,
                              const std::vector<size_t>& changed) {
   constexpr size_t kRevisionKeyBytes = 17;  // The key of a tombstone is one byte longer.
   uint32_t hash = Crc32c("key");
-  // If no key is live, etcd's hash skips no key-value, so compute that variant too.
+  // etcd's HashKV has a special case: if the store has no live key, it skips no superseded
+  // key-value. `hash_of_all` is the hash for that case.
   uint32_t hash_of_all = hash;
   bool any_alive = manifest.keys > 0;
   const auto add = [&](std::string_view bucket, std::string_view key, std::string_view value) {
@@ -209,7 +213,9 @@ StatusOr<uint32_t> HashSnapshot(const File& file,
     if (!compacted || !std::binary_search(changed.begin(), changed.end(),
                                           std::hash<std::string_view>()(record.key))) {
       hash = Crc32cExtend(Crc32cExtend(hash, key), value);
-      // This catches the empty key that --bump-revision writes, which manifest.keys does not count.
+      // A key-value at or below the compaction revision that was never changed is a live key.
+      // manifest.keys can be 0 even so, because it does not count the empty key that
+      // --bump-revision writes.
       any_alive = any_alive || compacted;
     }
     return absl::OkStatus();
@@ -228,9 +234,9 @@ Status WriteBackup(Archive& archive,
                    Manifest* manifest) {
   MS_CHECK_EQ(manifest->label.revision, state.view.revision());
   MS_ASSIGN_OR_RETURN(const std::vector<size_t> changed, ChangedKeys(state.view, control));
-  // Hash the store and open the snapshot concurrently. Each releases its view before its long scan.
-  // If they ran in sequence, the second view would keep replaced index nodes alive during the first
-  // scan.
+  // Hash the store and open the snapshot concurrently. Each of the two needs a read view only
+  // briefly, before its long scan. If they ran one after the other, the second one's view would
+  // stay open during the first scan, and would keep outdated parts of the key index in memory.
   auto hashing = std::async(std::launch::async, [view = state.view, &hash_control]() mutable {
     return std::move(view).HashKv(0, hash_control);
   });
@@ -258,8 +264,10 @@ Status RemoveLeftovers(Archive& archive, const Label& attempted) {
   std::vector<Label> orphans;
   MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive.ListBackups(&orphans));
   for (const Label& orphan : orphans) {
-    // Delete an orphan only if it is this member's own attempt or an earlier backup of its timeline
-    // exists. Any other orphan may have lost its manifest and be all that remains of a history.
+    // An orphan is a snapshot without a manifest, usually left by an interrupted backup. Delete it
+    // only if this member wrote it in its last attempt, or if its timeline has an earlier complete
+    // backup. Any other orphan might be a finished backup that lost its manifest, and the only copy
+    // of its data.
     const auto first = std::lower_bound(backups.begin(), backups.end(), Label{orphan.timeline});
     if (orphan == attempted || (first != backups.end() && *first < orphan)) {
       MS_RETURN_IF_ERROR(archive.target().Remove(archive.SnapshotName(orphan)));

@@ -6,8 +6,8 @@
 //                delays a compaction. The store's files stay pinned until the upload ends.
 // Threads     The work runs on the caller's thread, which pauses when other threads need its core.
 // Errors      A failed verification gives DataLoss. Errors of Archive are passed on.
-// Limits      A backup holds six frames, one upload part, and eight bytes for each key that has
-//             changed since the last compaction in memory.
+// Limits      A running backup needs memory for six frames and one upload part. It also needs eight
+//             bytes for each key that has changed since the last compaction.
 #pragma once
 
 #include "member/backup/archive.h"

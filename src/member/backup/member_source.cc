@@ -14,9 +14,10 @@ namespace {
 
 constexpr size_t kEntriesWithoutRequestMax = 1000;
 constexpr int kLogWaitsMax = 100;
-// Limits the memory that a corrupt or hostile target can make a member allocate. A valid WAL
-// segment holds up to 4 MiB or one larger entry, so the limit is this value plus the size of the
-// member's own entry at the segment's last index.
+// Limits the size of the WAL segment that ReadEnd() reads, so that a corrupt or hostile target
+// cannot exhaust the member's memory. A valid segment is larger than 4 MiB only if it holds a
+// single large entry. ReadEnd() allows for that by adding the size of the member's own copy of the
+// entry.
 constexpr size_t kEndSegmentBytesMax = 32 << 20;
 
 // Returns the WAL entry at `index`, or nullopt if the WAL does not have it.
@@ -82,7 +83,8 @@ StatusOr<LogHead> FindLogHead(const MemberSource& member,
     return out;
   }
   for (int waits = 0; waits < (index == last.point.index ? 1 : kLogWaitsMax); ++waits) {
-    // If the term at this index matches, so do all earlier entries (Raft paper, section 5.3).
+    // Wait until the WAL has the applied entry. If the index and the term match, all earlier
+    // entries in the WAL match the committed log too (Raft paper, section 5.3).
     MS_ASSIGN_OR_RETURN(const std::optional<raft::Entry> entry, EntryAt(member, index));
     if (entry && entry->term == state.applied_term) {
       MS_ASSIGN_OR_RETURN(out.point, PointAt(member, index));

@@ -13,12 +13,13 @@
 
 namespace mainstay::backup {
 
-// The member's applied position at one moment, and a summary of its state there.
+// The Raft log position of the member's last applied entry, and a summary of the store at that
+// position.
 struct LogHead {
   LogPoint point{};
-  // True if the member's WAL contains the entry at `point`, which proves that all its entries up to
-  // there are committed. It can be false because a member may apply an entry before writing it to
-  // its own WAL, and because installing a snapshot empties the WAL.
+  // True if the member's WAL contains the entry at `point`. All WAL entries up to `point` are then
+  // known to be committed. The entry can be missing for two reasons: a member may apply an entry
+  // before writing it to its own WAL, and installing a snapshot empties the WAL.
   bool in_log = false;
   int64_t revision = 0;
   int64_t keys = 0;
@@ -63,31 +64,35 @@ StatusOr<LogHead> FindLogHead(const MemberSource& member,
                               const Clock& clock,
                               const WorkControl& control);
 
-// Returns the position at `index` in the member's WAL. Its fingerprint is empty if the WAL lacks
-// the necessary entries. A disk error is returned as an error, because it does not show whether the
-// WAL has them.
+// Returns the Raft log position, with its fingerprint, of the entry at `index` in the member's WAL.
+// The fingerprint is empty if the WAL lacks the entries that are needed to compute it. Returns an
+// error if the disk fails, because it is then unknown whether the WAL has those entries.
 StatusOr<LogPoint> PointAt(const MemberSource& member, uint64_t index);
 
-// How a position from the backup target relates to the member's own Raft log.
+// Whether a Raft log position that was read from the backup target is part of this member's own
+// Raft log.
 enum class Relation {
-  kOwn,  // The member's WAL has the same entries up to the position.
-  kForeign,  // The WAL has different entries there, or the cluster has not reached that index.
-  kUnknown,  // The WAL does not reach back to the position, or the position has no fingerprint.
+  kOwn,  // The member's WAL has the same entry at that position.
+  // The member's WAL has a different entry there, or the cluster has not reached that index.
+  kForeign,
+  // The member's WAL no longer has that entry, or the position has no fingerprint to compare.
+  kUnknown,
 };
-// Returns whether `point` is part of the member's history. Fails if PointAt() fails.
-// REQUIRES: `point` was read from the target before the member caught up to `head`.
+// Returns whether `point` is part of the member's own Raft log. Fails if PointAt() fails.
+// REQUIRES: The caller read `point` from the target first, and then caught up to `head`.
 StatusOr<Relation> RelationOf(const MemberSource& member,
                               const LogHead& head,
                               const LogPoint& point);
 
-// The position at the end of a full backup or an archived WAL segment.
+// The Raft log position of the last entry in a full backup or an archived WAL segment.
 struct ArchivedEnd {
   LogPoint point{};
   bool auth_enabled = false;  // True only if authentication is known to be enabled at `point`.
-  Status damage{};  // The error if the object is unreadable. `point` then has no fingerprint.
+  // Not OK if the backup or segment is unreadable. `point` then has no fingerprint.
+  Status damage{};
 };
-// Returns the position at the end of the object `label`. Fails only if the target cannot be reached
-// or the member's disk fails.
+// Returns the Raft log position at which the backup or WAL segment `label` ends. Fails only if the
+// target cannot be reached or the member's disk fails.
 StatusOr<ArchivedEnd> ReadEnd(Archive& archive, const MemberSource& member, const Label& label);
 
 }  // namespace mainstay::backup

@@ -22,8 +22,8 @@ constexpr int kProofRounds = 6;
 constexpr std::chrono::seconds kProofWaitExtra{2};
 constexpr int kParentFailuresMax = 5;
 
-// Returns the directories that a history with this ID may use, in the order in which they are
-// allocated.
+// Returns all directories that a cluster history with this ID may use. A new directory is always
+// the first unused one in this list.
 std::vector<HistoryDir> DirsFor(ClusterId cluster, uint64_t id) {
   std::vector<HistoryDir> out = {{cluster, id}};
   for (int number = 2; number <= kDirsPerIdMax; ++number) {
@@ -51,8 +51,9 @@ Placement::Placement(Target& target,
 StatusOr<std::optional<Destination>> Placement::Find(const WorkControl& control) {
   const History history = member_.history();
   MS_ASSIGN_OR_RETURN(std::vector<Candidate> candidates, ReadCandidates(history));
-  // Catch up after reading the target. A position on the target that is still ahead of this member
-  // must then belong to another history.
+  // Catch up with the cluster only after reading the target. This member then has every entry that
+  // its own cluster can have archived. If the target has a higher Raft index, it must come from
+  // another history.
   if (!member_.CatchUp(control).ok()) {
     return std::nullopt;
   }
@@ -87,7 +88,8 @@ StatusOr<std::vector<Placement::Candidate>> Placement::ReadCandidates(const Hist
   MS_ASSIGN_OR_RETURN(const std::vector<HistoryDir> listed, Archive::ListDirs(target_));
   std::vector<Candidate> out;
   for (const HistoryDir& dir : dirs) {
-    // Read the two most common directories even if the listing lacks them, because it may be stale.
+    // Skip directories that the listing does not show. The listing may be stale, though, so always
+    // read the two most likely ones: the one named after the history ID, and the one without an ID.
     if (dir.suffix != history.id && dir.suffix != 0 &&
         std::find(listed.begin(), listed.end(), dir) == listed.end()) {
       continue;
@@ -139,9 +141,10 @@ const Placement::Candidate* Placement::Choose(const std::vector<Candidate>& cand
       with_own_id.push_back(&candidate);
     }
   }
-  // No directory could be proven, because the WAL does not reach back far enough (after a long
-  // outage of the target, for example). Fall back to the directory that was confirmed earlier, or
-  // to the only one with this history ID.
+  // This member's WAL does not prove that any directory is its own. That happens when the WAL no
+  // longer has the last archived entries, for example after a long outage of the target. Fall back
+  // to the directory from the last Confirm() call, or else to the only directory with this history
+  // ID.
   return confirmed == nullptr && with_own_id.size() == 1 ? with_own_id.front() : confirmed;
 }
 
@@ -154,8 +157,9 @@ bool Placement::ShouldWait(const std::vector<Candidate>& candidates, const Histo
       continue;
     }
     wait = std::max<std::chrono::nanoseconds>(wait, kProofRounds * round_ + kProofWaitExtra);
-    // While its WAL has no request, this member cannot recognize even a live lease holder from its
-    // own cluster. Keep waiting as long as somebody writes to the directory.
+    // Restart the wait whenever the directory is written to, if this member's WAL has no request
+    // entry yet. Without one, the member has no fingerprint to compare, so it cannot tell whether
+    // the writer belongs to its own cluster.
     if (head_.point.fingerprint.empty() && candidate.stored.last_seen > others_seen_) {
       others_seen_ = candidate.stored.last_seen;
       waiting_since_ = now;
@@ -182,8 +186,8 @@ Status Placement::ObserveParent(HistoryRecord* record) {
     return absl::OkStatus();
   }
   MS_ASSIGN_OR_RETURN(Catalog catalog, ReadCatalog(target_, codec_));
-  // Ignore what other members of this history have already written. A history cannot replace
-  // itself.
+  // Remove this history's own directories from the catalog. Another member may have created one
+  // already, and this history would then appear to be the successor that it replaces.
   std::erase_if(catalog, [record](const StoredHistory& other) {
     return other.history_id() != 0 && other.history_id() == record->history.id;
   });
@@ -196,8 +200,9 @@ Status Placement::ObserveParent(HistoryRecord* record) {
     }
     return absl::OkStatus();
   }
-  // The parent may be in a directory that could not be read. Retry a few times, but do not block
-  // backups for long. If parent_seen stays unknown, a restore merely requires --history.
+  // The parent history was not found, but it may be in a directory that could not be read. Return
+  // the read error a few times, so that the caller retries. Then give up, so that backups can
+  // start. The only cost of an unknown `parent_seen` is that a restore needs --history.
   for (const StoredHistory& history : catalog) {
     if (!history.error.ok() && parent_failures_ < kParentFailuresMax) {
       ++parent_failures_;

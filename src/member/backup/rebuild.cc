@@ -30,8 +30,9 @@ namespace {
 
 constexpr std::chrono::seconds kClockSkewMax{5};
 constexpr std::chrono::minutes kTimeDoubtMax{1};
-// These constants limit the wait for entries that the backup lease reports but that are not
-// archived yet.
+// A running cluster announces entries in its backup lease before it archives them. Rebuild() waits
+// for those entries for kAnnouncedRounds times --backup-log-every (capped at kAnnouncedRoundMax),
+// plus kAnnouncedWaitExtra.
 constexpr int kAnnouncedRounds = 3;
 constexpr std::chrono::seconds kAnnouncedWaitExtra{5};
 constexpr std::chrono::milliseconds kAnnouncedRoundMax{20'000};
@@ -42,13 +43,13 @@ Status Ambiguous(std::string_view why, const Label& one, const Label& other) {
                                         why, one.Text(), other.Text()));
 }
 
-// Fails if an earlier timeline also contains `revision`. That can happen because a restored cluster
-// assigns the same revision numbers again.
+// Fails if `revision` is ambiguous, because a timeline before that of `base` also contains it. That
+// can happen after a restore, when the cluster assigns the same revision numbers again.
 Status CheckRevisionIsUnique(Archive& archive,
                              const std::vector<Label>& backups,
                              const Label& base,
                              int64_t revision) {
-  // For each earlier timeline, the backup from which a replay would start.
+  // Maps each earlier timeline to its newest backup at or below `revision`.
   std::map<uint32_t, Label> rivals;
   for (const Label& backup : backups) {
     if (backup.timeline < base.timeline && backup.revision <= revision) {
@@ -71,9 +72,10 @@ Status CheckRevisionIsUnique(Archive& archive,
   return absl::OkStatus();
 }
 
-// Fails if the newest timeline may not be the one that the operator wants. Older versions stored
-// all histories of a cluster ID in one directory, each as a timeline. `identified` is true if a
-// member with a history ID has since proven that the last timeline is its own.
+// Fails if the newest timeline may hold a different cluster history than the operator expects.
+// Older Mainstay versions stored all histories of a cluster ID in one directory, each as its own
+// timeline. `identified` is true if a newer version has since confirmed that the newest timeline
+// belongs to the running cluster.
 Status CheckNewestTimeline(Archive& archive, const std::vector<Label>& backups, bool identified) {
   const Label& base = backups.back();
   if (backups.front().timeline == base.timeline) {
@@ -100,7 +102,7 @@ Status CheckNewestTimeline(Archive& archive, const std::vector<Label>& backups, 
   return absl::OkStatus();
 }
 
-// Returns the full backup from which to replay in order to reach `moment`.
+// Returns the full backup on top of which the archived WAL must be replayed to reach `moment`.
 StatusOr<Label> ChooseBase(Archive& archive,
                            const std::vector<Label>& backups,
                            const Moment& moment) {
@@ -152,8 +154,9 @@ class Rebuilder {
 
   bool base_is_gone() const { return base_is_gone_; }
   StatusOr<Rebuilt> Run() {
-    // Read the backup lease before listing the WAL segments, so that the lease is at most one round
-    // ahead of the listing.
+    // Read the backup lease before listing the WAL segments. The lease tells how far the cluster
+    // has come. If it were read later, it could report many entries that were archived only after
+    // the listing, and those entries would appear to be missing.
     const StatusOr<BackupLeaseRecord> backup_lease = ReadBackupLease(archive_);
     MS_RETURN_IF_ERROR(IsBadObject(backup_lease.status()) ? absl::OkStatus() : backup_lease.status());
     MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive_.ListBackups());
@@ -209,14 +212,16 @@ class Rebuilder {
     });
   }
 
-  // Replays the archived WAL segments after `point_`, until the moment is reached or they run out.
+  // Replays the archived WAL segments after `point_`. Stops at the requested moment, or when no
+  // segments are left.
   Status FollowLog() {
     const Label& base = out_.base.label;
     MS_ASSIGN_OR_RETURN(std::vector<Label> segments,
                         archive_.ListSegments({base.timeline, point_.index}));
     later_timeline_ = !segments.empty() && segments.back().timeline != base.timeline;
-    // The segments are sorted by their last index, so a segment that is unusable now is not needed
-    // later.
+    // Skip any segment that is damaged or follows a gap. Segments may overlap, so a later one may
+    // still cover the missing entries. A skipped segment never has to be revisited, because that
+    // later segment ends at a higher index.
     for (size_t i = 0; i < segments.size() && segments[i].timeline == base.timeline && !arrived_; ++i) {
       if (segments[i].index <= point_.index) {
         continue;
@@ -234,15 +239,16 @@ class Rebuilder {
     return absl::OkStatus();
   }
 
-  // Returns true if the cluster archives its WAL and the backup lease reports writes that have not
-  // been replayed yet.
+  // Returns true if the backup lease reports writes that have not been replayed yet. Always false
+  // if the cluster does not archive its WAL.
   bool Lacks(const BackupLeaseRecord& lease) const {
     return lease.log_every.count() > 0 && lease.point.index > point_.index &&
            lease.revision != out_.revision;
   }
 
-  // Waits for the entries that the backup lease reports, and replays them. The lease holder
-  // publishes its position before it archives the entries up to that position.
+  // Waits until the entries that the backup lease reports are archived, and replays them. The wait
+  // is needed because the lease holder writes its applied index into the lease before it archives
+  // the entries.
   Status AwaitAnnouncedEntries(const BackupLeaseRecord& lease) {
     const Clock& clock = SystemClock();
     const auto wait =
@@ -257,7 +263,8 @@ class Rebuilder {
     return absl::OkStatus();
   }
 
-  // Returns why the cluster may have had writes after the replayed state, or an empty string.
+  // Returns a reason to suspect that the cluster had later writes than those that were replayed.
+  // Returns an empty string if there is no such reason.
   std::string DoubtAboutEnd(const StatusOr<BackupLeaseRecord>& lease) const {
     if (later_timeline_) {
       return "the target has later WAL segments, but no backup that they follow";
@@ -277,8 +284,8 @@ class Rebuilder {
     return "";
   }
 
-  // Reads a WAL segment, checks that it continues at `point_`, and drops its entries that were
-  // already applied.
+  // Reads a WAL segment and returns only its entries after `point_`. Fails if there is a gap
+  // between `point_` and the segment, or if the segment belongs to another cluster history.
   StatusOr<ArchivedSegment> ReadContinuation(const Label& label) {
     if (label.first > point_.index + 1) {
       return DataLoss(fmt::format("the archived WAL has a gap before {}", label.Text()));
@@ -360,9 +367,10 @@ class Rebuilder {
     return absl::OkStatus();
   }
 
-  // Called when the archived WAL ends before the moment was reached. Returns OK if the last state
-  // is nevertheless the requested one. An idle cluster archives nothing, so its last state may have
-  // been valid for longer than the last segment shows.
+  // Called when the archived WAL ends before the replay has reached the requested moment. Returns
+  // OK if the final state is still the right result. That is the case if the newest state was
+  // requested and no segment is missing, or if the cluster is known to have been idle until the
+  // requested time.
   Status CheckEndIsWanted(const std::vector<Label>& backups, const BackupLeaseRecord& backup_lease) {
     if (backup_lease.point == point_) {
       known_until_ = std::max(known_until_, backup_lease.as_of);
@@ -405,11 +413,12 @@ class Rebuilder {
   const std::string& path_;
   std::unique_ptr<Replay> replay_;  // Null until the first entry has to be applied.
   Rebuilt out_;
-  LogPoint point_;  // The position after the last completely replayed WAL segment.
+  LogPoint point_;  // The Raft log position at the end of the last completely replayed WAL segment.
   // The replayed entries are known to include every write up to this time.
   WallTime known_until_{0};
   Status obstacle_;  // Why the WAL segments after `point_` cannot be used.
-  bool later_timeline_ = false;  // The target has WAL segments of a later timeline than the backup's.
+  // True if the target has WAL segments in a later timeline than that of the base backup.
+  bool later_timeline_ = false;
   bool arrived_ = false;
   bool base_is_gone_ = false;
 };

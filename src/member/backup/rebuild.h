@@ -19,8 +19,8 @@
 
 namespace mainstay::backup {
 
-// The point in time to recover. If `revision`, `time` and `backup_only` are all unset, it is the
-// newest archived state.
+// The point in time to recover. If `revision`, `time` and `backup_only` are all unset, the newest
+// archived state is recovered.
 struct Moment {
   // The full backup to start from. The default is the newest suitable one.
   std::optional<Label> backup{};
@@ -47,8 +47,8 @@ struct Rebuilt {
 };
 
 // Writes the state at `moment` to the new snapshot file `path`, using `path` + ".store" as a
-// scratch directory. If the backup lease of a running cluster reports entries that are not archived
-// yet, waits a few rounds for them.
+// scratch directory. If the newest state is requested and a running cluster is about to archive
+// more entries, waits a short time for those entries.
 StatusOr<Rebuilt> Rebuild(Archive& archive, const Moment& moment, const std::string& path);
 
 }  // namespace mainstay::backup

@@ -18,12 +18,13 @@ using server::RequestKind;
 
 // The number of the `password` field in both AuthUserAddRequest and AuthUserChangePasswordRequest.
 constexpr uint32_t kPasswordField = 2;
-// Replaces a request kind that this version does not support. No version knows this number, so a
-// replay fails at such an entry instead of skipping it.
+// The request kind that is archived in place of a kind that this version does not support. No
+// version will ever support this number, so a replay fails at that entry instead of silently
+// skipping the request.
 constexpr uint32_t kUnsupportedKind = 19999;
 
-// Returns an empty Range request, which has no effect, with the ID and time of the request that it
-// replaces.
+// Returns an entry to archive in place of the request with `header`. The entry keeps the request's
+// ID and time, but holds an empty Range request, which has no effect.
 Buffer PlaceholderFor(const server::EntryHeader& header) {
   return server::EncodeEntry({.id = header.id, .wall_time_ns = header.wall_time_ns},
                              static_cast<uint32_t>(RequestKind::kRange), "");
@@ -42,29 +43,33 @@ std::string WithoutPassword(std::string_view request) {
 }
 
 // Returns true if the state machine rejects this kind of request from an anonymous client while
-// authentication is enabled. Lease requests, compactions and alarms are checked before they are
-// proposed instead.
+// authentication is enabled. Lease requests, compactions and alarms are not included, because their
+// permissions are checked before they are proposed.
 bool NeedsUserAtApply(const server::RequestKindInfo& info) {
   return info.kind == RequestKind::kPut || info.kind == RequestKind::kDeleteRange ||
          info.kind == RequestKind::kTxn || info.scope == server::RequestScope::kAuth ||
          info.scope == server::RequestScope::kMigration;
 }
 
-// Returns the payload to archive. Clears `*auth_enabled` if the request may disable authentication.
+// Returns the request `data` without its sensitive parts. Sets `*auth_enabled` to false if the
+// request may disable authentication.
 Buffer RedactRequest(std::string_view data, bool* auth_enabled) {
   server::DecodedEntry decoded;
   if (!server::DecodeAnyEntry(data, &decoded)) {
-    return PlaceholderFor({});  // The cluster skipped this entry too.
+    // The entry cannot be decoded, so it had no effect in the cluster either.
+    return PlaceholderFor({});
   }
   const server::EntryHeader& header = decoded.header;
   if (!decoded.supported) {
     return server::EncodeEntry(header, kUnsupportedKind, "");
   }
   const server::RequestKindInfo& info = *server::FindRequestKind(decoded.kind);
-  // Test the user name, not the auth revision. A client certificate without a common name yields an
-  // auth revision but no user.
+  // A request is anonymous if it has no user name. The auth revision is not a reliable test,
+  // because a client certificate without a common name gives an auth revision but no user.
   const bool anonymous = header.username.empty();
-  // A login only creates a token, and tokens are not part of a snapshot.
+  // Archive only a placeholder for requests that do not affect a snapshot: logins (tokens are not
+  // saved in snapshots), requests that change no state, and anonymous requests that the cluster
+  // rejected.
   if (info.kind == RequestKind::kAuthenticate || info.scope == server::RequestScope::kNothing ||
       (*auth_enabled && anonymous && NeedsUserAtApply(info))) {
     return PlaceholderFor(header);

@@ -1,4 +1,5 @@
-// Removes sensitive data that a replay does not need from Raft entries before they are archived.
+// Removes sensitive data from Raft entries before they are archived, if a replay does not need that
+// data.
 //
 // The Raft log contains more than the state does: login tokens, passwords that an etcd member left
 // in a request, fields that this version does not know, and requests that were rejected when they
@@ -16,10 +17,10 @@
 
 namespace mainstay::backup {
 
-// Redacts consecutive committed entries in place. Pass `auth_enabled` = true only if authentication
-// is known to be enabled before the first entry. The content of anonymous writes, which the cluster
-// rejected, is then removed too. Returns true if authentication is still known to be enabled after
-// the last entry.
+// Removes sensitive data from consecutive committed entries, in place. Pass `auth_enabled` = true
+// only if authentication is known to be enabled before the first entry. The function then also
+// empties anonymous writes, because the cluster rejected them. Returns true if authentication is
+// still known to be enabled after the last entry.
 bool RedactEntries(std::span<raft::Entry> entries, bool auth_enabled);
 
 }  // namespace mainstay::backup

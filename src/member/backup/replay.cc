@@ -29,8 +29,9 @@ constexpr size_t kReplayBatchBytes = 1 << 20;
 class StoreReplay : public Replay {
  public:
   Status Load(std::unique_ptr<backend::Backend> store) {
-    // The cluster's flags are unknown here. Choose values that reject no learner and barely raise
-    // the TTL of any lease.
+    // The flags of the original cluster are unknown, so choose options that change the replay as
+    // little as possible. Allow any number of learners. Use a short election timeout, because it
+    // determines the minimum TTL to which leases are raised.
     options_.learners_max = std::numeric_limits<int>::max();
     options_.election_timeout = options_.heartbeat;
     backend_ = std::move(store);
@@ -62,7 +63,7 @@ class StoreReplay : public Replay {
     }
     server::DecodedEntry decoded;
     if (entry.data.empty() || !server::DecodeAnyEntry(entry.data.view(), &decoded)) {
-      return absl::OkStatus();  // The cluster skipped this entry too.
+      return absl::OkStatus();  // Skip an empty or undecodable entry, as the original cluster did.
     }
     if (!decoded.supported) {
       return absl::UnimplementedError(
@@ -72,7 +73,8 @@ class StoreReplay : public Replay {
       const server::StateMachine state{*store_,      *lessor_,    *cluster_,
                                        alarms_,      *users_,     *logins_,
                                        *authorizer_, MemberId(0), /*quota_bytes=*/-1};
-      // Destroy this before Commit(), because it may hold a view that would delay a compaction.
+      // `effects` must go out of scope before Commit(), because it may hold a read view that would
+      // delay a compaction.
       server::ApplyEffects effects;
       state.Apply(decoded, entry.index, MonoTime(0), batch_, &effects);
     }
@@ -90,13 +92,13 @@ class StoreReplay : public Replay {
   }
 
  private:
-  // Applies a membership change. A restore replaces the members anyway, but the change still
-  // matters, because removing a member also clears its alarms.
+  // Applies a membership change. A restore replaces the member list, but the change must still be
+  // replayed, because removing a member also clears its alarms.
   Status ChangeMembers(const raft::Entry& entry) {
     MS_ASSIGN_OR_RETURN(const raft::ConfChangeV2 effect, raft::DecodeChangeOf(entry));
     const StatusOr<raft::ConfState> next = raft::ChangeConfState(conf_state_, effect);
     if (!next.ok()) {
-      return absl::OkStatus();  // The cluster rejected this change too.
+      return absl::OkStatus();  // Skip an invalid change, as the original cluster did.
     }
     if (entry.type == raft::EntryType::kConfChange) {
       MS_ASSIGN_OR_RETURN(const raft::ConfChange decoded, raft::DecodeConfChange(entry.data));
@@ -122,7 +124,8 @@ class StoreReplay : public Replay {
       batch_.Clear();
       store_->Publish([](std::vector<mvcc::EventBatch>&&) {});
     } while (store_->CompactSome(batch_));
-    logins_->Clear();  // Tokens are not part of a snapshot, so do not accumulate them.
+    // Drop the auth tokens that replayed logins created. A snapshot does not contain tokens.
+    logins_->Clear();
     return absl::OkStatus();
   }
 

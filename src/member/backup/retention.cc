@@ -20,8 +20,9 @@
 namespace mainstay::backup {
 namespace {
 
-// The WAL's retention period is divided into this many parts, and one backup is kept in each. That
-// bounds the length of a replay, and lets the oldest part be deleted as a whole.
+// The retention period of the archived WAL is divided into this many intervals, and one full backup
+// is kept for each interval. A restore then never replays much more than one interval of WAL, and
+// the oldest interval can be deleted as a whole.
 constexpr int kLogParts = 7;
 constexpr size_t kAbandonedHistoriesMax = 8;
 constexpr uint32_t kPeriodsMax = 1000;
@@ -50,8 +51,9 @@ void KeepLastOfPeriods(std::span<const Label> backups,
   }
 }
 
-// Returns the index in `backups` of the backup at which the retained WAL begins. `span` is the
-// WAL's retention period, and `all` has the labels of all backups and WAL segments.
+// Returns the index in `backups` of the newest backup that is at least `span` old, or 0 if there is
+// none. The archived WAL is kept from that backup on. `span` is the WAL's retention period, and
+// `all` has the labels of all backups and WAL segments.
 size_t OldestBase(WallTime span, const std::vector<Label>& backups, const std::set<Label>& all) {
   auto it = all.rbegin();
   for (WallTime age(0); age < span && std::next(it) != all.rend(); ++it) {
@@ -97,10 +99,11 @@ Expired FindExpired(const Retention& retention,
   for (const Retention::Rule& rule : retention.rules) {
     KeepLastOfPeriods(backups, rule.period, rule.count, &kept);
   }
-  // A cluster that was started empty by mistake must not cause the data that it replaced to expire.
-  // Keep the last backup of the replaced history and the WAL after it. Also keep the first backup
-  // of the new history, so that later runs can still detect the replacement.
-  // Maps each replaced timeline to the index of its last backup.
+  // Find the places where the index or revision goes backward, which means that the cluster was
+  // restored or started empty. That may have been a mistake, so the replaced data must not expire.
+  // Keep the last backup before each such place and the WAL after that backup. Also keep the next
+  // backup, so that later runs find the same place again. `abandoned` maps each replaced timeline
+  // to the index of its last backup.
   std::map<uint32_t, uint64_t> abandoned;
   for (size_t i = backups.size() - 1, found = 0; i > 0 && found < kAbandonedHistoriesMax; --i) {
     const Label& last = backups[i - 1];
@@ -114,22 +117,24 @@ Expired FindExpired(const Retention& retention,
       ++found;
     }
   }
-  // Always keep the WAL from the second newest backup on, in case the newest backup gets damaged.
+  // `bases` are the backups from which the archived WAL is kept. They always include the second
+  // newest backup, in case the newest backup gets damaged.
   const auto bases = std::span(backups).subspan(
       std::min(OldestBase(retention.log, backups, all), std::max<size_t>(backups.size(), 2) - 2));
   if (retention.log.count() > 0) {
     KeepLastOfPeriods(bases, WallTime(retention.log) / kLogParts, bases.size(), &kept);
   }
   Expired out;
-  Label reached;  // The last segment that a replay of the retained segments has reached so far.
+  Label reached;  // The last segment so far that a replay from a kept backup can reach.
   for (const Label& segment : segments) {
     if (const auto it = abandoned.find(segment.timeline);
         it != abandoned.end() && segment.index > it->second && segment < bases.front()) {
       continue;
     }
     if (segment.timeline != reached.timeline || segment.first > reached.index + 1) {
-      // This segment starts the archived WAL or follows a gap. It is useful only with a backup from
-      // which it can be replayed.
+      // This segment is the first of its timeline or follows a gap. It can be replayed only on top
+      // of a backup that was taken within its index range. If there is such a backup, keep that
+      // backup too.
       const auto base =
           std::lower_bound(bases.begin(), bases.end(), Label{segment.timeline, segment.first - 1});
       if (base != bases.end() && base->timeline == segment.timeline && base->index < segment.index) {
@@ -138,7 +143,9 @@ Expired FindExpired(const Retention& retention,
         out.segments.push_back(segment);
         continue;
       } else {
-        continue;  // Keep the segment, because a later, longer segment may still close the gap.
+        // The segment cannot be replayed now. Keep it anyway, because a segment that is archived
+        // later may close the gap.
+        continue;
       }
     }
     reached = segment;
@@ -193,7 +200,8 @@ StatusOr<Expired> ReadExpired(Archive& archive, const Retention& retention, cons
   std::erase_if(segments, [&](const Label& segment) { return unreadable_timelines.contains(segment.timeline); });
   Expired expired = FindExpired(retention, backups, segments);
   if (backups.size() != listed.size()) {
-    // An unreadable backup may become readable again, so the WAL that follows it must stay.
+    // Some backups are unreadable, but may become readable again. Delete only what would also
+    // expire if they were readable, so that the WAL segments after them are kept.
     KeepCommon(FindExpired(retention, listed, segments), &expired);
   }
   return expired;
@@ -204,8 +212,8 @@ StatusOr<Expired> ReadExpired(Archive& archive, const Retention& retention, cons
 Status Prune(Archive& archive, const Retention& retention, const Label& verified) {
   MS_ASSIGN_OR_RETURN(Expired expired, ReadExpired(archive, retention, verified));
   if (!expired.backups.empty() || !expired.segments.empty()) {
-    // List the archive a second time. One incomplete listing could make objects look expired
-    // although others depend on them.
+    // List the archive a second time, and delete only what has expired in both listings. A single
+    // incomplete listing could make an object look expired although it is still needed.
     MS_ASSIGN_OR_RETURN(const Expired again, ReadExpired(archive, retention, verified));
     KeepCommon(again, &expired);
   }

@@ -161,7 +161,7 @@ std::string SignS3Request(const S3Credentials& credentials,
 }
 
 StatusOr<XmlTexts> ParseXml(std::string_view document) {
-  // S3 may send whitespace as a keep-alive while it completes an upload.
+  // Strip leading whitespace, which S3 may send as a keep-alive while it completes an upload.
   document = Trim(document);
   XmlReader reader;
   reader.parser = XML_ParserCreate(nullptr);

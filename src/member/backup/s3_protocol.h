@@ -18,9 +18,9 @@ namespace mainstay::backup {
 struct S3Credentials {
   std::string key_id{}, secret{}, session_token{};
 };
-// Loads the profile $AWS_PROFILE, or else "default", from `file`, which has the format of
-// ~/.aws/credentials. If `file` is empty, reads the AWS_* environment variables instead. Returns
-// PermissionDenied if there are no usable credentials.
+// Loads S3 credentials from `file`, which has the format of ~/.aws/credentials. Uses the profile
+// that $AWS_PROFILE names, or else "default". If `file` is empty, reads the AWS_* environment
+// variables instead. Returns PermissionDenied if there are no usable credentials.
 StatusOr<S3Credentials> LoadS3Credentials(const std::string& file);
 // Returns $AWS_REGION, or else $AWS_DEFAULT_REGION, or else "us-east-1".
 std::string DefaultS3Region();
@@ -42,8 +42,8 @@ std::string SignS3Request(const S3Credentials& credentials,
                           WallTime now,
                           S3Request* request);
 
-// The text of each element of an XML document, in document order, keyed by the element's path, such
-// as "/Error/Code".
+// A parsed XML document. It maps an element path, such as "/Error/Code", to the texts of all
+// elements with that path, in document order.
 struct XmlTexts {
   const std::vector<std::string>& All(const std::string& path) { return by_path[path]; }
   std::string First(const std::string& path) { return All(path).empty() ? "" : All(path).front(); }

@@ -22,18 +22,20 @@ namespace mainstay::backup {
 namespace {
 
 constexpr int kAttemptsMax = 5;
-// Number of attempts if the previous request reached the server. The failure is then probably
-// brief, and giving up could waste a long upload. The pauses add up to about 20 seconds.
+// The number of attempts for a request if the previous request reached the server. It is higher
+// than kAttemptsMax, because the outage is probably brief and giving up could waste a long upload.
+// The pauses between the attempts add up to about 20 seconds.
 constexpr int kAttemptsMidwayMax = 10;
 constexpr size_t kXmlBytesMax = 4 << 20;
 // S3 allows at most 10,000 parts per upload, and each part but the last must have at least 5 MiB.
 constexpr uint64_t kPartBytesMin = 5 << 20;
 constexpr uint64_t kPartsMax = 9000;
 constexpr size_t kEtagBytesMax = 256;
-// Longer names in a listing are skipped. Mainstay's own names are all shorter.
+// List() skips names that are longer than this. All names that Mainstay writes are shorter.
 constexpr size_t kListedNameBytesMax = 95;
 constexpr size_t kPagesMax = kNamesMax / 100;
-// A request that transfers at most kSmallCallBytes gets a shorter timeout than kCallTimeMax.
+// A request that transfers at most kSmallCallBytes gets the timeout kSmallCallTimeMax instead of
+// the longer kCallTimeMax.
 constexpr size_t kSmallCallBytes = 64 << 10;
 constexpr std::chrono::seconds kSmallCallTimeMax{30};
 constexpr int kPartialContent = 206;
@@ -86,7 +88,8 @@ class S3Target : public Target {
         control_(std::move(control)),
         http_(server, std::move(tls)) {
     if (server.port == (server.tls ? 443 : 80)) {
-      // Omit the default port. A proxy would drop it, which would invalidate the signature.
+      // Omit the default port from the Host header. The header is signed, and a proxy that removes
+      // the port would invalidate the signature.
       host_.resize(host_.rfind(':'));
     }
   }
@@ -151,8 +154,8 @@ class S3Target : public Target {
 
   Status Remove(const std::string& name) override { return Delete({.path = PathOf(name)}); }
 
-  // Only the first page of the listing is processed. This runs before every backup, so few uploads
-  // can have accumulated.
+  // Aborts only the uploads on the first page of the S3 listing. That is enough, because this
+  // method runs before every backup, so few unfinished uploads can accumulate.
   Status AbortUploads(const std::string& directory) override {
     const std::string prefix = url_.prefix + directory;
     const std::string root = "/ListMultipartUploadsResult";
@@ -323,8 +326,8 @@ StatusOr<std::unique_ptr<Target>> OpenS3Target(TargetUrl url,
     return InvalidArgument("AWS_REGION is not the name of a region");
   }
   if (url.endpoint.empty()) {
-    // Put the bucket in the host name unless it contains dots, which Amazon's wildcard certificate
-    // does not cover.
+    // Put the bucket name in the host name, unless it contains dots. Amazon's wildcard TLS
+    // certificate would not match a host name with extra dots.
     const bool in_host = url.bucket.find('.') == std::string::npos;
     url.endpoint = fmt::format("https://{}s3.{}.amazonaws.com",
                                in_host ? std::exchange(url.bucket, "") + "." : "", url.region);

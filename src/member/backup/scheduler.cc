@@ -34,7 +34,8 @@ constexpr size_t kAdaptiveSegmentBytesMin = 256 << 10;
 constexpr size_t kAdaptiveSegmentBytesMax = 4 << 20;
 constexpr std::chrono::milliseconds kFastSegmentTime{200};
 constexpr int kRoundsPerRecheck = 12;
-// After this many consecutive failures, the member offers the backup lease to the other members.
+// After this many consecutive failures of WAL archiving or of full backups, the member invites
+// another member to take over the backup lease.
 constexpr int kFailuresBeforeOffer = 2;
 
 // Returns the operator's next step for a failure, for the "advice" field of the log line.
@@ -132,8 +133,8 @@ struct BackupMetrics {
   AgeGauge age, log_age;
 };
 
-// The state that the "backup-log" thread keeps for the directory that it writes to. A new session
-// begins when the directory changes.
+// The state that the "backup-log" thread keeps for the target directory that it writes to. The
+// Session is replaced when the member switches to another directory.
 struct Session {
   Session(Target& target, const FrameCodec& codec, const SchedulerParams& p, const Destination& destination)
       : archive(target, codec, destination.dir),
@@ -145,9 +146,11 @@ struct Session {
   BackupLease backup_lease;
   WalArchiver archiver;
   HistoryRecord history;
-  // The archived index from which this member's WAL last failed to continue.
+  // The index at which the archived WAL ends, if this member could not resume archiving there
+  // because its own WAL lacks the next entries. Otherwise 0.
   uint64_t gap_index = 0;
-  // Set while this member holds the backup lease but cannot continue the archived WAL.
+  // The time since which this member has held the backup lease without being able to resume
+  // archiving, because that would leave a gap. Otherwise nullopt.
   std::optional<MonoTime> gap_since;
 };
 
@@ -203,14 +206,15 @@ class RunningScheduler : public Scheduler {
 
   // ---- The "backup-log" thread
 
-  // The outcome of catching up with the cluster at the start of a round.
+  // The result of CatchUpWithCluster().
   struct CatchUpResult {
-    MonoTime began;  // When the attempt began.
-    WallTime as_of;  // The same moment by the wall clock.
-    bool current;    // The member has applied every entry that was committed by then.
+    MonoTime began;  // The monotonic time at which the member began to catch up.
+    WallTime as_of;  // The wall-clock time at which the member began to catch up.
+    bool current;  // True if the member has applied every entry that was committed by `began`.
   };
 
-  // Runs one round per --backup-log-every, and a last round at shutdown.
+  // The main loop of the "backup-log" thread. Calls Round() once per --backup-log-every, and once
+  // more at shutdown.
   void RunLog() {
     NameThisThread("backup-log");
     SetNice(kLogNice);
@@ -225,8 +229,9 @@ class RunningScheduler : public Scheduler {
         status = RecheckNewest(session_->archive);
       }
       RecordRoundResult(status, began);
-      // The lease holder keeps a fixed period. Other members wait a full period from now, because
-      // a claim on the lease must survive a whole round, however long it took to write.
+      // The lease holder starts its rounds at fixed intervals. Any other member waits a full
+      // interval after this round ends. It may just have written the lease to take over, and that
+      // write counts only if no competitor overwrites it for a full interval.
       const bool held = session_ && session_->backup_lease.held();
       const MonoTime next = (held && status.ok() ? began : p_.clock.Now()) + p_.settings.log_every;
       MutexLock lock(mu_);
@@ -234,8 +239,8 @@ class RunningScheduler : public Scheduler {
     }
   }
 
-  // Counts a failed round in the metrics and logs it. An error with the same code as the last one
-  // is logged at most once per kRepeatedErrorPause.
+  // If `status` is an error, counts it in the metrics and logs it. Repeated errors with the same
+  // code are logged at most once per kRepeatedErrorPause.
   void RecordRoundResult(const Status& status, MonoTime began) {
     round_succeeded_ = status.ok();
     if (status.ok() || absl::IsCancelled(status)) {
@@ -249,8 +254,8 @@ class RunningScheduler : public Scheduler {
     }
   }
 
-  // Reads the backup lease, catches up with the cluster, renews or claims the lease, and archives
-  // the WAL if this member is the lease holder.
+  // Does one round of the periodic work. It reads the backup lease, catches up with the cluster,
+  // and renews or tries to take the lease. The lease holder then archives the new WAL entries.
   Status Round(Placement& placement) {
     MS_RETURN_IF_ERROR(session_ ? absl::OkStatus() : FindDestination(placement));
     if (!session_) {
@@ -261,7 +266,8 @@ class RunningScheduler : public Scheduler {
       return absl::OkStatus();
     }
     MS_ASSIGN_OR_RETURN(const CatchUpResult catch_up, CatchUpWithCluster());
-    // A member without a quorum lets its lease expire, but still archives what it has applied.
+    // Renew the backup lease only if the member has caught up. A member that has lost its quorum
+    // lets the lease expire, but still archives the entries that it has applied.
     if (catch_up.current) {
       MS_ASSIGN_OR_RETURN(const bool stays, CheckDestination(placement));
       if (!stays) {
@@ -273,8 +279,8 @@ class RunningScheduler : public Scheduler {
     return ArchiveWal(catch_up);
   }
 
-  // Reads the backup lease and returns the member's condition. Stops acting as the lease holder if
-  // the member does not hold the lease or is damaged.
+  // Reads the backup lease and returns the member's health and role. Stops writing backups if this
+  // member no longer holds the lease, or if its store or WAL is damaged.
   StatusOr<MemberSource::Condition> CheckLeaseAndHealth() {
     MS_RETURN_IF_ERROR(session_->backup_lease.Read());
     const MemberSource::Condition condition = p_.member->condition();
@@ -284,7 +290,8 @@ class RunningScheduler : public Scheduler {
     return condition;
   }
 
-  // Tries to catch up with the cluster, and then sets `head_` to the member's applied position.
+  // Tries to catch up with the cluster. Then sets `head_` to the member's last applied entry,
+  // whether or not catching up succeeded.
   StatusOr<CatchUpResult> CatchUpWithCluster() {
     const MonoTime began = p_.clock.Now();
     const WallTime as_of = p_.clock.WallNow();
@@ -294,8 +301,8 @@ class RunningScheduler : public Scheduler {
     return CatchUpResult{began, as_of, current};
   }
 
-  // Points `session_` at the directory of this member's history, or clears it while that directory
-  // is unknown.
+  // Finds the target directory for this member's cluster history, and starts a new Session if the
+  // directory has changed. Clears `session_` if the directory is not known yet.
   Status FindDestination(Placement& placement) {
     if (stopping() || !p_.member->condition().healthy) {
       return absl::OkStatus();
@@ -321,9 +328,10 @@ class RunningScheduler : public Scheduler {
     return absl::OkStatus();
   }
 
-  // Checks that the session's directory still belongs to this history. If its backup lease does not
-  // prove that, searches for the directory again. Returns false if the round must end, usually
-  // because the directory has changed.
+  // Checks that the session's directory still belongs to this member's cluster history. The
+  // directory's backup lease normally proves that. If it does not, this function searches for the
+  // right directory again. Returns false if the caller must end the round, usually because the
+  // directory has changed.
   StatusOr<bool> CheckDestination(Placement& placement) {
     const std::optional<BackupLeaseRecord>& lease = session_->backup_lease.record();
     MS_ASSIGN_OR_RETURN(lease_relation_,
@@ -341,7 +349,8 @@ class RunningScheduler : public Scheduler {
     return number == session_number_ && !stopping() && p_.member->condition().healthy;
   }
 
-  // Renews the backup lease if this member holds it, or claims it if it is available.
+  // Renews the backup lease if this member holds it. Otherwise tries to take the lease if it is
+  // available.
   Status UpdateLease(const MemberSource::Condition& condition, WallTime as_of) {
     Session& s = *session_;
     const BackupLeaseRecord previous = s.backup_lease.record().value_or(BackupLeaseRecord{});
@@ -351,8 +360,8 @@ class RunningScheduler : public Scheduler {
       destination_.record = s.history;
     }
     MS_ASSIGN_OR_RETURN(const bool gap, WouldLeaveGap(previous.saved));
-    // Until this member has examined the archive itself, repeat the previous holder's timeline and
-    // archived index.
+    // The lease records how far the WAL is archived. Until this member has listed the archive
+    // itself, it copies the timeline and the archived index from the previous lease.
     const bool looked = timeline_ != 0 || s.gap_since;
     const BackupLeaseRecord own{.member = p_.self,
                          .offered = gap || (condition.leads_others && backup_timeline_ == 0) ||
@@ -374,7 +383,8 @@ class RunningScheduler : public Scheduler {
     });
   }
 
-  // Returns true if this member's WAL cannot continue an archive that ends at index `saved`.
+  // Returns true if this member would leave a gap in the archived WAL, which ends at index `saved`,
+  // because its own WAL lacks the entries from there on.
   StatusOr<bool> WouldLeaveGap(uint64_t saved) const {
     if (!archives_wal() || timeline_ != 0 || session_->gap_since || saved == 0) {
       return session_->gap_since.has_value();
@@ -386,9 +396,9 @@ class RunningScheduler : public Scheduler {
     return point.fingerprint.empty();
   }
 
-  // Prepares to continue the archive if this member holds the lease but is not archiving yet. A gap
-  // in the archived WAL cannot be repaired later. A holder that would leave a gap therefore first
-  // offers the lease to the other members, and tries again in each round.
+  // Starts archiving if this member holds the backup lease but is not archiving yet. If this
+  // member's WAL lacks the next entries, archiving would leave a permanent gap. The member then
+  // first invites the other members to take over the lease, and accepts the gap only if none does.
   Status ResumeArchive() {
     if (!session_->backup_lease.held() || timeline_ != 0) {
       return absl::OkStatus();
@@ -415,8 +425,9 @@ class RunningScheduler : public Scheduler {
     return absl::OkStatus();
   }
 
-  // Archives the WAL up to `head_`, for at most one round, if this member is the lease holder.
-  // Repeated failures make the member offer the lease to the others.
+  // If this member is the lease holder, archives the WAL up to `head_`. Stops after one
+  // --backup-log-every interval. After repeated failures, invites another member to take over the
+  // backup lease.
   Status ArchiveWal(const CatchUpResult& catch_up) {
     if (timeline_ == 0 || !archives_wal()) {
       return absl::OkStatus();
@@ -426,8 +437,8 @@ class RunningScheduler : public Scheduler {
         ArchiveUntil(began + p_.settings.log_every, session_->archiver, current ? as_of : WallTime(0));
     archive_failures_ = complete.ok() ? 0 : std::min(archive_failures_ + 1, kFailuresBeforeOffer);
     if (absl::IsOutOfRange(complete.status())) {
-      // The WAL has a gap. The next round examines the archive again, and a running backup
-      // continues.
+      // This member's WAL lacks the next entries to archive. Clearing `timeline_` makes the next
+      // round call ResumeArchive(), which handles the gap. A running full backup is not affected.
       timeline_ = 0;
     } else if (archive_failures_ == kFailuresBeforeOffer) {
       offer_lease_until_ = p_.clock.Now() + kRepeatedErrorPause;
@@ -438,9 +449,10 @@ class RunningScheduler : public Scheduler {
     return complete.status();
   }
 
-  // Archives WAL segments until `head_` is reached, which returns true, or until the time `end`.
-  // The segment size adapts to the speed of the target. A segment that took several rounds would
-  // let the lease expire, and a change of lease holder cancels the running full backup.
+  // Archives WAL segments until the archive reaches `head_` or the time is `end`. Returns true if
+  // the archive has reached `head_`.
+  // The segment size adapts to the speed of the target, because this thread cannot renew the backup
+  // lease during an upload. If the lease expired, the running full backup would be canceled.
   StatusOr<bool> ArchiveUntil(MonoTime end, WalArchiver& archiver, WallTime as_of) {
     while (true) {
       const MonoTime began = p_.clock.Now();
@@ -457,8 +469,9 @@ class RunningScheduler : public Scheduler {
     }
   }
 
-  // Checks that the newest full backup is still readable. The archived WAL is useless without it,
-  // so a lost backup is replaced immediately instead of at the next scheduled time.
+  // Checks that the newest full backup is still readable. The archived WAL cannot be restored
+  // without a full backup. So if the backup is lost, a new one is made immediately instead of at
+  // the next scheduled time.
   Status RecheckNewest(Archive& archive) {
     std::optional<Label> checked;
     if (MutexLock lock(mu_); timeline_ != 0) {
@@ -467,7 +480,8 @@ class RunningScheduler : public Scheduler {
     Status status = checked ? archive.ReadManifest(*checked).status() : absl::OkStatus();
     MutexLock lock(mu_);
     if (checked != newest_) {
-      // A newer backup was written meanwhile, so the checked one may have expired normally.
+      // Ignore the result. A newer backup was written during the check, so the checked backup may
+      // have been deleted as expired.
       return absl::OkStatus();
     }
     if (IsBadObject(status)) {
@@ -477,7 +491,8 @@ class RunningScheduler : public Scheduler {
     return status;
   }
 
-  // Starts acting as the lease holder, and schedules the next full backup relative to `newest`.
+  // Starts writing backups as the lease holder. The next full backup is due --backup-every after
+  // the backup `newest`, or immediately if there is none.
   void BecomeLeaseHolder(uint32_t timeline, const std::optional<Manifest>& newest) {
     MS_LOG(kInfo, "this member writes the backups")
         .Str("target", p_.settings.url)
@@ -488,7 +503,8 @@ class RunningScheduler : public Scheduler {
     destination_ = {session_->archive.dir(), session_->history};
     newest_ = newest ? std::optional(newest->label) : std::nullopt;
     due_ = p_.clock.Now();
-    // If the newest backup's time is in the future, its age is unknown, so a new backup is due now.
+    // Schedule the next backup relative to the newest one. If the newest backup's time is in the
+    // future, its age is unknown, so the next backup stays due now.
     if (const WallTime now = p_.clock.WallNow(); newest && newest->label.time <= now) {
       const MonoTime taken = due_ - (now - newest->label.time);
       metrics_.Show(*newest, taken);
@@ -514,8 +530,9 @@ class RunningScheduler : public Scheduler {
   void RunBackups() {
     NameThisThread("backup");
     SetNice(kBackupNice);
-    // The pause between backups doubles with each unscheduled attempt. That keeps repeated failures
-    // or gaps in the WAL from causing constant backups.
+    // `pause` is the minimum time between two backups. It doubles after each attempt, and is reset
+    // when a backup starts on schedule. Without it, repeated failures or gaps in the archived WAL
+    // would trigger backups nonstop.
     MonoTime pause = p_.settings.log_every;
     MonoTime earliest(0);
     int failures = 0;
@@ -549,8 +566,8 @@ class RunningScheduler : public Scheduler {
     }
   }
 
-  // Waits until a full backup is due, but at least until `earliest`. Returns the directory to write
-  // it to, or nullopt at shutdown.
+  // Waits until a full backup is due and the time is at least `earliest`. Returns the directory to
+  // write the backup to, or nullopt at shutdown.
   std::optional<Destination> WaitForNextBackup(MonoTime earliest) {
     MutexLock lock(mu_);
     while (!stopping()) {
@@ -577,7 +594,7 @@ class RunningScheduler : public Scheduler {
                : absl::DeadlineExceededError("it took longer than --backup-timeout");
   }
 
-  // Writes and verifies one full backup, and then deletes the expired ones.
+  // Writes and verifies one full backup, and then deletes the expired backups and WAL segments.
   Status BackUp(Archive& archive, const HistoryRecord& history) {
     RunCleanup([&] { return RemoveLeftovers(archive, attempted_); });
     const MonoTime began = p_.clock.Now();
@@ -625,7 +642,9 @@ class RunningScheduler : public Scheduler {
     deadline_ = p_.clock.Now() + p_.settings.timeout;
     const Status status = work();
     if (absl::IsAborted(status)) {
-      timeline_ = 0;  // Another member started a timeline. The next round examines the archive again.
+      // Another member has started a newer timeline. Clearing `timeline_` makes the next round list
+      // the archive again.
+      timeline_ = 0;
     } else if (!status.ok() && !absl::IsCancelled(status)) {
       metrics_.prune_failures.Add();
       LogFailure("failed to remove old or unfinished backups", status);
@@ -649,14 +668,15 @@ class RunningScheduler : public Scheduler {
   // These fields are used only by the "backup-log" thread.
   std::unique_ptr<Target> log_target_;
   std::optional<Session> session_;
-  // The member's history ID when it last searched for its directory.
+  // The member's history ID at the time of the last FindDestination().
   uint64_t placed_history_id_ = 0;
-  // Whether the lease that was read in this round belongs to this history.
+  // Whether the Raft log position in the backup lease, as last read, is in this member's own Raft
+  // log.
   Relation lease_relation_ = Relation::kUnknown;
   LogHead head_;
   int archive_failures_ = 0;  // Number of consecutive rounds in which archiving failed.
   size_t segment_bytes_ = kAdaptiveSegmentBytesMin;
-  // The code and time of the last failed round that was logged.
+  // The error code and the time of the last failure that RecordRoundResult() logged.
   absl::StatusCode logged_code_ = absl::StatusCode::kOk;
   MonoTime logged_at_{0};
 
@@ -674,13 +694,15 @@ class RunningScheduler : public Scheduler {
   std::optional<Label> newest_ ABSL_GUARDED_BY(mu_);
   MonoTime due_ ABSL_GUARDED_BY(mu_){0};
   std::atomic<MonoTime> stop_at_{kNever};
-  // After repeated failures, this member offers the lease to the others until this time.
+  // Until this time, the member invites other members to take over the backup lease. It is set
+  // after repeated failures.
   std::atomic<MonoTime> offer_lease_until_{MonoTime(0)};
-  // Incremented for each new Session. A change cancels the running backup.
+  // Incremented whenever `session_` is replaced. A running full backup is canceled when this number
+  // changes, because it is writing to the old directory.
   std::atomic<uint64_t> session_number_{0};
   std::atomic<bool> holds_lease_{false};
-  // The timeline being written, or 0 unless this member holds the lease and has examined the
-  // archive.
+  // The timeline that this member writes to. It is 0 until the member holds the backup lease and
+  // ResumeArchive() has succeeded.
   std::atomic<uint32_t> timeline_{0};
   // The timeline of the running full backup, or 0 if none is running.
   std::atomic<uint32_t> backup_timeline_{0};

@@ -2,8 +2,8 @@
 // (see docs/backups/index.md). Every member runs a scheduler, but only the member that holds the
 // backup lease writes backups.
 //
-// Role        The server process starts the scheduler. It proposes no Raft entries, so backups do
-//             not change keys or revisions.
+// Role        The server process starts the scheduler. The scheduler proposes no Raft entries, so
+//             backups do not change keys or revisions.
 // Invariants  I1 Old backups are deleted only right after a new backup was verified.
 //             I2 The schedule follows the monotonic clock.
 // Threads     The scheduler runs two low-priority threads of its own and uses none of the member's
@@ -39,8 +39,8 @@ class Scheduler {
   // Creates a scheduler without contacting the target. Fails if the key file or the CA file is
   // unusable. If no backup URL is configured, only registers the metrics and returns null.
   static StatusOr<std::unique_ptr<Scheduler>> Open(SchedulerParams params);
-  // Cancels a running full backup. If the target is working, allows half a second for archiving the
-  // last WAL entries.
+  // Cancels a running full backup and stops the threads. If the target is working, first spends up
+  // to half a second on archiving the last WAL entries.
   virtual ~Scheduler() = default;
   // Starts the background threads.
   // REQUIRES: The member is ready.

@@ -25,8 +25,8 @@ std::string CheckSettings(const Settings& settings);
 // Returns an error if the key file, the credentials or the target's CA file cannot be used. It does
 // not contact the target and writes nothing.
 Status CheckFiles(const Settings& settings);
-// Returns the backup URL for a log line. An invalid URL is hidden, because it may contain a
-// password.
+// Returns the backup URL for use in a log line. Returns "(hidden)" for an invalid URL, because such
+// a URL may contain a password.
 std::string PrintableUrl(const Settings& settings);
 
 }  // namespace mainstay::backup

@@ -38,7 +38,8 @@ Status ReadUrlParameter(const std::string& parameter, TargetUrl* out) {
 }  // namespace
 
 StatusOr<TargetUrl> ParseTargetUrl(std::string_view url) {
-  // Unlike in HTTP URLs, '#' is an ordinary character here, and so is '?' in a file:// URL.
+  // `location` is everything after "://". Unlike in an HTTP URL, '#' has no special meaning, and
+  // '?' starts the parameters only in an s3:// URL.
   const std::string_view location = SplitUrl(url).location;
   TargetUrl out;
   if (url.starts_with("file:///")) {

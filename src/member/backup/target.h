@@ -28,10 +28,10 @@ namespace mainstay::backup {
 
 inline constexpr size_t kNamesMax = 2'000'000;
 inline constexpr std::chrono::minutes kCallTimeMax{5};
-// How often a waiting call checks its WorkControl.
+// How often a blocked call checks its WorkControl for cancellation.
 inline constexpr std::chrono::milliseconds kControlCheckPeriod{20};
 
-// The parts of a backup URL. A file:// URL sets only `directory`, and an s3:// URL the other
+// The parts of a backup URL. A file:// URL sets only `directory`. An s3:// URL sets only the other
 // fields.
 struct TargetUrl {
   std::string directory;

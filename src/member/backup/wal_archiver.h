@@ -1,9 +1,9 @@
 // backup::WalArchiver copies committed entries from the member's WAL to the backup target, one
 // archived WAL segment at a time.
 //
-// Invariants  I1 A timeline is continued only if the member's WAL proves that the end of the
-//                timeline is part of its own history. Otherwise a new timeline begins, if the
-//                caller accepts a gap.
+// Invariants  I1 Segments are appended to an existing timeline only if the timeline's last entry is
+//                also in the member's own WAL. Otherwise a new timeline begins, if the caller
+//                accepts a gap.
 //             I2 Archiving never delays the deletion of the member's WAL. Entries that are deleted
 //                before they are archived become a gap.
 //             I3 Entries are redacted before they leave the member (see redact.h).
@@ -29,28 +29,32 @@ class WalArchiver {
     bool ready = false;  // True if ArchiveNextSegment() may be called.
     std::optional<Manifest> newest{};  // The newest full backup of the timeline, if it is readable.
   };
-  // Finds the end of the archive and prepares to continue there. If continuing would leave a gap
-  // and `accept_gap` is false, the result is not ready, and timeline() and archived_index() say where
-  // another member would have to continue. `leased` holds the timeline and the archived index that
-  // the backup lease reports.
+  // Finds the end of the archive and prepares to archive the entries after it. `leased` holds the
+  // timeline and the archived index that the backup lease reports.
+  // The member's WAL may lack those entries, which would leave a gap. If `accept_gap` is false,
+  // `ready` is then false in the result, and timeline() and archived_index() say where the archive
+  // ends.
   // REQUIRES: The member has caught up to `head`.
   StatusOr<Resumed> Resume(const LogHead& head, const Label& leased, bool accept_gap);
   // Archives at most one segment, and returns true if the archive has reached `head`. `as_of` is a
-  // time by which no entry after `head` had been acknowledged, or 0. Returns OutOfRange if the WAL
-  // lacks the next entries. The caller must then call Resume() again.
-  // REQUIRES: The last Resume() was ready.
+  // time at which no entry after `head` had been acknowledged yet, or 0 if unknown. Returns
+  // OutOfRange if the member's WAL lacks the next entries. The caller must then call Resume()
+  // again.
+  // REQUIRES: The last Resume() returned `ready` = true.
   StatusOr<bool> ArchiveNextSegment(const LogHead& head, WallTime as_of, size_t bytes_max);
   uint32_t timeline() const { return timeline_; }
+  // Returns the index of the last Raft entry that is archived in timeline().
   uint64_t archived_index() const { return archived_.point.index; }
 
  private:
-  // Returns the position from which the member's WAL can continue the timeline. It prefers
-  // `log_end`, the end of the archived WAL, and falls back to `end`, which may be a later full
-  // backup. Returns nullopt if the WAL can continue from neither.
+  // Returns the Raft log position after which archiving can resume. The position must be in the
+  // member's own WAL. The first choice is `log_end`, the end of the archived WAL. The second choice
+  // is `end`, which may be a later full backup. Returns nullopt if neither is usable.
   StatusOr<std::optional<ArchivedEnd>> FindStart(const LogHead& head,
                                                  const Label& log_end,
                                                  const Label& end);
-  // Repeats the last failed read of the WAL, and forgets the failure if the read now succeeds.
+  // Repeats the last failed read of the member's WAL. If the read now succeeds, clears
+  // `unreadable_`, so that those entries can be archived after all.
   Status RetryFailedRead(const LogHead& head);
 
   Archive& archive_;
@@ -58,10 +62,11 @@ class WalArchiver {
   uint32_t timeline_ = 0;
   ArchivedEnd archived_;
   WallTime complete_as_of_{0};
-  // The first index and size limit of the last WAL read that found entries missing or damaged.
+  // The start index and the size limit of the last WAL read that failed because entries were
+  // missing or damaged. `unreadable_` is 0 if there is no such failure.
   uint64_t unreadable_ = 0;
   size_t unreadable_bytes_ = 0;
-  // The error of an unreadable object that prevents continuing the archive, if there is one.
+  // Not OK if FindStart() could not read the backup or WAL segment at the end of the archive.
   Status obstacle_;
 };
 
