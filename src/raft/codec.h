@@ -22,8 +22,8 @@
 
 namespace mainstay::raft {
 
-// Limits on the length of repeated fields. Limiting the input size is not enough, because two bytes
-// of input can expand to a whole struct in memory.
+// The maximum number of log entries and of members in a decoded list. Limiting the input size is
+// not enough to limit memory, because two bytes of input can decode to a whole struct.
 inline constexpr size_t kDecodedEntriesMax = 1 << 20;
 inline constexpr size_t kDecodedMembersMax = 1024;
 

@@ -23,9 +23,10 @@ namespace mainstay::raft {
 struct Config {
   JointVoters voters;
   Voters learners;
-  // Outgoing voters that become learners when the joint configuration is left.
+  // The outgoing voters that will become learners when joint consensus ends.
   Voters learners_next;
-  // If true, the leader leaves the joint configuration without a further request.
+  // If true, the leader ends joint consensus by itself, without waiting for a second change
+  // request.
   bool auto_leave = false;
 
   bool IsVoter(MemberId id) const { return voters.Contains(id); }
@@ -35,21 +36,22 @@ struct Config {
 
 // Converts a configuration to the form in which it is stored and sent.
 ConfState ToConfState(const Config& config);
-// Converts a ConfState, and sorts its member lists in case the sender did not. Returns
+// Converts a ConfState to a Config. The member lists of `state` need not be sorted. Returns
 // FailedPrecondition if the configuration is invalid.
 StatusOr<Config> FromConfState(const ConfState& state);
-// Returns FailedPrecondition if `config` violates one of the invariants above.
+// Returns FailedPrecondition if `config` violates an invariant listed at the top of this file.
 Status CheckConfig(const Config& config);
 
 // Returns the configuration that results from applying `change` to `config`.
 StatusOr<Config> ChangeConfig(const Config& config, const ConfChangeV2& change);
 
-// Like ChangeConfig(), for a ConfState. The store uses this to track the configuration at its own
-// applied index, because the core's configuration can jump ahead when a snapshot arrives.
+// Like ChangeConfig(), but for a ConfState. The store uses this function to keep its own copy of
+// the configuration, as of its applied index. The store cannot use raft::Core's copy, which jumps
+// ahead as soon as a snapshot arrives.
 StatusOr<ConfState> ChangeConfState(const ConfState& state, const ConfChangeV2& change);
 
-// Returns nullopt if `change` does not enter a joint configuration. Otherwise returns whether that
-// configuration is left automatically.
+// Returns nullopt if `change` does not start joint consensus. Otherwise returns true if the leader
+// will end joint consensus automatically, and false if a second change must end it.
 std::optional<bool> EntersJoint(const ConfChangeV2& change);
 
 }  // namespace mainstay::raft

@@ -40,8 +40,9 @@ Core::Core(const CoreOptions& options, InitialState initial)
   StatusOr<Config> config = FromConfState(initial.conf_state);
   MS_CHECK_MSG(config.ok(), std::string(::mainstay::Message(config.status())));
   config_ = *std::move(config);
-  // The store may be ahead of the WAL (see CoreOptions::apply_before_persisted). Its last entry can
-  // then have a term that the hard state does not record yet, so adopt that term.
+  // Adopt the term of the last log entry if it is higher than the term in the hard state. That can
+  // happen after a crash, because the store may have applied entries before the WAL recorded their
+  // term (see CoreOptions::apply_before_persisted).
   term_ = std::max(term_, log_.last_id().term);
   if (term_ != initial.hard_state.term) {
     vote_ = kNoMember;
@@ -56,8 +57,8 @@ void Core::EnterTerm(Term term) {
   MS_CHECK_GE(term, term_);
   if (term > term_) {
     term_ = term;
-    // A recovering member may have voted in this term and forgotten it. Recording a vote for itself
-    // ensures that it never casts a second vote in the term.
+    // A member that is recovering from data loss may have voted in this term and forgotten the
+    // vote. It records a vote for itself, which prevents it from casting a second vote in the term.
     vote_ = recovering() ? options_.id : kNoMember;
   }
 }
@@ -146,22 +147,24 @@ void Core::Step(Message message) {
 }
 
 bool Core::StepNewerTerm(const Message& message) {
-  // Ignore vote requests while the current leader is alive. This keeps a partitioned or removed
-  // member from deposing it (Raft thesis 4.2.3). A leadership transfer is exempt, because the
-  // leader itself requested that election.
+  // Ignore vote requests while the current leader is alive, so that a partitioned or removed member
+  // cannot depose the leader (Raft thesis 4.2.3). A vote request for a leadership transfer is not
+  // ignored, because the leader itself asked for that election.
   if (IsVoteRequest(message.type) && InLease() && message.context.view() != kCampaignTransfer) {
     return false;
   }
-  // A pre-vote request or grant carries a term that the candidate has not entered yet, so it must
-  // not advance this member's term (Raft thesis 9.6). A rejection carries the sender's real term.
+  // Keep the current term if the message is a pre-vote request or a granted pre-vote. Both carry
+  // the term that the candidate would enter, which may not exist yet (Raft thesis 9.6). A rejected
+  // pre-vote is different, because it carries the sender's real term.
   const bool pre_vote_grant = message.type == MessageType::kPreVoteResp && !message.reject;
   if (message.type == MessageType::kPreVote || pre_vote_grant) {
     return true;
   }
   const bool led = role_ == Role::kLeader;
   BecomeFollower(message.term, ComesFromLeader(message.type) ? message.from : kNoMember);
-  // A recovering follower marks its response to say that it only needs the term to advance. The
-  // former leader then campaigns at once, instead of waiting for an election timeout.
+  // A follower that is recovering from data loss deposes the leader on purpose, by responding with
+  // a higher term and the context kCampaignTransfer (see recovery.cc). If that is why this member
+  // just stepped down, it campaigns at once instead of waiting for an election timeout.
   if (led && message.type == MessageType::kAppResp && message.context.view() == kCampaignTransfer) {
     StartCampaign(/*transfer=*/true);
     return false;
@@ -170,9 +173,10 @@ bool Core::StepNewerTerm(const Message& message) {
 }
 
 void Core::StepOlderTerm(const Message& message) {
-  // Respond to a leader with a stale term, so that it learns of the newer term. With pre-vote or
-  // check-quorum enabled, nothing else would tell it, because its followers ignore this member's
-  // vote requests. This member would then be unable to rejoin.
+  // If the message comes from a leader of an older term, respond so that the leader learns of this
+  // member's higher term and steps down. With pre-vote or check-quorum enabled, this member's vote
+  // requests would not spread the term, because the other members ignore them. Without this
+  // response, this member could therefore never rejoin the cluster.
   const bool reveals_term = options_.check_quorum || options_.pre_vote || recovering();
   if (reveals_term && (message.type == MessageType::kHeartbeat || message.type == MessageType::kApp)) {
     Message response = Make(MessageType::kAppResp, message.from);
@@ -219,7 +223,8 @@ void Core::StepAsFollower(Message&& message) {
   if (ComesFromLeader(message.type)) {
     election_elapsed_ = 0;
     if (leader_lost_ || election_timeout_ < options_.election_ticks) {
-      // The timeout was shortened while the leader seemed lost. Restore a normal one.
+      // This member shortened its election timeout because the leader seemed to be down. A leader
+      // has now sent a message, so return to a normal timeout.
       ResetTimers();
     }
     SetLeader(message.from);
@@ -302,8 +307,8 @@ void Core::SendAfterPersist(Message message) {
        message.to != options_.id)) {
     return Send(std::move(message));
   }
-  // Merge consecutive acknowledgments to the same leader, because the higher index implies the
-  // lower.
+  // If the previous queued message is an acknowledgment to the same leader, update it instead of
+  // queuing a second one. Acknowledging an index also acknowledges all lower indexes.
   if (message.type == MessageType::kAppResp && !after_persist_.empty()) {
     Message& before = after_persist_.back();
     if (before.type == message.type && before.to == message.to && before.term == message.term) {
@@ -328,8 +333,9 @@ void Core::Persisted(uint64_t seq) {
     snapshot_seq_ = 0;
   }
   ReleaseHeld(seq);
-  // The leader writes to its own WAL in parallel with replicating. Its own copy counts toward the
-  // quorum only now that it is durable (Raft thesis 10.2.1).
+  // A leader writes entries to its own WAL while it replicates them, and may count itself toward
+  // the quorum only for entries that are durable (Raft thesis 10.2.1). So advance the leader's own
+  // match index now, which may commit more entries.
   if (role_ == Role::kLeader && FindProgress(options_.id)->MaybeUpdate(log_.persisted())) {
     MaybeCommit();
   }
@@ -510,7 +516,8 @@ void Core::CheckInvariants() const {
     MS_CHECK(config_.IsVoter(options_.id));
     MS_CHECK_EQ(FindMatch(options_.id), log_.persisted());
     MS_CHECK(transferee_ == kNoMember || config_.IsVoter(transferee_));
-    // If a quorum has acknowledged an entry of the current term, that entry is committed.
+    // Check that the commit index does not lag: an entry of the current term must be committed as
+    // soon as a quorum has acknowledged it.
     const Index quorum =
         config_.voters.CommittedIndex([this](MemberId id) { return FindMatch(id); });
     MS_CHECK(quorum <= log_.committed() || log_.TermAt(quorum) != term_);

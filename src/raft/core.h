@@ -15,9 +15,9 @@
 // Errors      Malformed, stale and unexpected messages are dropped. A message that proves that a
 //             member has lost data is reported in Output::conflict. Misuse by the driver aborts the
 //             process.
-// Limits      CoreOptions limits the bytes in messages, in flight, uncommitted, being applied and
-//             cached. kRemoteReadsMax limits the pending reads of peers. The driver must limit its
-//             own pending reads and its WAL writes in flight.
+// Limits      CoreOptions limits the size of messages and the memory that entries use.
+//             kRemoteReadsMax limits the pending reads of peers. The driver must limit its own
+//             pending reads and its WAL writes in flight.
 // Sources     "Raft paper" is Ongaro and Ousterhout, "In Search of an Understandable Consensus
 //             Algorithm". "Raft thesis" is Ongaro, "Consensus: Bridging Theory and Practice". The
 //             messages follow etcd's raft library, so that a peer can be an etcd member.
@@ -53,21 +53,23 @@ class Core {
   // Processes a message from another member. A stale message or an unknown sender is not an error.
   void Step(Message message);
 
-  // Proposes a batch of entries. A leader appends them to its log, and a follower forwards them to
-  // the leader. The batch is accepted or dropped as a whole. As in etcd, the leader replaces a
-  // configuration change by an empty entry if another change is still unapplied, or if the change
-  // is not valid in the current joint state.
+  // Proposes a batch of entries. A leader appends the entries to its log, and a follower forwards
+  // them to the leader. The batch is accepted or dropped as a whole.
+  // As in etcd, the leader replaces a configuration change by an empty entry in two cases: an
+  // earlier change is still unapplied, or the change breaks the rules of joint consensus.
   ProposeResult Propose(std::vector<Proposal> proposals);
-  // Starts a linearizable read. Its result appears exactly once in Output::reads, under `token`.
-  // The result's index covers every write that was acknowledged before this call. A follower
-  // obtains the index from the leader.
+  // Starts a linearizable read. `token` is the caller's ID for the read. Exactly one ReadResult
+  // with this token appears in a later Output::reads. If the read succeeds, the store reflects
+  // every write that completed before this call once it has applied ReadResult::index. A follower
+  // obtains that index from the leader.
   void ReadIndex(uint64_t token);
   // Starts an election now, beginning with a pre-vote if that is enabled. Does nothing if this
   // member is not eligible to lead.
   void Campaign();
-  // Makes this member campaign early if it knows no leader. Call it when a majority of the members
-  // has become reachable. The voter with the n-th lowest ID (from 0) campaigns within 3 + 2n ticks.
-  // If a leader exists, its heartbeat arrives before that.
+  // Shortens the election timeout to a few ticks if this member is a follower that knows no leader.
+  // Call it when a majority of the members has become reachable, so that the cluster elects a
+  // leader quickly. The voter with the lowest ID waits 3 ticks, and each further voter waits 2
+  // ticks longer. That leaves time for the heartbeat of an existing leader to arrive.
   void ShortenElectionTimeout();
   // Transfers leadership to `to` as soon as that member's log is up to date (Raft thesis 3.10). The
   // leader abandons the transfer after one election timeout. A follower forwards the request to the
@@ -76,11 +78,12 @@ class Core {
   // Makes a leader become a follower without choosing a successor. Does nothing in other roles.
   void StepDown();
   // Sets whether this member may become leader. Passing false also makes a leader step down. The
-  // member still replicates and votes, so use this when its log is intact but its store is suspect.
+  // member still replicates entries and votes. Pass false when the member's Raft log is intact but
+  // its key-value store may be corrupt.
   void SetMayLead(bool may_lead);
-  // Starts the protocol for rejoining after this member may have lost acknowledged entries or
-  // votes. The member neither votes nor campaigns until recovering() is false again. See
-  // recovery.cc.
+  // Starts the recovery protocol (see recovery.cc). Call it if this member may have lost votes or
+  // acknowledged entries from its WAL. The member neither votes nor campaigns until recovering() is
+  // false again.
   void BeginRecovery();
   bool recovering() const { return recovery_ != Recovery::kNone; }
 
@@ -89,49 +92,58 @@ class Core {
   // Reports that all Outputs with persist_seq <= `seq` are durable.
   // REQUIRES: `seq` came from an Output, and is not smaller than in the previous call.
   void Persisted(uint64_t seq);
-  // Reports that the store has applied all entries up to `index`. An index below an earlier one is
-  // ignored. REQUIRES: TakeOutput() has returned the entry or snapshot at `index`.
+  // Reports that the store has applied all entries up to `index`. Does nothing if a higher index
+  // was already reported. REQUIRES: TakeOutput() has returned the entry or snapshot at `index`.
   void AppliedTo(Index index);
-  // Applies the configuration change in the entry at `index`, and returns the new configuration.
-  // Call it when the applier reaches that entry, before AppliedTo(index). To reject a change, pass
-  // it with the node ID kNoMember, which makes it a no-op. If the change is invalid for the current
-  // configuration, every member gets FailedPrecondition and nothing changes. A change that a
-  // received snapshot already includes is skipped.
+  // Applies the configuration change of the entry at `index`, and returns the new configuration.
+  // Call this when applying that entry, before AppliedTo(index). To reject a change, set its node
+  // ID to kNoMember, which makes the change a no-op.
+  // Returns FailedPrecondition, and changes nothing, if the change is invalid for the current
+  // configuration. Skips a change that a received snapshot already includes.
   StatusOr<ConfState> ApplyConfChange(Index index, const ConfChangeV2& change);
-  // Returns true if a store at position `meta` can replace this member's store without changing the
-  // Raft log. `meta` must be a committed entry of this log, at or after the applied index.
+  // Returns true if this member can replace its store with a copy whose last applied entry is
+  // `meta`, and still keep its Raft log. That requires `meta` to be a committed entry of this
+  // member's log, at or after the applied index.
   bool FitsStore(const SnapshotMeta& meta) const;
-  // Reports that the store was replaced by one at position `meta`. Applying continues after that
-  // index. The caller must call AppliedTo(meta.index) next. REQUIRES: FitsStore(meta).
+  // Reports that the caller has replaced the store with a copy whose last applied entry is `meta`.
+  // The core then skips the entries up to meta.index instead of returning them to be applied. The
+  // caller must call AppliedTo(meta.index) next. REQUIRES: FitsStore(meta).
   void AdoptStore(const SnapshotMeta& meta);
   // Discards the Raft log up to and including `index`. The core will not request these entries from
-  // the WAL again. An index below an earlier one is ignored. REQUIRES: `index` has been applied.
+  // the WAL again. Does nothing if they are already discarded. REQUIRES: `index` has been applied.
   void CompactLog(Index index);
-  // Delivers the entries that a LogRequest asked for, in order from request.first. Pass an empty
-  // list if they are deleted or unreadable. The follower that needs them is then sent a snapshot.
+  // Gives the core the entries that the caller has read from the WAL for `request`. They must begin
+  // at request.first. If entries that a follower needs are deleted or unreadable, pass an empty
+  // list. The core then requests a snapshot for that follower.
   void LogRead(const LogRequest& request, std::vector<Entry> entries);
 
   // ---- Reports from the transport
 
-  // Sends a snapshot that Output::snapshot_requests asked for, as a kSnap message. Its index must
-  // be applied on this member, and its conf_state must be the configuration at that index. The peer
-  // receives no entries until it acknowledges the snapshot or ReportSnapshot() is called.
+  // Sends `snapshot` in a kSnap message to `to`, a peer that was listed in
+  // Output::snapshot_requests. The peer receives no entries until it acknowledges the snapshot or
+  // ReportSnapshot() is called.
+  // REQUIRES: this member has applied the snapshot's index, and the snapshot's conf_state is the
+  // configuration at that index.
   void SendSnapshot(MemberId to, Snapshot snapshot);
   // Reports whether a snapshot was delivered to `peer`. Also call it with `ok` = false if the
   // snapshot could not be created.
   void ReportSnapshot(MemberId peer, bool ok);
-  // Reports that a message to `peer` could not be delivered. A leader then probes that peer's log.
+  // Reports that a message to `peer` could not be delivered. A leader then stops pipelining entries
+  // to the peer until it has found out which entries the peer has.
   void ReportUnreachable(MemberId peer);
-  // Reports a new connection to `peer`. A leader that is probing the peer retries immediately.
+  // Reports a new connection to `peer`. If this member is the leader and is probing for the end of
+  // the peer's log, it sends a new probe now instead of after the next heartbeat.
   void ReportConnected(MemberId peer);
   // Reports that the connection to `peer` was reset or refused. If `peer` is the leader, this
-  // member becomes willing to vote for another candidate and campaigns early. The remaining voter
-  // with the n-th lowest ID (from 0) campaigns within 1 + 2n ticks, which makes split votes rare.
+  // member assumes that the leader is down. It stops ignoring vote requests and campaigns early. To
+  // make split votes rare, the remaining voter with the lowest ID waits 1 tick, and each further
+  // voter waits 2 ticks longer.
   void ReportDisconnected(MemberId peer);
 
   // ---- Results
 
-  // Returns all work that has accumulated for the driver since the last call.
+  // Returns the work that the caller must now carry out, such as messages to send and entries to
+  // persist or apply. Each piece of work is returned only once.
   Output TakeOutput();
   // Returns true if TakeOutput() would return any work.
   bool HasOutput() const;
@@ -171,9 +183,11 @@ class Core {
   void ResetTimers();
   void SetLeader(MemberId leader);
   // Returns true if this member has heard from a leader within the minimum election timeout. During
-  // this "leader lease", it ignores vote requests (Raft thesis 4.2.3). Reads do not rely on it.
+  // this time, called the leader lease, the member ignores vote requests (Raft thesis 4.2.3).
+  // Linearizable reads do not rely on the lease.
   bool InLease() const;
-  // Returns false if the message needs no further processing.
+  // Handles a message whose term is higher than this member's term. Returns true if the caller
+  // should continue to process the message.
   bool StepNewerTerm(const Message& message);
   void StepOlderTerm(const Message& message);
   void StepByRole(Message&& message);
@@ -220,7 +234,8 @@ class Core {
   void LoadedForPeer(const LogRequest& request, std::vector<Entry>&& entries);
   void MaybeFinishTransfer(MemberId id, const Progress& progress);
   void HandleTransfer(MemberId to);
-  Progress* FindProgress(MemberId id);  // Returns null if `id` is not tracked.
+  // Returns the leader's replication state for member `id`, or null if there is none.
+  Progress* FindProgress(MemberId id);
   Index FindMatch(MemberId id) const;
 
   // ---- Replication on a follower (replication.cc)
@@ -252,25 +267,25 @@ class Core {
 
   const CoreOptions options_;
 
-  // State that is used in every role.
+  // The following fields are used in every Raft role.
   SeededJitter jitter_;
   Log log_;
   Config config_;
-  // The index of the last configuration that was loaded at startup or from a snapshot. config_
-  // already includes all changes up to this index.
+  // The log index at which config_ was last loaded as a whole, at startup or from a snapshot.
+  // ApplyConfChange() skips changes up to this index, because config_ already includes them.
   Index config_index_;
   Role role_ = Role::kFollower;
   Term term_;
   MemberId vote_;
   MemberId leader_;
-  // True if the connection to the leader broke, and no message from it has arrived since.
+  // True if the connection to the leader broke and the leader has sent no message since.
   bool leader_lost_ = false;
   bool may_lead_ = true;
   Recovery recovery_ = Recovery::kNone;
   Buffer recovery_nonce_;
   int election_elapsed_ = 0;
   int heartbeat_elapsed_ = 0;
-  // The randomized timeout, normally in [election_ticks, 2 * election_ticks).
+  // The randomized election timeout in ticks, normally in [election_ticks, 2 * election_ticks).
   int election_timeout_ = 0;
   uint64_t ticks_ = 0;
 
@@ -280,24 +295,30 @@ class Core {
   // State that is used only while this member is the leader.
   std::map<MemberId, Progress> progress_;
   MemberId transferee_;
-  // A new configuration change is accepted only once this index is applied.
+  // The index of the latest entry that may be a configuration change. The leader accepts no new
+  // change until it has applied this index.
   Index pending_conf_index_;
 
   ReadRounds reads_;
 
-  // State of the WAL writes. Each write has a sequence number, Output::persist_seq.
+  // The following fields track WAL writes. A write is identified by its sequence number, which is
+  // Output::persist_seq.
   uint64_t next_seq_ = 1;
   uint64_t persisted_seq_ = 0;
-  uint64_t last_sync_seq_ = 0;  // The latest write that requires a sync.
-  std::deque<SyncInFlight> syncs_;  // The writes that require a sync and are not durable yet.
-  uint64_t snapshot_seq_ = 0;  // The write in flight that holds a received snapshot, or 0.
-  std::optional<Snapshot> snapshot_;  // A received snapshot for the next Output.
-  HardState prev_hard_state_;  // The hard state as of the last Output.
-  // Messages passed to SendAfterPersist() since the last Output.
+  uint64_t last_sync_seq_ = 0;  // The sequence number of the latest WAL write that requires a sync.
+  std::deque<SyncInFlight> syncs_;  // The WAL writes that require a sync and are not durable yet.
+  // The sequence number of the unfinished WAL write that records a snapshot from the leader, or 0
+  // if there is no such write.
+  uint64_t snapshot_seq_ = 0;
+  // A snapshot from the leader that the next TakeOutput() will return.
+  std::optional<Snapshot> snapshot_;
+  HardState prev_hard_state_;  // The hard state at the last TakeOutput(), kept to detect changes.
+  // Messages passed to SendAfterPersist() since the last TakeOutput(). That method moves them to
+  // held_ if a WAL sync is pending, and sends them otherwise.
   std::vector<Message> after_persist_;
   std::deque<HeldMessage> held_;
 
-  // Work that is collected for the next Output.
+  // The following fields collect the work that the next TakeOutput() returns.
   std::vector<Message> messages_;
   std::vector<Entry> loaded_;  // Committed entries that were read back from the WAL to be applied.
   bool apply_log_requested_ = false;

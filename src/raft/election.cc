@@ -31,7 +31,8 @@ void Core::Campaign() {
 
 void Core::StartCampaign(bool transfer) {
   // Do not campaign while a committed configuration change is unapplied. This member would count
-  // votes in an outdated configuration, whose majority need not overlap that of the current one.
+  // votes among an outdated set of voters. A majority of that set need not overlap a majority of
+  // the current set, so two leaders could be elected.
   if (role_ == Role::kLeader || !Promotable() || log_.HasUnappliedConfChange()) {
     return;
   }
@@ -52,8 +53,9 @@ void Core::StartElection(bool pre_vote, bool transfer) {
   SetLeader(kNoMember);
   ResetTimers();
   if (early) {
-    // Retry soon. The other members may notice the loss of the leader slightly later, and they do
-    // not grant pre-votes until then.
+    // The connection to the leader broke. The other members may not have noticed that yet, and
+    // until they do, they ignore this pre-vote. Shorten the election timeout in order to retry
+    // soon.
     const auto soon = static_cast<int>(2 * config_.voters.All().size());
     election_timeout_ = std::min(election_timeout_, soon);
   }
@@ -70,9 +72,10 @@ void Core::StartElection(bool pre_vote, bool transfer) {
     if (transfer) {
       request.context = Buffer::Static(kCampaignTransfer);
     }
-    // Send vote requests only after the new term and this member's own vote are durable. Otherwise
-    // it could win, crash, forget the term, and win the same term again. It could then create two
-    // different entries with the same index and term, which would violate Log Matching.
+    // Send real vote requests only after the new term and this member's own vote are durable.
+    // Otherwise this member could win, crash, forget the term, and win the same term again. It
+    // could then create two different entries with the same index and term, which violates Raft's
+    // Log Matching property.
     pre_vote ? Send(std::move(request)) : SendAfterPersist(std::move(request));
   }
   if (pre_vote) {
@@ -85,14 +88,15 @@ void Core::StartElection(bool pre_vote, bool transfer) {
 
 void Core::HandleVoteRequest(const Message& message) {
   const bool pre_vote = message.type == MessageType::kPreVote;
-  // Election Safety: a member votes for at most one candidate per term (Raft paper 5.2). A pre-vote
-  // for a later term is not binding, so it can always be granted.
+  // A member votes for at most one candidate per term (Election Safety, Raft paper 5.2). This limit
+  // does not apply to a pre-vote for a later term, because a pre-vote is not binding.
   const bool free_to_vote = vote_ == message.from || (vote_ == kNoMember && leader_ == kNoMember) ||
                             (pre_vote && message.term > term_);
   Message response =
       Make(pre_vote ? MessageType::kPreVoteResp : MessageType::kVoteResp, message.from);
-  // Leader Completeness: vote only for a candidate whose log is at least as up to date as ours.
-  // Every committed entry is on a majority, so the winner has them all (Raft paper 5.4.1).
+  // Vote only for a candidate whose log is at least as up to date as this member's log. Every
+  // committed entry is stored on a majority, so this rule ensures that the winner has all committed
+  // entries (Leader Completeness, Raft paper 5.4.1).
   const bool up_to_date =
       log_.IsUpToDate({message.log_term, message.index}) || MS_FAULT(kIgnoreUpToDate);
   if (!free_to_vote || !up_to_date || recovering()) {
@@ -108,7 +112,8 @@ void Core::HandleVoteRequest(const Message& message) {
     }
     return;
   }
-  // A grant carries the term of the request. For a pre-vote, that differs from this member's term.
+  // A granted vote carries the term of the request. This matters for a pre-vote, where the
+  // requested term can be higher than this member's term.
   response.term = message.term;
   if (pre_vote) {
     Send(std::move(response));
@@ -127,7 +132,8 @@ void Core::HandleVoteResponse(const Message& message) {
   if (role_ != (pre_vote ? Role::kPreCandidate : Role::kCandidate)) {
     return;
   }
-  // Ignore a late grant that belongs to a pre-vote for a different term.
+  // Ignore a granted pre-vote unless it is for the next term. A grant for any other term is a late
+  // response to an earlier campaign.
   if (pre_vote && !message.reject && message.term != term_.Next()) {
     return;
   }
@@ -189,8 +195,9 @@ void Core::ShortenElectionTimeout() {
   }
 }
 
-// Shortens the election timeout to `ticks` from now, plus two ticks for each rival with a lower ID.
-// Staggering the candidates in this way makes split votes rare.
+// Makes the election timeout expire in at most `ticks` ticks, plus two ticks for each member of
+// `rivals` whose ID is lower than this member's. The members therefore campaign one after another,
+// which makes split votes rare.
 void Core::CampaignWithin(int ticks, const Voters& rivals) {
   const auto rank = std::lower_bound(rivals.begin(), rivals.end(), options_.id) - rivals.begin();
   const int soon = election_elapsed_ + ticks + 2 * static_cast<int>(rank);

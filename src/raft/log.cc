@@ -43,8 +43,8 @@ std::optional<Term> Log::TermAt(Index index) const {
   if (index < compacted_.index || index > last_) {
     return std::nullopt;
   }
-  // Find the last term run that starts at or before `index`. Most lookups are near the end of the
-  // log, so try the newest run first.
+  // term_runs_ holds the first entry of each term, so find its last element at or before `index`.
+  // Try the newest term first, because most lookups are near the end of the log.
   if (!term_runs_.empty() && term_runs_.back().index <= index) {
     return term_runs_.back().term;
   }
@@ -147,8 +147,9 @@ void Log::TruncateFrom(Index index) {
   while (!conf_changes_.empty() && conf_changes_.back() > keep) {
     conf_changes_.pop_back();
   }
-  // Writes in flight may contain the deleted entries, so limit them to the entries that remain.
-  // Otherwise, the completion of an old write would mark a new entry at the same index as durable.
+  // Unfinished WAL writes may contain the entries that were just deleted, so lower their recorded
+  // last index to `keep`. Otherwise, when such a write finishes, Persisted() would wrongly mark the
+  // new entries at those indexes as durable.
   in_progress_ = std::min(in_progress_, keep);
   persisted_ = std::min(persisted_, keep);
   for (Write& write : writes_) {
@@ -252,13 +253,15 @@ std::vector<Entry> Log::BeginApply() {
   if (!out.empty()) {
     RecordApplying(out.back().index, bytes);
   }
-  // Evict only after collecting the entries, so that they need not be read back from the WAL.
+  // Evict entries from memory only now. Evicting first could remove entries that this call was
+  // about to return, and they would have to be read back from the WAL.
   Trim();
   return out;
 }
 
 std::optional<LogRequest> Log::NeededForApply(MemberId self) const {
-  // Wait until a quarter of the apply budget is free, to avoid many tiny WAL reads.
+  // To avoid many tiny WAL reads, wait until a quarter of apply_bytes_max_ is free or no entries
+  // are being applied.
   const bool worth_it = apply_batches_.empty() || budget_left() >= apply_bytes_max_ / 4;
   if (applying_.Next() >= memory_begin() || applying_ >= ApplyLimit() || budget_left() == 0 ||
       !worth_it) {
@@ -329,7 +332,8 @@ void Log::Compact(Index index) {
     tail_bytes_ -= entries_.front().cost_bytes();
     entries_.pop_front();
   }
-  // Drop the compacted term runs. A run that extends past `index` now starts at index + 1.
+  // term_runs_ holds the first entry of each term. Remove the terms whose entries are all
+  // compacted. If a term has entries after `index`, its first entry is now index + 1.
   while (!term_runs_.empty() && term_runs_.front().index <= index) {
     const bool continues_run = last_ > index && *TermAt(index.Next()) == term_runs_.front().term;
     if (continues_run && (term_runs_.size() == 1 || term_runs_[1].index > index)) {

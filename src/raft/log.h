@@ -1,6 +1,6 @@
-// raft::Log is the core's view of the Raft log. It keeps the most recent entries in memory and
-// knows the term of every retained entry. Older entries are only in the WAL. It tracks these
-// positions:
+// raft::Log is the Raft log as raft::Core sees it. It keeps the most recent entries in memory,
+// while older entries are only in the WAL. It knows the term of every entry that is not compacted.
+// It tracks the following positions ("the driver" is the code that calls Core):
 //
 //   compacted     The last entry that was discarded.
 //   committed     The last entry that is known to be committed.
@@ -64,9 +64,9 @@ class Log {
   // Returns true if a log whose last entry is `other` is at least as up to date as this log (Raft
   // paper 5.4.1).
   bool IsUpToDate(EntryId other) const;
-  // Returns the last entry at or before `index` whose term is at most `term`. If another log has
-  // `term` at `index`, this is the latest point where the two logs can match. The returned term is
-  // 0 if that entry is compacted.
+  // Returns the ID of the last entry at or before `index` whose term is at most `term`. If another
+  // member's log has an entry with this index and term, the two logs cannot match beyond the
+  // returned entry. If that entry is compacted and its term is unknown, the returned term is 0.
   EntryId LastNotAbove(Index index, Term term) const;
 
   // Appends a leader's new entries and assigns their indexes. REQUIRES: terms do not decrease.
@@ -80,30 +80,31 @@ class Log {
   // Discards all entries and restarts the log after a snapshot. REQUIRES: meta.index > committed().
   void Restore(const SnapshotMeta& meta);
 
-  // Returns the entries that still have to be handed to the WAL, and marks them as in progress.
+  // Returns the entries that have not been passed to the WAL yet. The caller must write them,
+  // because later calls do not return them again.
   std::vector<Entry> BeginPersist();
   bool has_entries_to_persist() const { return in_progress_ < last_; }
-  // Records that the WAL write numbered `seq` covers all entries in progress. Call it once for each
-  // write, in order.
+  // Records that the WAL write with sequence number `seq` contains the entries that BeginPersist()
+  // has just returned. Call it once for each write, in order.
   void RecordWrite(uint64_t seq) { writes_.push_back({seq, in_progress_}); }
-  // Marks the entries of all writes up to number `seq` as durable.
+  // Records that all WAL writes up to sequence number `seq` are durable, and advances persisted().
   void Persisted(uint64_t seq);
 
-  // Returns the next committed entries to apply, limited by CoreOptions::apply_bytes_max, and marks
-  // them as applying. May also evict old entries from memory.
+  // Returns the next committed entries to apply, and advances applying() past them.
+  // CoreOptions::apply_bytes_max limits their size. May also evict old entries from memory.
   std::vector<Entry> BeginApply();
   // Returns true if BeginApply() would return any entries.
   bool has_committed() const { return ApplicableTo() > applying_ && budget_left() > 0; }
   // If the next entries to apply are no longer in memory, returns a request to read them from the
   // WAL. Returns nullopt if no read is needed now.
   std::optional<LogRequest> NeededForApply(MemberId self) const;
-  // Marks entries that were read back from the WAL as applying.
-  // REQUIRES: the entries directly follow applying().
+  // Like BeginApply(), but for entries that the caller has read back from the WAL: advances
+  // applying() past `entries`. REQUIRES: the entries directly follow applying().
   void BeginApplyLoaded(const std::vector<Entry>& entries);
   // Records that the store has applied all entries up to `index`.
   void AppliedTo(Index index);
-  // Marks the entries up to `index` as applying without returning them, because a replacement store
-  // already contains them. REQUIRES: index <= committed().
+  // Makes BeginApply() skip the entries up to `index`. Used after the store was replaced with a
+  // copy that has already applied them. REQUIRES: index <= committed().
   void SkipTo(Index index);
   // Returns true if a configuration change is committed but not yet applied.
   bool HasUnappliedConfChange() const {
@@ -117,7 +118,7 @@ class Log {
   // Discards the entries up to and including `index`. REQUIRES: index <= applied().
   void Compact(Index index);
 
-  // Aborts the process if one of the invariants above does not hold.
+  // Aborts the process if an invariant listed at the top of this file does not hold.
   void CheckInvariants() const;
 
  private:
@@ -132,15 +133,16 @@ class Log {
   const Entry& At(Index index) const;
   void Push(Entry&& entry);
   void TruncateFrom(Index index);
-  // Evicts persisted entries from memory when their size exceeds the limit, down to half the limit.
-  // Evicting in large steps keeps memory_begin() still for a while, so that a follower that is
-  // catching up from the WAL can reach it. Entries that wait to be applied are kept longer, up to
-  // apply_bytes_max.
+  // Evicts durable entries from memory once the entries in memory exceed tail_bytes_max_, until
+  // half of that size remains. Entries that still have to be applied are evicted only above
+  // apply_bytes_max_.
+  // Evicting in large, rare steps helps a slow follower that is being sent entries from the WAL. It
+  // has time to catch up with the oldest entry in memory before that entry is evicted too.
   void Trim();
   void TrimTo(size_t bytes, Index evictable_up_to);
   // Returns the highest index that may be applied now.
   Index ApplyLimit() const;
-  // Returns the highest index that can be applied from memory, or applying_ if there is none.
+  // Like ApplyLimit(), but returns applying_ if the next entry to apply is no longer in memory.
   Index ApplicableTo() const;
   size_t budget_left() const;
   void RecordApplying(Index last, size_t bytes);
@@ -150,7 +152,8 @@ class Log {
   const bool apply_before_persisted_;
 
   EntryId compacted_;
-  // The first entry of each term in (compacted, last].
+  // For each term in the log, the ID of its first entry that is not compacted. This gives the term
+  // of any entry, even one that is no longer in memory.
   std::deque<EntryId> term_runs_;
   std::deque<Entry> entries_;  // The entries in memory. The last one has the index last_.
   // Indexes of the configuration changes that are not applied yet.
@@ -162,7 +165,9 @@ class Log {
   Index persisted_;
   Index in_progress_;
   std::deque<Write> writes_;  // WAL writes that are not durable yet.
-  std::deque<ApplyBatch> apply_batches_;  // Batches that were handed out and are not applied yet.
+  // The batches of entries that were returned to be applied, and that AppliedTo() has not confirmed
+  // yet.
+  std::deque<ApplyBatch> apply_batches_;
   size_t applying_bytes_ = 0;
   size_t tail_bytes_ = 0;
   size_t uncommitted_bytes_ = 0;

@@ -47,7 +47,8 @@ void Core::SetConfig(Config config) {
   if (transferee_ != kNoMember && !config_.IsVoter(transferee_)) {
     transferee_ = kNoMember;
   }
-  // Under the new configuration, the existing acknowledgments may already form a quorum.
+  // The set of voters may have changed, so the acknowledgments received so far may now form a
+  // quorum. Check whether that commits entries or confirms pending reads.
   MaybeCommit();
   MaybeFinishRound();
 }

@@ -1,5 +1,6 @@
 // The input and output types of raft::Core. The core performs no I/O. It returns an Output, the
-// counterpart of Ready in etcd's raft library, and the driver carries it out in this order:
+// counterpart of Ready in etcd's raft library. The core's caller, the "driver", carries out each
+// Output in this order:
 //
 // 1. Pass all `messages` to the transport immediately. The core itself holds back votes, vote
 //    requests and acknowledgments until Persisted() reports that they are safe to send. A leader
@@ -29,11 +30,12 @@ struct Proposal {
   Buffer data{};
 };
 
-// The result of Core::Propose(). In the last three cases, the proposals were dropped and the caller
-// may retry.
+// The result of Core::Propose(). Any value other than kAccepted and kForwarded means that the
+// proposals were dropped, and that the caller may retry.
 enum class ProposeOutcome : uint8_t {
-  kAccepted,  // Appended to this leader's log. A later leader may still overwrite them.
-  kForwarded,  // Sent to the leader, which may still drop them.
+  // The proposals were appended to this leader's log. A later leader may still overwrite them.
+  kAccepted,
+  kForwarded,  // The proposals were sent to the leader, which may still drop them.
   kNoLeader,  // No leader is known.
   kTransferring,  // A leadership transfer is in progress.
   kTooMuchUncommitted,  // CoreOptions::uncommitted_bytes_max would be exceeded.
@@ -59,18 +61,22 @@ struct ReadResult {
   Index index{};
 };
 
-// Asks the driver to read the entries [first, end) from the WAL and pass them to Core::LogRead().
-// The core needs this when a slow follower or the applier requires entries that are no longer in
-// memory. Each reader has at most one request outstanding.
+// Asks the caller of Core to read the entries [first, end) from the WAL and pass them to
+// Core::LogRead(). The core makes this request when it must send or apply entries that are no
+// longer in memory. At most one request is outstanding for each value of `reader`.
 struct LogRequest {
-  // The follower that needs the entries, or this member if they are to be applied.
+  // The follower that needs the entries, or this member's own ID if it needs them in order to apply
+  // them.
   MemberId reader{};
   Index first{};
-  Index end{};  // Exclusive. All requested entries are durable.
-  size_t bytes_max = 0;  // The size limit for the result, which must still hold at least one entry.
+  Index end{};  // The index after the last requested entry. All requested entries are durable.
+  // The maximum total size of the entries to read. The first entry must be returned even if it is
+  // larger.
+  size_t bytes_max = 0;
 };
 
-// The role, leader and term, which the driver is notified of whenever one of them changes.
+// This member's role and term, and the leader that it knows. Output::soft_state reports each change
+// to them.
 struct SoftState {
   Role role = Role::kFollower;
   MemberId leader{};  // kNoMember if no leader is known.
@@ -86,14 +92,16 @@ enum class Conflict : uint8_t {
   kTwoLeaders,  // Another member is the leader of the same term.
 };
 
-// The work that the driver must carry out. The top of this file describes the order.
+// The work that the caller of Core::TakeOutput() must carry out, like Ready in etcd's raft library.
+// The comment at the top of this file gives the required order.
 struct Output {
-  // If set, the member must stop and ignore the rest of this Output. The offending message has not
-  // changed the log.
+  // Set if an incoming message proved that some member has lost data. This member must then stop
+  // and ignore the rest of this Output. The message has not changed the Raft log.
   std::optional<Conflict> conflict{};
 
-  // The sequence number of this WAL write, to pass to Core::Persisted(). It is 0 if there is
-  // nothing to write, and otherwise increases by one with each write.
+  // The sequence number of the WAL write that this Output asks for. Pass it to Core::Persisted()
+  // when the write is done. The number increases by one with each write, and is 0 if there is
+  // nothing to write.
   uint64_t persist_seq = 0;
   // A snapshot received from the leader. It replaces the whole log.
   std::optional<Snapshot> snapshot{};
@@ -123,14 +131,15 @@ struct InitialState {
   HardState hard_state{};
   // The configuration as of the index `applied`.
   ConfState conf_state{};
-  // The entry just before the first retained entry. It is {0, 0} for a log that was never
-  // compacted, and the snapshot's last entry after a snapshot was installed.
+  // The last entry that was discarded from the log, by compaction or by installing a snapshot. It
+  // is {0, 0} if no entry was ever discarded.
   EntryId compacted{};
-  // The first entry of each term among the retained entries that precede `entries`. It is empty if
+  // Describes the older entries that stay in the WAL and are not loaded into `entries`. For each
+  // term among those older entries, this list holds the ID of the first entry. The list is empty if
   // `entries` begins at compacted.index + 1.
   std::vector<EntryId> term_starts{};
-  // The tail of the log, with consecutive indexes and all durable. It must include every entry
-  // after `applied`, and may be empty only if the log is empty.
+  // The most recent entries of the log. They must be durable, have consecutive indexes, and include
+  // every entry after `applied`. The list may be empty only if the log is empty.
   std::vector<Entry> entries{};
   // The store's applied index. It lies between compacted.index and the index of the last entry.
   Index applied{};
@@ -140,8 +149,9 @@ struct CoreOptions {
   MemberId id{};
   int election_ticks = 10;
   int heartbeat_ticks = 1;
-  // The seed for election timeouts and read round IDs. It must differ on every startup, so that a
-  // response to a read from before a restart cannot match a new round.
+  // Seeds the random election timeouts and the IDs of ReadIndex requests. Use a different seed at
+  // every startup, so that a late response to a request from before a restart is not mistaken for
+  // the response to a new request.
   uint64_t seed = 0;
   bool pre_vote = true;  // Hold a pre-vote before each election (Raft thesis 9.6).
   // A leader steps down if it loses contact with a quorum (Raft thesis 6.2), and followers ignore
@@ -157,18 +167,20 @@ struct CoreOptions {
   // The maximum size of the durable entries that stay cached in memory. When it is exceeded, the
   // cache shrinks to half this size.
   size_t tail_bytes_max = 4 << 20;
-  // The maximum size of the entries that are handed out to be applied and not yet reported by
-  // AppliedTo(). Committed entries that wait for their turn may use the same amount of memory
-  // again.
+  // The maximum total size of the entries that were returned in Output::committed and not yet
+  // confirmed by AppliedTo(). The same limit applies separately to the committed entries that stay
+  // in memory until they can be returned.
   size_t apply_bytes_max = 64 << 20;
   // If false, an entry is applied only once it is committed and also durable in this member's WAL.
-  // If true, it is applied as soon as it is committed, so the store may be ahead of the WAL after a
-  // crash. That is safe because a committed entry never changes, and the store then acts as a
-  // snapshot. In that case, startup must set InitialState::compacted to the store's applied entry,
-  // pass no entries, and restart the WAL after that entry.
+  // If true, an entry is applied as soon as it is committed, which is safe because a committed
+  // entry never changes.
+  // With true, the store may be ahead of the WAL after a crash. Startup must then treat the store
+  // as a snapshot: set InitialState::compacted to the store's last applied entry, pass no entries,
+  // and restart the WAL after that entry.
   bool apply_before_persisted = false;
-  // If a WAL sync has been pending for this many ticks, this member does not campaign. If it is the
-  // leader, it steps down, unless it is the only voter. 0 disables this check.
+  // The number of ticks after which a pending WAL sync means that the disk is stalled. A member
+  // with a stalled disk does not campaign, and a leader with a stalled disk steps down unless it is
+  // the only voter. 0 disables this check.
   int disk_stall_ticks = 0;
 };
 

@@ -84,7 +84,8 @@ bool Progress::MaybeUpdate(Index index) {
 
 bool Progress::MaybeDecrease(Index rejected, Index hint) {
   if (state_ == ProgressState::kReplicate) {
-    // The follower is known to have all entries up to match_, so this rejection is stale.
+    // Ignore a rejection at or below match_. The follower has since acknowledged that index, so the
+    // rejection is outdated.
     if (rejected <= match_) {
       return false;
     }
@@ -92,7 +93,8 @@ bool Progress::MaybeDecrease(Index rejected, Index hint) {
     commit_sent_ = std::min(commit_sent_, match_);
     return true;
   }
-  // Only one probe is outstanding, and its previous index is next_ - 1. Other rejections are stale.
+  // While probing, only one append message is outstanding, and its entries follow index next_ - 1.
+  // A rejection of any other index belongs to an older message, so ignore it.
   if (next_.Prev() != rejected) {
     return false;
   }
@@ -114,8 +116,9 @@ void Progress::Sent(size_t count, size_t bytes, Index commit) {
     next_ = last.Next();
     window_.Add(last, bytes);
   }
-  // Pause while the window is full. Each heartbeat response then allows one empty append message,
-  // whose response reveals whether messages were lost.
+  // Stop sending while the in-flight window is full. In case the messages in the window were lost,
+  // each heartbeat response lifts the pause for one empty append message. The follower then either
+  // acknowledges or rejects that message, which frees the window.
   paused_ = window_.full();
 }
 

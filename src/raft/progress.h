@@ -26,8 +26,9 @@ class InflightWindow {
   // A `bytes_max` of 0 means that only the count is limited.
   InflightWindow(size_t count_max, size_t bytes_max)
       : count_max_(count_max), bytes_max_(bytes_max) {}
-  // Records a sent append message whose last entry is `last`. The message may exceed the remaining
-  // byte limit. REQUIRES: !full(), and `last` is greater than in the previous call.
+  // Records that an append message with `bytes` of payload was sent, whose last entry has the index
+  // `last`. The message is recorded even if it takes the window over its byte limit. REQUIRES:
+  // !full(), and `last` is greater than in the previous call.
   void Add(Index last, size_t bytes);
   // Removes the messages whose entries the follower has acknowledged, up to index `last`.
   void FreeUpTo(Index last);
@@ -76,25 +77,27 @@ class Progress {
   const InflightWindow& window() const { return window_; }
   bool paused() const { return state_ == ProgressState::kSnapshot || paused_; }
 
-  // Enters the probe state. Probing starts after match(), or after the snapshot that was just sent.
+  // Enters the probe state, in which the leader sends one append message at a time to find where
+  // the logs match. The first probe follows match(), or the snapshot if one was just sent.
   void BecomeProbe();
-  // Enters the replicate state, and continues sending after match().
+  // Enters the replicate state, in which the leader pipelines the entries after match().
   void BecomeReplicate();
-  // Enters the snapshot state, for a snapshot at `snapshot_index`.
+  // Enters the snapshot state, which pauses appends while the snapshot at `snapshot_index` is sent.
   void BecomeSnapshot(Index snapshot_index);
-  // Handles an acknowledgment of all entries up to `index`: advances match(), frees the window and
-  // resumes sending. Returns false, and does nothing, if `index` is not above match().
+  // Handles the follower's acknowledgment of all entries up to `index`. Advances match(), removes
+  // the acknowledged messages from the in-flight window, and resumes sending. Returns false, and
+  // does nothing, if `index` is not above match().
   bool MaybeUpdate(Index index);
-  // Handles the rejection of an append message whose previous index was `rejected`, by lowering
-  // next(). `hint` is the last index at which the logs may match. Returns false for a stale
-  // rejection.
+  // Lowers next() after the follower has rejected an append message. `rejected` is the index of the
+  // entry that preceded the message's entries. `hint` is the last index at which the logs may
+  // match. Returns false, and does nothing, if the rejection is outdated.
   bool MaybeDecrease(Index rejected, Index hint);
   // Records a sent append message with `count` entries, `bytes` of payload and the commit index
   // `commit`. REQUIRES: !paused(), and `count` is 0 if the window is full.
   void Sent(size_t count, size_t bytes, Index commit);
   void Pause() { paused_ = true; }
   void Resume() { paused_ = false; }
-  // Returns to the probe state after a snapshot could not be delivered.
+  // Switches back to the probe state after a snapshot could not be delivered.
   void SnapshotFailed();
 
   void CheckInvariants() const;
@@ -102,7 +105,8 @@ class Progress {
   // Flags that Core reads and writes directly.
   bool recent_active = false;  // The follower has responded since the last quorum check.
   bool log_requested = false;  // A LogRequest for this follower is outstanding.
-  bool snapshot_requested = false;  // The driver has been asked for a snapshot for this follower.
+  // True while the core waits for its caller to create a snapshot for this follower.
+  bool snapshot_requested = false;
   PendingSend pending_send = PendingSend::kNone;
 
  private:

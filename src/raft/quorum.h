@@ -19,7 +19,7 @@ namespace mainstay::raft {
 enum class VoteResult : uint8_t { kPending, kLost, kWon };
 
 using Voters = std::vector<MemberId>;
-// Returns the highest log index that the given member has acknowledged.
+// A callback that returns the highest log index that the given member has acknowledged.
 using MatchOf = absl::FunctionRef<Index(MemberId)>;
 
 // A value above every log index. MajorityIndex() returns it for an empty list of voters.

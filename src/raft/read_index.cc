@@ -78,7 +78,8 @@ void Core::RequestReadIndex() {
 
 void Core::TickReads() {
   reads_.Tick();
-  // A follower repeats its request to the leader, because the request or the response may be lost.
+  // A follower repeats its ReadIndex request if the leader has not responded within `retry_ticks`,
+  // because the request or the response may have been lost.
   const int retry_ticks = std::max(options_.heartbeat_ticks, options_.election_ticks / 2);
   const bool awaits_leader = role_ == Role::kFollower && leader_ != kNoMember && reads_.round();
   if (awaits_leader && reads_.round()->age_ticks >= retry_ticks) {

@@ -30,8 +30,9 @@ const ReadRound& ReadRounds::Restart() {
   MS_CHECK(round_);
   round_->id = next_id_++;
   round_->age_ticks = 0;
-  // The queued reads can safely join. Only a response to the new ID is accepted, and that request
-  // is sent after these reads arrived.
+  // Add the queued reads to the round. This is safe because the round now accepts only a response
+  // to its new ID. The request with that ID has not been sent yet, so the leader will choose the
+  // read index after these reads arrived.
   round_->tokens.insert(round_->tokens.end(), tokens_.begin(), tokens_.end());
   tokens_.clear();
   return *round_;

@@ -20,20 +20,23 @@
 
 namespace mainstay::raft {
 
-// A kReadIndex request from another member. `context` identifies the request for its sender, and is
-// echoed in the response.
+// A kReadIndex request from another member. `context` is the sender's ID for the request, which the
+// leader echoes in its response.
 struct RemoteRead {
   MemberId from;
   Buffer context;
 };
 
-// A batch of reads that share one confirmation of leadership.
+// A batch of linearizable reads that share one read index. The leader confirms its leadership for
+// all of them with a single round of heartbeats.
 struct ReadRound {
   uint64_t id = 0;
   Index index;  // On a leader, the commit index when the round started.
-  std::vector<uint64_t> tokens;  // This member's own reads.
+  // The tokens that identify this member's own reads (see Core::ReadIndex()).
+  std::vector<uint64_t> tokens;
   std::vector<RemoteRead> remotes;
-  std::map<MemberId, bool> acks;  // The members that have echoed this round's ID.
+  // The members whose heartbeat responses have echoed this round's ID.
+  std::map<MemberId, bool> acks;
   int age_ticks = 0;
 };
 
@@ -56,8 +59,9 @@ class ReadRounds {
 
   // Starts a round with all queued reads, and returns it. REQUIRES: no round is in progress.
   const ReadRound& Start(Index index);
-  // Gives the round in progress a new ID, so that a follower can repeat its request. Queued reads
-  // join the round. REQUIRES: a round is in progress.
+  // Gives the round in progress a new ID, and adds the queued reads to the round. A follower calls
+  // this before it repeats a kReadIndex request that got no response. REQUIRES: a round is in
+  // progress.
   const ReadRound& Restart();
   void Tick() {
     if (round_) {

@@ -1,14 +1,15 @@
-// Lets a member rejoin the cluster after it has lost part of its WAL. Raft's safety depends on
-// members never forgetting their votes or the entries that they acknowledged. So this member stays
-// out of elections until whatever it forgot can no longer matter:
+// Lets a member rejoin the cluster after it has lost part of its WAL. Raft is safe only if members
+// never forget their votes or the entries that they acknowledged. The recovering member therefore
+// stays out of elections until the forgotten data can no longer matter:
 //
-// 1. It acknowledges nothing and writes nothing. It sends a ReadIndex request with a random nonce
-//    to each leader that it hears from. A response proves that, after the data loss, a majority
-//    without this member still followed that leader.
-// 2. It moves to the next term. This forces the leader to step down and forget which entries this
-//    member had acknowledged. The other members elect a leader, which has every committed entry.
-// 3. It follows that leader. It votes again once it has persisted and applied an entry of the
-//    leader's term, because its log then holds all earlier committed entries too.
+// 1. The member acknowledges nothing and writes nothing. It sends a ReadIndex request with a random
+//    nonce to each leader that it hears from. A response proves that, after the data loss, a
+//    majority of other members still followed that leader.
+// 2. The member moves to the next term. This forces the leader to step down and to forget which
+//    entries the member had acknowledged. The other members then elect a leader, which has every
+//    committed entry.
+// 3. The member follows the new leader. It votes again once it has persisted and applied an entry
+//    of the new leader's term, because its log then holds all earlier committed entries too.
 //
 // The protocol uses only standard messages, so the leader may be an etcd member.
 //
@@ -46,9 +47,10 @@ void Core::MaybeFinishRecovery() {
   }
 }
 
-// Returns true if an append message conflicts with an entry that this member has committed. Leader
-// Completeness (Raft paper 5.4) rules that out, unless a majority has lost data. By Log Matching,
-// it is enough to compare the last committed entry that the message covers.
+// Returns true if an append message conflicts with an entry that this member has committed. That
+// can happen only if a majority has lost data, because a leader otherwise has all committed entries
+// (Raft paper 5.4). Only the last entry that is both committed here and covered by the message is
+// compared. If that entry matches, all earlier entries match too (Log Matching).
 bool Core::ContradictsCommitted(const Message& append) const {
   if (append.index > log_.committed()) {
     return false;
@@ -57,7 +59,9 @@ bool Core::ContradictsCommitted(const Message& append) const {
   const EntryId theirs =
       covered == 0 ? EntryId{append.log_term, append.index} : append.entries[covered - 1].id();
   const std::optional<Term> ours = log_.TermAt(theirs.index);
-  // If our entry is compacted, we know only an upper bound for its term. A term of 0 means unknown.
+  // If this member has compacted the entry, its exact term is unknown, but cannot exceed the term
+  // of the last compacted entry. Only a higher term in the message then proves a conflict. A term
+  // of 0 means "unknown" and proves nothing.
   const Term bound = ours.value_or(log_.compacted().term);
   return bound != Term(0) && theirs.term != Term(0) &&
          (ours ? theirs.term != bound : theirs.term > bound);

@@ -46,8 +46,9 @@ void Core::TickLeader() {
   ++heartbeat_elapsed_;
   if (++election_elapsed_ >= options_.election_ticks) {
     election_elapsed_ = 0;
-    // Step down if a majority has not responded for an election timeout. The other members may have
-    // elected a new leader, and clients should go there (Raft thesis 6.2).
+    // Step down if the leader has not heard from a majority within the last election timeout. The
+    // other members may have elected a new leader, which clients should use instead (Raft thesis
+    // 6.2).
     if (options_.check_quorum && !QuorumActive()) {
       BecomeFollower(term_, kNoMember);
       return;
@@ -81,8 +82,8 @@ void Core::BroadcastHeartbeat() {
       continue;
     }
     Message heartbeat = Make(MessageType::kHeartbeat, id);
-    // Cap the commit index at the follower's match index. Beyond that, the follower may hold
-    // entries from an old leader, which it must not commit.
+    // Send a commit index no higher than the follower's match index. Above the match index, the
+    // follower may hold different entries from an old leader, and must not commit those.
     heartbeat.commit = std::min(progress.match(), log_.committed());
     if (reads_.round()) {
       heartbeat.context = ReadRounds::ContextOf(reads_.round()->id);
@@ -118,11 +119,13 @@ ProposeResult Core::AppendProposals(std::vector<Proposal>&& proposals) {
   for (Proposal& proposal : proposals) {
     entries.push_back({.type = proposal.type, .data = std::move(proposal.data)});
   }
-  // The size limit does not apply to a batch without payload, or when nothing else is pending. A
-  // single oversized batch can therefore still make progress.
+  // Drop the batch if it would take the pending entries over uncommitted_bytes_max. A batch without
+  // payload is always accepted. So is any batch while no payload is pending, because a batch larger
+  // than the limit could otherwise never be proposed.
   const size_t bytes = PayloadBytes(entries);
-  // Also count committed entries that the leader's own WAL has not synced yet. Followers can commit
-  // entries ahead of a slow leader, and those entries must stay in memory.
+  // An entry counts as pending until it is both committed and durable in the leader's own WAL,
+  // because it must stay in memory until then. If the leader's disk is slow, the followers'
+  // acknowledgments can commit an entry before the leader has synced it.
   const size_t before = std::max(log_.uncommitted_bytes(), log_.unpersisted_bytes());
   if (bytes > 0 && before > 0 && before + bytes > options_.uncommitted_bytes_max) {
     return {.outcome = ProposeOutcome::kTooMuchUncommitted};
@@ -146,8 +149,8 @@ ProposeResult Core::AppendProposals(std::vector<Proposal>&& proposals) {
 }
 
 // Returns true if the leader may append this configuration change. Only one change may be pending
-// at a time, so that the majorities of all active configurations overlap (Raft thesis 4.1). A joint
-// configuration accepts only the empty change that leaves it.
+// at a time, which ensures that any two majorities in use overlap (Raft thesis 4.1). While the
+// configuration is joint, the only allowed change is the empty change that ends joint consensus.
 bool Core::ConfChangeFits(const Entry& entry) const {
   const StatusOr<ConfChangeV2> change = DecodeChangeOf(entry);
   if (!change.ok() || pending_conf_index_ > log_.applied()) {
@@ -210,8 +213,9 @@ bool Core::SendAppend(MemberId id, Progress* progress, bool even_empty) {
       RequestLogRead(id, progress);
       return false;
     }
-    // The entries are no longer in memory. An empty probe finds the match point just as well, and
-    // needs no WAL read.
+    // The leader is still probing for the index at which the follower's log matches, and the next
+    // entries are no longer in memory. Send the probe without entries, which works just as well and
+    // avoids reading the WAL.
     entries_ready = false;
   }
   if (entries_ready) {
@@ -272,8 +276,8 @@ void Core::LoadedForPeer(const LogRequest& request, std::vector<Entry>&& entries
   std::vector<Entry> chunk;
   size_t bytes = 0;
   for (Entry& entry : entries) {
-    // Stop at an entry that no longer matches the log. The result of an old request may contain
-    // entries that have since been overwritten.
+    // Stop at the first entry that differs from the current Raft log. The log may have been
+    // overwritten since these entries were requested from the WAL.
     if (entry.index != progress->next() + chunk.size() || !log_.Matches(entry.id())) {
       break;
     }
@@ -324,8 +328,8 @@ void Core::HandleAppendResponse(const Message& message) {
     progress->BecomeReplicate();
   } else if (progress->state() == ProgressState::kSnapshot &&
              progress->match().Next() >= log_.first_index()) {
-    // The follower can now continue from the leader's log, whether or not the snapshot brought it
-    // there.
+    // The follower was waiting for a snapshot, but the leader's log has all entries that the
+    // follower still lacks. Resume normal replication, even if the snapshot has not arrived yet.
     progress->BecomeReplicate();
   }
   Raise(&progress->pending_send, PendingSend::kIfNews);
@@ -334,9 +338,10 @@ void Core::HandleAppendResponse(const Message& message) {
 }
 
 void Core::HandleRejection(const Message& message, Progress* progress) {
-  // The rejection names the follower's last entry that may match. Also skip this leader's entries
-  // with a higher term than that entry, because they cannot match. Probing then takes about one
-  // round trip per term instead of one per entry (Raft paper 5.3).
+  // reject_hint and log_term identify the follower's last entry that may match the leader's log.
+  // The follower's earlier entries have no higher term than log_term, so leader entries with a
+  // higher term cannot match either. Move the hint back past them. Finding the match then takes
+  // about one round trip per term instead of one per entry (Raft paper 5.3).
   Index hint = message.reject_hint;
   if (message.log_term > Term(0)) {
     hint = log_.LastNotAbove(hint, message.log_term).index;
@@ -358,8 +363,8 @@ void Core::HandleHeartbeatResponse(const Message& message) {
   progress->recent_active = true;
   progress->Resume();
   if (progress->match() < log_.last_index() || progress->state() == ProgressState::kProbe) {
-    // Append messages may have been lost. Send another one, even if empty, to find out from its
-    // response.
+    // The follower is not known to be up to date, so append messages to it may have been lost. Send
+    // another append message, even an empty one. The follower rejects it if entries are missing.
     Raise(&progress->pending_send, PendingSend::kAlways);
   }
   if (reads_.Ack(message.from, message.context)) {
@@ -399,7 +404,9 @@ void Core::HandleTransfer(MemberId to) {
   if (to == options_.id) {
     return;
   }
-  election_elapsed_ = 0;  // The transfer must complete within one election timeout.
+  // Restart the timer, so that the transfer has a full election timeout before TickLeader()
+  // abandons it.
+  election_elapsed_ = 0;
   transferee_ = to;
   Raise(&progress->pending_send, PendingSend::kIfNews);
   MaybeFinishTransfer(to, *progress);
@@ -429,13 +436,15 @@ void Core::ReportSnapshot(MemberId peer, bool ok) {
     return;
   }
   if (progress->snapshot_requested) {
-    // The driver has not sent the requested snapshot. If creating it failed, the next heartbeat
-    // response triggers a new request.
+    // A snapshot was requested for this peer, but SendSnapshot() has not been called yet. If the
+    // snapshot could not be created (`ok` is false), clear the request. The peer's next heartbeat
+    // response then triggers a new request.
     progress->snapshot_requested = ok;
     progress->Pause();
   } else if (progress->state() == ProgressState::kSnapshot) {
-    // Resume probing when the follower next responds. Probe from the snapshot's index if it was
-    // delivered, and from the old match index otherwise.
+    // The snapshot transfer has ended, so probe the follower's log again once the follower next
+    // responds. Probe from the snapshot's index if the snapshot was delivered, and from the old
+    // match index otherwise.
     ok ? progress->BecomeProbe() : progress->SnapshotFailed();
     progress->Pause();
   }
@@ -443,7 +452,8 @@ void Core::ReportSnapshot(MemberId peer, bool ok) {
 
 void Core::ReportUnreachable(MemberId peer) {
   Progress* progress = FindProgress(peer);
-  // Pipelined append messages were probably lost, so find the match point again.
+  // Append messages in flight to the peer were probably lost. Stop pipelining, and probe to find
+  // out which entries the peer has.
   if (progress != nullptr && progress->state() == ProgressState::kReplicate &&
       peer != options_.id) {
     progress->BecomeProbe();
@@ -470,8 +480,9 @@ void Core::HandleAppend(Message&& message) {
   }
   Message response = Make(MessageType::kAppResp, message.from);
   if (message.index < log_.committed()) {
-    // By Leader Completeness, the leader has all entries that this member has committed. So it is
-    // safe to acknowledge the commit index, and the leader continues from there.
+    // The message starts below this member's commit index. Ignore its entries and acknowledge the
+    // commit index, so that the leader continues from there. This is safe because a leader's log
+    // contains every committed entry (Leader Completeness).
     response.index = log_.committed();
     SendAfterPersist(std::move(response));
     return;
@@ -494,8 +505,9 @@ void Core::HandleAppend(Message&& message) {
 }
 
 void Core::HandleHeartbeat(const Message& message) {
-  // A leader never sends a commit index beyond what this member has acknowledged. If the log is
-  // shorter than that, this member has lost acknowledged entries.
+  // A heartbeat never carries a commit index above the last index that this member has
+  // acknowledged. If this member's log ends before that commit index, the member has lost
+  // acknowledged entries.
   if (message.commit > log_.last_index()) {
     conflict_ = Conflict::kLogIsOlder;
     return;

@@ -37,8 +37,8 @@ struct Entry {
   Buffer data{};
   EntryId id() const { return {term, index}; }
   bool is_conf_change() const { return type != EntryType::kNormal; }
-  // Returns the size that this entry counts for in memory limits: its payload plus a fixed
-  // overhead.
+  // Returns the number of bytes that this entry counts toward memory limits: its payload size plus
+  // a fixed overhead.
   size_t cost_bytes() const { return data.size() + kOverheadBytes; }
   friend bool operator==(const Entry&, const Entry&) = default;
   static constexpr size_t kOverheadBytes = 24;
@@ -113,7 +113,7 @@ struct ConfChangeV2 {
   ConfChangeTransition transition = ConfChangeTransition::kAuto;
   std::vector<ConfChangeSingle> changes{};
   Buffer context{};
-  // Returns true if this is the empty change that leaves a joint configuration.
+  // Returns true if this is an empty change, which asks the cluster to leave joint consensus.
   bool leaves_joint() const { return transition == ConfChangeTransition::kAuto && changes.empty(); }
   friend bool operator==(const ConfChangeV2&, const ConfChangeV2&) = default;
 };
@@ -121,8 +121,9 @@ struct ConfChangeV2 {
 // Converts a ConfChange to the equivalent ConfChangeV2.
 ConfChangeV2 ToV2(const ConfChange& change);
 
-// The values are those of etcd's raftpb.MessageType. kHup, kBeat, kUnreachable, kSnapStatus and
-// kCheckQuorum are local events in etcd. Core does not use them, and ignores them if they arrive.
+// The message types, with the same values as etcd's raftpb.MessageType. etcd uses kHup, kBeat,
+// kUnreachable, kSnapStatus and kCheckQuorum only for events within one member. Core does not use
+// these five types, and ignores such a message if it arrives.
 enum class MessageType : uint8_t {
   kHup = 0,
   kBeat = 1,
@@ -174,15 +175,16 @@ struct Message {
   friend bool operator==(const Message&, const Message&) = default;
 };
 
-// The context of a vote request that is part of a leadership transfer. A member considers such a
-// request even though it has recently heard from the leader (Raft thesis 4.2.3).
+// The value of Message::context in a vote request that is part of a leadership transfer. A member
+// normally ignores vote requests while it hears from a leader, but not those with this context
+// (Raft thesis 4.2.3).
 inline constexpr std::string_view kCampaignTransfer = "CampaignTransfer";
 
 enum class Role : uint8_t { kFollower, kPreCandidate, kCandidate, kLeader };
 
-// Return names for logs, metrics and golden files, such as "follower" and "App". A message type has
-// etcd's name without the prefix "Msg".
+// Returns the name of a role for logs and metrics, such as "follower".
 std::string_view RoleName(Role role);
+// Returns etcd's name of a message type without the prefix "Msg", such as "App".
 std::string_view MessageTypeName(MessageType type);
 
 }  // namespace mainstay::raft
