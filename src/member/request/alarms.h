@@ -48,6 +48,7 @@ class Alarms {
   // Returns the active alarms of `type`, or all alarms for kNone, sorted by member and then by
   // type.
   std::vector<AlarmMember> Get(AlarmType type) const;
+  // Returns true if `alarm` is active.
   bool Has(AlarmMember alarm) const;
   // Returns true if any member has a NOSPACE alarm. Puts, lease grants and transactions that
   // contain a put are then rejected. Takes no lock.

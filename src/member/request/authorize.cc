@@ -21,7 +21,9 @@ Error Authorizer::CheckOne(const auth::View& view,
     case Access::kReadLease:
     case Access::kWriteLease: {
       if (view.MayManage(who.username) == Error::kOk) {
-        return Error::kOk;  // The root role is allowed even with an outdated auth revision.
+        // A user with the root role has access to every lease, even if the auth revision of that
+        // user's token is outdated.
+        return Error::kOk;
       }
       const bool reads = operation.access == Access::kReadLease;
       for (const std::string& key : lessor_.Keys(operation.lease)) {

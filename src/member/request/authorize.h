@@ -44,7 +44,8 @@ struct Operation {
 // The user who sent a request.
 struct Identity {
   std::string_view username;
-  uint64_t auth_revision = 0;  // Auth revision of the user's credentials, or 0 if anonymous.
+  // The auth revision at which the user was authenticated, or 0 for an anonymous client.
+  uint64_t auth_revision = 0;
 };
 
 // Decides whether a user may perform a list of operations.
@@ -53,8 +54,8 @@ class Authorizer {
   Authorizer(const auth::Store& users, const lease::Lessor& lessor)
       : users_(users), lessor_(lessor) {}
 
-  // False while authentication is off. Check() then allows everything, so callers can skip
-  // Flatten().
+  // Returns true if authentication is enabled. While it is disabled, Check() allows everything, so
+  // callers need not build the list of operations with Flatten().
   bool enabled() const { return users_.enabled(); }
   // Returns the auth revision, which grows with every change to users, roles or permissions.
   uint64_t revision() const { return users_.view()->revision; }

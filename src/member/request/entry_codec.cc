@@ -60,8 +60,8 @@ char* PutHeader(char* to, const EntryHeader& h) {
   return PutVarintField(to, field::request_header::kAuthRevision, h.auth_revision);
 }
 
-// Parses the top-level fields of an entry and adds the number of requests of a known kind to
-// `known`. Returns false if the entry is malformed.
+// Parses the top-level fields of the entry payload `data` into `out`. Increments `*known` for each
+// request field whose type this version knows. Returns false if the payload is malformed.
 bool ScanEntry(std::string_view data, DecodedEntry* out, size_t* known) {
   *out = DecodedEntry{};
   const RequestKindInfo* chosen = nullptr;
@@ -113,8 +113,10 @@ bool CanonicalizeRequest(DecodedEntry* entry) {
     entry->supported = form == wire::Form::kCanonical;
     return true;
   }
-  // Only Mainstay sets the proposer field, and only old Mainstay versions proposed requests that
-  // were not canonical. Such a request is parsed by the rules of those versions.
+  // The request is not in canonical protobuf form, so re-encode it. A nonzero `proposer` means that
+  // Mainstay proposed the entry, and it must have been an old version, because current versions
+  // propose only canonical requests. In that case use the old version's parsing rules, so that all
+  // members apply the same request.
   std::optional<Buffer> request;
   if (entry->header.proposer != 0) {
     request = wire::CanonicalizeLegacy(schema, entry->request);
@@ -179,8 +181,9 @@ bool DecodeEntry(std::string_view data, DecodedEntry* out) {
   if (known == 1) {
     return CanonicalizeRequest(out);
   }
-  // The entry has several request fields. Protobuf merges repeated occurrences of one field, and
-  // etcd parses every field, so the requests that are not applied must be well-formed too.
+  // The entry has several request fields, and only one request will be applied. etcd parses the
+  // whole entry first, so do the same: reject the entry if any field is malformed, merge repeated
+  // occurrences of a field as protobuf does, and then select the request again.
   if (!wire::Readable(EntrySchema().Inspect(data))) {
     return false;
   }

@@ -26,8 +26,9 @@ struct EntryHeader {
   uint64_t proposer = 0;  // ID of the proposing member, or 0 if etcd proposed the entry.
 };
 
-// Returns the entry payload that holds `request` in field number `kind`. An empty request is
-// written too, because the presence of the field identifies the request type.
+// Encodes the payload of a Raft entry: an InternalRaftRequest with `header`, and with `request` in
+// field number `kind`. That field is written even if `request` is empty, because its presence
+// identifies the request type.
 Buffer EncodeEntry(const EntryHeader& header, uint32_t kind, std::string_view request);
 
 // Returns the size in bytes of the payload that EncodeEntry() would produce.
@@ -37,18 +38,20 @@ size_t EncodedEntrySize(const EntryHeader& header, uint32_t kind, std::string_vi
 struct DecodedEntry {
   EntryHeader header;
   uint32_t kind = 0;  // Field number of the request in InternalRaftRequest.
-  // The request in canonical form. Points into the input or into `rewritten`.
+  // The encoded request in canonical protobuf form (see base/wire/schema.h). It points into the
+  // input of DecodeEntry() or into `rewritten`.
   std::string_view request = {};
-  // False for a request that other members may apply but this version cannot: its kind is unknown,
-  // or it nests deeper than wire::kDepthMax.
+  // False if this version cannot apply the request, although other members may be able to. That is
+  // the case if the request type is unknown, or if messages are nested deeper than wire::kDepthMax.
   bool supported = true;
-  // Owns the bytes of `request` if the request had to be converted to canonical form.
+  // Owns the bytes of `request` if decoding had to re-encode the request. Otherwise it is empty.
   Buffer rewritten = {};
 };
 
-// Decodes the payload `data` and selects the request that etcd would apply. An entry that an older
-// Mainstay version proposed is interpreted as that version interpreted it. Returns false if `data`
-// is malformed or holds no request.
+// Decodes `data`, the payload of a Raft entry, into `out`. Returns false if `data` is malformed or
+// holds no request. If it holds several requests, this selects the one that etcd would apply. An
+// irregularly encoded request that an older Mainstay version proposed is parsed by that version's
+// rules, so that all versions apply it alike.
 bool DecodeEntry(std::string_view data, DecodedEntry* out);
 
 // The schema of etcdserverpb.InternalRaftRequest.

@@ -1,6 +1,9 @@
-// Limits of etcd that Mainstay enforces before a request enters the Raft log. An etcd member exits at
-// an entry that exceeds them, and etcd cannot use a snapshot that holds the result. They are not
-// checked when an entry is applied, because older members would apply it differently.
+// Rejects requests that exceed a limit of etcd, although Mainstay itself could store them. An etcd
+// member in the same cluster would exit when it applied such a request, and etcd could not load a
+// snapshot that contains the result.
+//
+// The check runs before a request is proposed. It does not run when an entry is applied, because
+// older Mainstay members lack the check and their state would then differ.
 //
 // Threads  CheckEtcdLimits() is pure and thread-safe.
 #pragma once

@@ -22,8 +22,9 @@ struct RequestInfo {
 // A client request that is ready to be proposed.
 struct Proposal {
   RequestKind kind = RequestKind::kPut;
-  // The request message, validated and in canonical form (see base/wire/schema.h). The proposer
-  // does not change it, except that it assigns an ID to a LeaseGrant whose ID is 0.
+  // The validated request message, in canonical protobuf form (see base/wire/schema.h). It goes
+  // into the Raft entry unchanged, except that Proposer assigns an ID to a LeaseGrant whose ID is
+  // 0.
   Buffer request;
   RequestInfo info = {};
   Responder responder = {};

@@ -54,7 +54,9 @@ bool RequestOverQuota(int64_t quota, int64_t used, uint32_t kind, std::string_vi
   if (quota < 0) {
     return false;
   }
-  // An encoded put takes at least two bytes, so this is an upper bound on the request's cost.
+  // Avoid decoding the request if it fits even in the worst case. In the worst case it is a
+  // transaction that consists only of puts. Each put takes at least two encoded bytes, so there are
+  // at most size / 2 + 1 puts, and each adds kPutOverhead to the cost.
   const uint64_t cost_max = request.size() + kPutOverhead * (request.size() / 2 + 1);
   if (static_cast<uint64_t>(used) + cost_max < static_cast<uint64_t>(quota)) {
     return false;

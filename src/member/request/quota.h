@@ -23,8 +23,9 @@ inline bool OverQuota(int64_t quota, int64_t used, uint64_t cost) {
          static_cast<uint64_t>(used) + cost >= static_cast<uint64_t>(quota);
 }
 
-// Returns OverQuota() for the cost of `request`. Skips decoding the request if even the highest
-// cost that is possible for its size fits.
+// Returns true if applying `request` to a store of `used` bytes would reach the quota. The result
+// equals OverQuota(quota, used, RequestCost(kind, request)). This function is faster, because it
+// decodes the request only if the store is close to the quota.
 bool RequestOverQuota(int64_t quota, int64_t used, uint32_t kind, std::string_view request);
 
 }  // namespace mainstay::server

@@ -28,7 +28,8 @@ struct LeaseGrantResult {
   int64_t ttl_s = 0;  // The granted TTL: the requested TTL, raised to the minimum TTL if needed.
 };
 struct LeaseRenewResult {
-  // The granted TTL. If the lease does not exist, it is 0 and there is no error.
+  // The lease's granted TTL in seconds. If the lease does not exist, the TTL is 0 and the request
+  // still succeeds.
   int64_t ttl_s = 0;
 };
 struct LeaseTimeToLiveResult {
@@ -66,7 +67,8 @@ struct DowngradeResult {
 
 // The result of one step of a live migration.
 struct MigrateResult {
-  // Why the step was rejected, as a string literal. Empty if it was applied.
+  // The reason why the step was rejected, or empty if the step was applied. It points to a string
+  // literal and therefore never dangles.
   std::string_view refusal = {};
   std::string state = {};  // An encoded migrationpb.State.
 };
@@ -98,21 +100,25 @@ using ReplyBody =
                  MembersResult,
                  ErrorDetail>;
 
-// The times at which a write passed each stage, used to log slow requests. `apply_began` is 0 in
-// the reply to any other request.
+// The times at which a write request passed each stage. They are used to log slow requests. In the
+// reply to a request that is not a write, `apply_began` is 0.
 struct WriteTimes {
   MonoTime appended{0};  // When the entry was appended to the Raft log or forwarded to the leader.
   MonoTime committed{0};
   MonoTime apply_began{0};
-  std::chrono::nanoseconds apply_took{0};  // Time spent applying this entry alone.
-  MonoTime replied{0};  // When the reply was sent, after the entry's batch was stored.
+  // Time spent applying this entry, excluding the other entries of its batch.
+  std::chrono::nanoseconds apply_took{0};
+  // When the reply was sent. That happens after the batch with this entry was written to the
+  // backend.
+  MonoTime replied{0};
 };
 
 // The result of one request. The RPC layer encodes it into a response message on the event loop's
 // thread.
 struct Reply {
   Error error = Error::kOk;
-  // For the response header: the revision of the write, or else the current revision.
+  // The revision for the response header. It is the revision that the request created, or the
+  // store's current revision if the request changed no key.
   int64_t revision = 0;
   uint64_t raft_term = 0;  // Term of the last applied entry at the time of the reply.
   ReplyBody body = {};

@@ -47,7 +47,8 @@ enum class RequestScope : uint8_t {
   kAuth,  // Users, roles and tokens.
   kCluster,  // Versions, member attributes, alarms and lease checkpoints.
   kMigration,  // The data that a live migration copies into a new cluster.
-  kNothing,  // Nothing. These are reads, which only etcd members put into the Raft log.
+  // The request only reads. etcd members put some reads into the Raft log, but Mainstay never does.
+  kNothing,
 };
 
 struct RequestKindInfo {
@@ -56,8 +57,9 @@ struct RequestKindInfo {
   RequestScope scope;
 };
 
-// If an entry holds several requests, etcd applies the one that comes first in this table
-// (etcd: server/etcdserver/apply/uber_applier.go, dispatch).
+// The name and scope of every request type. The order matters: if a Raft entry holds several
+// requests, only the one that comes first in this table is applied, as in etcd
+// (server/etcdserver/apply/uber_applier.go, dispatch).
 inline constexpr RequestKindInfo kRequestKinds[] = {
     {RequestKind::kClusterVersionSet, "ClusterVersionSet", RequestScope::kCluster},
     {RequestKind::kClusterMemberAttrSet, "ClusterMemberAttrSet", RequestScope::kCluster},

@@ -11,8 +11,8 @@ namespace {
 
 using ReplyCallback = absl::AnyInvocable<void(Reply&&)>;
 
-// The sink behind Responder::Calling(). A slot is the address of a heap-allocated callback, which
-// Deliver() calls and then frees.
+// The ReplySink that Responder::Calling() uses. Its `slot` argument is the address of a
+// heap-allocated callback. Deliver() calls that callback and then frees it.
 class CallbackSink : public ReplySink {
  public:
   void Deliver(uint64_t slot, Reply&& reply) override {

@@ -26,7 +26,8 @@ class ReplySink {
   virtual ~ReplySink() = default;
   // Accepts the reply to the request that `slot` identifies.
   virtual void Deliver(uint64_t slot, Reply&& reply) = 0;
-  // Ends a batch of replies and wakes the receiver once for the whole batch.
+  // Wakes the thread that consumes the replies. The sender calls it once after one or more calls to
+  // Deliver().
   virtual void Flush() = 0;
 };
 
@@ -67,8 +68,8 @@ class Responder {
   uint64_t slot_ = 0;
 };
 
-// Delivers many replies and wakes each of their sinks only once. It is not thread-safe, so each
-// task has its own.
+// Delivers many replies and then wakes each ReplySink only once, instead of once per reply. A
+// ReplyBatch is not thread-safe, so every task that sends replies owns a separate one.
 class ReplyBatch {
  public:
   // Delivers a reply and empties `responder`, but does not wake the receiver yet.

@@ -26,7 +26,9 @@ struct Waiter {
   MonoTime started{0};
   MonoTime deadline = kNever;
   Responder responder = {};
-  MonoTime appended{0}, committed{0};  // See the fields of the same names in WriteTimes.
+  // When the request's entry was appended to the Raft log, and when it was committed. Both times
+  // are copied into the reply's WriteTimes.
+  MonoTime appended{0}, committed{0};
 };
 
 class WaitTable {
@@ -52,14 +54,16 @@ class WaitTable {
     uint64_t id;
     bool operator>(const Due& other) const { return deadline > other.deadline; }
   };
-  // Pops stale elements from the front of both deadline queues. An element is stale if its waiter
-  // was removed or has a different deadline.
+  // Pops stale deadlines from the front of `in_order_` and `out_of_order_`. A deadline is stale if
+  // its waiter has been removed from the table, or if the waiter with that ID has a different
+  // deadline.
   void DropSettledHeads();
   bool IsCurrent(const Due& due) const;
 
   absl::flat_hash_map<uint64_t, Waiter> by_id_;
-  // Nearly all deadlines are "now + request timeout" and so arrive in order. They go into the
-  // deque, which is cheap. The remaining deadlines go into the heap.
+  // The waiters' deadlines. Nearly every deadline is "now + request timeout" and is therefore later
+  // than all previous ones. Such a deadline is appended to `in_order_`, which is cheap. Any other
+  // deadline goes into the heap `out_of_order_`.
   std::deque<Due> in_order_;
   std::priority_queue<Due, std::vector<Due>, std::greater<>> out_of_order_;
 };
