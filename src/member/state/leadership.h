@@ -26,30 +26,35 @@ class Leadership {
     leader_ = leader;
     leads_ = leads;
   }
-  // Records that the raft thread processed a tick at `now`.
+  // Records that the raft thread processed a tick at `now`. Ticking() then returns true for the
+  // next kTicksLateMax heartbeat intervals.
   void OnTick(MonoTime now, std::chrono::nanoseconds heartbeat) {
     ticking_until_ = now + kTicksLateMax * heartbeat;
   }
-  // Makes InDoubt() return true until `time`. Called after the process was paused. If another
-  // leader was elected during the pause, this member finds out by `time` at the latest.
+  // Makes InDoubt() return true until `time`. RaftDriver calls this after the process was paused,
+  // because another leader may have been elected during the pause. `time` is the latest moment at
+  // which this member would learn of such an election.
   void DoubtUntil(MonoTime time) { doubt_until_ = time; }
+  // Sets the value that sole_voter_from() returns.
   void SetSoleVoterFrom(Index index) { sole_voter_from_ = index; }
 
   MemberId leader() const { return leader_; }
   bool has_leader() const { return leader() != MemberId(0); }
   bool leads() const { return leads_; }
   Term term() const { return term_; }
-  // Returns a nonzero index only while this member is the leader and the only voter. Once that
-  // index is applied, the store shows every acknowledged write, so reads need no ReadIndex round.
+  // Returns 0 unless this member is both the leader and the only voter. In that case it returns the
+  // index of an entry that was committed in the current term. Once that entry is applied, the store
+  // contains every acknowledged write, so linearizable reads can skip the ReadIndex protocol.
   Index sole_voter_from() const { return sole_voter_from_; }
   // Returns how long no leader has been known, or 0 if there is a leader.
   std::chrono::nanoseconds LeaderlessFor(MonoTime now) const {
     return has_leader() ? std::chrono::nanoseconds(0) : now - leaderless_since_.load();
   }
-  // Returns false if the raft thread has missed so many ticks that this view may be out of date.
+  // Returns true if the raft thread has processed a tick recently. If it has not, it is stalled,
+  // and leader() and term() may be out of date.
   bool Ticking(MonoTime now) const { return now <= ticking_until_.load(); }
-  // Returns true if this view may be out of date because the raft thread is or recently was
-  // stalled.
+  // Returns true if leader() and term() may be out of date, because the raft thread is stalled now
+  // or was stalled recently.
   bool InDoubt(MonoTime now) const { return !Ticking(now) || now < doubt_until_.load(); }
 
  private:

@@ -17,12 +17,14 @@ std::string_view WithoutBearer(std::string_view token) {
   return token.starts_with(kBearer) ? token.substr(kBearer.size()) : token;
 }
 
-// The user name in a provisional JWT is NAME, followed by this separator and the fingerprint of the
-// password hash. No such user exists in another cluster that trusts the same signing key.
+// A JWT that is issued during a live migration is "provisional" (see Login::provisional). Its user
+// name has the form <user>#migration:<fingerprint of the password hash>. Other clusters may trust
+// the same signing key, but they have no user with such a name, so the token is useless there.
 constexpr std::string_view kProvisionalSeparator = "#migration:";
 
-// Returns the plain user name if `claimed` is the name in a provisional JWT and its fingerprint
-// matches the user's current password hash. Otherwise returns `claimed` unchanged.
+// Maps `claimed`, the user name in a JWT, to the real user name. If `claimed` has the form
+// <user>#migration:<fingerprint> and the fingerprint matches that user's current password hash,
+// this returns <user>. Otherwise it returns `claimed` unchanged.
 std::string ResolveProvisionalName(std::string claimed, const auth::Store& users) {
   const size_t separator = claimed.rfind(kProvisionalSeparator);
   if (separator == std::string::npos) {
@@ -116,7 +118,8 @@ ErrorOr<std::string> Logins::HashPassword(std::string_view password) {
   return ToBase64(*hash);
 }
 
-// Like etcd, end a simple token with the Raft index that precedes the login's own entry.
+// A simple token has the form "<random letters>.<Raft index>". As in etcd, the index is one less
+// than the index of the login's Authenticate entry.
 ErrorOr<std::string> Logins::TokenFor(const Login& login, const LoginResult& result) {
   switch (options_.tokens) {
     case TokenKind::kSimple:

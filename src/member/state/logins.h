@@ -2,7 +2,7 @@
 // the user of each request by that token or by a client certificate.
 //
 // Role        The RPC layer calls Identify() for each request. For a login it calls Prepare(), runs
-//             IsPassword() on a worker pool, proposes a Raft entry, and calls TokenFor(). The
+//             VerifyPassword() on a worker pool, proposes a Raft entry, and calls TokenFor(). The
 //             applier calls Apply() for that entry on every member.
 // Threads     All methods are thread-safe.
 // Ownership   Logins borrows the auth store, the options, the clock and the random source.
@@ -49,10 +49,12 @@ class Logins {
   // Sets the user name and auth revision in `who`, or leaves them empty if the client sent no
   // credentials. Returns kInvalidAuthToken for an unknown or expired token.
   Error Identify(const Credentials& credentials, RequestInfo* who);
-  // Returns true if `token` is a well-formed simple token that this member does not know. It may
-  // come from a login that this member has not applied yet, so the caller should retry after a read
-  // barrier. The Raft index in the token cannot decide this, because etcd may put an older index
-  // there.
+  // Returns true if `token` is a well-formed simple token that this member does not know. The token
+  // may come from a login that this member has not applied yet, so the caller should wait for a
+  // read barrier and try again.
+  //
+  // Comparing the Raft index inside the token with the applied index would not be enough, because
+  // etcd may write an index there that is older than the login's entry.
   bool MayKnowLater(std::string_view token);
 
   // A login in progress.
@@ -60,8 +62,10 @@ class Logins {
     std::string user, password_hash;
     uint64_t auth_revision = 0;
     std::string letters;  // The random part of the simple token, before the dot.
-    // True while the cluster waits for a migration. Any client may have created the user at that
-    // stage, so the JWT stays valid only as long as the user has this password hash.
+    // True if the login happens while the cluster is being filled by a live migration. Any client
+    // may have created the user at that stage, and the migration may later replace it with a real
+    // user of the same name. A provisional JWT is therefore valid only while the user still has
+    // `password_hash`.
     bool provisional = false;
   };
   // Starts a login by looking up `user`. Fails if authentication is off, or if the user is unknown
@@ -77,8 +81,8 @@ class Logins {
 
   // ---- Called by the applier
   //
-  // Applies the Authenticate entry at `index`. With simple tokens, it registers the token whose
-  // random part is `letters`.
+  // Applies the Authenticate entry at Raft index `index`. If simple tokens are in use, this makes
+  // the new token valid on this member. `letters` is the random part of that token.
   ErrorOr<LoginResult> Apply(std::string_view user, std::string_view letters, Index index);
   // Invalidates all simple tokens of `user`.
   void DropUser(std::string_view user) { tokens_.DropUser(user); }

@@ -1,5 +1,5 @@
-// A member's configuration and the interfaces through which it reaches the machine. src/cmd/main
-// parses and validates the flags, and then fills in these structs.
+// A member's configuration (Options), and its interfaces to the clock, disk, threads and network
+// (Environment). src/cmd/main parses and validates the flags, and then fills in these structs.
 #pragma once
 
 #include <algorithm>
@@ -35,7 +35,8 @@ struct InitialMember {
   std::vector<std::string> peer_urls;
 };
 
-// The running cluster that this member joins, as its other members describe it.
+// Describes the running cluster that a new member joins. The data comes from the cluster's existing
+// members.
 struct JoinedCluster {
   ClusterId id;
   MemberId self;
@@ -44,8 +45,9 @@ struct JoinedCluster {
     std::vector<std::string> peer_urls;
   };
   std::vector<Peer> members;  // Includes this member.
-  // True if this member has run in the cluster before. Its data directory was then emptied, so it
-  // has lost its votes and the entries that it acknowledged.
+  // True if this member has run in the cluster before and its data directory has since been
+  // emptied. The member has then forgotten how it voted and has lost Raft entries that it
+  // acknowledged.
   bool served_before = false;
 };
 
@@ -59,16 +61,17 @@ struct Options {
   std::string name = "default";
   std::string data_dir;
   std::string wal_dir;  // If empty, <data_dir>/member/wal is used.
-  // Used only if there is no WAL yet. It must contain a member called `name`.
+  // The members with which a new cluster is bootstrapped. One of them must be called `name`.
   std::vector<InitialMember> initial_cluster;
   std::string initial_cluster_token = "etcd-cluster";
-  // If set, replaces the two fields above: the member starts with an empty Raft log and waits to
-  // hear from the cluster's leader.
+  // If set, this member joins a running cluster, and `initial_cluster` and `initial_cluster_token`
+  // are not used to compute its IDs. It starts with an empty Raft log and waits to hear from the
+  // leader.
   std::optional<JoinedCluster> join{};
   // Removes all other members from the cluster at startup. Has no effect if there is no WAL.
   bool force_new_cluster = false;
-  // Lets a member that has lost part of its Raft log vote immediately. Acknowledged writes may be
-  // lost.
+  // A member that has lost part of its Raft log normally does not vote until it has caught up. If
+  // true, it votes immediately, at the risk that the cluster loses acknowledged writes.
   bool force_vote = false;
   // Lets this member, as leader, raise an existing cluster version. Members that run an older etcd
   // can then no longer rejoin.
@@ -100,7 +103,8 @@ struct Options {
   std::chrono::nanoseconds auto_compaction_retention{0};  // Used in mode kPeriodic.
   int64_t auto_compaction_revisions = 0;  // Used in mode kRevision.
 
-  // Checks that compare hashes between members. See member/repair/corruption.h.
+  // Settings for the corruption checks, which compare hashes between members. See
+  // member/repair/corruption.h.
   bool initial_corrupt_check = false;  // The feature gate InitialCorruptCheck.
   std::chrono::nanoseconds corrupt_check_time{0};  // 0 disables the periodic check.
   bool compact_hash_check = false;  // The feature gate CompactHashCheck.
@@ -130,7 +134,8 @@ struct Options {
     return std::chrono::seconds(5) + 2 * election_timeout;
   }
   // Returns how long a leader that has lost its quorum may still act as leader. A leader checks its
-  // quorum once per election timeout, and its ticks may be late.
+  // quorum only once per election timeout, so it can take two timeouts to notice the loss. The
+  // three heartbeat intervals allow for late ticks.
   std::chrono::nanoseconds deposed_leader_max() const {
     return 2 * election_timeout + 3 * heartbeat;
   }
@@ -138,8 +143,9 @@ struct Options {
   int64_t quota_bytes() const {
     return quota_backend_bytes == 0 ? int64_t{2} << 30 : quota_backend_bytes;
   }
-  // How much the store may grow while a compaction waits for readers. With a small quota this is an
-  // eighth of the quota, so that a slow reader does not cause the NOSPACE alarm.
+  // Returns how many bytes the store may grow while slow readers keep a compaction from removing
+  // old revisions. The limit is at most an eighth of the quota, so that a slow reader does not
+  // cause a NOSPACE alarm.
   int64_t reader_growth_bytes() const {
     return quota_bytes() < 0 ? reader_growth_bytes_max
                              : std::min(reader_growth_bytes_max, quota_bytes() / 8);
@@ -150,21 +156,23 @@ struct Options {
 using BackendFactory =
     std::function<StatusOr<std::unique_ptr<backend::Backend>>(const std::string& dir)>;
 
-// The member's interfaces to the machine, which tests and the simulator replace. All of them must
-// outlive the Server.
+// The member's interfaces to the clock, disk, threads and network. Tests and the simulator replace
+// them with fakes. All of them must outlive the Server.
 struct Environment {
   Clock& clock;
   FileSystem& files;
   Random& random;
   Executor& executor;
   WorkPool& pool;  // Runs latency-sensitive reads of old Raft entries and old revisions.
-  // Runs jobs whose duration grows with the store. May be the same as `pool`.
+  // Runs long jobs, whose duration grows with the size of the store. It may be the same object as
+  // `pool`.
   WorkPool& maintenance_pool;
   MetricRegistry& metrics;
   BackendFactory open_backend;
   // The transport to the other members. If null, the cluster can only ever have this one member.
   transport::Peers* peers = nullptr;
-  // Called on the apply thread when membership::View::migrating may have changed. Must not block.
+  // Called on the apply thread after the membership or the state of a live migration
+  // (membership::View::migrating) has changed. Must not block.
   std::function<void()> cluster_changed = nullptr;
 };
 

@@ -30,10 +30,13 @@ struct PreparedStore;  // Defined in member/replication/snapshot_file.h.
 struct PendingProposal {
   raft::EntryType type = raft::EntryType::kNormal;
   Buffer data;
-  Waiter waiter;  // Its ID is 0 if no request on this member waits for the proposal.
-  // If nonzero, the entry is proposed only while this member is the leader of this term, and
-  // otherwise fails with kNotLeader. This fences decisions that a leader makes on its own, such as
-  // expiring a lease: a deposed leader must not forward them to its successor.
+  // The local request that waits for this entry. `waiter.id` is 0 if there is none, as for a
+  // proposal that another member forwarded.
+  Waiter waiter;
+  // If nonzero, the entry is proposed only while this member is the leader of this term. Otherwise
+  // the proposal fails with kNotLeader. A leader sets it for its own decisions, such as expiring a
+  // lease. If that leader is deposed, its decision may be outdated and must not be forwarded to the
+  // new leader.
   Term only_term = {};
 };
 
@@ -45,20 +48,20 @@ struct PendingRead {
 };
 
 // A snapshot received from another member: the Raft message, and the store that was built from the
-// snapshot's data. `prepared` is null if this member's commit index had already passed the
-// snapshot.
+// snapshot's data. `prepared` is null if no store was built, because this member had already
+// committed the snapshot's index.
 struct IncomingSnapshot {
   raft::Message message;
   std::shared_ptr<PreparedStore> prepared;
-  // Called once on the raft thread. The argument is the prepared store if it will not be installed,
-  // and otherwise null.
+  // Called once on the raft thread, when it is decided whether `prepared` will be installed. If it
+  // will not, the store is handed back in `unwanted` for disposal. Otherwise `unwanted` is null.
   absl::AnyInvocable<void(std::shared_ptr<PreparedStore> unwanted)> decided;
 };
 
 // ---- From the apply thread to the raft thread
 //
-// A configuration change that the applier has reached. The applier waits until the Raft core has
-// applied the change, so at most one request is outstanding.
+// A committed configuration change that the applier passes to the Raft core. The applier pauses
+// until the core has applied the change, so at most one such request is outstanding.
 struct ConfRequest {
   raft::ConfChangeV2 change;
   Index index;
@@ -66,24 +69,30 @@ struct ConfRequest {
 
 // ---- From the raft thread to the wal thread
 //
-// One write to the WAL. The Raft core bounds the queue through uncommitted_bytes_max on a leader
-// and through the leader's in-flight window on a follower.
+// One write to the WAL. Raft's flow control keeps the queue of these items short: a leader limits
+// its uncommitted entries (uncommitted_bytes_max), and it limits the unacknowledged entries that it
+// sends to each follower.
 struct WalItem {
-  uint64_t seq = 0;  // Sequence number to report once the item is persisted, or 0 for no report.
+  // The wal thread publishes this number in SharedState::persisted_seq once the item is persisted.
+  // 0 means that nothing is published.
+  uint64_t seq = 0;
   std::vector<raft::Entry> entries;
   std::optional<raft::HardState> hard_state;
   bool must_sync = false;
-  // Installs a snapshot before the rest of the item is written. The store in `store_dir` becomes
-  // the current store, and the WAL restarts after the snapshot `meta`.
+  // Tells the wal thread to install a snapshot before it writes the rest of the item. The store in
+  // `store_dir` becomes the current store, and the WAL is emptied and continues after index
+  // `meta.index`.
   struct Install {
     raft::SnapshotMeta meta;
     std::string store_dir;
-    // If true, the WAL is kept, because it already holds the committed entry of `meta`.
+    // If true, only the store is replaced and the WAL stays as it is. This is used to replace a
+    // faulty store, when the WAL already contains the committed entry at `meta.index`.
     bool keeps_log = false;
   };
   std::optional<Install> install;
-  // If set, a snapshot record is written to the WAL. The store must already be durable up to that
-  // index. The WAL segments below `release_below` are released afterwards.
+  // If set, a snapshot record is written to the WAL. The store must already be durable up to the
+  // record's index. Afterwards, the WAL segments that hold only entries below `release_below` may
+  // be deleted.
   std::optional<raft::SnapshotMeta> snapshot_record;
   Index release_below;
 };
@@ -108,7 +117,9 @@ struct ApplyItem {
   bool leads = false;  // kLeadership: whether this member is now the leader.
   Term term;  // kLeadership: the term in which leadership changed.
 };
-// The Raft core bounds the queued entries (apply_bytes_max), and kReadsPendingMax bounds the reads.
+// The queue from the raft thread to the apply thread. Its size is limited by its producers: the
+// Raft core hands out at most `apply_bytes_max` bytes of unapplied entries, and at most
+// kReadsPendingMax reads are pending.
 using ApplyQueue = BoundedQueue<ApplyItem>;
 
 }  // namespace mainstay::server

@@ -51,15 +51,21 @@ enum class RepairEvent : uint8_t {
 
 class RepairState {
  public:
-  // Applies `event`. Returns false, and changes nothing, if the event reports a fault that is
-  // already known, or if kLeadershipEnded arrives after the kFenced phase.
+  // Moves to the phase that follows `event` and returns true. Returns false, and changes nothing,
+  // in two cases: the event reports a fault that is already being repaired, or the event is
+  // kLeadershipEnded and the phase is not kFenced.
   bool Advance(RepairEvent event);
 
   StorePhase store() const { return store_.load(std::memory_order_acquire); }
   LogPhase log() const { return log_.load(std::memory_order_acquire); }
+  // Returns true if the store has no known fault.
   bool store_ok() const { return store() == StorePhase::kServing; }
+  // Returns true if the store is faulty because its contents differ from the majority's.
   bool store_diverged() const { return !store_ok() && diverged_.load(); }
+  // Returns false once the repair of a faulty store forbids this member to lead and to apply
+  // entries.
   bool may_lead_and_apply() const { return store() < StorePhase::kParking; }
+  // Returns true if the applier has stopped and waits for a faulty store to be replaced.
   bool apply_stopped() const { return store() >= StorePhase::kParked; }
 
  private:

@@ -25,14 +25,18 @@ namespace mainstay::server {
 // returns, no call into the handle is running and none will start.
 class Waker {
  public:
+  // Makes Wake() forward to `handle`.
   void Open(TaskHandle& handle) { handle_.store(&handle); }
+  // Makes Wake() do nothing, and waits for the Wake() calls that are in progress.
   void Close() {
     handle_.store(nullptr);
     while (callers_.load() != 0) {
-      // A Wake() call has already loaded the handle. It finishes within a few instructions.
+      // Another thread is inside Wake() and may still use the old handle. Spin until it returns,
+      // which takes only a moment.
       std::this_thread::yield();
     }
   }
+  // Wakes the task. Does nothing before Open() or after Close().
   void Wake() {
     callers_.fetch_add(1);
     if (TaskHandle* handle = handle_.load()) {
@@ -91,8 +95,9 @@ class Fatal {
 };
 
 struct SharedState {
-  // Returns true if the published view of the store shows every acknowledged write, so that a
-  // linearizable read needs no ReadIndex round.
+  // Returns true if a linearizable read may use the store's current view directly, without the
+  // ReadIndex protocol. That is safe if this member is the leader and the only voter, and has
+  // applied an entry of its own term.
   bool ViewIsLinearizable() const {
     const uint64_t from = leadership.sole_voter_from().value();
     return from != 0 && repair.store_ok() && applied_index.load(std::memory_order_acquire) >= from;
@@ -101,14 +106,15 @@ struct SharedState {
   // ---- Written by the raft thread
   Leadership leadership;
   std::atomic<uint64_t> commit_index{0};
-  // Proposals that were accepted but are not committed yet.
+  // Number of proposals that wait to be committed. The wal and apply tasks use it to estimate the
+  // load.
   std::atomic<uint64_t> proposals_waiting{0};
   // ---- Written by the wal thread
   std::atomic<uint64_t> persisted_seq{0};
   // ---- Written by the apply thread
   std::atomic<uint64_t> applied_index{0};
   std::atomic<uint64_t> applied_term{0};
-  std::atomic<int64_t> revision{1};  // Revision of the store's published view.
+  std::atomic<int64_t> revision{1};  // The latest revision that is visible to readers.
   std::atomic<int64_t> store_used_bytes{0};  // The store size that counts against the quota.
   std::atomic<uint64_t> installs{0};  // Number of snapshots installed since startup.
   // ---- Written by the threads that admit or complete a linearizable read
@@ -116,8 +122,8 @@ struct SharedState {
   // ---- Written by the member when it starts and stops
   std::atomic<bool> accepting{false};
 
-  // The Raft core limits how much it puts into these two queues. Push() does not enforce the
-  // capacities given here.
+  // The input queues of the wal thread and the apply thread. Their capacities are only nominal,
+  // because Push() does not enforce them. The Raft core's flow control is what limits their length.
   WalQueue wal_queue{1 << 20};
   ApplyQueue apply_queue{1 << 22};
   Waker raft;

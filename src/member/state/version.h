@@ -18,10 +18,12 @@ inline constexpr char kClusterVersionMin[] = "3.0.0";
 // "3.6.0-rc.1". Returns nullopt if it is neither.
 std::optional<Version> ParseDowngradeTarget(std::string_view text);
 
-// Returns the version that the cluster should switch to, or nullopt if it should keep `current`.
+// Returns the version that the cluster should switch to, or nullopt if it should keep its `current`
+// version.
+//
 // `current` is nullopt if the cluster has no version yet. `lowest` is the lowest server version
-// among the members, or nullopt if any member's version is unknown. The cluster version is only
-// ever lowered to `downgrade_target`, and only by one minor version.
+// among the members, or nullopt if any member's version is unknown. `downgrade_target` is set
+// during a downgrade. Only a downgrade lowers the cluster version, and only by one minor version.
 std::optional<Version> DecideClusterVersion(std::optional<Version> current,
                                             std::optional<Version> lowest,
                                             std::optional<Version> downgrade_target);
