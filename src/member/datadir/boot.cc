@@ -20,10 +20,10 @@
 namespace mainstay::server {
 namespace {
 
-// Returns the initial members for a WAL that has no hard state. Either the bootstrap has not
-// written its first entries yet, or the member is joining a running cluster and has not heard from
-// it. In the first case, the flags must produce the IDs stored in the WAL. Otherwise the result is
-// empty.
+// Returns the initial members from the flags if this member must still bootstrap its cluster, and
+// otherwise an empty list. `log` is a WAL without a hard state. Such a WAL belongs either to an
+// unfinished bootstrap or to a member that is joining a running cluster. It is a bootstrap only if
+// the flags describe a new cluster with the same member ID and cluster ID as the WAL.
 std::vector<membership::Member> InitialMembersOf(const RecoveredLog& log, const Options& options) {
   StatusOr<NewMember> who = NewMemberFrom(options);
   if (!who.ok() || who->ids.member != log.identity.member ||
@@ -51,8 +51,9 @@ Status LoadNonKeyState(BootResult& out,
       .status();
 }
 
-// Completes the installation of a leader's snapshot after a crash. If the snapshot had become the
-// current store but the WAL was not yet restarted after it, this restarts the WAL. See
+// Completes a snapshot installation that a crash interrupted. An installation has two steps: the
+// snapshot becomes the current store, and then the WAL is reset to continue after the snapshot's
+// index. If only the first step happened, this function performs the second. See
 // docs/internals/on-disk-format.md.
 Status FinishInstall(const BootResult& out, RecoveredLog& log) {
   if (!PredatesInstall(out.dir, out.applied, log.compacted.index, log.hard_state.commit) ||
@@ -77,12 +78,13 @@ struct BootContext {
   const Options& options;
   const Environment& env;
   const LogOpener& open_log;
-  // False in the first attempt, which reports damage but does not start a repair. See Boot().
+  // True if damage to the store or the WAL starts a repair. It is false in Boot()'s first attempt,
+  // where damage only returns an error.
   bool acts_on_damage;
 };
 
-// Records `status` as a store fault if it means that the store is damaged or unreadable, and
-// returns it. A full disk does not count as a store fault.
+// Returns `status`. If `status` means that the store is damaged or unreadable, this also records
+// its message in `out.store_fault`. A full disk does not count as such a fault.
 Status RecordStoreFault(Status status, BootResult& out) {
   if (absl::IsDataLoss(status) || absl::IsInternal(status)) {
     out.store_fault = Message(status);
@@ -109,9 +111,10 @@ Index LastCompactionEntry(const std::vector<raft::Entry>& entries) {
   return Index(0);
 }
 
-// Checks that the last Raft entry which the store applied has the same contents in the WAL. Two
-// copies of a data directory that were both started can reach the same index and term with
-// different requests, so comparing positions is not enough.
+// Checks that the store and the WAL belong together, by comparing the checksum of the store's last
+// applied entry with the same entry in the WAL. Comparing only the index and term is not enough: if
+// two copies of a data directory were both started, they can have different requests at the same
+// index and term.
 Status CheckStoreWasAppliedFromLog(const RecoveredLog& log, const BootResult& out) {
   MS_ASSIGN_OR_RETURN(const std::optional<backend::EntryChecksum> last, out.backend->LastEntry());
   if (!last || !out.log_fault.empty()) {
@@ -132,8 +135,9 @@ Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& o
   MS_RETURN_IF_ERROR(CheckStoreWasAppliedFromLog(log, out));
   const std::string index_checkpoint = out.dir.store + kIndexCheckpointFile;
   if (out.dir.fault_may_have_passed) {
-    // The file verification does not cover the index checkpoint, so delete it and rebuild the key
-    // index from the backend.
+    // The store was marked as faulty, and Open() below verifies its files to see whether it is
+    // usable again. That verification does not cover the index checkpoint, so delete the
+    // checkpoint. The key index is then rebuilt from the backend.
     MS_RETURN_IF_ERROR(boot.env.files.RemoveTree(index_checkpoint));
   }
   MS_ASSIGN_OR_RETURN(
@@ -160,20 +164,22 @@ StatusOr<RecoveredLog> CreateLog(const BootContext& boot, DataDir& dir) {
   MS_ASSIGN_OR_RETURN(const bool has_history,
                       CheckExists(boot.env.files, dir.member + kHistoryFile));
   if (has_history) {
-    // A history file survived when the directory was emptied. Reset it.
+    // The directory counts as new, but a history file from its previous contents is still there.
+    // Overwrite it, so that the new member does not inherit the old history ID.
     MS_RETURN_IF_ERROR(WriteHistory(boot.env.files, dir.member, {}));
   }
   who.ids.instance = boot.env.random.Next64();
   return boot.open_log(dir.wal, who.ids, {});
 }
 
-// Opens the existing WAL and checks it against the store. If this returns DataLoss and has not set
-// `out.store_fault`, the WAL is damaged.
+// Opens the existing WAL and checks it against the store. Returns DataLoss if either is damaged.
+// `out.store_fault` is then set if the store is at fault, and stays empty if the WAL is.
 StatusOr<RecoveredLog> RecoverLog(const BootContext& boot, BootResult& out) {
   MS_ASSIGN_OR_RETURN(RecoveredLog log, boot.open_log(out.dir.wal, std::nullopt, out.applied));
   MS_RETURN_IF_ERROR(CheckIdentity(out.dir, out.dir.wal, log.identity));
-  // A store that went backward is faulty. Replaying the WAL would not fix it, because the WAL of a
-  // restored member starts at index 1 but does not contain the restored data.
+  // Treat the store as faulty if its applied index is lower than an index that it is known to have
+  // reached earlier. Replaying the WAL on such a store is not safe: the WAL of a restored member
+  // starts at index 1 and so looks complete, but it does not contain the restored data.
   if (const Index stored = std::max(log.stored, out.dir.installed.value_or(raft::EntryId()).index);
       out.applied.index < stored) {
     return RecordStoreFault(
@@ -187,10 +193,13 @@ StatusOr<RecoveredLog> RecoverLog(const BootContext& boot, BootResult& out) {
   return log;
 }
 
-// Substitutes an empty WAL that starts at the store's applied index for a damaged WAL. No file
-// changes until the Raft core's first write, which happens only after the other members have formed
-// a majority with a leader (raft/recovery.cc). Until then the operator can still fix a mistake that
-// affects all members, such as a wrong file owner.
+// Lets the member start although its WAL is damaged, by returning an empty Raft log that starts at
+// the store's applied index.
+//
+// The damaged files are replaced only at the Raft core's first write. That write happens after the
+// other members have formed a majority and elected a leader (raft/recovery.cc). So if one mistake
+// affects all members, such as a wrong file owner, no WAL is replaced and the operator can still
+// fix the mistake.
 StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage, BootResult& out) {
   const Options& options = boot.options;
   MS_ASSIGN_OR_RETURN(LogSalvage plan, PlanLogSalvage(boot.env.files, out.dir, *out.backend));
@@ -221,9 +230,9 @@ StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage,
   return log;
 }
 
-// Frees WAL space if the disk is nearly full, because opening the store and replaying the WAL both
-// write files. A failure is only logged. The later steps report what is wrong with the WAL or the
-// disk.
+// Frees unneeded parts of the WAL if the disk is nearly full. Startup needs free space, because
+// opening the store and replaying the WAL both write files. A failure here is only logged, because
+// the later steps of startup report any real problem with the WAL or the disk.
 void ShrinkLogIfDiskIsFull(const BootContext& boot, BootResult& out) {
   FileSystem& files = boot.env.files;
   const Status space = CheckFreeSpace(files, out.dir.wal);
@@ -257,8 +266,8 @@ StatusOr<RecoveredLog> OpenStoreAndLog(const BootContext& boot, BootResult& out)
 
 void AdoptLog(RecoveredLog log, BootResult& out) {
   out.initial.hard_state = log.hard_state;
-  // Everything that the store has applied was committed, even if the last update of the commit
-  // index was not synced.
+  // The commit index in the WAL can be stale, because updates of that index alone are not synced.
+  // Raise it to the store's applied index, since only committed entries are applied.
   out.initial.hard_state.commit = std::max(log.hard_state.commit, out.applied.index);
   out.initial.compacted = log.compacted.index == out.applied.index ? out.applied : log.compacted;
   out.initial.entries = std::move(log.entries);
@@ -268,22 +277,25 @@ void AdoptLog(RecoveredLog log, BootResult& out) {
   out.log = std::move(log.log);
 }
 
-// Loads the history file. A directory written by etcd or by an older version has none, so its
-// history is inferred. `elected` is true if the WAL shows that a leader has ever been elected.
+// Loads the history file (see history_file.h) into `out.history`. A directory written by etcd or by
+// an older Mainstay version has no such file, so its history is inferred from the store. `elected`
+// is true if the WAL shows that a leader has ever been elected.
 Status LoadHistory(const BootContext& boot, bool elected, BootResult& out) {
   FileSystem& files = boot.env.files;
   const std::shared_ptr<const membership::View> view = out.cluster->view();
   const auto stored = ReadHistory(files, out.dir.member);
   if (stored.ok() && stored->has_value()) {
     out.history = **stored;
-    // Version 0.1.0 may have served from this directory without clearing `unused`.
+    // `unused` means that the member was restored and has never run in a cluster. Version 0.1.0
+    // does not clear that flag when it runs, so clear it here if the WAL shows an election.
     out.history.unused = out.history.unused && !elected;
     return absl::OkStatus();
   }
   if (!stored.ok()) {
     MS_ASSIGN_OR_RETURN(const auto known, LastKnownMembers(files, out.dir, *out.backend));
     if (known->members.size() < 2) {
-      // There is no peer to supply the history ID, and generating a new ID could not be undone.
+      // A member with peers can get the history ID from them, but this member has none. Refuse to
+      // start, because the alternative of generating a new ID could not be undone.
       return FailedPrecondition(fmt::format(
           "{}. Make {} readable, remove it to continue under a new history ID, or restore a "
           "snapshot",
@@ -298,15 +310,18 @@ Status LoadHistory(const BootContext& boot, bool elected, BootResult& out) {
   if (elected || served || view->members.empty() || out.store->revision() == 1) {
     return absl::OkStatus();
   }
-  // etcdutl, or an older mainstayutl, has just restored this directory.
+  // The store has data, but no leader was ever elected and no member has published its client URLs.
+  // So the directory was just restored by a tool that writes no history file: etcdutl or an older
+  // mainstayutl.
   out.history.history.start = HistoryStart::kRestored;
   out.history.history.first_revision = out.store->revision();
   out.history.unused = true;
   return WriteHistory(files, out.dir.member, out.history);
 }
 
-// Starts a new history for --force-new-cluster. This must precede the entries that remove the other
-// members, so that a crash cannot leave a forced cluster with the old history ID.
+// Gives the data directory a new history ID for --force-new-cluster. Call it before writing the
+// Raft entries that remove the other members. In the opposite order, a crash in between would leave
+// the new cluster with the old cluster's history ID.
 Status ForceNewHistory(const BootContext& boot, BootResult& out) {
   out.history = {{.id = boot.env.random.Next64() | 1,
                   .parent = out.history.history.id,
@@ -348,9 +363,10 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
   return absl::OkStatus();
 }
 
-// Fails if the data directory is a copy of another member's. A member may be renamed, but if its
-// flags have both the name and the peer URLs of a different member, two processes would share one
-// member ID.
+// Fails if the data directory was copied from another member, because two processes would then
+// share one member ID. A different --name alone does not prove that, since a member may be renamed.
+// The check fails only if the flags give both the name and the peer URLs of a member other than the
+// directory's owner.
 Status CheckNotCloned(const BootContext& boot, const BootResult& out) {
   const Options& options = boot.options;
   if (options.force_new_cluster || out.dir.is_new) {
@@ -373,7 +389,8 @@ Status CheckNotCloned(const BootContext& boot, const BootResult& out) {
   return absl::OkStatus();
 }
 
-// Decides whether this member may vote, and which peers it dials until its store knows them.
+// Decides whether this member may vote (`out.log_fault`). Also fills `out.expected_peers` if the
+// membership in the store may be empty or out of date.
 Status DecideStanding(const BootContext& boot, BootResult& out) {
   if (out.dir.log_incomplete && (boot.options.force_vote || boot.options.force_new_cluster)) {
     MS_LOG(kWarn, "this member votes with an incomplete log; acknowledged writes may be lost");
@@ -392,8 +409,9 @@ Status DecideStanding(const BootContext& boot, BootResult& out) {
   return absl::OkStatus();
 }
 
-// Opens the WAL for a member that has no usable store. Only the entries after the commit index stay
-// in memory, because the replacement store will contain the earlier entries.
+// Opens the WAL for a member that has no usable store, and returns only the entries after the
+// commit index. The earlier entries are not needed, because the replacement store from another
+// member will already contain their effects.
 StatusOr<RecoveredLog> OpenLogAtCommit(const std::string& dir, const LogOpener& open_log) {
   Index commit;
   {
@@ -415,10 +433,13 @@ StatusOr<RecoveredLog> OpenLogAtCommit(const std::string& dir, const LogOpener& 
   return log;
 }
 
-// Boots with an empty placeholder in place of a faulty store. The Raft configuration stays unknown,
-// so this member cannot lead, but a leader still reaches it. The fault is not marked on disk until
-// a leader can supply another store (member/repair/store_repair.cc). Until then the operator can
-// still fix a mistake that affects all members.
+// Starts a member whose store is faulty, with an empty in-memory store as a placeholder. The member
+// does not know the Raft configuration, so it cannot become the leader, but it still receives the
+// leader's messages.
+//
+// The store is marked as faulty on disk only when a leader can supply a replacement
+// (member/repair/store_repair.cc). So if one mistake makes the stores of all members unreadable, no
+// store is marked and the operator can still fix the mistake.
 Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   const auto& [options, env, open_log, acts_on_damage] = boot;
   out.cluster = std::make_unique<membership::Cluster>(
@@ -509,8 +530,8 @@ StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
 
 }  // namespace
 
-// A disk read can transiently return wrong bytes, so damage is acted on only if a second attempt
-// also finds it.
+// A disk read can transiently return wrong bytes. So if the first attempt to boot finds damage, try
+// again, and start a repair only if the second attempt also finds damage.
 StatusOr<BootResult> Boot(const Options& options,
                           const Environment& env,
                           const LogOpener& open_log) {

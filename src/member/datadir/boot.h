@@ -37,19 +37,22 @@ struct BootResult {
   raft::EntryId applied;  // The last entry that the store has applied.
   std::string storage_version;
   bool was_initialized = false;  // True if the member had a WAL before this startup.
-  // If not empty, describes why the store in `dir` is unusable. `backend` and the objects loaded
-  // from it are then empty placeholders at the WAL's commit index, until another member sends a
-  // copy of its store.
+  // If not empty, the store on disk is unusable, and this text says why. `backend`, `store` and the
+  // other in-memory state are then empty placeholders until another member sends a copy of its
+  // store. The placeholders report the WAL's commit index as their applied index.
   std::string store_fault;
-  // If not empty, describes why the Raft log lacks entries that this member has acknowledged. The
-  // member must not vote then.
+  // If not empty, the Raft log has lost entries that this member acknowledged, and this text says
+  // why. The member must not vote until it has caught up.
   std::string log_fault;
-  // Peers to connect to although the store may not list them yet.
+  // Additional peers to connect to. A member that is joining or has lost part of its Raft log needs
+  // them, because the membership in its store may be empty or out of date.
   std::vector<JoinedCluster::Peer> expected_peers;
-  // Members that --force-new-cluster removed, although the store may still list them.
+  // The members that --force-new-cluster removed. The store lists them until their removal entries
+  // are applied.
   std::vector<MemberId> forced_out;
   // If true, the member writes a snapshot record and releases old WAL segments right after startup.
-  // Otherwise a member that restarts often might never write enough in one run to release any.
+  // Normally this happens only after many writes, so a member that restarts often might never
+  // release any segment.
   bool release_log_at_start = false;
   raft::InitialState initial;
 };

@@ -16,8 +16,9 @@ inline constexpr std::string_view kStorageVersionKey = "storageVersion";
 
 // Returns `state` as JSON.
 std::string ConfStateToJson(const raft::ConfState& state);
-// Parses the JSON form. Returns DataLoss if it is malformed or has an unknown field, because such a
-// field could hide a voter.
+// Parses the JSON that ConfStateToJson() or etcd wrote. Returns DataLoss if it is malformed or has
+// an unknown field. An unknown field is not ignored, because it could list voters that would
+// otherwise be overlooked.
 StatusOr<raft::ConfState> ConfStateFromJson(std::string_view json);
 
 }  // namespace mainstay::server

@@ -67,8 +67,9 @@ std::string StoreDirName(uint64_t index, unsigned number) {
   return fmt::format("store-{:016x}-{}", index, number);
 }
 
-// Returns true only for the exact store names that Mainstay generates. Unused stores are deleted,
-// and an operator's copy under a similar name must not be.
+// Returns true if `name` is exactly a store directory name that Mainstay generates. The match is
+// strict because startup deletes unused stores, and it must not delete a copy that an operator made
+// under a similar name.
 bool IsStoreName(std::string_view name) {
   const std::vector<std::string> parts = Split(name, '-');
   return name == "store" ||
@@ -82,7 +83,7 @@ std::optional<uint64_t> ConsumeNumber(std::string_view* text) {
   if (error != std::errc() || end == text->data() + text->size()) {
     return std::nullopt;
   }
-  // Also skip the space or newline.
+  // Remove the number from `text`, together with the space or newline that follows it.
   text->remove_prefix(static_cast<size_t>(end - text->data()) + 1);
   return out;
 }
@@ -112,8 +113,8 @@ struct FaultyStore {
   std::string fault{};
   Status disk_error{};  // If not OK, the marker file could not be read.
 };
-// Reads store.faulty. A damaged file is ignored, because the fault will be detected again in the
-// same way as the first time.
+// Reads the marker file store.faulty. A damaged marker is treated as absent. That is safe, because
+// the check that found the store's fault the first time will find it again.
 FaultyStore ReadFaultyStore(FileSystem& files, const std::string& member_dir) {
   const std::string path = member_dir + kFaultyFile;
   const StatusOr<std::string> content = ReadWholeFile(files, path, kCurrentBytesMax);
@@ -131,9 +132,9 @@ FaultyStore ReadFaultyStore(FileSystem& files, const std::string& member_dir) {
   return {content->substr(0, space), content->substr(space + 1)};
 }
 
-// Deletes all stores except the current store and the faulty store. A store that has a member.id
-// was once in use and may still be needed, so it is deleted only once the current store is
-// `confirmed`.
+// Deletes all stores except the current store and the one that is marked as faulty. `confirmed` is
+// true if the current store is known to match the WAL. If it is false, stores that contain a
+// member.id are kept too, because they were once in use and the operator may still need them.
 Status RemoveUnusedStores(FileSystem& files, const DataDir& dir, bool confirmed) {
   const FaultyStore kept = ReadFaultyStore(files, dir.member);
   MS_RETURN_IF_ERROR(kept.disk_error);
@@ -149,8 +150,9 @@ Status RemoveUnusedStores(FileSystem& files, const DataDir& dir, bool confirmed)
   return absl::OkStatus();
 }
 
-// Deletes temporary files and unfinished stores. This runs before startup writes anything, because
-// the disk may be full. It uses RemoveTree(), which frees the space immediately, unlike Remove().
+// Deletes temporary files and unfinished stores. The disk may be full, so this runs before startup
+// writes anything. For the same reason it calls RemoveTree(), which frees the space immediately,
+// whereas Remove() frees it gradually.
 Status RemoveLeftovers(FileSystem& files, const DataDir& dir) {
   for (const std::string& directory : {dir.wal, dir.member, dir.store}) {
     const StatusOr<Names> names = NamesIn(files, directory);
@@ -235,8 +237,9 @@ Status FindStore(FileSystem& files, DataDir* dir) {
       return absl::OkStatus();
     }
     dir->fault = "database file (" + dir->store + ") of the backend is missing";
-    // Without member.id, the WAL could belong to another member that is still running, so refuse to
-    // start.
+    // If member.id exists, the member can start and fetch a new store from a peer. Without
+    // member.id, nothing proves that the WAL belongs to this directory. It could be the WAL of
+    // another member that is still running, so refuse to start.
     return dir->identity ? absl::OkStatus() : FailedPrecondition(dir->fault);
   }
   const FaultyStore faulty = ReadFaultyStore(files, dir->member);
@@ -255,13 +258,14 @@ Status FindStore(FileSystem& files, DataDir* dir) {
 
 // Returns true if `member_dir`, which contains `names`, has data format 1 or 2.
 bool HasUnreleasedFormat(FileSystem& files, const std::string& member_dir, const Names& names) {
-  // Only this copy of member.id shows the format. In a directory that a development build upgraded
-  // to format 3, the copy in the store still says 2.
+  // Check the member.id in member/, and not the copy inside the store. When a development build
+  // upgraded a directory to format 3, it left the store's copy at format 2.
   if (HasFile(names, kMemberIdFile)) {
     return HasOldMemberId(files, member_dir);
   }
-  // Format 1 had the copy of the membership, but none of the files below. A directory of format 3
-  // that has only lost its member.id still has the other files.
+  // There is no member.id. Either the directory has format 1, which had no such file, or it has a
+  // later format and has lost the file. Format 1 is recognized by having members.copy and a store,
+  // but none of the files that later formats added.
   const auto is_from_later_format = [&](const std::string& name) {
     const std::string path = "/" + name;
     return path == wal::kNewestMarkFile || path == wal::kSyncedMarkFile || path == kSnapDir ||
@@ -273,8 +277,9 @@ bool HasUnreleasedFormat(FileSystem& files, const std::string& member_dir, const
 
 }  // namespace
 
-// Each directory that is rejected here holds data or may hold data. Treating it as new would start
-// an empty member, which would look like total data loss (invariant I1).
+// The errors below are for directories that hold data, or may hold data, in a form that cannot be
+// opened. Treating such a directory as new would start an empty member, which would look like total
+// data loss.
 StatusOr<DataDir> SurveyDataDir(FileSystem& files, const Options& options) {
   const std::string& root = options.data_dir;
   DataDir dir;
@@ -325,12 +330,14 @@ StatusOr<DataDir> SurveyDataDir(FileSystem& files, const Options& options) {
 
 bool HasMember(FileSystem& files, const Options& options) {
   const StatusOr<DataDir> dir = SurveyDataDir(files, options);
-  return !dir.ok() || !dir->is_new;  // OpenDataDir() will report the error.
+  // If the survey failed, assume that a member exists. OpenDataDir() will report the error later.
+  return !dir.ok() || !dir->is_new;
 }
 
 StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options) {
-  // Survey twice: before locking, so that a rejected directory is left untouched, and again under
-  // the lock, when no other process can change it.
+  // Inspect the directory twice. The first inspection comes before the lock file is created, so
+  // that a rejected directory is left untouched. The second runs under the lock, when no other
+  // process can change the directory.
   MS_ASSIGN_OR_RETURN(const DataDir unlocked, SurveyDataDir(files, options));
   if (unlocked.made_by_etcd || unlocked.in_takeover) {
     return FailedPrecondition(
@@ -412,8 +419,8 @@ Status UnmarkStoreFaulty(FileSystem& files, const std::string& member_dir) {
   return files.SyncDir(member_dir);
 }
 
-// The segments are truncated instead of deleted, because that frees their space even while the
-// backend has them open.
+// The value log segments are truncated instead of deleted. The backend may still have them open,
+// and deleting an open file would not free its space.
 StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
                                      const std::string& member_dir,
                                      const std::string& spared_dir,
@@ -464,7 +471,8 @@ std::string StoreRepairAdvice(FileSystem& files, const DataDir& dir) {
                          dir.member, kCurrentFile);
     }
   }
-  // Startup removes store.faulty by itself if the files are intact, except for a diverged store.
+  // The operator needs to remove the marker file store.faulty only for a diverged store. For any
+  // other fault, startup removes the marker once it finds the store's files intact.
   const bool diverged = dir.store == dir.member + "/" + faulty && !dir.fault_may_have_passed;
   return fmt::format("make {} complete and readable again{}", dir.store,
                      diverged ? " and remove " + dir.member + kFaultyFile : "");
@@ -509,8 +517,8 @@ StatusOr<std::string> NewStoreDir(FileSystem& files, const std::string& member_d
   for (unsigned n = 1;; ++n) {
     const std::string name = StoreDirName(index.value(), n);
     std::string path = member_dir + "/" + name;
-    // The caller deletes this directory if building the store fails, so it must not be an existing
-    // store.
+    // Skip names that are taken. The caller deletes the returned directory if building the new
+    // store fails, and that must never delete an existing store.
     MS_ASSIGN_OR_RETURN(const bool exists, CheckExists(files, path));
     if (!exists && name != faulty.name) {
       return path;

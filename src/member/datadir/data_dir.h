@@ -42,13 +42,17 @@
 
 namespace mainstay::server {
 
-// The checkpoint of the key index, inside a store's directory.
+// The file inside a store's directory that holds the index checkpoint, a saved copy of the
+// in-memory key index.
 inline constexpr char kIndexCheckpointFile[] = "/key-index";
 inline constexpr char kLockFile[] = "/store.lock";
-// The name that member/ has while a restore is building it.
+// A snapshot restore builds the member directory under this name, and renames it to member/ when it
+// is complete.
 inline constexpr char kRestoringDir[] = "/member.part";
-// These two are inside member/.
+// The name of etcd's directory member/snap. Mainstay puts a regular file there to keep etcd from
+// starting.
 inline constexpr char kSnapDir[] = "/snap";
+// The directory inside member/ in which a takeover builds Mainstay's files from etcd's data.
 inline constexpr char kTakeoverDir[] = "/takeover.part";
 
 // The paths of a data directory, what was found in it, and the locks on it.
@@ -57,44 +61,54 @@ struct DataDir {
   std::string wal;
   std::string store;  // The directory of the current store.
   std::string spool;
-  // Set if the store was built from a snapshot: that snapshot's index and term. After a crash, the
-  // WAL may not have been restarted after this position yet.
+  // If the current store was built from a received snapshot, this is the snapshot's index and term.
+  // Startup uses it to recognize a crash that came after the store was switched but before the WAL
+  // was reset to match it.
   std::optional<raft::EntryId> installed;
   std::string fault;  // Why the store must not be opened. Empty if it may be opened.
-  // True if `fault` comes from store.faulty and reports damaged or unreadable files. A full
-  // verification of the files can then clear the fault. False for a store that has diverged.
+  // True if the file store.faulty marks the store as damaged or unreadable. Such a fault can be
+  // temporary, so startup verifies all files of the store and clears the fault if they are intact.
+  // It is false for a store that has diverged from the other members, because intact files do not
+  // disprove that.
   bool fault_may_have_passed = false;
   std::unique_ptr<FileLock> lock;
   // Locks the WAL directory, in case two members are given the same --wal-dir.
   std::unique_ptr<FileLock> log_lock;
   std::optional<LogIdentity> identity;  // Absent if no copy of member.id is readable.
-  bool is_new = false;  // The --initial-cluster flags apply only if this is true.
+  // True if the directory holds no member yet. Only then do the --initial-cluster flags apply.
+  bool is_new = false;
   bool has_log = false;  // True if the WAL directory contains a *.wal file.
   bool has_store = false;
+  // True if the marker file log.incomplete exists. The WAL then lacks entries that this member
+  // acknowledged, and the member must not vote.
   bool log_incomplete = false;
   bool made_by_etcd = false;  // True if etcd created the directory and it has not been taken over.
   bool in_takeover = false;
 };
 
-// Determines the paths and the kind of the data directory. Creates and locks nothing.
+// Inspects the data directory and returns its paths and what it holds: nothing yet, a Mainstay
+// member, or etcd's data. Does not create or lock anything.
 StatusOr<DataDir> SurveyDataDir(FileSystem& files, const Options& options);
-// Returns false only if the data directory is new (invariant I1). Creates and locks nothing.
+// Returns true unless the data directory is known to be new and empty. A directory that cannot be
+// inspected counts as holding a member. Does not create or lock anything.
 bool HasMember(FileSystem& files, const Options& options);
 
 // Locks and inspects the data directory, removes temporary files and unfinished stores, and checks
 // that the directory is writable. Creates the subdirectories of a new data directory with mode
 // 0700.
 StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options);
-// Writes any missing copies of member.id and removes the stores that were replaced. Call it once
-// the store and the WAL are known to match.
+// Writes any missing copies of member.id, and deletes old stores that a snapshot has replaced. Call
+// it only after checking that the current store matches the WAL, because until then an old store
+// may still be needed.
 Status ConfirmDataDir(FileSystem& files, const DataDir& dir, const LogIdentity& identity);
 // Returns FailedPrecondition if `found`, the identity of the WAL or store at `path`, differs from
 // the identity of the data directory.
 Status CheckIdentity(const DataDir& dir, const std::string& path, const LogIdentity& found);
 
-// These create and remove the marker file log.incomplete (see DataDir::log_incomplete). The change
-// is durable when they return.
+// Durably creates the marker file log.incomplete, which keeps the member from voting because its
+// WAL has lost entries. `reason` is written into the file.
 Status MarkLogIncomplete(FileSystem& files, const std::string& member_dir, std::string_view reason);
+// Durably removes the marker file log.incomplete.
 Status MarkLogComplete(FileSystem& files, const std::string& member_dir);
 
 // Durably records in store.faulty that `store_dir` must not be used but must be kept. Deletes the
@@ -106,14 +120,18 @@ Status MarkStoreFaulty(FileSystem& files,
 
 // Durably removes the marker that MarkStoreFaulty() wrote.
 Status UnmarkStoreFaulty(FileSystem& files, const std::string& member_dir);
-// The `fault` text of a store that has diverged from the majority begins with this prefix. The text
-// is stored in store.faulty, so the prefix must never change.
+// If a store has diverged from the majority, the `fault` text passed to MarkStoreFaulty() must
+// begin with this prefix, as in "another state than the majority's". Startup recognizes a diverged
+// store by finding the prefix in the file store.faulty, so the prefix must never change.
 inline constexpr char kDivergedFaultPrefix[] = "another ";
 
 // The conditions that ShrinkFaultyStore() tries to meet.
 struct ShrinkGoal {
-  uint64_t free_bytes = 0;  // Free disk space to reach, as passed to the free-space check.
-  uint64_t kept_bytes_max = UINT64_MAX;  // Maximum size of the faulty store's value log.
+  // How many bytes must be free on the disk, in addition to the reserve that CheckFreeSpace()
+  // requires.
+  uint64_t free_bytes = 0;
+  // The faulty store's value log must shrink to at most this many bytes.
+  uint64_t kept_bytes_max = UINT64_MAX;
 };
 // Truncates the value log segments of the store that is marked as faulty, oldest first, until
 // `goal` is met or all are empty. Returns the remaining size of those segments in bytes. Does
@@ -123,8 +141,8 @@ StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
                                      const std::string& spared_dir,
                                      ShrinkGoal goal);
 
-// Deletes a store while the member is running. The space is freed gradually, so that no WAL sync
-// has to wait for the file system to free gigabytes.
+// Deletes a store while the member is running. It frees the disk space gradually, because freeing
+// gigabytes at once can keep the file system busy and delay WAL syncs.
 Status RemoveStore(FileSystem& files, const std::string& store_dir);
 
 // Returns repair advice for the operator of a member that cannot use its store and has no peer to

@@ -33,8 +33,8 @@ class WalLog : public DurableLog {
   Status Release(Index index) override { return writer_->Release(index); }
   StatusOr<std::vector<raft::Entry>> Read(Index from, Index to, size_t bytes_max) const override {
     StatusOr<std::vector<raft::Entry>> entries = writer_->Read(from, to, bytes_max);
-    // Retry once, because a disk read can transiently return wrong bytes. NotFound is retried too,
-    // because spurious zeros look like the end of the WAL.
+    // Retry once, because a disk read can transiently return wrong bytes. Wrong bytes usually cause
+    // DataLoss. If they are zeros, they look like the end of the WAL and cause NotFound.
     if (absl::IsDataLoss(entries.status()) || absl::IsNotFound(entries.status())) {
       return writer_->Read(from, to, bytes_max);
     }
@@ -46,26 +46,29 @@ class WalLog : public DurableLog {
   }
 
  private:
-  // Preallocates the next segment on the pool, because zeroing it is slow. This first happens after
-  // a sync, so that it does not compete with startup for CPU time.
+  // Preallocates the next WAL segment on the worker pool, because filling it with zeros is slow.
+  // Sync() calls this and the constructor does not, so that the work does not compete with startup
+  // for CPU time.
   void Prepare() {
     if (writer_->wants_next()) {
-      // If the pool is full, the next sync tries again. The writer can also create the segment
-      // itself when it needs it.
+      // It is harmless if the pool rejects the job. The next Sync() submits it again, and the
+      // writer creates the segment itself if none is ready in time.
       (void)pool_.TrySubmit([this] { writer_->PrepareNext(); });
     }
   }
-  // Drops an old segment from the page cache, on the pool.
+  // Drops an old WAL segment from the page cache. The work runs on the worker pool.
   void Evict() {
     if (std::string path = writer_->TakeColdSegment(); !path.empty()) {
-      // If the pool is full, the kernel evicts these pages later when it needs the memory.
+      // It is harmless if the pool rejects the job, because the kernel evicts the pages when it
+      // needs the memory.
       (void)pool_.TrySubmit([this, path = std::move(path)] { files_.Evict(path); });
     }
   }
 
   const std::unique_ptr<wal::Writer> writer_;
   FileSystem& files_;
-  // Declared last, so that its jobs finish before the other members are destroyed.
+  // The pool's jobs use `writer_` and `files_`. It is declared last so that it is destroyed first,
+  // which waits for those jobs.
   TrackedPool pool_;
 };
 
@@ -88,7 +91,9 @@ class LazyLog : public DurableLog {
   }
   Status Release(Index index) override { return log_ ? log_->Release(index) : Status(); }
   StatusOr<std::vector<raft::Entry>> Read(Index from, Index to, size_t bytes_max) const override {
-    MS_CHECK(log_ != nullptr);  // Only synced entries are read, so the log has been opened.
+    // Callers read only entries that were appended and synced, and the first Append() has opened
+    // `log_`.
+    MS_CHECK(log_ != nullptr);
     return log_->Read(from, to, bytes_max);
   }
   Status Close() override { return log_ ? log_->Close() : Status(); }

@@ -32,8 +32,9 @@ class DurableLog {
   // Writes a snapshot record, which states that the store durably holds all entries up to
   // `meta.index`. Recovery may then start after that index.
   virtual Status MarkSnapshot(const raft::SnapshotMeta& meta) = 0;
-  // Restarts the Raft log after the snapshot `meta`, discards all existing entries, and syncs. The
-  // store must already hold the snapshot durably.
+  // Discards all entries, makes the Raft log continue at index `meta.index + 1`, and syncs. It is
+  // called when the snapshot `meta` is installed. The store must already hold that snapshot
+  // durably.
   virtual Status Restart(const raft::SnapshotMeta& meta, const raft::HardState& state) = 0;
   // Allows the segments that contain only entries below `index` to be deleted.
   virtual Status Release(Index index) = 0;
@@ -48,24 +49,26 @@ class DurableLog {
 struct RecoveredLog {
   std::unique_ptr<DurableLog> log;
   LogIdentity identity;
-  Index stored;  // Index of the newest snapshot record. The store once held at least this index.
+  // Index of the newest snapshot record in the WAL. The store was durable up to this index when the
+  // record was written.
+  Index stored;
   raft::HardState hard_state;
   raft::EntryId compacted;  // The entry just before the first element of `entries`.
   std::vector<raft::Entry> entries;  // The recovered entries, with consecutive indexes.
   bool has_surplus_segments = false;  // True if the WAL has more segments than --max-wals.
 };
 
-// Opens the WAL in `dir`, or creates a new WAL with the identity `create` if that is set. `applied`
-// is the store's applied position, and entries up to it need not be returned. Returns DataLoss if
-// the WAL is damaged or missing.
+// A function that opens the WAL in `dir`. If `create` is set, it instead creates a new WAL with
+// that identity. `applied` is the last entry that the store has applied. The result may omit the
+// entries up to that one. Returns DataLoss if the WAL is damaged or missing.
 using LogOpener = std::function<StatusOr<RecoveredLog>(
     const std::string& dir, std::optional<LogIdentity> create, raft::EntryId applied)>;
 
 // Returns the production LogOpener. It borrows the file system and the pool of `env`.
 LogOpener WalOpener(const Options& options, const Environment& env);
 
-// Frees the parts of the WAL in `dir` that are not needed by a store that is flushed up to index
-// `flushed`. See wal::Shrink().
+// Frees disk space in the WAL in `dir`, by dropping data that recovery no longer needs. `flushed`
+// is the Raft index up to which the store is durable. See wal::Shrink().
 Status ShrinkWal(FileSystem& files, const Options& options, const std::string& dir, Index flushed);
 
 // Returns an empty log that touches no file until its first Append() or Restart(). It then calls

@@ -11,12 +11,17 @@
 
 namespace mainstay::server {
 
-// This directory exists in member/ while an in-place export is committed but not finished.
+// `mainstayutl export --in-place` renames its completed output to this directory in member/, and
+// then moves the files into place. While the directory exists, the export is unfinished and
+// Mainstay refuses to start.
 inline constexpr char kExportedDir[] = "/export.ready";
 
-// Creates a regular file where etcd needs its directory `snap`, unless the file exists. A missing
-// database alone would not stop etcd: if the WAL reaches back to index 1, etcd creates a new
-// database and serves clients. Returns FailedPrecondition if `snap` is a directory.
+// Keeps etcd from starting on this data directory, by creating a regular file named `snap` where
+// etcd needs a directory. Does nothing if the file exists. Returns FailedPrecondition if `snap` is
+// a directory.
+//
+// The absence of etcd's database would not be enough. If the WAL begins at index 1, etcd would
+// create an empty database and serve clients from it.
 Status KeepEtcdOut(FileSystem& files, const std::string& member_dir);
 
 }  // namespace mainstay::server

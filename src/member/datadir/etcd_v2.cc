@@ -26,13 +26,15 @@ constexpr char kV2Removed[] = "/0/removed_members";
 constexpr char kV2Version[] = "/0/version";
 constexpr char kV2Attributes[] = "/attributes";
 constexpr char kV2RaftAttributes[] = "/raftAttributes";
-// The v2 auth API leaves this key behind after its last user and role have been deleted.
+// etcd's v2 auth API leaves this key behind even after all v2 users and roles are deleted, so it
+// does not count as client data.
 constexpr char kV2AuthEnabled[] = "/2/enabled";
-// The size is limited because parsed JSON can take twelve times as much memory as its text.
+// The largest v2 store that is parsed. A limit is needed because parsed JSON can take twelve times
+// as much memory as its text.
 constexpr size_t kV2StoreBytesMax = 16 << 20;
 
-// Field numbers of etcdserverpb.Request, the v2 request that etcd 3.7 no longer defines. The fields
-// that are not listed here are varints.
+// Field numbers of etcdserverpb.Request, the message of a v2 request. It is parsed by hand because
+// etcd 3.7 no longer defines it. All of its fields that are not listed here are varints.
 constexpr uint32_t kV2IdField = 1, kV2MethodField = 2, kV2PathField = 3, kV2ValueField = 4,
                    kV2DirField = 5, kV2PrevValueField = 6, kV2PrevIndexField = 7,
                    kV2RecursiveField = 12, kV2LastField = 17;
@@ -44,7 +46,7 @@ std::string V2Strings(std::vector<std::string> list) {
   return fmt::format("[{}]", fmt::join(list, ","));
 }
 
-// Returns the JSON of one node, in the form in which it appears among its parent's children.
+// Returns the JSON of one v2 store node, in the form "<name>":{"Path":<path>,<content>}.
 std::string V2Node(std::string_view path, std::string_view content) {
   return fmt::format(R"("{}":{{"Path":"{}",{}}})",
                      path == "/" ? "Root" : path.substr(path.rfind('/') + 1), path, content);
@@ -168,8 +170,8 @@ std::string EncodeV2Store(const membership::View& cluster) {
   if (!cluster.cluster_version.empty()) {
     parts.push_back(V2Key(kV2Version, cluster.cluster_version));
   }
-  // etcd decodes this JSON into its existing store, so the statistics and the event history can be
-  // omitted.
+  // etcd's own JSON also has statistics and an event history. They can be omitted, because etcd
+  // decodes the JSON into an existing store object and keeps its values for missing fields.
   return fmt::format(R"({{{},"CurrentVersion":2}})",
                      V2Directory("/", {V2Directory("/0", parts), V2Directory("/1", {})}));
 }
@@ -242,12 +244,14 @@ V2Request ReadV2Request(std::string_view data) {
     return TranslateV2Put(id, path, value);
   }
   if (method == "POST") {
-    // POST names the new key after the v2 store's current index, which is not known here.
+    // A POST creates a key below `path` and names it after the v2 store's current index. That index
+    // is not known here, so "*" stands in for the name.
     return {.kind = V2Request::Kind::kClientData, .path = std::string(path) + "/*"};
   }
-  // The remaining requests store no data and are translated to a no-op Range. QGET occurs because,
-  // with --enable-v2, etcd proposes one for each health check. A PUT here only creates an empty
-  // directory.
+  // The other valid methods store no data, so they are translated to an empty Range, which has no
+  // effect. This includes QGET, which etcd proposes for each health check when it runs with
+  // --enable-v2. It also includes a PUT that only creates a directory, since other PUTs were
+  // handled above.
   if (method != "QGET" && method != "SYNC" && method != "DELETE" && method != "PUT") {
     return {};
   }

@@ -24,8 +24,8 @@ inline constexpr Version kEtcd35{3, 5};  // The last version that writes v2 requ
 // The last version that reads v2 requests and the v2 store.
 inline constexpr Version kEtcd36{3, 6};
 
-// Encodes `cluster` as a v2 store, for the data field of a Raft snapshot. etcd 3.5 reads its
-// membership from there and not from the database.
+// Encodes `cluster` as the JSON of etcd's v2 store, which goes into the data field of a Raft
+// snapshot. etcd 3.5 reads the membership from the v2 store and not from its database.
 std::string EncodeV2Store(const membership::View& cluster);
 // Parses a v2 store and returns its members, removed members and cluster version. Adds the paths of
 // all keys stored by v2 clients to `client_keys`. Returns FailedPrecondition if the JSON is larger
@@ -36,18 +36,22 @@ StatusOr<membership::View> DecodeV2Store(std::string_view json, std::set<std::st
 struct V2Request {
   enum class Kind : uint8_t {
     kNone,  // The entry is not a well-formed v2 request.
-    kTranslated,  // It sets member attributes or the cluster version, or stores nothing.
-    kClientData,  // It stores a key for a v2 client.
+    // The request has a v3 equivalent: it sets member attributes or the cluster version, or it is a
+    // no-op.
+    kTranslated,
+    kClientData,  // The request stores a key for a v2 client.
   };
   Kind kind = Kind::kNone;
-  Buffer translation{};  // For kTranslated, an InternalRaftRequest with the same ID and effect.
+  // For kTranslated: the equivalent v3 entry, an encoded InternalRaftRequest with the same request
+  // ID.
+  Buffer translation{};
   std::string path{};  // The key that is stored (kClientData) or removed (see `removes`).
-  // What a DELETE request is certain to remove. A conditional DELETE may have failed, so it counts
-  // as kNothing.
+  // What the request deletes: nothing, the key `path`, or the whole tree below `path`. A
+  // conditional DELETE is reported as kNothing, because its condition may have failed.
   enum class Removes : uint8_t { kNothing, kKey, kTree } removes = Removes::kNothing;
 };
-// Classifies `data`, the payload of a normal entry. This is cheap for v3 requests, which are
-// recognized by their first byte.
+// Determines whether `data`, the payload of a normal Raft entry, is a v2 request and what it does.
+// The call is cheap for a v3 request, because the first byte normally rules out v2.
 V2Request ReadV2Request(std::string_view data);
 // Like DecodeEntry(), but also translates v2 requests. Returns false for a write by a v2 client.
 bool DecodeAnyEntry(std::string_view data, DecodedEntry* out);

@@ -33,15 +33,16 @@ std::vector<raft::Entry> FirstEntries(std::vector<membership::Member> initial_me
 // Appends the result of FirstEntries() to the WAL as committed entries, and syncs.
 Status WriteFirstEntries(RecoveredLog& log, std::vector<raft::Entry> entries);
 
-// Implements --force-new-cluster. Drops the entries that are not known to be committed, and appends
-// committed entries that leave this member as the only member, and as a voter. `members` is the
-// membership in the store as of index `applied`.
+// Implements --force-new-cluster. Drops the entries of `log` that are not known to be committed.
+// Then appends committed configuration changes that remove all other members and make this member a
+// voter. `members` is the membership in the store, whose applied index is `applied`.
 Status WriteLastMember(const membership::View& members,
                        Index applied,
                        const Options& options,
                        RecoveredLog& log);
 
-// Returns the members that WriteLastMember() removed, judging by `entries` up to index `commit`.
+// Returns the members that --force-new-cluster removed. It finds them by scanning `entries`, up to
+// index `commit`, for the removals that WriteLastMember() wrote.
 std::vector<MemberId> ForcedOut(const std::vector<raft::Entry>& entries, Index commit);
 
 }  // namespace mainstay::server

@@ -19,24 +19,28 @@
 namespace mainstay::server {
 
 inline constexpr char kHistoryFile[] = "/history";
-// Version 0.1.0 wrote History::origin into this file. Later versions only read it.
+// Version 0.1.0 stored History::origin, the description of where the data came from, in this
+// separate file. Later versions read the file but do not write it.
 inline constexpr char kOriginFile[] = "/origin";
 
 struct StoredHistory {
   History history;
-  // True for a restored member that has never proposed its client URLs. A peer that has seen this
-  // member serve clients must therefore belong to another history.
+  // True if this member was restored from a snapshot and has not yet published its client URLs, so
+  // it has never served clients. If a peer remembers this member serving clients, that peer must
+  // still belong to the cluster from before the restore.
   bool unused = false;
 
   friend bool operator==(const StoredHistory&, const StoredHistory&) = default;
 };
 
-// Returns the history of an initial member of a new, empty cluster. The history has no ID yet.
+// Returns the History for an initial member of a new, empty cluster. Its ID is still 0, and is
+// assigned later by HistoryIdOfEntry().
 History BootstrappedHistory();
 
-// Returns the ID of a bootstrapped or restored history. `entry` is the payload of the first Raft
-// entry in which a member publishes its client URLs. It is the same on all members, and it is
-// unique because it contains the proposer's member ID and wall time. The result is never 0.
+// Derives the history ID of a new or restored cluster by hashing `entry`. The result is never 0.
+// `entry` is the payload of the cluster's first Raft entry that publishes a member's client URLs.
+// All members apply that same entry, so they derive the same ID. Different clusters get different
+// IDs, because the entry contains a member ID and a wall-clock time.
 uint64_t HistoryIdOfEntry(std::string_view entry);
 
 // Encodes `history` as one line of JSON, for the history file and for the peer protocol.
@@ -46,8 +50,8 @@ std::string HistoryToJson(const History& history);
 std::optional<History> HistoryFromJson(const Json& json);
 
 // Reads the history file, or returns nullopt if it is absent. A file with a wrong checksum is
-// logged and treated as absent, because the other members know the history too. Returns the file
-// system's error if the file cannot be read.
+// logged and treated as absent, because the member can get the history ID from its peers again.
+// Returns the file system's error if the file cannot be read.
 StatusOr<std::optional<StoredHistory>> ReadHistory(FileSystem& files,
                                                    const std::string& member_dir);
 // Replaces the history file atomically. The file is durable when this returns OK.

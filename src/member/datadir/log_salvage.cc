@@ -73,7 +73,8 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
   }
   kept.metadata = dir.identity.value_or(log.metadata);
   plan.damage = log.damage;
-  // An interrupted snapshot installation is not damage. Startup completes it.
+  // If the WAL itself is intact, check that it matches the store. Skip the check if a snapshot
+  // installation was interrupted, because startup resolves that mismatch.
   if (plan.damage.empty() &&
       !PredatesInstall(dir, applied, log.before.index, log.hard_state.commit)) {
     plan.damage =
@@ -83,8 +84,9 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
   kept.snapshot.index = applied.index;
   kept.snapshot.term = applied.term;
   const Index commit = std::max(log.hard_state.commit, applied.index);
-  // Bootstrap entries are valid only together with the hard state that commits them, so drop them
-  // if nothing is committed.
+  // Keep the readable entries only if they match the store and something is committed. If nothing
+  // is committed, the entries are from an interrupted bootstrap, and they are useless without the
+  // hard state that commits them.
   if (commit > Index(0) && CheckLogFitsStore(log.before, log.entries, Index(0), applied).ok()) {
     kept.entries = std::move(log.entries);
   }
@@ -99,9 +101,10 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
   const std::vector<MemberId> voters = plan.members->Voters();
   plan.has_other_voters = std::any_of(voters.begin(), voters.end(),
                                       [&](MemberId id) { return id != kept.metadata.member; });
-  // The vote may be lost, so record a vote for this member to prevent a second vote in this term.
-  // If no state is left at all, the hard state stays empty and startup bootstraps the cluster
-  // again.
+  // The damage may have destroyed the record of this member's vote. Record a vote for the member
+  // itself, so that it cannot vote for a second candidate in this term. The exception is a sole
+  // voter that has no entries left: its hard state stays empty, so that startup bootstraps the
+  // cluster again.
   if (plan.has_other_voters || last.index > Index(0)) {
     kept.hard_state = {term, kept.metadata.member, std::min(commit, last.index)};
   }

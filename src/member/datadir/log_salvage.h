@@ -1,6 +1,6 @@
 // Salvages the readable part of a damaged WAL and builds a new WAL from it. `mainstayutl log
-// repair` uses this, and so does a cluster member once it knows that its peers have the entries
-// that it lost.
+// repair` uses this code. A running member also uses it, once the other members have a leader that
+// can resend the lost entries.
 //
 // Invariants  I1 No file is deleted. The old segments are kept as *.damaged.
 //             I2 If the cluster has other voters, the Raft log is marked as incomplete (data_dir.h)
@@ -29,22 +29,28 @@ struct LogSalvage {
   std::string wal_dir;
   wal::Contents kept;  // The contents of the new WAL, which starts after the store's applied index.
   Index last_kept;
-  // The last index known to have been synced. Unset if there is no sync mark.
+  // The last index that was synced to the WAL before the damage, according to the files log.synced
+  // and log.newest. Unset if those files are missing or unreadable.
   std::optional<Index> last_synced;
   std::shared_ptr<const membership::View> members;  // The last known membership.
   bool has_other_voters = false;
 };
 
-// Returns DataLoss unless the Raft log continues a store whose applied position is `applied`, and
-// reaches the index `commit`. The log consists of `entries`, which follow the entry `before`.
+// Checks that a Raft log and a store belong together, and returns DataLoss if they do not. The log
+// consists of `entries`, and `before` is the entry that precedes them. The store's last applied
+// entry, `applied`, must be `before` or one of `entries`. The log must also extend at least to
+// index `commit`.
 Status CheckLogFitsStore(raft::EntryId before,
                          const std::vector<raft::Entry>& entries,
                          Index commit,
                          raft::EntryId applied);
 
-// Returns true if the store was installed from a snapshot and the WAL is the old WAL from before
-// that installation. The mismatch between them is then harmless. A WAL that has committed the
-// snapshot's index, or starts after it, was written later, so a mismatch means damage.
+// Returns true if a crash interrupted a snapshot installation: the store is already the snapshot,
+// but the WAL is still the one from before it. A mismatch between the store and the WAL is then
+// expected and is not damage.
+//
+// `applied` is the store's last applied entry. `before` is the index that precedes the WAL's first
+// entry, and `commit` is the WAL's commit index.
 bool PredatesInstall(const DataDir& dir, raft::EntryId applied, Index before, Index commit);
 
 // Returns the membership from members.copy. Falls back to the membership in `store`, which may lag

@@ -31,8 +31,9 @@ StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::
   uint64_t cluster = 0, member = 0, instance = 0;
   words >> std::hex >> label >> cluster >> label >> member >> label >> instance;
   const LogIdentity identity{MemberId(member), ClusterId(cluster), instance};
-  // If the checksum matches the line with the current format number, the format is not really
-  // newer. Only the number is damaged.
+  // A higher format number may just be a damaged digit. To find out, rebuild the line with the
+  // current format number. If the file's checksum matches that line, the file is damaged and was
+  // not written by a newer version.
   const std::string own = MemberIdText(identity);
   if (newer && !text->ends_with(own.substr(own.rfind(' ')))) {
     return FailedPrecondition(

@@ -51,7 +51,8 @@ StatusOr<std::unique_ptr<lease::Lessor>> LoadLessor(const backend::Backend& back
 
 StatusOr<std::vector<std::string>> LoadAlarmKeys(const backend::Backend& backend) {
   std::vector<std::string> out;
-  // Validate the keys now, while a store built from a received snapshot can still be rejected.
+  // Validate the keys by loading them into a throwaway Alarms object. A received snapshot with an
+  // invalid key is thereby rejected before it replaces the current store.
   MetricRegistry unused;
   Alarms checked(unused);
   MS_RETURN_IF_ERROR(backend::ForEachBucketEntry(

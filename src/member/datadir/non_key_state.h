@@ -38,8 +38,8 @@ StatusOr<std::vector<std::string>> LoadAlarmKeys(const backend::Backend& backend
 StatusOr<auth::View> LoadUsers(const backend::Backend& backend);
 // Loads the Raft configuration. It is empty for a store that has applied no entry.
 StatusOr<raft::ConfState> LoadConfState(const backend::Backend& backend);
-// Returns the contents of all buckets of a snapshot file except "key", read from the backend
-// snapshot `at`. `applied` is the applied position of that backend snapshot.
+// Returns the contents of etcd's buckets other than "key", for writing into a snapshot file. They
+// are read from the backend snapshot `at`. `applied` is the last Raft entry that `at` includes.
 StatusOr<snapshot::BucketEntries> LoadNonKeyBuckets(const backend::Backend& backend,
                                              const backend::Snapshot* at,
                                              raft::EntryId applied);

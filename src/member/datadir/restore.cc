@@ -28,7 +28,8 @@ constexpr Term kFirstTerm{1};
 // The directories that a restore uses.
 struct RestorePaths {
   std::string data_dir;
-  std::string member;  // Created in the last step, by renaming `part`.
+  // The final member directory. The last step of the restore creates it by renaming `part`.
+  std::string member;
   std::string part;
   std::string wal;  // The directory in which the WAL is written.
   bool own_wal_dir = false;
@@ -81,8 +82,9 @@ StatusOr<RestorePaths> FindRestorePaths(FileSystem& files, const Options& member
   return out;
 }
 
-// Removes the WAL and the store of an earlier attempt. member.part itself stays, so that no server
-// mistakes the directory for a new one in the meantime.
+// Removes the WAL and the store that an interrupted restore left behind. The directory member.part
+// itself is kept. It marks the restore as unfinished, and without it a server could start here as a
+// new, empty member.
 Status ClearAttempt(FileSystem& files, const RestorePaths& paths) {
   if (files.Exists(paths.wal)) {
     MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(paths.wal));
@@ -160,8 +162,9 @@ Status MakeLog(FileSystem& files,
                const RestorePaths& paths) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<wal::Writer> log,
                       wal::Writer::Create(files, paths.wal, who.ids, paths.log_options));
-  // Every restored member records the same vote for term 1, so that no other member can be elected
-  // in that term.
+  // Every restored member records a vote for the same member, the first voter, in term 1. The
+  // restored entries have term 1, and these votes ensure that no other member can be elected in
+  // that term.
   const raft::HardState state{kFirstTerm, meta.conf_state.voters.front(), meta.index};
   MS_RETURN_IF_ERROR(log->Append(entries, state));
   MS_RETURN_IF_ERROR(log->SaveSnapshot(meta));

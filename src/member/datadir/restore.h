@@ -24,18 +24,23 @@ namespace mainstay::server {
 
 struct RestoreOptions {
   std::string snapshot;
-  // If set, called to create the file `snapshot`. It runs after the directory is marked as an
-  // unfinished restore (invariant I1).
+  // If set, the restore calls this function to create the file `snapshot`. The call comes after the
+  // data directory is marked as an unfinished restore, so no member can start on the directory if
+  // the call is interrupted.
   std::function<Status()> make_snapshot = nullptr;
   // Describes the new member: its name, data_dir, wal_dir, initial_cluster and
   // initial_cluster_token.
   Options member;
   bool skip_hash_check = false;
-  // If nonzero, the revision is raised by this amount and marked as compacted.
+  // If nonzero, the store's revision is raised by this amount, and all earlier revisions are marked
+  // as compacted.
   uint64_t bump_revision = 0;
-  // ID of the history that the snapshot was taken from, or 0 if unknown.
+  // The history ID (see history_file.h) of the cluster that the snapshot was taken from, or 0 if
+  // unknown.
   uint64_t parent_history = 0;
-  bool disable_auth = false;  // Turns authentication off, for a test restore that has no password.
+  // Turns authentication off in the restored store, so that a restore drill can read the data
+  // without a password.
+  bool disable_auth = false;
 };
 
 // Creates the data directory that `options` describes.

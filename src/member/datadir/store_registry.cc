@@ -9,8 +9,8 @@
 namespace mainstay::server {
 namespace {
 
-// Returns true if only the registry refers to the store. A retired store gets no new references, so
-// it then stays unused.
+// Returns true if nothing outside the registry refers to the retired store. The result cannot
+// change back to false, because no new references to a retired store are handed out.
 bool IsUnused(const StoreRegistry::OpenStore& open_store) {
   return open_store.backend.use_count() == 1 &&
          (open_store.store == nullptr || open_store.store->open_views() == 1);
@@ -75,8 +75,9 @@ void StoreRegistry::Reap(WorkPool& pool) {
     kept = kept_;
   }
   for (OpenStore& open_store : unused) {
-    // Share the store with the job, so that it is not closed on this thread if the pool rejects the
-    // job.
+    // Hold the store in a shared_ptr instead of moving it into the job. If the pool rejects the
+    // job, the store can then be queued again. Otherwise destroying the rejected job would close
+    // the store on this thread.
     auto shared = std::make_shared<OpenStore>(std::move(open_store));
     const bool keep = shared->dir == kept;
     if (!pool.TrySubmit(

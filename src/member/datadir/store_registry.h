@@ -27,15 +27,18 @@ class StoreRegistry {
   struct OpenStore {
     std::string dir;
     std::shared_ptr<backend::Backend> backend;
-    // Null for the current store, whose mvcc::Store the member owns.
+    // Set only for a retired store. The mvcc::Store of the current store is owned by the member and
+    // not by this registry.
     std::unique_ptr<mvcc::Store> store;
-    // Set only for a retired store, so that it is freed with the store.
+    // The leases of a retired store, which are freed together with that store. Null for the current
+    // store.
     std::unique_ptr<lease::Lessor> lessor = nullptr;
   };
   StoreRegistry(FileSystem& files, OpenStore current) : files_(files), current_(std::move(current)) {}
 
   // Returns the current backend. It stays open as long as the pointer is held.
   std::shared_ptr<backend::Backend> backend() const;
+  // Returns the directory of the current store.
   std::string dir() const;
   // Makes `next`, which is stored in `dir`, the current backend and retires the previous backend.
   // `old` and `old_leases` are the previous store's in-memory state, which views may still read.
@@ -45,8 +48,8 @@ class StoreRegistry {
                std::unique_ptr<lease::Lessor> old_leases);
   // Queues a store for removal by Reap().
   void Retire(OpenStore open_store);
-  // Keeps the store in `dir` on disk when it is closed. Only the directory of the latest call is
-  // kept.
+  // Makes Reap() close the store in `dir` without deleting its files, so that an operator can
+  // inspect a faulty store. Only one store is kept: each call replaces the previous `dir`.
   void Keep(std::string dir);
   // Closes and deletes, on `pool`, the retired stores that are no longer in use. Call it
   // periodically.
