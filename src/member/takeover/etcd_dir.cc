@@ -51,7 +51,7 @@ StatusOr<DatabaseHead> ReadDatabaseHead(FileSystem& files, const std::string& pa
     if (bucket != server::kMetaBucket) {
       return absl::OkStatus();
     }
-    // Values of the wrong length are ignored here. The import rejects them later.
+    // A value of the wrong length is ignored here, because importing the database rejects it later.
     if (key == "consistent_index" && value.size() == sizeof(uint64_t)) {
       head.applied.index = Index(LoadBE64(value.data()));
     } else if (key == "term" && value.size() == sizeof(uint64_t)) {
@@ -99,15 +99,17 @@ bool ConcernsCluster(const raft::Entry& entry) {
   return false;
 }
 
-// Applies the membership or version change in `entry`, if any, to `cluster`. Fails if Mainstay
-// could not apply the entry.
+// If `entry` changes the membership or the cluster version, applies that change to `cluster`.
+// Returns an error for any entry that Mainstay would be unable to apply.
 Status ReplayOnCluster(const raft::Entry& entry, membership::Cluster& cluster) {
   backend::WriteBatch unused;
   if (entry.type == raft::EntryType::kConfChange) {
     MS_ASSIGN_OR_RETURN(const raft::ConfChange logged, raft::DecodeConfChange(entry.data));
     const membership::Change change{static_cast<membership::ChangeType>(logged.type),
                                     logged.node_id, logged.context.view()};
-    if (cluster.Validate(change) == Error::kOk) {  // The Raft log also contains rejected changes.
+    // An invalid change is committed like any other entry but has no effect, so skip it as etcd
+    // did.
+    if (cluster.Validate(change) == Error::kOk) {
       cluster.Apply(change, unused);
     }
     return absl::OkStatus();
@@ -116,7 +118,8 @@ Status ReplayOnCluster(const raft::Entry& entry, membership::Cluster& cluster) {
     return absl::OkStatus();
   }
   if (server::ReadV2Request(entry.data.view()).kind == V2Request::Kind::kClientData) {
-    return absl::OkStatus();  // CheckV2Data() handles v2 writes.
+    // A write by a v2 client does not affect the membership. CheckV2Data() deals with such writes.
+    return absl::OkStatus();
   }
   server::DecodedEntry request;
   if (entry.is_conf_change() || !server::DecodeAnyEntry(entry.data.view(), &request) ||
@@ -132,7 +135,7 @@ Status ReplayOnCluster(const raft::Entry& entry, membership::Cluster& cluster) {
   if (membershippb::ClusterMemberAttrSetRequest set;
       kind == RequestKind::kClusterMemberAttrSet && wire::Parse(request.request, &set)) {
     const auto& urls = set.member_attributes().client_urls();
-    // The attributes of a removed member are skipped, as in etcd.
+    // The call fails if the member has been removed. Ignore that error, as etcd does.
     (void)cluster.SetAttributes(MemberId(set.member_id()), set.member_attributes().name(),
                                 {urls.begin(), urls.end()}, unused);
   }
@@ -150,8 +153,9 @@ StatusOr<membership::View> ClusterAfter(const membership::View& before,
   return *cluster.view();
 }
 
-// Replays `entries` on `keys`, the set of v2 keys that existed before them. Fails if any v2 key
-// remains, unless `policy` allows that.
+// Checks whether etcd still holds keys of v2 clients, which Mainstay cannot take over. It starts
+// from `keys` and replays the v2 writes and committed v2 deletes in `entries`. If any key remains,
+// it fails or only logs a warning, depending on `policy`.
 Status CheckV2Data(std::set<std::string> keys,
                    std::span<const raft::Entry> entries,
                    Index commit,
@@ -218,7 +222,8 @@ Status CheckMembers(const membership::View& cluster,
 // `cluster` is the membership after all entries in the WAL.
 Status CheckCanServe(const membership::View& cluster, const EtcdLog& log, const std::string& name) {
   const std::optional<Version> version = ParseServerVersion(cluster.cluster_version);
-  // kClusterVersionMin is only a placeholder until the versions of all members are known.
+  // Skip the version check if the cluster version is kClusterVersionMin ("3.0.0"). That value is
+  // only a placeholder, which a new cluster uses until the versions of all members are known.
   if (version && cluster.cluster_version != server::kClusterVersionMin &&
       (version < server::kEtcd35 || version > ParseServerVersion(server::kServerVersion))) {
     return FailedPrecondition(
@@ -229,8 +234,9 @@ Status CheckCanServe(const membership::View& cluster, const EtcdLog& log, const 
     return FailedPrecondition("the WAL in " + log.dir +
                               " was written by Mainstay and not by etcd; check --wal-dir");
   }
-  // The database does not record its member ID, so only the name can reveal that the WAL belongs to
-  // another member.
+  // Detect a --wal-dir that points to another member's WAL. etcd's database does not record which
+  // member owns it, so use --name instead: fail if that name belongs to a member other than the
+  // WAL's owner.
   const membership::Member* const self = cluster.Find(log.identity.member);
   for (const auto& [id, member] : cluster.members) {
     if (self != nullptr && self->IsStarted() && self->name != name && member.name == name) {
@@ -266,8 +272,9 @@ StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
   out.cluster = head.cluster;
   std::set<std::string> v2_keys;
   if (!head.has_storage_version) {
-    // In etcd 3.5 the v2 store is the authority on membership. Its database may still list removed
-    // members or miss promotions.
+    // The database was written by etcd 3.5, where it may still list removed members or miss
+    // promotions. In 3.5 the v2 store has the correct membership. Rebuild it from the last .snap
+    // file and the entries that were applied since.
     membership::View at_snapshot;
     if (log.snapshot.index > Index(0)) {
       MS_ASSIGN_OR_RETURN(const Buffer v2_store, ReadSnapFile(files, snap_dir, log.snapshot.id()));
@@ -275,11 +282,13 @@ StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
     }
     MS_ASSIGN_OR_RETURN(out.cluster, ClusterAfter(at_snapshot, stored, options));
   }
-  // Since etcd 3.6, v2 keys that were already applied are unreadable, so only the pending entries
-  // are checked.
+  // Look for keys of v2 clients that the takeover would lose. For etcd 3.5, check all entries. etcd
+  // 3.6 and later can no longer read v2 keys that were already applied, so for them check only the
+  // unapplied entries.
   MS_RETURN_IF_ERROR(CheckV2Data(std::move(v2_keys), head.has_storage_version ? pending : entries,
                                  std::max(log.hard_state.commit, applied.index), v2_data));
-  // A snapshot record written by etcd 3.4 has no configuration to compare with.
+  // Compare the membership with the Raft configuration in the WAL's snapshot record. Skip this if
+  // the record lists no voters, as is the case if etcd 3.4 wrote it.
   if (log.snapshot.index == Index(0) || !log.snapshot.conf_state.voters.empty()) {
     MS_RETURN_IF_ERROR(CheckMembers(out.cluster, log.snapshot.conf_state, stored));
   }
@@ -287,19 +296,22 @@ StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
   MS_RETURN_IF_ERROR(CheckCanServe(at_end, log, options.name));
 
   out.log.metadata = log.identity;
-  // Derive the configuration from the membership. After `etcdutl snapshot restore`, the confState
-  // in the database still describes the old cluster.
+  // Derive the Raft configuration from the membership instead of reading "confState" from the
+  // database. After `etcdutl snapshot restore`, that key still describes the old cluster.
   out.log.snapshot = {{out.cluster.Voters(), out.cluster.Learners()}, applied.index, applied.term};
   out.log.entries.assign(pending.begin(), pending.end());
   out.log.hard_state = log.hard_state;
-  // The commit index in the WAL may be stale, because etcd does not sync when only that index
-  // changes.
+  // Raise the commit index to the database's applied index. The value in the WAL may be stale,
+  // because etcd does not sync the WAL when only the commit index changes.
   out.log.hard_state.commit = std::max(log.hard_state.commit, applied.index);
-  // etcd writes entries before the hard state of their term, so a crash can leave entries with a
-  // newer term than the hard state. etcd has not acknowledged such entries yet.
+  // etcd writes entries before it writes the hard state, so a crash can leave entries whose term is
+  // newer than the hard state's term. Make the two consistent again. This is safe, because etcd had
+  // not acknowledged those entries yet.
   if (!entries.empty() && entries.back().term > log.hard_state.term) {
     if (out.log.hard_state.commit == Index(0)) {
-      out.log.entries.clear();  // The bootstrap was interrupted and will be repeated.
+      // Nothing is committed, so these entries are from an interrupted bootstrap. Startup will
+      // write them again.
+      out.log.entries.clear();
     } else {
       out.log.hard_state.term = entries.back().term;
       out.log.hard_state.vote = raft::kNoMember;

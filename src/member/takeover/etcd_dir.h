@@ -32,8 +32,9 @@ struct EtcdMember {
   // Path of the database. This is snap/db, or a snapshot file that etcd had received from its
   // leader but not yet moved into place.
   std::string database;
-  // The contents of the new WAL. `log.snapshot` is the applied position of the database. The
-  // entries after that position may be uncommitted.
+  // The contents of the WAL that Mainstay will start from. `log.snapshot` is the last entry that
+  // etcd's database has applied, and `log.entries` are the later entries, some of which may be
+  // uncommitted.
   wal::Contents log;
   membership::View cluster;  // The membership as of `log.snapshot`.
 };

@@ -29,8 +29,9 @@ StatusOr<uint64_t> EndOfTornFrame(const File& file, uint64_t offset) {
   return offset + word.size() + (LoadLE<uint64_t>(word.data()) & kLengthMask);
 }
 
-// Checks that a segment ends cleanly at `offset` and that no data follows. etcd itself truncates
-// its WAL at the first zeroed sector, even if acknowledged entries follow it.
+// Checks that a WAL segment ends cleanly at `offset` and that no data follows. This is stricter
+// than etcd, which treats the first zeroed sector as the end of its WAL and so can silently drop
+// acknowledged entries after it.
 Status CheckSegmentEnd(const File& file, uint64_t offset, wal::FrameResult end, bool is_last) {
   if (end == wal::FrameResult::kBad || (end == wal::FrameResult::kTorn && !is_last)) {
     return DataLoss("walpb: crc mismatch");
@@ -128,14 +129,18 @@ StatusOr<std::vector<raft::Entry>> ReadEtcdEntries(
   Term term_at_base = base.term;
   const RecordVisitor visit = [&](const wal::FrameView& record) -> Status {
     if (record.type == wal::kState) {
-      // etcd 3.5 may write the entries that follow a snapshot before it writes the snapshot record.
-      // Once such entries are committed, that record must not discard them.
+      // A commit index beyond the snapshot shows that the entries read so far follow the snapshot.
+      // Setting `term_at_base` to the snapshot's term keeps the snapshot record below from
+      // discarding them. This is needed because etcd 3.5 may write those entries before it writes
+      // the snapshot record.
       MS_ASSIGN_OR_RETURN(const raft::HardState state, raft::DecodeHardState(record.data));
       term_at_base = state.commit > base.index ? base.term : term_at_base;
     } else if (record.type == wal::kSnapshot) {
       MS_ASSIGN_OR_RETURN(const raft::SnapshotMeta meta, wal::DecodeSnapshotRecord(record.data));
       if (meta.id() == base && std::exchange(term_at_base, base.term) != base.term) {
-        entries.clear();  // The leader's snapshot replaced a conflicting Raft log.
+        // The Raft log had a different term at the snapshot's index, so the leader's snapshot
+        // replaced all entries read so far.
+        entries.clear();
       }
     }
     if (record.type != wal::kEntry) {
@@ -144,7 +149,9 @@ StatusOr<std::vector<raft::Entry>> ReadEtcdEntries(
     MS_ASSIGN_OR_RETURN(raft::Entry entry, raft::DecodeEntry(Buffer::Static(record.data)));
     if (entry.index <= base.index) {
       term_at_base = entry.term;
-      entries.clear();  // An entry overwrites all previously written entries with higher indexes.
+      // In a WAL, an entry replaces all earlier-written entries with higher indexes, and that
+      // includes all of `entries`.
+      entries.clear();
       return absl::OkStatus();
     }
     if (entry.index - base.index > entries.size() + 1) {

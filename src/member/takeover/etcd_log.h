@@ -1,9 +1,10 @@
 // Reads etcd's WAL without modifying it, and reads and writes etcd's .snap files.
 //
-// Role        wal::Recover() cannot be used on etcd's WAL for two reasons. First, etcd writes the
-//             record of a leader's snapshot before the hard state that commits it, so a crash can
-//             leave snapshot records that must be ignored. Second, etcd has no sync marks to
-//             distinguish a torn last write from a hole.
+// Role        Mainstay's own wal::Recover() cannot be used on etcd's WAL, for two reasons. First,
+//             etcd writes the record of a leader's snapshot before the hard state that commits it,
+//             so a crash can leave snapshot records that must be ignored. Second, wal::Recover()
+//             tells a torn last write from lost data by means of files that record the synced
+//             position, and etcd does not write those files.
 // Threads     All functions run on the caller's thread and do disk I/O.
 // Errors      Damage is reported as DataLoss with the file and offset. Only the very last WAL
 //             record may be torn.
@@ -27,7 +28,8 @@ struct EtcdLog {
   std::vector<wal::Segment> segments;
   wal::Metadata identity;
   raft::HardState hard_state;
-  // The newest snapshot at or below the commit index, or zero if none.
+  // The newest snapshot record whose index is at most the commit index. Its index is 0 if there is
+  // no such record.
   raft::SnapshotMeta snapshot;
 };
 

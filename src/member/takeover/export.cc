@@ -42,8 +42,9 @@ struct ExportPlan {
   snapshot::BucketEntries buckets;
 };
 
-// Returns the part of the WAL that follows the store's applied index. It runs the same checks as
-// startup, because etcd would not notice missing entries and would vote anyway.
+// Returns the part of the WAL that follows the store's applied index. Fails if the WAL is damaged
+// or has lost entries, using the same checks as Mainstay's startup. etcd would not notice the loss
+// in the exported WAL, and would vote with an incomplete Raft log.
 StatusOr<wal::Contents> LogAfterStore(FileSystem& files,
                                        const server::DataDir& dir,
                                        const backend::Backend& store) {
@@ -79,15 +80,17 @@ StatusOr<wal::Contents> LogAfterStore(FileSystem& files,
 // Rewrites a normal entry if etcd `version` would panic on it or interpret it differently. Returns
 // true if the rewrite lowers the cluster version.
 bool AdaptEntry(Version version, raft::Entry* entry) {
-  // Keep a v2 request unchanged for etcd 3.5, because a 3.5 member that waits for its own request
-  // needs the original form.
+  // etcd 3.5 understands v2 requests, so do not translate them to v3. The 3.5 member that proposed
+  // such a request may be waiting for it, and needs the entry in its original form.
   if (version == server::kEtcd35 &&
       server::ReadV2Request(entry->data.view()).kind == server::V2Request::Kind::kTranslated) {
     return false;
   }
   server::DecodedEntry request;
   if (!server::DecodeAnyEntry(entry->data.view(), &request)) {
-    entry->data = {};  // Mainstay skips a malformed entry too (decision D41).
+    // Replace a malformed entry with an empty one. etcd would panic on it, whereas Mainstay members
+    // skip it (decision D41).
+    entry->data = {};
     return false;
   }
   if (membershippb::ClusterVersionSetRequest set;
@@ -101,7 +104,9 @@ bool AdaptEntry(Version version, raft::Entry* entry) {
       static_cast<server::RequestKind>(request.kind) == server::RequestKind::kDowngradeInfoSet &&
       wire::Parse(request.request, &set) && set.enabled() &&
       ParseServerVersion(set.ver()) > version) {
-    entry->data = {};  // etcd refuses to start if it is older than the downgrade target.
+    // Drop a downgrade request whose target is newer than `version`, because that etcd would refuse
+    // to start.
+    entry->data = {};
     return true;
   }
   if (!request.rewritten.empty()) {
@@ -110,14 +115,16 @@ bool AdaptEntry(Version version, raft::Entry* entry) {
   return false;
 }
 
-// Adapts the plan to etcd `version`, which refuses to start if the cluster version is higher.
-// Returns true if the cluster version had to be lowered.
+// Changes `plan` so that etcd `version` can run on the exported data. In particular it lowers the
+// cluster version if necessary, because etcd refuses to start if the cluster version is newer than
+// its own. Returns true if the cluster version had to be lowered.
 bool AdaptPlan(Version version, ExportPlan* plan) {
   std::string& cluster_version = plan->cluster.cluster_version;
   bool lowered = ParseServerVersion(cluster_version) > version;
   if (lowered) {
     cluster_version = version.Full();
-    // Replacing the whole bucket also cancels any downgrade in progress.
+    // Replace the whole "cluster" bucket with just the new version. This also removes the record of
+    // any downgrade in progress.
     plan->buckets[std::string(membership::kClusterBucket)] = {
         {std::string(membership::kClusterVersionKey), cluster_version}};
   }
@@ -169,7 +176,8 @@ Status WriteEtcdMember(FileSystem& files,
         files, snap_dir, {plan.log.snapshot, Buffer::Copy(server::EncodeV2Store(plan.cluster))}));
   }
   MS_RETURN_IF_ERROR(files.SyncDir(snap_dir));
-  // A segment size of 1 avoids preallocation. etcd extends the file as it appends.
+  // Pass a segment size of 1 byte so that the WAL file is not preallocated. etcd extends the file
+  // as it appends.
   MS_RETURN_IF_ERROR(wal::Writer::Rebuild(files, wal_dir, plan.log, {.segment_bytes = 1}));
   return files.SyncDir(member_dir);
 }
@@ -204,8 +212,9 @@ Status ExportTo(FileSystem& files,
   return files.SyncDir(output_dir);
 }
 
-// Writes and commits an in-place export, the reverse of a takeover. member/ and the WAL directory
-// are never renamed, because they may be mount points.
+// Performs the first half of an in-place export: writes etcd's files into temporary subdirectories,
+// and marks them as complete with one rename. FinishExport() then moves them into place. member/
+// and the WAL directory themselves are never renamed, because they may be mount points.
 Status ExportInPlace(FileSystem& files,
                      backend::Backend& store,
                      const ExportPlan& plan,
@@ -221,8 +230,9 @@ Status ExportInPlace(FileSystem& files,
   return files.Rename(part, dir.member + server::kExportedDir);
 }
 
-// Moves Mainstay's files aside. The etcd files that an earlier takeover preserved are moved too, so
-// that a later takeover can reuse their names.
+// Moves Mainstay's files into the subdirectory files.mainstay. If an earlier takeover preserved
+// etcd's original files (snap.etcd and wal.etcd), they are moved away too, because a later takeover
+// needs those names again.
 Status PutOwnFilesAside(FileSystem& files,
                         const std::string& member_dir,
                         const std::string& wal_dir) {

@@ -27,10 +27,12 @@
 namespace mainstay::takeover {
 
 struct ExportOptions {
-  std::string output_dir;  // If empty, the export is in place and FinishExport() must follow.
+  // Where to write etcd's data directory. If empty, the member's own directory is converted in
+  // place, and the caller must then call FinishExport().
+  std::string output_dir;
   Version version;  // The etcd version that will run on the result.
-  // True if all members are stopped and exported in the same way. The cluster version may then be
-  // lowered.
+  // True if the operator stops all members and exports each of them for the same etcd version. In a
+  // cluster with several members, only then may the export lower the cluster version.
   bool whole_cluster = false;
 };
 
@@ -40,9 +42,9 @@ Status ExportEtcdDir(FileSystem& files,
                      backend::Backend& store,
                      const ExportOptions& options);
 
-// Completes a committed in-place export: it moves Mainstay's files aside, where they are kept, and
-// moves the exported files into their place. It can be repeated after a crash. REQUIRES: the store
-// and the directory are closed.
+// Completes an in-place export after ExportEtcdDir() has succeeded. It moves Mainstay's files into
+// subdirectories, where they are preserved, and moves the exported files into their place. It can
+// be called again after a crash. REQUIRES: the store and the data directory are closed.
 Status FinishExport(FileSystem& files, const server::Options& member);
 
 }  // namespace mainstay::takeover

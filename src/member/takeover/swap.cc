@@ -20,8 +20,8 @@ StatusOr<wal::Metadata> IdentityOfNewLog(FileSystem& files, const std::string& w
   return log.identity;
 }
 
-// This is safe to repeat: while the new segment is still in its subdirectory, every segment in
-// `wal_dir` is an old one.
+// This function is safe to repeat after a crash, because the new segment is moved last. As long as
+// the new segment is still in its subdirectory, every segment in `wal_dir` is an old one.
 Status SwapLogs(FileSystem& files, const std::string& wal_dir, const std::string& kept) {
   const std::string aside = wal_dir + kWaitingLogDir;
   MS_ASSIGN_OR_RETURN(const auto waiting, wal::ListSegments(files, aside));
@@ -30,7 +30,9 @@ Status SwapLogs(FileSystem& files, const std::string& wal_dir, const std::string
     for (const wal::Segment& segment : old) {
       MS_RETURN_IF_ERROR(MoveDurably(files, "/" + segment.name, wal_dir, kept));
     }
-    MS_RETURN_IF_ERROR(files.SyncDir(kept));  // A killed process may not have synced its last move.
+    // An earlier process may have been killed after it moved the last old segment but before it
+    // synced `kept`.
+    MS_RETURN_IF_ERROR(files.SyncDir(kept));
     MS_RETURN_IF_ERROR(MoveDurably(files, "/" + waiting.front().name, aside, wal_dir));
   }
   MS_RETURN_IF_ERROR(files.RemoveTree(aside));

@@ -1,4 +1,5 @@
-// The renames that complete a takeover or an in-place export. They can be repeated after a crash.
+// The renames that put the new files in place at the end of a takeover (etcd to Mainstay) or an
+// in-place export (Mainstay to etcd). They can safely be repeated after a crash.
 //
 // Threads     All functions run on the caller's thread and do disk I/O.
 #pragma once

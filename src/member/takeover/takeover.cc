@@ -30,12 +30,15 @@ class Takeover {
   Takeover(const server::Options& options, const TakeoverTools& tools, const server::DataDir& dir)
       : options_(options), tools_(tools), files_(tools.files), dir_(dir) {}
 
+  // Returns true if a takeover has passed its point of no return, the rename of etcd's snap
+  // directory, but is not finished yet.
   StatusOr<bool> IsCommitted() const {
     MS_ASSIGN_OR_RETURN(const bool converted, CheckExists(files_, new_member_));
     return converted ? CheckExists(files_, kept_snap_) : false;
   }
 
-  // Performs all steps up to and including the commit.
+  // Performs the first half of a takeover: builds Mainstay's store and WAL next to etcd's files,
+  // and then renames etcd's snap directory. That rename is the point of no return.
   Status Convert(V2Data v2_data) {
     MS_ASSIGN_OR_RETURN(const std::unique_ptr<FileLock> lock, LockOutEtcd());
     MS_RETURN_IF_ERROR(CheckNothingIsKept());
@@ -45,8 +48,9 @@ class Takeover {
     MS_ASSIGN_OR_RETURN(EtcdMember etcd, ReadEtcdDir(files_, dir_, options_, v2_data));
     etcd.log.metadata.instance = tools_.random.Next64();
     if (Status status = MakeAndCommit(etcd); !status.ok()) {
-      // The committing rename may have succeeded despite an error. Clean up only if etcd's snap
-      // directory is still in place.
+      // Delete the new files, but only if etcd's snap directory is still in place. The final rename
+      // of that directory may have taken effect although it reported an error, and the new files
+      // are then needed.
       if (const Status cleared = files_.Exists(snap_) ? Clear() : Status(); !cleared.ok()) {
         MS_LOG(kWarn, "failed to remove the files of the takeover").Error(Message(cleared));
       }
@@ -63,8 +67,9 @@ class Takeover {
     return absl::OkStatus();
   }
 
-  // Performs all steps after the commit. Each step can tell from the file names whether it has
-  // already run.
+  // Performs the second half of a takeover: moves etcd's WAL aside and moves the files that
+  // Convert() built into place. It can be repeated after a crash, because each step checks whether
+  // its files have already been moved.
   Status Finish() {
     MS_ASSIGN_OR_RETURN(const auto lock, files_.Lock(dir_.member + server::kLockFile));
     MS_ASSIGN_OR_RETURN(const bool committed, IsCommitted());
@@ -76,7 +81,9 @@ class Takeover {
     MS_ASSIGN_OR_RETURN(const bool guard_waits,
                         CheckExists(files_, new_member_ + server::kSnapDir));
     if (guard_waits) {
-      // If etcd tried to start after the commit, it left an empty database here.
+      // Put the regular file `snap`, which keeps etcd from starting, into place. First remove any
+      // directory of that name. etcd creates one, with an empty database, if it is started after
+      // Convert().
       MS_RETURN_IF_ERROR(files_.RemoveTree(snap_));
       MS_RETURN_IF_ERROR(MoveDurably(files_, server::kSnapDir, new_member_, dir_.member));
     }
@@ -94,8 +101,9 @@ class Takeover {
   }
 
  private:
-  // Locks etcd's database, and fails if etcd is running. It does not wait for the lock, because the
-  // takeover would then happen unattended at etcd's next restart.
+  // Locks etcd's database, and fails if etcd is running. It deliberately does not wait for the
+  // lock. A waiting process would get the lock whenever etcd next restarts, and would take over the
+  // directory at a time that nobody chose.
   StatusOr<std::unique_ptr<FileLock>> LockOutEtcd() {
     const std::string database = snap_ + kEtcdDatabase;
     // Check that the file exists, because Lock() would create it.
@@ -108,8 +116,9 @@ class Takeover {
     if (absl::IsUnavailable(lock.status())) {
       return InUse(database);
     }
-    // A running etcd briefly unlocks its database during defragmentation, but it keeps its WAL
-    // locked.
+    // Getting the database lock does not prove that etcd is stopped, because etcd briefly releases
+    // that lock during defragmentation. etcd always keeps its WAL segments locked, so check those
+    // too.
     MS_ASSIGN_OR_RETURN(const auto segments, wal::ListSegments(files_, dir_.wal));
     for (const wal::Segment& segment : segments) {
       const std::string path = dir_.wal + "/" + segment.name;
@@ -135,7 +144,8 @@ class Takeover {
     return absl::OkStatus();
   }
 
-  // Removes the files of an uncommitted takeover. REQUIRES: CheckNothingIsKept() has succeeded.
+  // Removes the files that a failed or interrupted Convert() left behind. REQUIRES:
+  // CheckNothingIsKept() has succeeded, so that `kept_log_` holds none of etcd's WAL segments.
   Status Clear() {
     for (const std::string& path : {fence_, kept_log_, new_log_, new_member_}) {
       MS_RETURN_IF_ERROR(files_.RemoveTree(path));
@@ -144,8 +154,9 @@ class Takeover {
     return files_.SyncDir(dir_.member);
   }
 
-  // Builds the new WAL and store, and commits by renaming etcd's snap directory. Every step that
-  // needs disk space comes before the commit.
+  // Builds the new WAL and store, and then renames etcd's snap directory, which makes the takeover
+  // irreversible. Every step that needs disk space comes before that rename, so a full disk cannot
+  // leave the takeover stuck halfway.
   Status MakeAndCommit(const EtcdMember& etcd) {
     MS_RETURN_IF_ERROR(Clear());
     MS_RETURN_IF_ERROR(files_.MakeDirs(new_member_));
@@ -187,9 +198,9 @@ class Takeover {
     return TryStore(*backend);
   }
 
-  // Reads the database file sequentially to fill the page cache at the disk's full speed. The
-  // import walks the B+tree, whose pages are scattered across the file. etcd does the same at
-  // startup.
+  // Reads the database file sequentially to load it into the page cache, as etcd does at startup.
+  // This speeds up the import that follows, which walks the B+tree and would otherwise read
+  // scattered pages from the disk.
   Status Prefetch(const std::string& path) {
     MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files_.Open(path, OpenMode::kRead));
     MS_ASSIGN_OR_RETURN(const snapshot::BoltReader reader, snapshot::BoltReader::Open(*file));
@@ -202,8 +213,8 @@ class Takeover {
     return absl::OkStatus();
   }
 
-  // Loads the store in the same way as startup, so that invalid backend entries are rejected before
-  // the commit.
+  // Loads the converted store in the same way as startup does. Invalid data is thereby rejected
+  // now, while etcd's directory is still unchanged.
   Status TryStore(backend::Backend& backend) {
     MetricRegistry unused;
     MS_ASSIGN_OR_RETURN(
@@ -217,7 +228,8 @@ class Takeover {
     for (const std::string& key : keys) {
       MS_RETURN_IF_ERROR(alarms.Load(key));
     }
-    // With this checkpoint, startup does not have to scan the store again to build the key index.
+    // Save the key index that was just built, so that the member's startup does not have to scan
+    // the store again.
     return store->WriteIndexCheckpoint();
   }
 
@@ -231,9 +243,10 @@ class Takeover {
     }
   }
 
-  // Checks that the WAL directory is as the conversion left it. The process that resumes a takeover
-  // may have a different --wal-dir. If the fence is missing, etcd may have written to its WAL since
-  // the conversion.
+  // Checks that the WAL directory is as Convert() left it. Two things can go wrong if a later
+  // process resumes the takeover. That process may have a different --wal-dir, which shows as a
+  // different identity in the WAL. Or the directory `fence_`, which keeps etcd from starting, may
+  // have been removed, and etcd may have written to its WAL since.
   Status CheckWalDir() {
     const bool id_is_moved = !files_.Exists(new_member_ + server::kMemberIdFile);
     MS_ASSIGN_OR_RETURN(const auto own,
@@ -253,7 +266,8 @@ class Takeover {
   const std::string kept_snap_ = dir_.member + kKeptSnapDir;
   const std::string new_member_ = dir_.member + server::kTakeoverDir;
   const std::string new_store_ = new_member_ + "/store";
-  // The WAL directory may be a mount point, so these three paths are inside it.
+  // These three paths are inside the WAL directory and not in member/. The WAL may be on a separate
+  // file system, and files cannot be renamed across file systems.
   const std::string new_log_ = dir_.wal + kWaitingLogDir;
   const std::string kept_log_ = dir_.wal + kKeptLogDir;
   const std::string fence_ = dir_.wal + kLogFence;

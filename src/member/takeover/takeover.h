@@ -2,8 +2,9 @@
 // same member under Mainstay.
 //
 // Role        The takeover runs before the member boots. It builds a store and a WAL next to etcd's
-//             files and commits with a single rename. The member then applies the WAL entries that
-//             etcd's database did not contain.
+//             files, and then renames etcd's snap directory. That rename is the point of no return,
+//             and is called "the commit" below. The member then applies the WAL entries that etcd's
+//             database did not contain.
 // Invariants  I1 etcd's database, snapshots and WAL segments are moved, but never changed or
 //                deleted.
 //             I2 Nothing takes effect before the commit. A failure removes the new files. After a
@@ -32,8 +33,8 @@ namespace mainstay::takeover {
 // A takeover preserves etcd's files in these subdirectories of member/ and of the WAL directory.
 inline constexpr char kKeptSnapDir[] = "/snap.etcd";
 inline constexpr char kKeptLogDir[] = "/wal.etcd";
-// A directory placed next to the WAL segments to keep etcd from starting. etcd mistakes it for the
-// newest segment and fails to read it.
+// The name of an empty directory that is placed among the WAL segments to keep etcd from starting.
+// etcd mistakes the directory for its newest segment, fails to read it, and exits.
 inline constexpr char kLogFence[] =
     "/ffffffffffffffff-ffffffffffffffff.wal.taken-over-by-mainstay.wal";
 
@@ -43,7 +44,8 @@ struct TakeoverTools {
   const Clock& clock;
   Random& random;
   server::BackendFactory open_backend;
-  // Returns true if another process holds a record lock on the file. See base/env/record_lock.h.
+  // Returns true if another process holds an fcntl() lock on the file, as a running etcd does on
+  // its WAL segments.
   std::function<StatusOr<bool>(const std::string& path)> has_record_lock;
 };
 
@@ -53,7 +55,8 @@ Status TakeOverEtcdDir(const server::Options& options,
                        const TakeoverTools& tools,
                        V2Data v2_data = V2Data::kRefuse);
 
-// Returns the error for a takeover that is refused for `reason` and has changed nothing.
+// Builds the error which tells the operator that the takeover was refused because of `reason`, and
+// that etcd's directory is unchanged.
 Status RefuseTakeover(const server::Options& options, std::string_view reason);
 
 }  // namespace mainstay::takeover
