@@ -22,9 +22,10 @@ class Consensus {
   // Replies once this member has applied every entry that was committed before the call. A read
   // that follows is linearizable. See PendingReads.
   virtual void ReadBarrier(Responder responder) = 0;
-  // Proposes a request that the member itself originates. The quota, apply lag and permission
-  // checks do not block it. If `only_term` is nonzero, the request is proposed only while this
-  // member is the leader of that term. See PendingProposals.
+  // Proposes a request that comes from the member itself and not from a client. Such a request is
+  // not rejected because of the quota, a lagging applier or missing permissions. If `only_term` is
+  // nonzero, the request is proposed only while this member is the leader of that term. See
+  // PendingProposals.
   virtual void ProposeOwn(RequestKind kind,
                           Buffer request,
                           Term only_term,

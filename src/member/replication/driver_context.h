@@ -16,8 +16,8 @@
 
 namespace mainstay::server {
 
-// The state that RaftDriver shares with its helper classes. Any thread may use the reference and
-// const members. Only the raft thread may use the others.
+// The state that RaftDriver shares with its helper classes. The fields that are references or const
+// may be used from any thread. All other fields may be used only on the raft thread.
 struct DriverContext {
   // Returns true if a majority of the voters, counting this member, have been connected
   // continuously from `since` until now.
@@ -36,8 +36,8 @@ struct DriverContext {
   const MemberId self;
   raft::Core core;
   raft::ConfState conf_state;
-  // Replies and applier work collected during the current round. The driver flushes both at the end
-  // of the round.
+  // The client replies and the work for the applier that the current RaftDriver::RunOnce() call has
+  // produced. RaftDriver sends both before that call returns.
   ReplyBatch replies = {};
   std::vector<ApplyItem> to_apply = {};
 };

@@ -48,12 +48,12 @@ void LeaderTransfers::Begin(Transfer& transfer) {
   running_.push_back(std::move(transfer));
 }
 
-// If Raft abandons the transfer, the caller gets the error immediately. etcd instead waits until
-// the caller's deadline.
+// If the Raft core abandons a transfer, the request fails immediately. This differs from etcd,
+// which keeps the request waiting until its deadline.
 bool LeaderTransfers::Settle(MonoTime now) {
   const size_t settled = std::erase_if(running_, [&](Transfer& transfer) {
-    // Check the published leader, so that a status request sent after the reply shows the new
-    // leader.
+    // Read the leader from the shared state and not from the Raft core. Status requests read the
+    // shared state too, so a client that has received this reply is sure to see the new leader.
     const bool done = c_.shared.leadership.leader() == transfer.to;
     const bool given_up =
         c_.core.role() == raft::Role::kLeader && c_.core.transferee() != transfer.to;

@@ -9,8 +9,8 @@
 namespace mainstay::server {
 namespace {
 
-// Maximum number of proposals in one call to the Raft core. It is large enough to make good use of
-// a WAL sync and small enough to keep the driver's round short.
+// Maximum number of proposals in one call to the Raft core. It is large enough that many proposals
+// share one WAL sync, and small enough that a single call does not take long.
 constexpr size_t kProposeBatchMax = 8192;
 constexpr size_t kForwardedHeldMax = 4096;
 constexpr size_t kForwardedHeldBytesMax = 64 << 20;
@@ -45,14 +45,17 @@ void PendingProposals::HoldForwarded(std::vector<raft::Entry> entries) {
   for (const raft::Entry& entry : entries) {
     if (held_.size() < kForwardedHeldMax && bytes < kForwardedHeldBytesMax) {
       bytes += entry.data.size();
-      // Copy the data, because the entry's buffer would keep the whole message in memory.
+      // Copy the data. `entry.data` shares its buffer with the whole network message, so keeping it
+      // would keep that message in memory.
       held_.push_back({entry.type, Buffer::Copy(entry.data.view()), {.deadline = deadline}});
     }
   }
 }
 
 bool PendingProposals::Run() {
-  // While the Raft core accepts no proposals, leave new ones in the inbox, whose size is bounded.
+  // Take new proposals from the inbox only after the Raft core has accepted all earlier ones. The
+  // inbox has a size limit and `held_` does not, so this bounds memory use while the core accepts
+  // nothing.
   if (held_.empty()) {
     retry_ = inbox_.PopAll(&held_);
   }
@@ -107,10 +110,11 @@ void PendingProposals::Await(PendingProposal& proposal) {
 std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry) {
   const bool opens_term = std::exchange(last_committed_term_, entry.term) != entry.term;
   if (entry.data.empty()) {
-    // A leader replaces a configuration change with an empty entry if an earlier change is not
-    // applied yet. etcd then never replies to the client. Mainstay proposes the change again at the
-    // next tick. If the empty entry stood for another member's change, this member's change ends up
-    // in the Raft log twice, and the second copy has no effect.
+    // An empty entry in the middle of a term is a configuration change that the leader dropped,
+    // because an earlier change was not applied yet. If this member has a change outstanding,
+    // propose it again at the next tick. (etcd would leave the client waiting.) The dropped change
+    // may really have been another member's. This member's change then appears in the Raft log
+    // twice, which is harmless because the second copy has no effect.
     repeat_conf_change_ = repeat_conf_change_ || (!opens_term && !conf_changes_.empty());
     return std::nullopt;
   }
@@ -131,8 +135,9 @@ std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry) {
 void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
   FailLostWithLeader(now);
   std::vector<Waiter> expired;
-  // An entry that is already in the Raft log may still commit. Without a leader it therefore gets
-  // two election timeouts, whereas a held proposal (below) gets one.
+  // Without a leader, fail requests before their deadlines. A request that the Raft core has
+  // accepted may still commit after an election, so it waits for two election timeouts. A request
+  // that is still in `held_` waits for only one (see below).
   if (leaderless >= 2 * c_.options.election_timeout) {
     waiters_.TakeAll(&expired);
   } else {
@@ -154,13 +159,18 @@ void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
     held_.push_back({raft::EntryType::kConfChange, oldest.data, {.deadline = oldest.deadline}});
     std::rotate(conf_changes_.begin(), conf_changes_.begin() + 1, conf_changes_.end());
   }
-  Retry();  // A leadership transfer that another member started may have ended.
+  // Offer the held proposals again on every tick. They may have been blocked by a leadership
+  // transfer that another member requested, and nothing else reports the end of such a transfer.
+  Retry();
 }
 
-// Fails the requests that were probably lost in a leader change. A proposal that was forwarded to
-// the old leader can be dropped without notice. If it did reach the Raft log, it precedes the first
-// entry of the new term. So once that entry is committed and an election timeout has passed, older
-// requests that still wait are failed. They fail as timeouts, because they could still be applied.
+// Fails the requests that were probably lost in a leader change, so that their clients do not wait
+// for the full timeout.
+//
+// A proposal that was forwarded to the old leader can be dropped without notice. If it did reach
+// the Raft log, it commits before the first entry of the new term. So a request from before the
+// leader change counts as lost if it still waits after that entry has committed and an election
+// timeout has passed. The error is a timeout, because the request could still be applied.
 void PendingProposals::FailLostWithLeader(MonoTime now) {
   const Leadership& leadership = c_.shared.leadership;
   if (!unsettled_leader_since_ || !leadership.has_leader() ||

@@ -1,5 +1,7 @@
 // PendingProposals tracks each proposal from its arrival until its Raft entry commits. A proposal
-// is held in a list until the Raft core accepts it. It then waits in a table, keyed by request ID.
+// passes through three stages. Another thread puts it into the inbox. The raft thread then "holds"
+// it in a list until the Raft core accepts it. Finally it waits for its commit in a table that is
+// keyed by request ID.
 //
 // Invariants  I1 Proposals reach the Raft core in the order in which they arrived.
 //             I2 This class replies only to requests that fail. When an entry commits, its waiter
@@ -29,13 +31,15 @@ class PendingProposals {
 
   // Moves `proposals` into the inbox. Those that do not fit fail with kTooManyRequests.
   void Submit(std::span<PendingProposal> proposals);
-  // Holds proposals that another member forwarded while the Raft core cannot accept them, because
-  // there is no leader or leadership is being transferred. Drops proposals beyond the limit.
+  // Keeps proposals that another member forwarded, so that Run() can pass them to the Raft core
+  // later. It is called while the core would drop them, because there is no leader or leadership is
+  // being transferred. If too many proposals are waiting already, the new ones are dropped.
   void HoldForwarded(std::vector<raft::Entry> entries);
-  // Offers the held proposals to the Raft core. Returns true if there was anything to offer.
+  // Passes the waiting proposals to the Raft core. Those that the core cannot accept now stay in
+  // `held_`. Returns true if there were any proposals to pass.
   bool Run();
-  // Makes the next Run() offer the held proposals again. Call it when the Raft core may accept
-  // proposals that it rejected before.
+  // Makes the next Run() pass the proposals that the Raft core rejected earlier to the core again.
+  // Call it when the reason may be gone, for example after a leader was elected.
   void Retry() { retry_ = !held_.empty(); }
   // Removes and returns the request on this member that waits for the committed `entry`, if any.
   std::optional<Waiter> OnCommitted(const raft::Entry& entry);
@@ -59,7 +63,8 @@ class PendingProposals {
     MonoTime deadline;
   };
 
-  // Fails the held proposals whose `only_term` is not a term that this member currently leads.
+  // Fails, with kNotLeader, each proposal in `held_` that is restricted to one term (`only_term`)
+  // if this member is not the leader of that term.
   void RefuseFenced();
   // Moves the waiter of a proposal that the Raft core has accepted into the wait table.
   void Await(PendingProposal& proposal);
@@ -74,13 +79,14 @@ class PendingProposals {
   std::vector<PendingProposal> held_;
   bool retry_ = false;
   WaitTable waiters_;
-  // This member's uncommitted changes, oldest first.
+  // The configuration changes that this member has proposed and that are not committed yet, oldest
+  // first.
   std::vector<ProposedConfChange> conf_changes_;
   bool repeat_conf_change_ = false;
   Term last_committed_term_;
   MonoTime elected_at_{0};  // When this member last became the leader.
-  // When the leader last changed. It is reset once FailLostWithLeader() has failed the requests
-  // that started before the change.
+  // The time of the last leader change. It is reset to nullopt once FailLostWithLeader() has failed
+  // the requests that started before that change.
   std::optional<MonoTime> unsettled_leader_since_;
 };
 

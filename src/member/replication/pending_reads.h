@@ -28,10 +28,11 @@ class PendingReads {
   // Collects the queued reads into a new group and requests its read index. Returns true if there
   // were any reads.
   bool Run();
-  // Requests a read index for every group that has no request in flight. Does nothing if there is
-  // no leader.
+  // Sends a ReadIndex request for every group of reads that has none in flight. Does nothing if
+  // there is no leader.
   void RequestReadIndexes();
-  // Handles the Raft core's result for a group. On success, passes the group to the applier.
+  // Handles the result of a ReadIndex request. On success, it passes the reads that waited for the
+  // result to the applier.
   void OnResult(const raft::ReadResult& result);
   // Fails the reads that have timed out. `leaderless` is the time since the last leader was lost,
   // or 0 while there is a leader.
@@ -53,7 +54,9 @@ class PendingReads {
   Counter& failed_total_;
   Inbox<PendingRead> inbox_{c_, kReadsPendingMax};
   uint64_t next_token_ = 1;
-  std::map<uint64_t, Group> groups_;  // Keyed by ReadIndex token, so the oldest group is first.
+  // Keyed by the token that identifies the group's ReadIndex request. Tokens increase, so the
+  // oldest group is first.
+  std::map<uint64_t, Group> groups_;
 };
 
 }  // namespace mainstay::server

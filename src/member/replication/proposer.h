@@ -51,8 +51,8 @@ class Proposer final : public Consensus {
   // Returns kOk if the member is serving clients, and otherwise kStopped or kStoreFault.
   Error Serving() const;
   Error Admit(const Proposal& proposal);
-  // Validates the proposal and encodes its Raft entry. On success, the responder moves into the
-  // result.
+  // Validates `proposal` and encodes its Raft entry. On success, `proposal.responder` is moved into
+  // the result. On failure, the caller must still send the reply.
   ErrorOr<PendingProposal> Prepare(Proposal& proposal, MonoTime now);
   void SubmitOwn(PendingProposal proposal);
 

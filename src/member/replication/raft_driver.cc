@@ -10,12 +10,12 @@
 namespace mainstay::server {
 namespace {
 
-// If the driver is late by more than this many ticks, it skips the missed ticks. Otherwise, after a
-// pause of the whole process, a burst of ticks would expire leader leases that had no chance to be
-// renewed.
+// If the driver falls behind by more than this many ticks, as after a pause of the whole process,
+// it skips the missed ticks. Running them all at once would make Raft's election timers expire
+// before any heartbeat had a chance to arrive.
 constexpr int kRaftTicksLateMax = 1;
-// A round with at most this many waiting requests and messages takes only a few microseconds, so
-// cost() reports it as cheap.
+// If at most this many requests and messages are waiting, RunOnce() takes only a few microseconds.
+// cost() then allows it to run inline on the calling thread.
 constexpr size_t kShortMax = 8;
 
 size_t EntryBytesOf(const raft::Message& message) {
@@ -78,7 +78,8 @@ bool RaftDriver::Step(raft::Message message) {
         .Hex("from", message.from.value());
     return true;
   }
-  // A message without entries, such as a heartbeat or a vote, is never refused for its size.
+  // Limit the total size of the queued entries. A message without entries, such as a heartbeat or a
+  // vote, is exempt from this limit.
   const size_t bytes = EntryBytesOf(message);
   const bool fits = bytes == 0 || message_bytes_.fetch_add(bytes) < kMessageBytesPendingMax;
   if (fits && messages_.TryPost(std::move(message))) {
@@ -157,8 +158,9 @@ bool RaftDriver::Tick(MonoTime now) {
   for (const raft::LogRequest& request : std::exchange(log_reads_refused_, {})) {
     ReadLog(request);
   }
-  // A member that has lost its leader is probably partitioned, so it fails requests early to make
-  // clients try another member. Until the first leader is seen, requests wait for their deadline.
+  // `leaderless` makes waiting requests fail before their deadlines. A member that has lost its
+  // leader is probably partitioned, and an early error lets clients try another member. Right after
+  // startup it is normal to have no leader, so `leaderless` stays 0 until the first leader is seen.
   const auto leaderless =
       seen_leader_ ? c_.shared.leadership.LeaderlessFor(now) : std::chrono::nanoseconds(0);
   proposals_.Tick(now, leaderless);
@@ -181,9 +183,9 @@ void RaftDriver::CampaignIfAlone() {
   }
 }
 
-// Speeds up the first election after startup. Once a majority is connected, there is no reason to
-// wait a full election timeout: if a leader exists, its heartbeat arrives before the shortened
-// timeout expires.
+// Speeds up the first election after startup by shortening the election timeout once a majority of
+// the voters is connected. This does not disrupt an existing leader, because its heartbeat arrives
+// before the shortened timeout expires.
 void RaftDriver::MaybeShortenElectionTimeout() {
   if (c_.options.initial_election_tick_advance && !seen_leader_ &&
       c_.QuorumConnectedSince(c_.clock.Now())) {
@@ -198,7 +200,8 @@ bool RaftDriver::PollPersisted() {
   }
   MS_CHECK_GT(seq, last_persisted_seq_);
   last_persisted_seq_ = seq;
-  // Call this first, so that the applier gets a snapshot before the entries after it.
+  // Pass newly persisted snapshots to the applier before notifying the Raft core. The core may then
+  // release the entries that follow a snapshot, and the applier must get the snapshot first.
   snapshots_.OnPersisted(seq);
   c_.core.Persisted(seq);
   return true;
@@ -206,7 +209,8 @@ bool RaftDriver::PollPersisted() {
 
 bool RaftDriver::PollApplied() {
   bool any = conf_requests_.Drain([this](const ConfRequest& request) {
-    // The change may add a second voter, so linearizable reads need a ReadIndex round again.
+    // A sole voter serves linearizable reads without the ReadIndex protocol. Turn that shortcut
+    // off, because this change may add a second voter.
     c_.shared.leadership.SetSoleVoterFrom(Index(0));
     // An error is ignored here, because the applier detects and reports an invalid change itself.
     if (auto state = c_.core.ApplyConfChange(request.index, request.change); state.ok()) {
@@ -224,8 +228,9 @@ bool RaftDriver::PollApplied() {
     if (was_recovering && !c_.core.recovering()) {
       c_.shared.repair.Advance(RepairEvent::kLogCaughtUp);
     }
-    // An unapplied configuration change prevents a campaign, as at a member's first startup. That
-    // change may just have been applied, so try again.
+    // Try again to start an election. Raft does not campaign while a committed configuration change
+    // is unapplied, as is the case at a member's first startup. The applier may just have applied
+    // that change.
     CampaignIfAlone();
     MaybeShortenElectionTimeout();
     any = true;
@@ -239,8 +244,9 @@ bool RaftDriver::PollApplied() {
   return any;
 }
 
-// The Raft core drops forwarded proposals while it transfers leadership or knows no leader. Their
-// clients on other members would then wait until they time out, so hold the proposals instead.
+// Passes a peer's message to the Raft core. The exception is a forwarded proposal that arrives
+// while there is no leader or leadership is being transferred. The core would drop such a proposal,
+// and its client would wait until it times out. PendingProposals keeps it for later instead.
 void RaftDriver::OnMessage(raft::Message& message) {
   if (!message.entries.empty()) {
     message_bytes_ -= EntryBytesOf(message);
@@ -278,14 +284,17 @@ void RaftDriver::OnLogRead(LogRead& read) {
     c_.core.LogRead(read.request, *std::move(read.entries));
   } else if (read.request.reader == c_.self &&
              read.request.first <= c_.core.GetStatus().compacted.index) {
-    c_.core.LogRead(read.request, {});  // A snapshot replaced these entries during the read.
+    // The read failed because a snapshot replaced these entries in the meantime, so they are no
+    // longer needed.
+    c_.core.LogRead(read.request, {});
   } else if (read.request.reader == c_.self) {
     // This member cannot read committed entries from its own WAL, so it cannot continue.
     const Status& why = read.entries.status();
     c_.shared.fatal.Raise(IsTransientDiskError(Message(why)) ? RestartNeeded(Message(why)) : why);
   } else {
     snapshots_.OnLogUnreadable(read.request.reader);
-    // The empty result makes the core send the follower a snapshot.
+    // The entries that a follower needs are unreadable. Report an empty result, which makes the
+    // Raft core send that follower a snapshot instead.
     c_.core.LogRead(read.request, {});
   }
 }
@@ -307,8 +316,10 @@ void RaftDriver::HandleOutput(raft::Output output) {
   if (c_.shared.fatal.raised()) {
     return;
   }
-  // Publish the commit index before any message is sent. Other members can commit an entry and
-  // reply to its client long before this member has persisted and applied it.
+  // Publish the new commit index to the other threads before sending any message. Once followers
+  // learn the index, they can apply the entries and reply to clients long before this member has
+  // applied them. Code on this member, such as lease renewal, compares the commit index with the
+  // applied index to notice that it is behind.
   c_.shared.commit_index.store(c_.core.commit_index().value(), std::memory_order_release);
   if (output.soft_state) {
     HandleSoftState(*output.soft_state);
@@ -386,12 +397,13 @@ void RaftDriver::HandlePersist(raft::Output& output) {
   }
   const size_t entries = item.entries.size();
   c_.shared.wal_queue.Push(std::move(item));
-  // A write that needs no sync does not wake the wal thread. It is written with the next write that
-  // needs a sync, or at the next tick.
+  // Wake the wal thread only if the write needs a sync. Any other write stays in the queue until
+  // the next write that needs a sync, or until the next tick.
   wal_is_behind_ = !output.must_sync;
   if (output.must_sync) {
-    // WalTask::cost() uses this count to tell whether this is the only write in flight. Proposals
-    // of other members have no waiters here, so count the entries too.
+    // Publish the number of proposals in flight, from which WalTask::cost() decides whether the
+    // sync may run inline. `proposals_` counts only this member's proposals, so use the number of
+    // entries if that is larger.
     c_.shared.proposals_waiting.store(std::max(proposals_.size(), entries));
     c_.shared.wal.Wake();
   }

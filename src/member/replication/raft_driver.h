@@ -60,8 +60,8 @@ class RaftDriver : public Task {
     // Called when a follower needs a snapshot. The callee must later call snapshots().Send(), or
     // Report() with kSnapshotFailed. Must not block.
     std::function<void(MemberId)> need_snapshot = nullptr;
-    // Called when the Raft core detects that data was lost. Returns the fatal error that stops this
-    // member.
+    // Called when a peer's message reveals that some member has lost durable Raft data. It returns
+    // the fatal error with which this member stops.
     std::function<Status(raft::Conflict)> on_conflict = nullptr;
   };
   explicit RaftDriver(Params params);
@@ -75,9 +75,10 @@ class RaftDriver : public Task {
   LeaderTransfers& transfers() { return transfers_; }
   SnapshotTraffic& snapshots() { return snapshots_; }
 
-  // Passes a configuration change that the applier has reached to the Raft core. The apply thread
-  // is woken once the core has applied the change, and ConsumeConfigured() then returns true once.
+  // Asks the Raft core to apply a committed configuration change. The applier calls this when it
+  // reaches the change's entry, and is woken when the core is done.
   void Configure(ConfRequest request);
+  // Returns true, exactly once, after the Raft core has applied the change passed to Configure().
   bool ConsumeConfigured() { return configured_.exchange(false); }
   // Tells the Raft core that the entries up to `index` are no longer available from the WAL.
   void CompactLog(Index index);
@@ -146,7 +147,9 @@ class RaftDriver : public Task {
   Inbox<raft::Message> messages_{c_, kMessagesPendingMax};
   std::atomic<size_t> message_bytes_{0};  // Total size of the entries in `messages_`.
   Inbox<PeerReport> reports_{c_, kMessagesPendingMax};
-  Inbox<LogRead> log_reads_{c_};  // Holds at most one finished read for each member.
+  // Results of WAL reads that ran on the worker pool. At most one read is outstanding for each
+  // member.
+  Inbox<LogRead> log_reads_{c_};
   Inbox<ConfRequest> conf_requests_{c_, 1};
   std::atomic<bool> configured_{false};
   std::atomic<uint64_t> compact_to_{0};
@@ -157,10 +160,12 @@ class RaftDriver : public Task {
   uint64_t last_persisted_seq_ = 0;
   uint64_t last_applied_ = 0;
   uint64_t compacted_to_ = 0;
-  // True if a write that needs no sync is queued and the wal thread was not woken.
+  // True if the WAL queue holds a write that needs no sync, for which the wal thread has not been
+  // woken yet. The next tick wakes it.
   bool wal_is_behind_ = false;
   bool seen_leader_ = false;  // True once any leader has been known since startup.
-  // Reads that a full pool rejected. They are retried at the next tick.
+  // Requests to read entries from the WAL that could not start because the worker pool was full.
+  // They are retried at the next tick.
   std::vector<raft::LogRequest> log_reads_refused_;
 };
 

@@ -25,8 +25,9 @@ Status LoadImported(const PrepareParams& params,
                     ", but its Raft message is at index " +
                     std::to_string(out->meta.index.value()));
   }
-  // In etcd 3.5 the v2 store is the authority on membership. The members in its database may be
-  // stale.
+  // A snapshot without a storage version comes from etcd 3.5, whose database may list stale
+  // members. In 3.5 the v2 store has the correct membership, so overwrite the imported members with
+  // those from the v2 store.
   if (imported.storage_version.empty() && !v2_store.empty()) {
     std::set<std::string> v2_keys;
     MS_ASSIGN_OR_RETURN(const membership::View members, DecodeV2Store(v2_store, &v2_keys));
@@ -68,7 +69,9 @@ class PinnedSnapshotStream : public ByteStream {
 
  private:
   const std::shared_ptr<const backend::Backend> backend_;
-  const std::unique_ptr<ByteStream> stream_;  // Declared after `backend_`, so it is destroyed first.
+  // The stream reads from `backend_`. It is declared after `backend_` so that it is destroyed
+  // first.
+  const std::unique_ptr<ByteStream> stream_;
   const std::function<Status()> on_read_;
 };
 
@@ -98,8 +101,8 @@ StatusOr<transport::SnapshotSource> OpenSnapshotForPeer(PinnedState state,
 }
 
 StatusOr<Buffer> SnapshotData(const PinnedState& state) {
-  // Load the membership from the pinned backend view, because `state.members` may be one batch
-  // ahead of that view.
+  // Load the membership from the backend snapshot instead of using `state.members`. That field may
+  // already include changes from entries after `state.applied_index`.
   MS_ASSIGN_OR_RETURN(const auto cluster,
                       LoadCluster(*state.backend, ClusterId(0), {}, state.backend_snapshot.get()));
   if (ParseServerVersion(cluster->view()->cluster_version) > kEtcd36) {
@@ -132,14 +135,15 @@ Status ArrivingStore::Begin(transport::SnapshotFormat form) {
                       NewStoreDir(params_.files, params_.member_dir, made_->meta.index));
   MS_ASSIGN_OR_RETURN(made_->backend, params_.open_backend(made_->dir));
   snapshot::ImportOptions options;
-  // Take the applied term from the Raft message, because that term goes into the WAL and snapshots
-  // from before etcd 3.5 contain none. Take the configuration from the message too, because Raft
-  // uses that configuration.
+  // Store the term and the configuration from the Raft message, and ignore those inside the
+  // snapshot data. Raft and the WAL use the message's values, so the store must agree with them.
+  // Also, snapshot data from before etcd 3.5 contains no term.
   options.position = backend::AppliedPosition{made_->meta.index, made_->meta.term};
   options.entries = {{std::string(kMetaBucket), std::string(kConfStateKey),
                    ConfStateToJson(made_->meta.conf_state)}};
-  // A backend entry comes from a single request, but that request may have been accepted under a
-  // higher --max-request-bytes.
+  // Limit the size of one imported key-value. A key-value is no larger than the request that wrote
+  // it, but that request may have been accepted under a higher --max-request-bytes. So allow at
+  // least four times this member's setting.
   options.entry_bytes_max =
       std::max(options.entry_bytes_max,
                4 * std::min<uint64_t>(params_.options.max_request_bytes, UINT32_MAX / 4));

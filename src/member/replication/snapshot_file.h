@@ -1,6 +1,6 @@
 // Converts a member's complete state to a snapshot in etcd's database format, and builds a new
-// store from a received snapshot. This serves the Snapshot RPC and followers that lag too far
-// behind.
+// store from a received snapshot. This code is used by the Snapshot RPC, and to catch up followers
+// that lag too far behind.
 //
 // Threads     All functions run on the caller's thread, normally a background (bg-N) thread. They
 //             do disk I/O and take time proportional to the size of the state.
@@ -34,18 +34,19 @@
 
 namespace mainstay::server {
 
-// Returns a stream that generates the snapshot file of `state` as it is read. `control` can
-// cancel the opening. This function is an rpc::SnapshotOpener.
+// Returns a stream that generates a snapshot file of `state` while the stream is read. Opening the
+// stream scans the store, and `control` can cancel that scan. The signature matches
+// rpc::SnapshotOpener.
 StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state,
                                                    const WorkControl& control = {});
-// Like OpenSnapshot(), but returns the snapshot in both formats that a peer may accept. `on_read`
-// is called before each read and can fail that read. The returned streams keep a copy of `on_read`
-// until they are destroyed.
+// Like OpenSnapshot(), but returns two streams, one for each format that a peer may accept: etcd's
+// database file and Mainstay's entry stream. `on_read` is called before each read, and an error
+// from it fails that read. The streams keep a copy of `on_read` until they are destroyed.
 StatusOr<transport::SnapshotSource> OpenSnapshotForPeer(PinnedState state,
                                                        const WorkControl& control,
                                                        const std::function<Status()>& on_read);
-// Returns the data field of the Raft snapshot message. This is etcd's v2 store while the cluster
-// version is 3.6 or lower, because members of those versions read it. Otherwise it is empty.
+// Returns the data field for the Raft snapshot message. If the cluster version is 3.6 or lower, it
+// is the JSON of etcd's v2 store, which etcd members of those versions read. Otherwise it is empty.
 StatusOr<Buffer> SnapshotData(const PinnedState& state);
 
 // A store that is ready to replace the current store, together with the in-memory state loaded from

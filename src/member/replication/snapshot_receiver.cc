@@ -10,7 +10,8 @@ namespace mainstay::server {
 namespace {
 
 constexpr uint64_t kSpaceCheckBytes = 16 << 20;
-// This much of a faulty store is kept for analysis, unless the disk runs out of space.
+// When a faulty store is shrunk to make space for its replacement, this many bytes of it are kept
+// for analysis, unless the disk runs out of space.
 constexpr uint64_t kFaultyBytesKept = 1 << 30;
 
 Status Superseded() {
@@ -63,8 +64,8 @@ class SnapshotReceiver::ArrivalSink : public transport::SnapshotSink {
  private:
   bool current() const { return to_.arriving_.load() == arrival_->number; }
   bool Submit(Done done, absl::AnyInvocable<void(Done)> job) {
-    // Share the callback with the job, so that it can still be called here if the pool rejects the
-    // job.
+    // Hold `done` in a shared_ptr instead of moving it into the job. If the pool rejects the job,
+    // `done` is then still available to report the error.
     const auto then = std::make_shared<Done>(std::move(done));
     const bool taken =
         to_.p_.pool.TrySubmit([then, job = std::move(job)]() mutable { job(std::move(*then)); });
@@ -94,9 +95,10 @@ StatusOr<std::unique_ptr<transport::SnapshotSink>> SnapshotReceiver::Begin(raft:
   return std::make_unique<ArrivalSink>(*this, Arrival{last_number_, std::move(message), form});
 }
 
-// Returns true if the snapshot's data is needed. A snapshot at or below the commit index is not
-// needed, and the Raft response to its message alone tells the leader so. The exception is a member
-// that is waiting to replace its faulty store.
+// Returns true if the snapshot's data must be imported. That is normally the case only if the
+// snapshot is beyond this member's commit index. For an older snapshot the data is discarded, and
+// the Raft core just tells the leader how far this member is. A member that waits to replace a
+// faulty store also needs an older snapshot, as long as it is not behind the applied index.
 bool SnapshotReceiver::Wanted(const Arrival& arrival) const {
   const uint64_t index = arrival.message.snapshot->meta.index.value();
   const bool for_parked =
@@ -137,10 +139,11 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
   return absl::OkStatus();
 }
 
-// Deletes files of a faulty store to make space for the new store, and then checks that `bytes`
-// more can be written. Enough is deleted to leave free space for a quarter of the new store, which
-// will grow once it is in use. A faulty store larger than kFaultyBytesKept is also shrunk so that
-// both stores together stay within 1.5 times its original size.
+// Makes space for the new store, and then checks that `bytes` more can be written. Space is gained
+// by truncating the files of a faulty store, if there is one, until two goals are met:
+//   - The disk has space for `bytes` plus a quarter of the new store, which will grow once in use.
+//   - Both stores together are at most 1.5 times the faulty store's original size. This goal never
+//     shrinks the faulty store below kFaultyBytesKept.
 Status SnapshotReceiver::EnsureFreeSpace(uint64_t bytes) {
   const std::string& member_dir = p_.prepare.member_dir;
   const std::string in_use = p_.shared.repair.apply_stopped() ? "" : p_.stores.dir();
@@ -154,8 +157,9 @@ Status SnapshotReceiver::EnsureFreeSpace(uint64_t bytes) {
     MS_LOG(kWarn, "failed to delete files of the faulty store").Error(Message(kept.status()));
   }
   faulty_bytes_ = std::max(faulty_bytes_, kept.value_or(0));
-  // Skip the check for a small store. It cannot take much space from the WAL, and installing it may
-  // be what frees disk space.
+  // Do not require free space while the new store is still small. A small store cannot take much
+  // space away from the WAL, and replacing a large store with it may be the only way to free the
+  // disk.
   return stored_bytes_ < kSpaceCheckBytes ? absl::OkStatus()
                                          : CheckFreeSpace(p_.prepare.files, member_dir, bytes);
 }
@@ -167,8 +171,9 @@ StatusOr<std::unique_ptr<PreparedStore>> SnapshotReceiver::FinishStore(const Arr
   if (begun_ != arrival.number) {
     out = InvalidArgument("the snapshot has no data");
   } else if (store_) {
-    // A snapshot in etcd's database format has only been written to a temporary file so far.
-    // Importing it needs the same amount of space again.
+    // A snapshot in etcd's database format has so far only been written to a temporary file.
+    // Finish() imports that file into the store, which needs the same amount of space again. An
+    // entry stream is already imported and needs no more space.
     const Status space = EnsureFreeSpace(arrival.form == transport::SnapshotFormat::kEntryStream ? 0 : stored_bytes_);
     out = space.ok() ? store_->Finish() : space;
   }

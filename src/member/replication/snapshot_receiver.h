@@ -4,12 +4,12 @@
 // Threads     Begin() and the returned sinks run on the peer thread. Any thread may call busy().
 //             Disk work runs on the pool, and no pool job waits for the network.
 // Errors      Errors go to the sink's `done` callback. The leader then sends another snapshot.
-// Limits      One snapshot is received at a time, and others are rejected with Unavailable until
-//             the driver has decided. However, a new snapshot supersedes one that has imported less
-//             than kProgressBytes in kSilenceMax, unless the delay is caused by this member's own
-//             disk.
+// Limits      One snapshot is received at a time. Further snapshots are rejected with Unavailable
+//             until RaftDriver has installed or discarded it. The exception is a stalled transfer:
+//             if fewer than kProgressBytes arrived within kSilenceMax, and this member's disk is
+//             not the cause, a new snapshot replaces the stalled one.
 //             A snapshot never uses the free space that the WAL needs. If space is short, files of
-//             a faulty store are deleted first, and then the snapshot is rejected.
+//             a faulty store are deleted. If that is not enough, the snapshot is rejected.
 #pragma once
 
 #include <atomic>
@@ -79,18 +79,25 @@ class SnapshotReceiver {
   // ---- Shared between threads
   std::atomic<MonoTime> heard_at_{MonoTime{0}};
   std::atomic<int> writes_pending_{0};
-  // Number of the snapshot that is being received, or 0 if there is none.
+  // Each incoming snapshot gets a sequence number. This is the number of the snapshot that is being
+  // received, or 0 if there is none.
   std::atomic<uint64_t> arriving_{0};
-  // True from the snapshot's last byte until the driver has decided.
+  // True from the arrival of a snapshot's last byte until RaftDriver has decided whether to install
+  // that snapshot.
   std::atomic<bool> loading_{false};
-  // ---- Used only by pool jobs, which hold the mutex during disk I/O
+  // ---- Used only by jobs on the worker pool. They hold `mu_` during disk I/O.
   Mutex mu_;
-  uint64_t fed_bytes_ ABSL_GUARDED_BY(mu_) = 0;  // Bytes imported since `heard_at_`.
+  // Bytes imported since `heard_at_`, the time of the last recorded progress, was updated.
+  uint64_t fed_bytes_ ABSL_GUARDED_BY(mu_) = 0;
   uint64_t stored_bytes_ ABSL_GUARDED_BY(mu_) = 0;  // Bytes of this snapshot imported so far.
-  // Size of the faulty store, if any, before this snapshot arrived.
+  // The size in bytes that the faulty store had when this snapshot began to arrive, or 0 if there
+  // is no faulty store.
   uint64_t faulty_bytes_ ABSL_GUARDED_BY(mu_) = 0;
-  uint64_t begun_ ABSL_GUARDED_BY(mu_) = 0;  // Number of the snapshot that `store_` is built from.
-  std::optional<ArrivingStore> store_ ABSL_GUARDED_BY(mu_);  // Empty if the snapshot is not needed.
+  // The sequence number (Arrival::number) of the snapshot that `store_` is built from.
+  uint64_t begun_ ABSL_GUARDED_BY(mu_) = 0;
+  // The store that is being built. It is empty if this member does not need the arriving snapshot's
+  // data.
+  std::optional<ArrivingStore> store_ ABSL_GUARDED_BY(mu_);
 };
 
 }  // namespace mainstay::server

@@ -9,8 +9,8 @@
 namespace mainstay::server {
 namespace {
 
-// Returns true if `conf` contains `peer`. A member ignores a snapshot whose configuration does not
-// contain it, as in etcd.
+// Returns true if `peer` is part of the Raft configuration `conf`. As in etcd, a follower ignores a
+// snapshot whose configuration does not include that follower.
 bool ContainsMember(const raft::ConfState& conf, MemberId peer) {
   const auto in = [peer](const std::vector<MemberId>& ids) {
     return std::find(ids.begin(), ids.end(), peer) != ids.end();
@@ -18,8 +18,9 @@ bool ContainsMember(const raft::ConfState& conf, MemberId peer) {
   return in(conf.voters) || in(conf.learners) || in(conf.voters_outgoing);
 }
 
-// Records the progress of a snapshot in flight. The snapshot's streams own this object, so its
-// destructor marks the end of the transfer, wherever the streams are dropped.
+// Records the progress of a snapshot that is being sent. The snapshot's streams own this object.
+// Its destructor therefore runs when the streams are destroyed, and marks the transfer as ended
+// whether it succeeded or was abandoned.
 class SnapshotInFlight {
  public:
   SnapshotInFlight(Clock& clock, std::shared_ptr<FollowerProgress> need)
@@ -74,7 +75,7 @@ void SnapshotSender::StartNext(std::vector<SnapshotJob>* refused) {
 void SnapshotSender::Refuse(const std::vector<SnapshotJob>& orders) {
   for (const SnapshotJob& order : orders) {
     if (!order.store_only) {
-      // The Raft core will request it again.
+      // Report the snapshot as failed, so that the Raft core requests it again later.
       p_.driver.Report({PeerReport::Kind::kSnapshotFailed, order.peer});
     }
   }

@@ -1,6 +1,6 @@
 // SnapshotSender creates snapshots for followers that need Raft entries which are no longer in the
-// WAL. It also keeps the WAL after each snapshot from being released until the follower has caught
-// up.
+// WAL. After installing a snapshot, a follower needs the entries that follow it. SnapshotSender
+// therefore also keeps that part of the WAL from being deleted until the follower has caught up.
 //
 // Role        RaftDriver requests a snapshot. The sender pins the current state, computes the
 //             snapshot's size on the pool, and hands the snapshot to RaftDriver. The snapshot's
@@ -38,12 +38,14 @@ namespace mainstay::server {
 class SnapshotSender {
  public:
   struct Limits {
-    // How long the WAL is retained for a follower that makes no progress: `stalled_max` while the
-    // snapshot is in flight, and `after_sent` afterwards.
+    // The WAL is retained for a follower that catches up from a snapshot. These two fields say how
+    // long that follower may make no progress before the retention ends. `stalled_max` applies
+    // while the snapshot is being sent, and `after_sent` applies afterwards.
     std::chrono::nanoseconds stalled_max = std::chrono::hours(1);
     std::chrono::nanoseconds after_sent = std::chrono::seconds(30);
-    // The WAL is retained until it has grown by `log_bytes_min` plus four times the snapshot's size,
-    // but by no more than `log_bytes_max` or the snapshot's size, whichever is larger.
+    // The retention of the WAL for a follower also ends when the WAL has grown too much since the
+    // snapshot was taken. The allowed growth is `log_bytes_min` plus four times the snapshot's
+    // size. It is capped at `log_bytes_max`, or at the snapshot's size if that is larger.
     uint64_t log_bytes_min = 256 << 20;
     uint64_t log_bytes_max = uint64_t{4} << 30;
     std::chrono::nanoseconds retry_min = std::chrono::seconds(1);
@@ -67,10 +69,11 @@ class SnapshotSender {
   // snapshot is sent outside the Raft protocol. A failure is not reported, because that member
   // repeats its request.
   void RequestStore(MemberId peer) { Enqueue({peer, true}); }
-  // Records whether the snapshot for `peer` was delivered, and resets or extends the backoff.
+  // Records whether the snapshot for `peer` was delivered. A failure lengthens the delay before the
+  // next snapshot for that peer, and a success removes the delay.
   void Sent(MemberId peer, bool ok);
-  // Makes all snapshots in flight fail at their next read. Called when this member's store turns
-  // out to have diverged.
+  // Makes all snapshots that are being sent fail at their next read. It is called when this
+  // member's store turns out to have diverged, so that the wrong data does not spread.
   void CancelSnapshots() { ++*cancellations_; }
   // Returns the Raft index from which the WAL must be retained, or nullopt if no follower needs it.
   std::optional<Index> HoldFrom();
@@ -84,7 +87,9 @@ class SnapshotSender {
   struct LogHold {
     MemberId peer;
     std::shared_ptr<FollowerProgress> need;
-    uint64_t log_bytes = 0;  // Total bytes written to the WAL when the state was pinned.
+    // The value of Params::log_bytes() when the snapshot was taken. It is the baseline for
+    // measuring WAL growth.
+    uint64_t log_bytes = 0;
   };
   struct Retry {
     MonoTime at{0};
@@ -104,7 +109,8 @@ class SnapshotSender {
   const std::shared_ptr<std::atomic<uint64_t>> cancellations_ =
       std::make_shared<std::atomic<uint64_t>>(0);
   Mutex mu_;
-  // Has no duplicates. The first request is being prepared.
+  // The queue of snapshots to prepare, without duplicates. The job at the front is the one that is
+  // running.
   std::deque<SnapshotJob> orders_ ABSL_GUARDED_BY(mu_);
   std::vector<LogHold> holds_ ABSL_GUARDED_BY(mu_);
   // Backoff for the peers whose last snapshot failed.

@@ -32,13 +32,15 @@ bool SnapshotTraffic::RunOutgoing(Index applied) {
   return early_.size() < waiting;
 }
 
-// Sends a snapshot without involving the Raft core. The receiver has lost only its store, so Raft
-// considers it up to date. See member/repair/store_repair.h.
+// Sends a snapshot to a member that needs to replace its faulty store (see
+// member/repair/store_repair.h). This bypasses the Raft core. The receiver's Raft log is intact, so
+// the core considers it up to date and would not send it a snapshot.
 void SnapshotTraffic::SendOutsideRaft(OutgoingSnapshot snapshot) {
   raft::Message message;
   message.type = raft::MessageType::kSnap;
   message.to = snapshot.peer;
-  message.from = c_.self;  // The term stays 0, because the sender need not be the leader.
+  // `message.term` is left at 0, because this member need not be the leader.
+  message.from = c_.self;
   message.snapshot = raft::Snapshot{.meta = snapshot.meta};
   MS_LOG(kInfo, "sending a snapshot to replace the faulty store of another member")
       .Hex("to", snapshot.peer.value())
@@ -54,10 +56,14 @@ void SnapshotTraffic::Offer(OutgoingSnapshot snapshot) {
   const raft::CoreStatus status = c_.core.GetStatus();
   const raft::PeerStatus* const at = FindFollower(status, peer);
   if (at == nullptr || sources_.contains(peer)) {
-    return;  // Drop it. A second snapshot in one round would be sent with the first one's message.
+    // Drop the snapshot if `peer` is no longer a follower of this member, or if another snapshot
+    // for `peer` is about to be sent. `sources_` holds one stream per peer, so a second stream
+    // would be sent with the first snapshot's message.
+    return;
   }
   if (at->match > Index(0) && at->match >= status.compacted.index && !unreadable_for_.erase(peer)) {
-    return c_.core.ReportSnapshot(peer, false);  // The follower caught up in the meantime.
+    // The follower can now catch up from the Raft log, so cancel the snapshot.
+    return c_.core.ReportSnapshot(peer, false);
   }
   sources_[peer] = std::move(snapshot.source);
   catching_up_[peer] = std::move(snapshot.need);
@@ -103,11 +109,13 @@ bool SnapshotTraffic::RunIncoming() {
 }
 
 void SnapshotTraffic::Step(IncomingSnapshot& incoming) {
-  // Handle earlier output first, so that it is not combined with the snapshot in one WAL write.
+  // Process the Raft core's pending output first, so that earlier entries do not end up in the same
+  // WalItem as this snapshot.
   handle_output_();
   raft::Message& message = incoming.message;
-  // Loading took a while, and the sender may no longer be the leader. The snapshot holds only
-  // committed state, so treat it as if the current leader had sent it.
+  // The leader may have changed while the snapshot was being loaded, and the Raft core would ignore
+  // a message from an old term. A snapshot holds only committed state and so stays valid. Rewrite
+  // the message as if the current leader had sent it.
   if (message.term < c_.core.term() && c_.core.leader() != raft::kNoMember &&
       c_.core.leader() != c_.self) {
     message.term = c_.core.term();
@@ -137,8 +145,10 @@ void SnapshotTraffic::OnPersisted(uint64_t seq) {
   }
 }
 
-// Uses a snapshot that the Raft core did not need to replace a faulty store, if the applier is
-// waiting for one. Returns true if the replacement has started.
+// Starts replacing this member's faulty store with the store in `incoming`, a snapshot that the
+// Raft core did not install. Returns true if the replacement has started. Returns false if the
+// applier is not waiting for a new store, if another snapshot is being installed, or if the
+// snapshot does not fit the Raft log.
 bool SnapshotTraffic::SwitchStore(IncomingSnapshot& incoming) {
   const bool another_comes =
       !installing_.empty() || c_.shared.installs.load(std::memory_order_acquire) != installs_sent_;
@@ -162,8 +172,8 @@ bool SnapshotTraffic::FinishSwitch() {
   }
   IncomingSnapshot done = *std::exchange(switching_, std::nullopt);
   const raft::SnapshotMeta& meta = done.prepared->meta;
-  // The store still matches the Raft log, because the applier is stopped and no other snapshot has
-  // arrived since SwitchStore().
+  // AdoptStore() requires FitsStore(meta), which SwitchStore() checked. It still holds, because the
+  // applier has been stopped since then and no other snapshot has arrived.
   c_.core.AdoptStore(meta);
   c_.conf_state = meta.conf_state;
   PassToApply(std::move(done.prepared));

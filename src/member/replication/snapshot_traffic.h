@@ -60,14 +60,17 @@ class SnapshotTraffic {
   //
   // Queues a snapshot for the next RunOutgoing().
   void Send(OutgoingSnapshot snapshot) { outgoing_.Post(std::move(snapshot)); }
-  // Offers the Raft core the queued snapshots whose index is at most `applied`, the core's applied
-  // index. Returns true if there were any.
+  // Passes the queued snapshots to the Raft core for sending. A snapshot stays queued while its
+  // index is beyond `applied`, the applied index that the core knows of. Returns true if any
+  // snapshot left the queue.
   bool RunOutgoing(Index applied);
   // Removes each kSnap message from `messages` and sends it together with its snapshot data.
   void SendSnapshots(std::vector<raft::Message>* messages);
-  // Drops the snapshots that the Raft core chose not to send in this round.
+  // Drops the data of the snapshots that the Raft core chose not to send. RaftDriver calls this at
+  // the end of each RunOnce().
   void EndRound() { sources_.clear(); }
-  // Updates the progress of the followers that were sent a snapshot, until they have caught up.
+  // Updates the FollowerProgress of each follower that was sent a snapshot, and stops tracking the
+  // followers that have caught up.
   void Tick(MonoTime now);
   // Records that the entries for `peer` could not be read from the WAL. The peer then gets a
   // snapshot even if its next entry has not been compacted.
@@ -79,10 +82,12 @@ class SnapshotTraffic {
   void Install(IncomingSnapshot snapshot) { incoming_.Post(std::move(snapshot)); }
   // Passes the queued snapshots to the Raft core. Returns true if there were any.
   bool RunIncoming();
-  // Called when the Raft core has accepted a snapshot. Returns the installation that the wal thread
-  // must perform as part of write number `seq`.
+  // Called when the Raft core has accepted a received snapshot. Returns the instruction that makes
+  // the wal thread install the snapshot. `seq` is the sequence number of the WalItem that will
+  // carry that instruction.
   WalItem::Install OnAccepted(const raft::SnapshotMeta& meta, uint64_t seq);
-  // Passes the stores whose WAL write is durable, up to write number `seq`, to the applier.
+  // Called when the wal thread has persisted all WalItems up to sequence number `seq`. Passes the
+  // stores that those items installed to the applier.
   void OnPersisted(uint64_t seq);
   // Completes the replacement of a faulty store once the wal thread has made the new store current.
   // Returns true if it completed a replacement.
@@ -102,16 +107,21 @@ class SnapshotTraffic {
   DriverContext& c_;
   const std::function<void()> handle_output_;
   Inbox<OutgoingSnapshot> outgoing_{c_};
-  std::vector<OutgoingSnapshot> early_;  // Snapshots that are ahead of the core's applied index.
+  // Outgoing snapshots that must wait until the Raft core's applied index has reached their index.
+  std::vector<OutgoingSnapshot> early_;
   std::map<MemberId, transport::SnapshotSource> sources_;
   std::map<MemberId, std::shared_ptr<FollowerProgress>> catching_up_;
   Index commit_at_last_tick_{};
   std::set<MemberId> unreadable_for_;
   Inbox<IncomingSnapshot> incoming_{c_};
-  // The received store, while the Raft core decides on it.
+  // The store built from a received snapshot. It is set only while the Raft core decides whether to
+  // accept that snapshot.
   std::shared_ptr<PreparedStore> offered_;
-  std::deque<Installing> installing_;  // Accepted stores that wait for the wal thread.
-  // A snapshot that is replacing a faulty store while the WAL is kept.
+  // Stores that the Raft core has accepted and that the wal thread has not yet made current on
+  // disk.
+  std::deque<Installing> installing_;
+  // The received snapshot that is replacing a faulty store, from SwitchStore() until
+  // FinishSwitch(). Unlike a normal Raft snapshot, it leaves the WAL unchanged.
   std::optional<IncomingSnapshot> switching_;
   uint64_t installs_sent_ = 0;  // Number of stores passed to the applier.
 };

@@ -8,8 +8,9 @@
 namespace mainstay::server {
 namespace {
 
-// The queue length when a single write is in flight: its entry, and an earlier commit index update
-// that needed no sync.
+// The longest WAL queue that cost() still treats as a single write. One item is the write's entry.
+// The other is the commit index update of the previous write, which stayed in the queue because it
+// needs no sync.
 constexpr size_t kFewItems = 2;
 
 }  // namespace
@@ -37,17 +38,18 @@ Status WalTask::Write(const WalItem& item, bool* must_sync) {
   return absl::OkStatus();
 }
 
-// Makes the snapshot's store current and then restarts the WAL. After a crash between the two
-// steps, startup detects the situation from what SetCurrentStore() recorded (see
-// member/datadir/boot.cc).
+// Installs a snapshot in two steps: makes its store the current store, and then resets the WAL to
+// continue after the snapshot's index. If the process crashes between the steps, the next startup
+// performs the second step (see FinishInstall() in member/datadir/boot.cc).
 Status WalTask::Install(const WalItem::Install& install, const raft::HardState& state) {
   MS_RETURN_IF_ERROR(
       SetCurrentStore(p_.files, p_.member_dir, install.store_dir, install.meta.id()));
   return p_.log.Restart(install.meta, state);
 }
 
-// With only one write in flight, let the waking thread run the sync itself, which saves a thread
-// wake-up.
+// If only one write is in flight, return kMayBlock. That allows the thread that queued the write to
+// run this task inline, which saves the latency of waking the wal thread. Under higher load the
+// task runs on the wal thread.
 Cost WalTask::cost() const {
   return p_.shared.wal_queue.size() <= kFewItems && p_.shared.proposals_waiting.load() <= 1
              ? Cost::kMayBlock
@@ -75,8 +77,9 @@ bool WalTask::RunOnce() {
     }
   }
   if (status.ok()) {
-    // Write to the file even if no sync is needed. The commit index then survives a killed process,
-    // and --force-new-cluster depends on it.
+    // If no sync is needed, still write the data to the file. The latest commit index then survives
+    // if the process is killed. That matters for --force-new-cluster, which drops all entries
+    // beyond the commit index.
     status = must_sync ? p_.log.Sync() : p_.log.Write();
   }
   popped_.clear();

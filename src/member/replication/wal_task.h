@@ -4,8 +4,8 @@
 // Role        RaftDriver queues the writes, and WalTask reports back which of them are durable.
 // Invariants  I1 A write that needs a sync is reported as persisted only after the sync succeeded.
 //             I2 Items are written in the order in which they were queued.
-//             I3 The WAL restarts after a snapshot only once the snapshot's store is the current
-//                store.
+//             I3 When a snapshot is installed, the WAL's old entries are discarded only after the
+//                snapshot's store has become the current store on disk.
 // Threads     RunOnce() runs on the wal thread.
 // Errors      A failed write or sync is fatal and is never retried, because the state of the disk
 //             is then unknown.
