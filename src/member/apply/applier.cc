@@ -16,10 +16,11 @@ namespace mainstay::server {
 namespace {
 
 // After a compaction step, the next step is delayed by this multiple of the step's duration.
+// Compaction thus uses at most a quarter of the apply thread's time.
 constexpr int kCompactionRest = 3;
 constexpr std::chrono::nanoseconds kCompactionRestMin = std::chrono::milliseconds(1);
-// Compaction cannot remove revisions while a reader holds an older view. It retries after this
-// delay.
+// Compaction cannot remove revisions that a reader's view still needs. If a step is blocked in this
+// way, the next step is tried after this delay.
 constexpr std::chrono::nanoseconds kCompactionRetry = std::chrono::milliseconds(20);
 
 }  // namespace
@@ -51,16 +52,19 @@ MonoTime Applier::NextWake() const {
   return compacting_ && p_.shared.repair.may_lead_and_apply() ? next_compaction_step_ : kNever;
 }
 
-// With only one request in flight, let the waking thread apply it, which saves a thread wake-up.
-// With more requests, every thread is busy anyway. The cost is kMayBlock because RocksDB may block.
+// If only one request is in flight, allow the thread that queued it to run this task inline, which
+// saves the latency of waking the apply thread. The cost is kMayBlock and not kCpuOnly, because a
+// RocksDB write may block. Under higher load the task runs on the apply thread, which is then awake
+// anyway.
 Cost Applier::cost() const {
   return p_.shared.apply_queue.size() <= 1 && p_.shared.proposals_waiting.load() == 0
              ? Cost::kMayBlock
              : Cost::kUnbounded;
 }
 
-// Applies at most one batch per call, because the delivery of its replies may have to wait until
-// this call returns.
+// Applies at most one batch per call. The event loop that sends the batch's replies may be
+// scheduled to run inline on this thread after the call returns, so applying more batches would
+// delay those replies.
 bool Applier::RunOnce() {
   if (p_.shared.fatal.raised()) {
     return false;
@@ -125,10 +129,13 @@ void Applier::HandleLeadership(bool leads, Term term) {
   }
 }
 
-// Starts the lease timers if this member is the leader of `term`. It is called for the leader's
-// empty entry, when all entries of earlier terms have been applied. The previous leader may keep
-// renewing leases until it notices that it was deposed, so the timers get a grace period. During a
-// migration the timers stay off, because the source cluster decides when leases expire.
+// Starts the lease expiry timers if this member is the leader of `term`. It is called when the
+// empty entry that opens the term is applied, so all entries of earlier terms have been applied by
+// then.
+//
+// The timers get a grace period, because the previous leader may keep renewing leases until it
+// notices that it was deposed. During a live migration the timers stay off, because the source
+// cluster decides when leases expire.
 void Applier::StartOfTerm(Term term) {
   if (term == leads_term_ && p_.state.lessor.primary_term() != std::optional(term) &&
       !p_.state.cluster.migrating()) {
@@ -156,7 +163,9 @@ void Applier::HandleEntry(ApplyItem&& item) {
     batch_.set_last_entry({item.entry.index, Crc32c(item.entry.data.view())});
   }
   if (p_.shared.fatal.raised()) {
-    return;  // The entry stays unapplied, so a newer version can resume from it.
+    // Do not advance the applied index. After a restart, a newer version that supports this entry
+    // can then apply it.
+    return;
   }
   last_ = item.entry.id();
   ++batch_entries_;
@@ -166,8 +175,9 @@ void Applier::HandleEntry(ApplyItem&& item) {
   }
 }
 
-// Stops the member at an entry that it cannot apply. Skipping the entry would make its state
-// diverge from the members that understand the entry.
+// Stops the member with the fatal error `why`, because it cannot apply the entry in `item`.
+// Skipping the entry is not an option: this member's state would diverge from that of the members
+// that do apply it.
 void Applier::StopAt(ApplyItem& item, Status why) {
   p_.shared.fatal.Raise(std::move(why));
   if (item.waiter) {
@@ -217,7 +227,9 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   if (item.waiter) {
     reply.times = {item.waiter->appended, item.waiter->committed, start, took};
     if (item.waiter->kind != entry.kind) {
-      // Another member used the same request ID, so this result belongs to a different request.
+      // The entry has the waiter's request ID but a different request type, so another member must
+      // have generated the same ID. The outcome of the waiter's own request is unknown, so report a
+      // timeout.
       reply = {.error = Error::kTimeout};
     }
     reply.raft_term = item.entry.term.value();
@@ -228,7 +240,8 @@ bool Applier::ApplyRequest(ApplyItem& item) {
 }
 
 void Applier::AfterMigrationStep(const ApplyEffects& effects, Term term, MonoTime now) {
-  // End the batch, because imported key-values must not share it with other writes.
+  // Mark the batch as full so that it ends here. mvcc::Store::Import(), which a migration step
+  // calls, must not share a batch with other writes.
   batch_entries_ = kBatchEntriesMax;
   if (!std::exchange(compacting_, p_.state.store.compacting())) {
     compaction_began_ = now;
@@ -320,7 +333,9 @@ void Applier::PublishProgress() {
                            std::memory_order_release);
   if (p_.shared.applied_term.load() != last_.term.value()) {
     p_.shared.applied_term.store(last_.term.value(), std::memory_order_release);
-    p_.shared.timer.Wake();  // A new member may now publish its client URLs.
+    // Some periodic tasks wait until an entry of the current term is applied, so let them check
+    // again.
+    p_.shared.timer.Wake();
   }
   p_.shared.applied_index.store(last_.index.value(), std::memory_order_release);
   p_.shared.raft.Wake();
@@ -412,8 +427,9 @@ PinnedState Applier::Pin() const {
       PinnedState out{p_.state.store.View(), pinned_applied_.index,   pinned_applied_.term,
                       *pinned_conf_,         p_.state.cluster.view(), backend,
                       backend->NewSnapshot()};
-      // If a batch is written but not yet published, the backend snapshot is ahead of the MVCC
-      // view. Retry until the two match.
+      // The applier may have written a batch to the backend without publishing it to readers yet.
+      // The backend snapshot is then newer than the MVCC view. Return only if both are at the same
+      // index, and otherwise retry.
       if (backend->applied().index == pinned_applied_.index) {
         return out;
       }

@@ -63,7 +63,8 @@ class Applier : public Task {
     std::function<void(std::string_view)> before_publish;
     std::function<void()> members_changed;
     std::function<void()> removed;  // Called when this member is removed from the cluster.
-    // Called just before a failed store write is raised as fatal.
+    // Called with the error when a write to the backend fails, just before that error stops the
+    // member.
     std::function<void(const Status&)> store_failed;
     std::function<void()> faulty_store_replaced;
   };
@@ -74,22 +75,23 @@ class Applier : public Task {
   bool HasMore() const override { return !pending_.empty() && !conf_wait_; }
   Cost cost() const override;
 
-  // Returns a consistent view of the published state. The view stays valid while later entries are
-  // applied.
+  // Returns a consistent view of the state as of the last batch that is visible to readers. The
+  // view stays valid while later entries are applied.
   PinnedState Pin() const;
   bool is_learner() const { return is_learner_.load(std::memory_order_relaxed); }
-  // Returns the term and the Raft configuration at `index`, or nullopt if a snapshot has replaced
-  // the store since that index. `index` must be between the previous call's index and the applied
-  // index. Only one thread may call this at a time.
+  // Returns the term and the Raft configuration as of `index`. Returns nullopt if a snapshot with a
+  // higher index has replaced the store. `index` must not exceed the applied index, and must not be
+  // lower than in the previous call. Only one thread may call this at a time.
   std::optional<raft::SnapshotMeta> MetaAt(Index index);
-  // Returns the samples of the state hash (see state_hash.h) for the published state.
+  // Returns the samples of the state hash (see state_hash.h), as of the last batch that is visible
+  // to readers.
   HashSamples hash_samples() const;
   // Fails all requests that are waiting in the applier with `error`.
   void FailAll(Error error);
 
   static constexpr size_t kBatchBytesMax = 1 << 20;
-  // Replies are sent only at the end of a batch. Larger batches would leave the event loops and the
-  // clients idle for too long.
+  // Maximum number of Raft entries in one batch. Replies are sent only at the end of a batch, so a
+  // larger batch would leave the network threads and the clients idle for too long.
   static constexpr size_t kBatchEntriesMax = 128;
 
  private:
@@ -97,7 +99,8 @@ class Applier : public Task {
     Waiter waiter;
     Reply reply;
   };
-  // A configuration change that the applier has passed to RaftDriver and is waiting for.
+  // A configuration change that the applier has passed to RaftDriver. The applier pauses until the
+  // Raft core has applied the change.
   struct ConfWait {
     ApplyItem item;
     raft::ConfChangeV2 effect;
@@ -111,8 +114,8 @@ class Applier : public Task {
   void HandleLeadership(bool leads, Term term);
   void HandleEntry(ApplyItem&& item);
   void StartOfTerm(Term term);
-  // Applies a normal entry that is not empty. Returns true if the state hash must discard its
-  // samples after this entry.
+  // Applies a normal entry that is not empty. Returns true if the entry disarmed a CORRUPT alarm.
+  // The caller must then discard the earlier samples of the state hash.
   bool ApplyRequest(ApplyItem& item);
   void AfterMigrationStep(const ApplyEffects& effects, Term term, MonoTime now);
   void WarnOfSlowApply(const DecodedEntry& entry, Index index, std::chrono::nanoseconds took);
@@ -153,21 +156,25 @@ class Applier : public Task {
   std::vector<ApplyItem> popped_;
   std::deque<ApplyItem> pending_;
   std::optional<ConfWait> conf_wait_;
-  raft::EntryId last_;  // The last entry applied. It may still be in `batch_`.
+  // The last entry applied. Its changes may still be in `batch_` and not yet in the backend.
+  raft::EntryId last_;
   raft::EntryId written_;  // The last entry written to the backend.
   StateHash hash_;  // The state hash as of `last_`.
-  // Entries after `last_` that wait for the replacement of a faulty store.
+  // Committed entries that arrived while the store was faulty. They are applied after the store has
+  // been replaced.
   std::deque<ApplyItem> parked_;
   Term leads_term_;  // The term in which this member is the leader, or 0 if it is not the leader.
-  // True if the cluster has had more than one voter since startup. If not, no previous leader can
-  // still be running.
+  // True if the cluster has had more than one voter at any time since startup. While it is false,
+  // no deposed leader can still be renewing leases, so StartOfTerm() gives the lease timers no
+  // grace period.
   bool saw_other_voters_ = false;
   backend::WriteBatch batch_;
   size_t batch_entries_ = 0;
   std::vector<PendingReply> pending_replies_;
   std::vector<PendingRead> reads_ready_;
   std::multimap<uint64_t, std::vector<PendingRead>> reads_waiting_;  // Keyed by read index.
-  // Replies to physical compactions, held until the old revisions are removed.
+  // Replies to Compact requests that have `physical` set. They are held until the compaction has
+  // removed the old revisions.
   std::vector<PendingReply> physical_waiting_;
   raft::ConfState conf_state_;
   bool conf_state_changed_ = false;
@@ -182,8 +189,9 @@ class Applier : public Task {
   raft::EntryId pinned_applied_ ABSL_GUARDED_BY(pin_mu_);
   StateHash pinned_hash_ ABSL_GUARDED_BY(pin_mu_);
   std::shared_ptr<const raft::ConfState> pinned_conf_ ABSL_GUARDED_BY(pin_mu_);
-  // The history of terms and configurations for MetaAt(). Each key is the last index of the batch
-  // in which the value changed. The maps are never empty.
+  // The term and the Raft configuration at past indexes, for MetaAt(). A map gets a new element
+  // whenever a batch changes its value, and the key is the last Raft index of that batch. The maps
+  // are never empty.
   std::map<uint64_t, Term> term_starts_ ABSL_GUARDED_BY(pin_mu_);
   std::map<uint64_t, std::shared_ptr<const raft::ConfState>> conf_history_ ABSL_GUARDED_BY(pin_mu_);
 };

@@ -21,8 +21,9 @@ void Applier::BeginConf(ApplyItem&& item) {
   wait.item = std::move(item);
   const raft::Entry& entry = wait.item.entry;
   if (entry.type == raft::EntryType::kConfChange) {
-    // The entry was already decoded above, so this cannot fail. The change's context points into
-    // the entry.
+    // DecodeChangeOf() above has already parsed this entry, so decoding cannot fail.
+    // `change->context` points into the entry's data and so stays valid after `change` is
+    // destroyed.
     StatusOr<raft::ConfChange> change = raft::DecodeConfChange(entry.data);
     MS_CHECK(change.ok());
     wait.has_change = true;
@@ -44,8 +45,9 @@ bool Applier::FinishConf() {
   }
   ConfWait wait = *std::move(conf_wait_);
   conf_wait_.reset();
-  // Compute the new configuration from the applier's own copy. The Raft core may be ahead, because
-  // it may have accepted a snapshot that the applier has not installed yet.
+  // Compute the new Raft configuration from the applier's own `conf_state_` instead of taking it
+  // from the Raft core. The core's configuration may be newer than this entry, because the core may
+  // have accepted a snapshot that the applier has not installed yet.
   const StatusOr<raft::ConfState> state = raft::ChangeConfState(conf_state_, wait.effect);
   const size_t changes_before = batch_.count();
   if (state.ok() && wait.refusal == Error::kOk) {
@@ -60,11 +62,14 @@ bool Applier::FinishConf() {
   hash_.Add(last_, batch_, changes_before);
   if (wait.item.waiter) {
     Reply reply;
-    // Raft rejects an otherwise valid removal only if no voter would be left.
+    // If Raft rejected the change and it is a removal, report kLastVoter. The only reason for Raft
+    // to reject a removal is that no voter would be left.
     const bool removes = wait.has_change && wait.change.type == membership::ChangeType::kRemoveNode;
     reply.error = state.ok() ? wait.refusal : removes ? Error::kLastVoter : Error::kInternal;
     if (wait.item.waiter->kind != 0) {
-      reply.error = Error::kTimeout;  // Another member used the same request ID.
+      // The waiter is not waiting for a configuration change, so another member must have generated
+      // the same request ID. The outcome of the waiter's own request is unknown.
+      reply.error = Error::kTimeout;
     }
     reply.raft_term = last_.term.value();
     reply.body = MembersResult{wait.change.id, p_.state.cluster.view()};

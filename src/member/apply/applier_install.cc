@@ -10,18 +10,20 @@
 
 namespace mainstay::server {
 
-// Runs instead of normal applying while a faulty store awaits replacement. It keeps the committed
-// entries for the new store and fails their waiters, because the results are not known yet. Returns
-// true if it did any work.
+// Runs instead of the normal apply loop while a faulty store awaits replacement. It saves committed
+// entries in `parked_`, to be applied to the new store later. Clients that wait for those entries
+// get a timeout error, because the results are not known yet. Returns true if it did any work.
 bool Applier::Park() {
   bool any = !p_.shared.repair.apply_stopped();
   if (any) {
-    MS_CHECK_EQ(last_.index.value(), p_.shared.applied_index.load());  // No batch may be open.
+    // Every applied entry must already be written and published.
+    MS_CHECK_EQ(last_.index.value(), p_.shared.applied_index.load());
     p_.shared.repair.Advance(RepairEvent::kApplyStopped);
     p_.shared.timer.Wake();
-    // A large store takes minutes to arrive, so end the watch streams and let the clients move to
-    // another member. If this store has diverged, the events already sent may be wrong. Cancel the
-    // watches as compacted in that case, so that the clients do not resume from those events.
+    // Fetching a replacement store can take minutes, so end all watch streams and let the clients
+    // reconnect to another member. If this store has diverged, the events that it has already sent
+    // may be wrong. In that case, first cancel the watches with a "compacted" error, which makes
+    // the clients read the current state again instead of resuming.
     if (p_.shared.repair.store_diverged()) {
       p_.hub.CancelAllAsCompacted(p_.state.store.revision());
     }
@@ -57,8 +59,8 @@ bool Applier::Park() {
   return any;
 }
 
-// Resumes applying after a faulty store was replaced. Drops the kept entries that the new store
-// already contains.
+// Resumes applying after a faulty store was replaced. The entries that Park() saved are queued
+// again, except for those that the new store already includes.
 void Applier::Unpark() {
   std::erase_if(parked_, [this](const ApplyItem& item) { return item.entry.index <= last_.index; });
   parked_.insert(parked_.end(), std::make_move_iterator(pending_.begin()),
@@ -70,7 +72,8 @@ void Applier::Unpark() {
 void Applier::Install(PreparedStore& prepared) {
   const bool was_parked = p_.shared.repair.apply_stopped();
   if (!was_parked) {
-    Commit();  // Reply to the entries that were applied to the old store.
+    // Finish the open batch on the old store, and send its replies, before the store is replaced.
+    Commit();
   }
   if (p_.shared.fatal.raised()) {
     return;
@@ -85,13 +88,15 @@ void Applier::Install(PreparedStore& prepared) {
       .Unsigned("incoming-leader-snapshot-term", meta.term.value());
   {
     MutexLock lock(pin_mu_);
-    // Replace the permissions first, so that old permissions never grant access to new data. Drop
-    // all tokens, because the snapshot may skip an entry that revoked one.
+    // Replace the users and roles before the data, so that old permissions never grant access to
+    // new data. Also drop all simple tokens, because the entries that the snapshot skips over may
+    // have invalidated some of them.
     p_.state.users.Adopt(std::move(prepared.users));
     p_.state.logins.Clear();
-    // As in Publish(), the watch hub learns the new revision before readers do, so that a watch
-    // created after a read starts after that read's revision. Existing watchers continue from their
-    // positions in the new store's history.
+    // Switch to the new store. The callback tells the watch hub the new revision before readers can
+    // see it, as Publish() does. Otherwise a client could read at the new revision and then create
+    // a watch that starts at an older one. Existing watchers keep their revisions and read the
+    // events they missed from the new store.
     std::unique_ptr<mvcc::Store> old = p_.state.store.Exchange(
         std::move(prepared.store), [this](int64_t revision) { p_.hub.Reset(revision); });
     backend_ = std::move(prepared.backend);
@@ -104,8 +109,9 @@ void Applier::Install(PreparedStore& prepared) {
     term_starts_ = {{meta.index.value(), meta.term}};
     conf_history_ = {{meta.index.value(), pinned_conf_}};
   }
-  // If the revision went backward, the old store had diverged even though no hash comparison had
-  // detected it.
+  // If the old store had diverged, watchers may have received wrong events, so cancel them as
+  // compacted. A new revision that is lower than the old one also proves divergence, even if no
+  // hash comparison detected it.
   if (p_.shared.repair.store_diverged() || p_.state.store.revision() < old_revision) {
     p_.hub.CancelAllAsCompacted(p_.state.store.revision());
   }

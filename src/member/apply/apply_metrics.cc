@@ -99,7 +99,7 @@ void ApplyMetrics::ShowCluster(std::shared_ptr<const membership::View> view, Mem
                     {{"cluster_version", version.substr(0, version.rfind('.'))}})
           .Set(version == view->cluster_version ? 1 : 0);
     }
-    // etcd counts the member itself among its peers.
+    // Report every member as a known peer, including this member itself, as etcd does.
     for (const auto& [id, member] : cluster.members) {
       registry_
           .AddGauge("etcd_network_known_peers", "The current number of known peers.",

@@ -36,8 +36,8 @@ class ApplyMetrics {
   Counter& slow_applies;
   SlowLineLimit slow_lines;
   Histogram& backend_commit;
-  // Counts the operations of one request. As in etcd, a request with more than one operation also
-  // counts as a transaction.
+  // Adds the ranges, puts and deletes of one request to their counters. As in etcd, a request with
+  // more than one operation also counts as a transaction.
   void Count(const mvcc::Store::Counts& counts);
 
   Counter& ranges;
@@ -53,7 +53,8 @@ class ApplyMetrics {
   Histogram& index_compaction_pause_ms;
 
  private:
-  static constexpr size_t kKinds = std::size(kRequestKinds) + 1;  // The last slot is for "Unknown".
+  // The number of request types, plus one for unknown types.
+  static constexpr size_t kKinds = std::size(kRequestKinds) + 1;
   using Slots = std::array<Histogram*, 2 * kKinds>;
   static size_t KindSlot(uint32_t kind);
   void Observe(Slots& slots, uint32_t kind, bool success, double seconds) {
@@ -63,8 +64,9 @@ class ApplyMetrics {
     }
     slots[2 * kind_slot + (success ? 1 : 0)]->Observe(seconds);
   }
-  // Registers the histograms for one request type. Key and cluster requests are registered at
-  // startup. The many other types are registered on first use.
+  // Registers the histograms for one request type. The constructor calls it for the types with
+  // scope kKeys or kCluster. The many other types, such as auth requests, are registered on first
+  // use.
   void AddKind(size_t kind_slot);
 
   MetricRegistry& registry_;

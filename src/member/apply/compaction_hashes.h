@@ -1,6 +1,6 @@
 // CompactionHashes stores the hash of the key-value history at each of the most recent compactions.
-// As in etcd, a HashKV request for such a revision is served from here. Members can then be
-// compared even if they ran the compaction at different times.
+// As in etcd, a HashKV request for the revision of such a compaction returns the stored hash.
+// Members can therefore be compared even if they ran the compaction at different times.
 //
 // Role        A background job adds a hash after each compaction that the applier starts.
 //             StoreJobs::HashKv() reads the hashes.
@@ -23,8 +23,9 @@ class CompactionHashes {
  public:
   static constexpr size_t kKept = 10;
 
-  // Adds `hash`. `generation` must be the value of generation() when the compaction started. The
-  // hash is discarded if the store has been replaced since then.
+  // Adds `hash`. `generation` is the value that generation() returned when the compaction started.
+  // If Clear() has been called since then, the hash describes a store that has been replaced, and
+  // it is discarded.
   void Store(const mvcc::ReadView::KvHash& hash, uint64_t generation) {
     MutexLock lock(mu_);
     if (generation != generation_) {
@@ -35,6 +36,7 @@ class CompactionHashes {
       hashes_.erase(hashes_.begin());
     }
   }
+  // Returns the number of calls to Clear() so far.
   uint64_t generation() const {
     MutexLock lock(mu_);
     return generation_;
@@ -67,7 +69,8 @@ class CompactionHashes {
   uint64_t generation_ ABSL_GUARDED_BY(mu_) = 0;
 };
 
-// A compaction that has been applied and published, but has not removed any revisions yet.
+// A compaction whose request has been applied and is visible to readers, but which has not removed
+// any revisions from the backend yet.
 struct CompactionBegun {
   int64_t revision = 0;
   int64_t previous = -1;  // The compact revision before this compaction.

@@ -36,8 +36,9 @@ bool IsWellFormed(const migrationpb::Change& change) {
       change.sub() > kImportedSubMax) {
     return false;
   }
-  // A tombstone has only a key. The key-value with an empty key, which `snapshot restore
-  // --bump-revision` writes, has no fields at all.
+  // Two kinds of change must have no fields other than the key: a tombstone, and the placeholder
+  // with an empty key that `snapshot restore --bump-revision` writes. Comparing the encoded sizes
+  // checks that all other fields are unset.
   if (change.deleted() || kv.key.empty()) {
     return mvcc::EncodedSize(kv) == mvcc::EncodedSize(mvcc::Record{.key = kv.key});
   }
@@ -85,8 +86,9 @@ class MigrationStep {
     if (step_.action() != StepRequest::UNSEAL && sealed != (step_.action() == StepRequest::OPEN)) {
       return sealed ? "the copy is sealed" : "the copy is not sealed";
     }
-    // OPEN needs no session key, because it changes no data and a later run of the command may send
-    // it.
+    // A step must carry the secret key of the current session, with three exceptions. BEGIN and
+    // UNSEAL start a new session with a new key. OPEN changes no data, and may come from a later
+    // run of `mainstayctl migrate` that does not know the key.
     const bool needs_key = step_.action() != StepRequest::BEGIN &&
                            step_.action() != StepRequest::UNSEAL &&
                            step_.action() != StepRequest::OPEN;
@@ -139,8 +141,8 @@ class MigrationStep {
     state_.set_session_key_hash(SessionKeyHash());
     state_.set_source_cluster_id(step_.source_cluster_id());
     state_.set_phase(std::min(state_.phase(), MigrationState::FOLLOWING));
-    // No lease has a deadline during a migration, so all members list the leases in the same order,
-    // by ID.
+    // Drop the leases that earlier sessions imported. The loop is deterministic: lease timers are
+    // off during a migration, so Leases() is sorted by ID on every member, including the leader.
     for (const LeaseId id : s_.lessor.Leases()) {
       DropLease(id);
     }
@@ -202,8 +204,8 @@ class MigrationStep {
     return {};
   }
 
-  // Removes a lease but keeps its keys. The keys are deleted when the source's delete events
-  // arrive.
+  // Removes a lease without deleting its keys. The migration copies the source cluster's deletions
+  // of those keys separately.
   void DropLease(LeaseId id) {
     if (s_.lessor.Exists(id)) {
       MS_CHECK(s_.lessor.Revoke(id, context_.batch).ok());

@@ -5,9 +5,9 @@
 //                cluster accepts the other steps.
 //             I2 A step is validated completely before it is applied, so a rejected step has no
 //                effect.
-//             I3 Once a session has begun, steps of earlier sessions are rejected. The command can
-//                therefore reopen the source for clients without the risk that a delayed step opens
-//                this cluster too.
+//             I3 Once a session has begun, steps of earlier sessions are rejected. After starting a
+//                new session, the command can therefore make the source writable again. No delayed
+//                OPEN step can then make this cluster writable as well.
 //             I4 Only the client that began a session can change data in that session.
 // Threads     ApplyMigrationStep() runs on the apply thread.
 // Sources     proto/migrationpb/migration.proto and docs/migration/live.md.

@@ -10,10 +10,13 @@
 namespace mainstay::server {
 namespace {
 
-// The first key byte of a revision entry. A key-value is hashed through its revision entry.
+// Backend keys that start with this byte are revision entries (see store/mvcc/entries.h). Each one
+// points to a key-value in the value log and holds its checksum, so hashing the revision entry
+// covers the key-value.
 constexpr char kRevisionSpace = 'r';
-// A revision entry starts with the checksum and the length of its value log record. Only these
-// bytes are hashed, because the checksum already covers the key that follows them.
+// How many bytes of a revision entry's value are hashed. These bytes hold the checksum and the
+// length of the key-value. The user key that follows them need not be hashed, because the checksum
+// covers it.
 constexpr size_t kRevisionEntryHeaderBytes = 8;
 
 uint64_t Mix(uint64_t hash, uint64_t word) {
@@ -34,11 +37,13 @@ uint64_t Mix(uint64_t hash, std::string_view bytes) {
   for (const char* at = bytes.data(); at < last; at += 8) {
     hash = Mix(hash, LoadLE<uint64_t>(at));
   }
-  return Mix(hash, LoadLE<uint64_t>(last));  // The last word may overlap the previous word.
+  // Mix in the last 8 bytes. If the size is not a multiple of 8, they overlap bytes that were
+  // already mixed in.
+  return Mix(hash, LoadLE<uint64_t>(last));
 }
 
-// Applies a final bit mixer. Digests are summed, so every bit of a digest must depend on all of its
-// input.
+// Scrambles `hash` so that every output bit depends on every input bit. The digests of entries are
+// added together, and without this step two differences could easily cancel out in the sum.
 uint64_t Finish(uint64_t hash) {
   hash = (hash ^ (hash >> 33)) * 0xFF51AFD7ED558CCD;
   hash = (hash ^ (hash >> 33)) * 0xC4CEB9FE1A85EC53;
@@ -175,8 +180,8 @@ std::optional<HashSummary> DecodeHashSummary(std::string_view bytes) {
 
 namespace {
 
-// The members' sums, with one column per report and one row per Raft index that at least two
-// reports have sampled.
+// A table of the members' hash samples. It has one column for each member's report, and one row for
+// each Raft index that at least two members have sampled.
 class Table {
  public:
   explicit Table(std::span<const HashReport> reports) : reports_(reports) {
@@ -198,8 +203,9 @@ class Table {
   size_t size() const { return rows_.size(); }
   Index index(size_t row) const { return rows_[row].index; }
 
-  // Returns true if, for every pair of reports, the sums grew by the same amount between all common
-  // samples.
+  // Returns true if no two members disagree. Two members agree if their sums grew by the same
+  // amount between the indexes that both have sampled, which means that the difference between
+  // their sums is constant.
   bool AllGrewAlike() const {
     for (size_t a = 0; a < reports_.size(); ++a) {
       for (size_t b = a + 1; b < reports_.size(); ++b) {
@@ -218,7 +224,9 @@ class Table {
     }
     return true;
   }
-  // Groups the reports by how much their sums grew between the rows `after` and `to`.
+  // Groups the members' reports by how much their sums grew from row `after` to row `to`. Members
+  // in the same group made the same changes in that range. A report that lacks either sample is
+  // left out.
   std::map<uint64_t, std::vector<const HashReport*>> Growth(size_t after, size_t to) const {
     std::map<uint64_t, std::vector<const HashReport*>> out;
     for (size_t r = 0; r < reports_.size(); ++r) {
@@ -253,8 +261,9 @@ HashVerdict CompareStateHashes(std::span<const HashReport> reports, size_t quoru
   }
   out.kind = HashVerdict::Kind::kUndecided;
   std::set<MemberId> wrong;
-  // Start with the earliest and narrowest range. Check all ranges, because other members may be
-  // wrong in a later range.
+  // Compare the members over every range of rows (after, to]. The earliest and narrowest range
+  // comes first, so that the verdict locates the divergence as precisely as possible. Do not stop
+  // at the first difference, because other members may be wrong in a later range.
   for (size_t to = 1; to < table.size(); ++to) {
     for (size_t after = to; after-- > 0;) {
       const auto groups = table.Growth(after, to);

@@ -47,23 +47,24 @@ using HashSamples = std::vector<HashSample>;  // Sorted by ascending index.
 
 class StateHash {
  public:
-  // Increment this whenever the digest changes, or the backend entries that a request writes
-  // change. Members with different hash versions are not compared.
+  // The version of the hash. Increment it after changing how the hash is computed, or which backend
+  // entries a request writes. Members with different hash versions are not compared.
   static constexpr uint64_t kVersion = 1;
 
   StateHash() : StateHash(backend::AppliedPosition{}) {}
-  // Resumes from the state stored with the applied position `found`. Starts a new sum if no state
-  // is stored or its version differs.
+  // Resumes the hash from `found.metadata`, which metadata() produced and the backend stored with
+  // its applied index. Starts a new sum if that metadata is absent or has a different hash version.
   explicit StateHash(const backend::AppliedPosition& found);
 
-  // Adds the digest of the applied Raft entry `id`. That entry's changes are those in `batch` from
-  // position `from` to the end.
+  // Adds the applied Raft entry `id` to the hash. The backend changes that this entry made are
+  // those in `batch` from position `from` to the end.
   void Add(raft::EntryId id, const backend::WriteBatch& batch, size_t from);
-  // Discards all samples before the last entry, so that earlier differences are no longer detected.
-  // All members must call this at the same entry.
+  // Discards all samples except the one for the last applied entry. Comparisons then no longer
+  // detect differences that arose before that entry. All members must call this at the same entry.
   void Forget();
 
-  // Returns the state to store with the applied position, from which the constructor can resume.
+  // Returns the hash state that the backend stores together with its applied index. After a
+  // restart, the constructor resumes from that state.
   backend::AppliedMetadata metadata() const;
   // Returns all known samples.
   HashSamples samples() const;
@@ -72,13 +73,16 @@ class StateHash {
   static constexpr size_t kLevels = 6;
   static constexpr int kLevelBits = 6;
   static constexpr size_t kSlots = 8;
-  // The lowest level whose newest sample is stored by metadata().
+  // Level L samples the sum at Raft indexes that are multiples of 64^L. metadata() persists the
+  // newest sample of this level and the next two. The samples of lower levels are lost on restart.
   static constexpr size_t kKeptFrom = 2;
 
-  // Stores the current sum in every level for which `last_` is a sampling index.
+  // Records the current sum as the sample for index `last_`, in each level L for which `last_` is a
+  // multiple of 64^L.
   void RecordSample();
-  // The sample at index `n * 64^level` is in sums_[level][n % kSlots]. The value 0 means unknown.
-  // Sums start at 1, and a sum that happens to be 0 (a chance of 1 in 2^64) is just not compared.
+  // The most recent samples of each level. The sample at Raft index `n * 64^level` is in
+  // sums_[level][n % kSlots]. The value 0 marks an empty slot. A real sum is 0 with a chance of 1
+  // in 2^64, and that sample is then simply not compared.
   std::array<std::array<uint64_t, kSlots>, kLevels> sums_{};
   Index last_;
   uint64_t sum_ = 1;
@@ -87,8 +91,8 @@ class StateHash {
 // The hashes that a member reports to its peers.
 struct HashSummary {
   HashSamples samples{};
-  // The HashKV results at the most recent compactions (see compaction_hashes.h). Unlike the
-  // samples, they also cover data that no recent entry has written.
+  // The HashKV results at the most recent compactions (see compaction_hashes.h). `samples` covers
+  // only what recent Raft entries wrote, whereas these hashes also cover old data.
   std::vector<mvcc::ReadView::KvHash> compactions{};
 };
 // Serializes `summary` for the peer protocol.
@@ -109,7 +113,8 @@ struct HashVerdict {
   enum class Kind : uint8_t {
     kSame,  // No difference was found among the comparable samples.
     kFound,  // The members in `wrong` differ from a quorum of voters that agree.
-    kUndecided,  // The members differ, and no group of them has a quorum.
+    // The members differ, but no quorum of voters agrees, so it is unknown which members are wrong.
+    kUndecided,
   };
   Kind kind = Kind::kSame;
   std::vector<MemberId> wrong{};
@@ -119,8 +124,9 @@ struct HashVerdict {
 };
 // Compares the samples in `reports`. `quorum` is the number of voters that form a majority.
 HashVerdict CompareStateHashes(std::span<const HashReport> reports, size_t quorum);
-// Returns the revision of a compaction at which a quorum of the other voters agree on a hash that
-// differs from the hash in `own`. Returns nullopt if there is no such compaction.
+// Checks whether this member's compaction hashes (`own`) are wrong. Returns the revision of a
+// compaction for which at least `quorum` voters in `others` report the same hash, and that hash
+// differs from this member's. Returns nullopt if there is no such compaction.
 std::optional<int64_t> OutvotedAtCompaction(const HashSummary& own,
                                             std::span<const HashReport> others,
                                             size_t quorum);

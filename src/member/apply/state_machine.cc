@@ -192,16 +192,18 @@ class Execution : private mvcc::LeaseLookup {
     return reply;
   }
 
-  // Applies a compaction. Permission was checked before the request was proposed and is not checked
-  // here, because members also propose compactions on their own.
+  // Applies a compaction. Unlike other writes, it has no permission check here, because members
+  // also propose compactions on their own (auto-compaction). A client's permission is checked
+  // before its request is proposed.
   Reply Compact(const etcdserverpb::CompactionRequest& request) {
     const int64_t previous = s_.store.compact_revision();
     const Error error = s_.store.Compact(request.revision(), batch_);
     if (error == Error::kOk) {
       effects_.compaction = CompactionBegun{request.revision(), previous, {}};
     }
-    // As in etcd, a physical compaction that fails with kCompacted also waits for the running
-    // compaction to finish.
+    // If the request has `physical` set, its reply waits until the old revisions are removed. As in
+    // etcd, this also applies if the request fails with kCompacted while an earlier compaction is
+    // still running.
     effects_.awaits_removal = request.physical() && s_.store.compacting() &&
                               (error == Error::kOk || error == Error::kCompacted);
     return {.error = error};
@@ -210,7 +212,8 @@ class Execution : private mvcc::LeaseLookup {
   Reply GrantLease(const etcdserverpb::LeaseGrantRequest& request) {
     const LeaseId id(request.id());
     if (id == LeaseId(0)) {
-      return {.error = Error::kLeaseNotFound};  // etcd returns the same error.
+      // 0 is not a valid lease ID. etcd also reports it as "lease not found".
+      return {.error = Error::kLeaseNotFound};
     }
     const ErrorOr<int64_t> ttl = s_.lessor.Grant(id, request.ttl(), now_, batch_);
     return ttl.ok() ? Reply{.body = LeaseGrantResult{id, *ttl}} : Reply{.error = ttl.error()};
@@ -267,14 +270,15 @@ class Execution : private mvcc::LeaseLookup {
         }
         break;
       default:
-        // etcd proposes any action that a client sends, and an unknown action has no effect.
+        // An unknown action has no effect. It can get here because etcd members propose whatever
+        // action a client sends.
         break;
     }
     return {.body = std::move(result)};
   }
 
-  // Sets the cluster version. The storage version is updated in the same batch, so that all members
-  // agree on both.
+  // Sets the cluster version, and sets the storage version to the same value. Both change in one
+  // Raft entry, so all members always agree on both.
   Reply SetClusterVersion(const membershippb::ClusterVersionSetRequest& request) {
     const std::string before = s_.cluster.view()->cluster_version;
     const std::string next = ParseServerVersion(request.ver()).value_or(Version{}).Short();
@@ -286,7 +290,7 @@ class Execution : private mvcc::LeaseLookup {
     if (AtLeast36(request.ver())) {
       backend::PutBucketEntry(batch_, kMetaBucket, kStorageVersionKey, request.ver());
     } else if (AtLeast36(s_.cluster.view()->cluster_version)) {
-      // This is a downgrade to 3.5.
+      // The cluster is being downgraded to 3.5, whose database has no storage version.
       backend::DeleteBucketEntry(batch_, kMetaBucket, kStorageVersionKey);
     }
     s_.cluster.SetClusterVersion(request.ver(), batch_);
@@ -322,8 +326,8 @@ class Execution : private mvcc::LeaseLookup {
     ReattachLeasedKeys();
     effects_.migration_step = outcome.result.refusal.empty();
     effects_.cluster_changed = was_migrating != s_.cluster.migrating();
-    // Adopt the source's cluster version, so that the members can be rolled back to that etcd
-    // version one at a time.
+    // When the migration completes, set this cluster's version to that of the source cluster. The
+    // operator can then still replace the members, one at a time, with that version of etcd.
     if (!outcome.cluster_version.empty()) {
       membershippb::ClusterVersionSetRequest version;
       version.set_ver(outcome.cluster_version);
@@ -377,8 +381,9 @@ Reply StateMachine::Apply(const DecodedEntry& entry,
                           ApplyEffects* effects) const {
   MS_CHECK(entry.supported);
   const RequestScope scope = FindRequestKind(entry.kind)->scope;
-  // During a migration, only changes copied from the source may be applied. Even this cluster's own
-  // auto-compaction is rejected.
+  // While a live migration fills this cluster, only migration steps may change keys, leases and
+  // users. Reject all other such requests except logins. This includes the cluster's own
+  // auto-compaction.
   if (cluster.migrating() && (scope == RequestScope::kKeys || scope == RequestScope::kAuth) &&
       entry.kind != static_cast<uint32_t>(RequestKind::kAuthenticate)) {
     return {.error = Error::kUnhealthy, .revision = store.revision()};
@@ -389,9 +394,10 @@ Reply StateMachine::Apply(const DecodedEntry& entry,
   }
   const bool over = RequestOverQuota(quota_bytes, store.logical_bytes(), entry.kind, entry.request);
   Reply reply = Execution(*this, entry, index, now, batch, effects).Run();
-  // A request that exceeds the quota is still applied, because members may have different quotas,
-  // but its reply is kNoSpace. The alarm then blocks later requests on all members. etcd does the
-  // same in server/etcdserver/apply/quota.go.
+  // A request that exceeded the quota has still been applied above. Members may have different
+  // quotas, so skipping the request would make their states diverge. Only its reply changes to
+  // kNoSpace, and the applier raises the NOSPACE alarm, which blocks later requests on all members.
+  // etcd does the same in server/etcdserver/apply/quota.go.
   if (over && reply.error == Error::kOk) {
     effects->over_quota = true;
     reply = {.error = Error::kNoSpace};

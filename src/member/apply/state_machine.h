@@ -30,7 +30,8 @@ struct ApplyEffects {
   bool over_quota = false;
   bool cluster_changed = false;
   bool migration_step = false;
-  // A CORRUPT alarm was disarmed, so earlier hash differences no longer count.
+  // True if the request disarmed a CORRUPT alarm. The applier then resets the state hash, so that
+  // the old difference does not raise the alarm again.
   bool corruption_cleared = false;
   bool awaits_removal = false;  // The reply must wait until the compacted revisions are removed.
   std::optional<CompactionBegun> compaction;
@@ -57,9 +58,9 @@ struct StateMachine {
   int64_t quota_bytes;
 };
 
-// Logs a malformed entry and returns its error reply. The WAL's checksums were valid, so every
-// member has the same bytes and skips the entry too. Treating it as fatal would stop the whole
-// cluster, and again at every restart.
+// Logs a malformed Raft entry and returns the error reply for it. Skipping the entry is safe: it
+// passed the WAL's checksum, so every member has the same bytes and skips it too. Treating it as
+// fatal would stop all members, and would stop them again after every restart.
 Reply SkipMalformed(const DecodedEntry& entry, Index index);
 
 }  // namespace mainstay::server
