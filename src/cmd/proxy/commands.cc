@@ -190,8 +190,9 @@ class HandshakeProbe : public net::ResponseSink {
  private:
   void OnHead(int, const net::Headers&) override {}
   void OnBody(std::string_view) override {}
-  // An error after the handshake still counts as success, because the server may close a connection
-  // that has no client certificate.
+  // Reports the result of the probe. Only a timeout or a failure before the request was sent counts
+  // as an error. A later failure is ignored: the probe has no client certificate, so the server may
+  // close the connection after it has presented its own certificate.
   void OnEnd(const net::Ended& ended) override {
     loop_.Post([this, ended] {
       exchange_.reset();
@@ -263,7 +264,8 @@ void ServeUntilSignal() {
 using ProxyMain = Status (*)(const ProxySetup&);
 
 Status StartProxy(ProxyMain run, const cli::FlagSet& flags) {
-  // Install handlers explicitly, because PID 1 in a container ignores signals that have no handler.
+  // Exit on SIGTERM and SIGINT. This needs explicit handlers, because the proxy may run as PID 1 in
+  // a container, and PID 1 ignores signals that have no handler.
   for (const int number : {SIGTERM, SIGINT}) {
     std::signal(number, [](int) { std::_Exit(0); });
   }

@@ -16,17 +16,20 @@ namespace mainstay::proxy {
 // Returns the root command of mainstay-proxy, with both subcommands and their flags.
 cli::Command ProxyRoot();
 
-// The startup parameters that both proxies share.
+// The startup parameters of the TCP gateway and the gRPC proxy.
 struct ProxySetup {
   const cli::FlagSet& flags;
-  std::vector<std::string> endpoints;  // From SRV records or --endpoints. Never empty.
+  // The members' endpoints, from DNS SRV records or --endpoints. Never empty.
+  std::vector<std::string> endpoints;
   size_t descriptors_max;  // File descriptors available for connections.
-  // The proxy calls this once it is listening. It notifies systemd and never returns.
+  // A function that the proxy calls once it is listening. The function tells systemd that the
+  // process is ready, and then blocks forever.
   void (*serve)();
 };
 
-// Each of these functions runs one of the proxies. It returns only if the proxy fails to start.
+// Runs the TCP gateway (`gateway start`). Returns only if the gateway fails to start.
 Status RunTcpGateway(const ProxySetup& setup);
+// Runs the gRPC proxy (`grpc-proxy start`). Returns only if the proxy fails to start.
 Status RunGrpcProxy(const ProxySetup& setup);
 
 }  // namespace mainstay::proxy

@@ -31,8 +31,8 @@ std::string OwnHostName() {
   return name.data();
 }
 
-// Serves MemberList with the proxies that are registered under the resolver prefix, or with this
-// proxy alone if there are none.
+// Handles a MemberList call. The response lists the proxies that are registered under
+// --resolver-prefix. If there are none, it lists only this proxy.
 class ProxyListCall : public SingleRequestCall {
  public:
   ProxyListCall(const IncomingCall& incoming, const DirectoryOptions& options)
@@ -167,8 +167,9 @@ void ProxyDirectory::PutRegistration(int64_t lease) {
                                                });
 }
 
-// Schedules the next renewal of the registration's lease. LeaseKeepAlive is a streaming method, but
-// with one request and one response it can be sent as a unary call.
+// Schedules the next renewal of the lease that keeps this proxy's registration key alive.
+// LeaseKeepAlive is a streaming method, but the renewal is sent as a unary call, because it has
+// only one request and one response.
 void ProxyDirectory::ScheduleRenewal(int64_t lease) {
   const auto done = [this, lease](const StatusOr<Buffer>& response) {
     etcdserverpb::LeaseKeepAliveResponse renewed;

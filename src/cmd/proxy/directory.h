@@ -28,7 +28,8 @@ struct DirectoryOptions {
 class ProxyDirectory : public ProxyService {
  public:
   ProxyDirectory(const ProxyContext& context, DirectoryOptions options);
-  // Starts the periodic refresh and the registration, if the options enable them.
+  // Starts refreshing the endpoints periodically if `sync_interval` is set. Also registers this
+  // proxy in the cluster if `resolver_prefix` is set.
   void Start();
   std::unique_ptr<ServedCall> Serve(const IncomingCall& incoming) override;
 

@@ -27,7 +27,8 @@ namespace {
 
 class ProxyRouter : public net::GrpcRouter {
  public:
-  // If `directory` is null, MemberList is forwarded, so clients see the real members.
+  // `directory` handles MemberList calls. If it is null, those calls are forwarded to a member, so
+  // clients see the real members instead of the proxies.
   ProxyRouter(const ProxyContext& context, ProxyService* directory, bool ordered)
       : context_(context),
         directory_(directory),
@@ -118,8 +119,9 @@ Status CheckProxyFlags(const cli::FlagSet& flags) {
   return net::CheckCipherSuites(flags.Strings("listen-cipher-suites"));
 }
 
-// Fails if the proxy's client certificate has a common name. A member would treat that name as the
-// user of every request without a token.
+// Returns an error if the client certificate at `path` has a common name. The proxy presents this
+// certificate to the members. A member takes the common name as the user name, so every client
+// without a token would act as that user.
 Status CheckNoCommonName(const std::string& path) {
   if (path.empty()) {
     return absl::OkStatus();
@@ -198,7 +200,7 @@ void ReconnectUpstream(net::Loop& loop, Upstream& upstream, bool trust_changed) 
     MS_LOG(kInfo, "reconnecting to the members with the new TLS files");
     return;
   }
-  // Retry in a second. The TLS monitor logs what is wrong with the file.
+  // One of the TLS files is unusable, so try again in a second. The TlsMonitor logs the reason.
   loop.After(std::chrono::seconds(1), [&loop, &upstream, trust_changed] {
     ReconnectUpstream(loop, upstream, trust_changed);
   });
@@ -286,7 +288,8 @@ Status RunGrpcProxy(const ProxySetup& setup) {
                                 .http = &pages},
                                server));
   MS_RETURN_IF_ERROR(server.Start());
-  // This call is safe outside the event loop, because nothing uses `upstream` on the loop yet.
+  // Upstream's methods normally must run on the event loop. This call from the main thread is safe,
+  // because nothing on the loop uses `upstream` yet.
   MS_RETURN_IF_ERROR(upstream->SetEndpoints(setup.endpoints));
   loop.Post([&] { directory.Start(); });
   const std::unique_ptr<Executor> executor = NewThreadExecutor(SystemClock());

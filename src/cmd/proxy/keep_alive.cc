@@ -14,9 +14,11 @@
 namespace mainstay::proxy {
 namespace {
 
-// Pending renewals per client stream. At this limit the stream's input is paused.
+// Maximum number of renewals that may await a response on one client's stream. At this limit, the
+// proxy stops reading from that client.
 constexpr size_t kClientRenewalsMax = 1024;
-// Pending renewals per shared stream. Further requests are rejected.
+// Maximum number of renewals that may await a response on one shared stream to a member. Further
+// requests are rejected.
 constexpr size_t kSharedRenewalsMax = 1 << 18;
 
 class RenewalCall;
@@ -99,8 +101,9 @@ void RenewalStream::OnResponse(const Buffer& bytes) {
   }
 }
 
-// Handles the end of the shared stream. Clients without a pending request stay open, unless the
-// member has lost its leader. Their next request opens a new stream.
+// Handles the end of the shared stream to the member. A client's call fails if it is waiting for a
+// renewal, or if the member reported that it has no leader. All other calls stay open, and their
+// next request opens a new shared stream.
 void RenewalStream::OnEnd(const Status& status) {
   upstream.reset();
   waiting.clear();

@@ -36,7 +36,8 @@ std::optional<Buffer> RangeCache::Find(std::string_view cache_key,
 
 uint64_t RangeCache::Reserve(std::string cache_key, KeyInterval keys, MonoTime now) {
   if (const auto found = tickets_.find(cache_key); found != tickets_.end()) {
-    // Concurrent reads share one ticket. If each replaced the previous one, a frequently read key
+    // If another read has reserved this entry and is still waiting for its response, share that
+    // read's ticket. Replacing the entry would discard that response, so a frequently read key
     // would never be cached.
     if (const CachedRange& range = ranges_.at(found->second);
         range.revision == 0 && now < range.expires) {

@@ -29,12 +29,15 @@ class RangeCache {
   // `revision_min`. A cache key consists of the request and the caller's metadata.
   std::optional<Buffer> Find(std::string_view cache_key, int64_t revision_min, MonoTime now);
   bool Has(std::string_view cache_key) const { return tickets_.contains(cache_key); }
-  // Creates an empty entry before a read is sent to a member, and discards any cached response for
-  // that key. Returns a ticket for Fill().
+  // Creates an empty cache entry for a read that is about to be sent to a member, and discards any
+  // cached response for `cache_key`. Returns a ticket, which identifies the entry in the later
+  // Fill() call.
   uint64_t Reserve(std::string cache_key, KeyInterval keys, MonoTime now);
-  // Stores the response to a reserved read, unless the entry has been invalidated or evicted since.
+  // Stores `response` in the entry that Reserve() created. Does nothing if that entry has been
+  // invalidated or evicted in the meantime.
   void Fill(uint64_t ticket, Buffer response, int64_t revision);
-  // Removes all entries, filled or not, whose keys overlap any of the `changed` ranges.
+  // Removes all entries whose keys overlap any of the `changed` ranges. This includes entries that
+  // are still waiting for Fill().
   void Invalidate(const std::vector<KeyInterval>& changed);
 
  private:
@@ -43,7 +46,7 @@ class RangeCache {
     KeyInterval keys;
     MonoTime expires;
     Buffer response{};
-    int64_t revision = 0;  // 0 until Fill() is called.
+    int64_t revision = 0;  // The revision of the cached response, or 0 until Fill() has stored one.
     size_t bytes() const {
       return cache_key.size() + keys.key.size() + keys.end.size() + response.size();
     }
@@ -54,8 +57,11 @@ class RangeCache {
   Gauge& size_;
   Gauge& hits_;
   Gauge& misses_;
-  std::map<uint64_t, CachedRange> ranges_;  // Keyed by ticket, so the oldest comes first.
-  std::map<std::string_view, uint64_t> tickets_;  // Keyed by cache key.
+  // The entries, keyed by the ticket that Reserve() returned. Tickets increase, so the oldest entry
+  // comes first.
+  std::map<uint64_t, CachedRange> ranges_;
+  // Maps each cache key to its entry's key in `ranges_`.
+  std::map<std::string_view, uint64_t> tickets_;
   uint64_t last_ticket_ = 0;
   size_t bytes_ = 0;
 };

@@ -19,14 +19,16 @@
 namespace mainstay::proxy {
 namespace {
 
-// The size to assume for a response, for the memory budget, until it has arrived.
+// The size of a response is unknown until it arrives. In the meantime, this estimate is charged to
+// the memory budget of the client's connection.
 constexpr size_t kExpectedResponseBytes = 512 << 10;
-// Limits the open RangeStream calls of one client connection. All clients share the proxy's
-// connection to a member, and the member delays all reads on it once 32 MiB of responses are
-// unread.
+// Maximum number of RangeStream calls that one client connection may have open. Further calls wait.
+// All clients share the proxy's connection to a member, and the member delays every read on that
+// connection once 32 MiB of responses are unread. The limit keeps one slow client from causing that
+// delay.
 constexpr size_t kStreamsOfConnectionMax = 16;
-// A transaction with more key ranges than this clears the whole cache, which is cheaper than
-// storing and comparing the ranges.
+// A write invalidates the cached reads that overlap its key ranges. A transaction with more ranges
+// than this clears the whole cache instead, which is cheaper than comparing every range.
 constexpr size_t kChangedIntervalsMax = 32;
 
 std::vector<KeyInterval> EveryKey() {
@@ -44,7 +46,8 @@ std::unique_ptr<google::protobuf::Message> ParseAs(const google::protobuf::Descr
 
 class RelayedCall;
 
-// The open and the waiting RangeStream calls of one client connection.
+// Limits the RangeStream calls of one client connection. It counts the open calls, and queues those
+// that exceed kStreamsOfConnectionMax.
 struct StreamQueue {
   size_t open = 0;
   std::list<RelayedCall*> waiting;
@@ -54,15 +57,16 @@ struct ReadState {
   RangeCache cache;
   bool ordered;
   int64_t revision_seen = 0;  // The highest revision in any response so far.
-  std::map<std::string, StreamQueue> streams{};  // Keyed by the client's address.
+  // The RangeStream calls of each client connection, keyed by the client's address.
+  std::map<std::string, StreamQueue> streams{};
 };
 
 class RelayedCall : public SingleRequestCall {
  public:
   RelayedCall(const IncomingCall& incoming, ReadState& reads)
       : SingleRequestCall(incoming), reads_(reads) {}
-  // Invalidates the cache even if the client has gone, because its write may still have been
-  // applied.
+  // If the call ends before the member has responded, its write may still have been applied. The
+  // destructor therefore invalidates the cached reads of the keys that the request changes.
   ~RelayedCall() override {
     reads_.cache.Invalidate(changed_);
     if (waiting_ || holds_turn_) {
@@ -118,8 +122,9 @@ class RelayedCall : public SingleRequestCall {
     const MonoTime now = in().context.loop.now();
     const bool cacheable = request.serializable();
     revision_before_ = reads_.revision_seen;
-    // With ordering enabled, the first read must be linearizable, because the proxy does not know
-    // which revisions it served before it restarted.
+    // In `ordered` mode, a read must not return an older revision than any earlier response. A
+    // proxy that has just started does not know what it returned before its restart, so it makes
+    // the first read linearizable.
     serializable_ = cacheable && !(reads_.ordered && revision_before_ == 0);
     request.set_serializable(false);
     Buffer linearizable = wire::Serialize(request);
@@ -140,8 +145,8 @@ class RelayedCall : public SingleRequestCall {
     Forward(wire::Serialize(request));
   }
 
-  // Sends the request to a member. A call that may return key-values first waits until the client's
-  // connection has capacity for the response.
+  // Sends the request to a member. If the response may contain key-values, it can be large. In that
+  // case, this first waits until the memory budget of the client's connection has capacity.
   void Forward(Buffer request) {
     if (ended()) {
       return;
@@ -225,11 +230,12 @@ class RelayedCall : public SingleRequestCall {
   }
 
   void OnUnaryResponse(const StatusOr<Buffer>& response) {
-    // Release the saved request. The call lives until the client has read the response, but the
-    // request is no longer charged to the memory budget.
+    // Move the saved request into a local variable, so that it is freed when this method returns.
+    // The call object lives until the client has read the response, and the memory budget no longer
+    // accounts for the request during that time.
     Buffer linearizable = std::exchange(linearizable_request_, {});
-    // Parse only the header. It has the same field number in every response, and CompactionResponse
-    // has no other fields.
+    // Only the response's header is needed. The header has the same field number in every response
+    // type, so parse the response as a CompactionResponse, which has no other fields.
     etcdserverpb::CompactionResponse any;
     if (!response.ok() || !wire::Parse(response->view(), &any)) {
       return Finish(MalformedResponse());
@@ -239,10 +245,13 @@ class RelayedCall : public SingleRequestCall {
       reads_.revision_seen = std::max(reads_.revision_seen, revision);
       reads_.cache.Fill(ticket_, *response, revision);
     } else if (!serializable_) {
-      // A linearizable read went backward, so the cluster must have been restored from a snapshot.
+      // A linearizable read returned a lower revision than an earlier response, so the cluster must
+      // have been restored from a snapshot. Continue from the lower revision.
       reads_.revision_seen = revision;
     } else if (reads_.ordered) {
-      serializable_ = false;  // The member is stale, so repeat the read as linearizable.
+      // This member returned an older revision than the proxy has already served. Repeat the read
+      // as a linearizable read.
+      serializable_ = false;
       return CallMember(std::move(linearizable));
     }
     Respond(response);
@@ -251,7 +260,8 @@ class RelayedCall : public SingleRequestCall {
   ReadState& reads_;
   std::unique_ptr<UpstreamCall> upstream_;
   std::vector<KeyInterval> changed_;
-  // For a RangeStream that has not started yet: its position in the StreamQueue, and its request.
+  // Set while this call is a RangeStream that waits in its connection's StreamQueue. It holds the
+  // call's position in the queue and the request to send.
   std::optional<std::pair<std::list<RelayedCall*>::iterator, Buffer>> waiting_;
   bool holds_turn_ = false;
   // The remaining fields are used only for Range calls.

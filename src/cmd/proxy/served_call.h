@@ -50,12 +50,14 @@ class ServedCall : public net::GrpcSink {
   void Respond(const StatusOr<Buffer>& response);
   void SetInputPaused(bool paused);
   bool ended() const { return ended_; }
-  // Returns true while the client has so much unread output that no more should be sent.
+  // Returns true if the proxy should send nothing more for now, because the client has not read the
+  // earlier responses or the call has ended.
   bool congested() const { return ended_ || in_.call.unsent_bytes() > net::kUnsentPauseBytes; }
   const IncomingCall& in() const { return in_; }
   const std::string& address() const { return address_; }  // Returns the client's address.
-  // Returns the method and metadata for forwarding this call to a member. It sets no timeout,
-  // because the client's deadline cancels the forwarded call.
+  // Returns the method and metadata for forwarding this call to a member. The result has no
+  // timeout. None is needed, because the forwarded call is canceled when the client's deadline ends
+  // this call.
   UpstreamHead head() const;
 
  private:
@@ -68,7 +70,8 @@ class ServedCall : public net::GrpcSink {
   bool ended_ = false;
 };
 
-// A call that takes exactly one request message. Any other number fails the call.
+// A call whose client sends exactly one request message. The call fails if the client sends no
+// message or more than one.
 class SingleRequestCall : public ServedCall {
  public:
   using ServedCall::ServedCall;
@@ -88,15 +91,18 @@ class ProxyService {
   virtual std::unique_ptr<ServedCall> Serve(const IncomingCall& incoming) = 0;
 };
 
-// Returns the service for all methods with a single request. If `ordered` is true, a read never
-// returns a lower revision than an earlier response.
+// Returns the service that forwards all methods whose client sends a single request. If `ordered`
+// is true, a read never returns a lower revision than an earlier response did.
 std::unique_ptr<ProxyService> NewRelayService(const ProxyContext& context, bool ordered);
-// Returns the service for Watch, which shares watchers among clients.
+// Returns the service for Watch. Clients that watch the same keys share one watcher on a member.
 std::unique_ptr<ProxyService> NewWatchService(const ProxyContext& context);
-// Returns the service for LeaseKeepAlive, which shares streams among clients.
+// Returns the service for LeaseKeepAlive. It forwards the renewals of many clients over one stream
+// to a member.
 std::unique_ptr<ProxyService> NewKeepAliveService();
 
+// Returns the error for a client request that cannot be parsed.
 Status MalformedRequest();
+// Returns the error for a member's response that cannot be parsed.
 Status MalformedResponse();
 
 }  // namespace mainstay::proxy

@@ -29,7 +29,8 @@ namespace mainstay::proxy {
 namespace {
 
 constexpr std::chrono::seconds kGatewayDialTimeout{2};
-// After copying this many chunks or accepting this many connections, yield to the other sockets.
+// A socket copies at most this many chunks, or accepts at most this many connections, before it
+// lets the event loop serve other sockets.
 constexpr int kStepsPerWakeup = 16;
 
 struct GatewayState {
@@ -45,7 +46,8 @@ struct GatewayState {
   size_t tunnels_left = 0;
 };
 
-// A socket that calls the same callback for every event, including a flush. The event loop owns it.
+// A socket that calls one callback, `on_event`, whenever it is readable, writable or due to be
+// flushed. The event loop owns the socket.
 class GatewaySocket : public net::Pollable {
  public:
   // Adds a socket to `loop` and takes ownership of `fd`. Returns null if epoll rejects it.
@@ -93,7 +95,8 @@ class GatewaySocket : public net::Pollable {
   std::unique_ptr<net::LoopTimer> resume_;
 };
 
-// Connects one client to a member. The callback of the client's socket owns the Tunnel.
+// Connects one client to a member. The Tunnel is owned by the callback of the client's socket, so
+// it is destroyed together with that socket.
 class Tunnel {
  public:
   explicit Tunnel(GatewayState& gateway) : gateway_(gateway), timeout_(gateway.loop) {
@@ -110,8 +113,9 @@ class Tunnel {
   }
 
  private:
-  // Returns the next member that this tunnel has not tried yet, or null. Members that failed
-  // recently are tried last but not skipped, so that a recovered cluster is reachable immediately.
+  // Returns the next member that this tunnel has not tried yet, or null if it has tried them all.
+  // Members that failed recently are tried last. They are not skipped, so that a cluster is
+  // reachable as soon as it has recovered.
   GatewayState::Remote* PickRemote() {
     for (const bool any : {false, true}) {
       for (size_t i = 0; i < gateway_.remotes.size(); ++i) {
@@ -203,13 +207,14 @@ class Tunnel {
   GatewaySocket* member_ = nullptr;
   GatewayState::Remote* remote_ = nullptr;
   std::set<GatewayState::Remote*> tried_;
-  std::vector<SocketAddress> addresses_;  // The untried addresses of remote_, in reverse order.
+  // The IP addresses of `remote_` that have not been tried yet. The next one to try is at the back.
+  std::vector<SocketAddress> addresses_;
   net::LoopTimer timeout_;
   bool connected_ = false;
 };
 
-// Accepts pending connections. While the gateway is at its connection limit, they wait in the
-// kernel's backlog.
+// Accepts pending client connections. While the gateway is at its connection limit, new connections
+// wait in the kernel's listen backlog.
 void AcceptClients(GatewayState& gateway, int listener, net::LoopTimer& again) {
   int accepted = 0;
   for (; accepted < kStepsPerWakeup && gateway.tunnels_left > 0; ++accepted) {
@@ -242,8 +247,8 @@ StatusOr<net::Url> ParseTcpAddress(std::string text, std::string_view default_ho
   return url;
 }
 
-// Resolves `url` synchronously, and returns an empty list on failure. IPv4 addresses come first,
-// because Go prefers them for listening.
+// Resolves the host of `url` synchronously, and returns an empty list on failure. IPv4 addresses
+// come first, because the gateway listens on the first address and etcd's gateway prefers IPv4.
 std::vector<SocketAddress> LookUpNow(const net::Url& url) {
   auto out = LookUpHost(url.host, std::to_string(url.port)).value_or(std::vector<SocketAddress>());
   std::partition(out.begin(), out.end(),
@@ -267,7 +272,8 @@ Status RunTcpGateway(const ProxySetup& setup) {
   gateway.tunnels_left = setup.descriptors_max / 2;
   gateway.retry_delay = setup.flags.Duration("retry-delay");
   if (gateway.retry_delay.count() <= 0) {
-    gateway.retry_delay = std::chrono::minutes(5);  // The same fallback as in etcd.
+    // etcd's gateway also uses five minutes if --retry-delay is not set to a positive value.
+    gateway.retry_delay = std::chrono::minutes(5);
   }
   for (const std::string& endpoint : setup.endpoints) {
     MS_ASSIGN_OR_RETURN(gateway.remotes.emplace_back().url, ParseTcpAddress(endpoint, "localhost"));

@@ -18,14 +18,15 @@ namespace mainstay::proxy {
 namespace {
 
 constexpr size_t kUpstreamCallsMax = 65536;
-// Limits what gRPC buffers for a stream whose client is not reading. This memory is not charged to
-// any budget.
+// The HTTP/2 flow-control window of each stream to a member. It limits how much gRPC buffers while
+// the proxy's client is not reading. The window is small because no memory budget accounts for
+// those buffers.
 constexpr int kStreamWindowBytes = 256 << 10;
 constexpr std::chrono::milliseconds kEndpointPoll{50};
 constexpr int kEndpointPollsMax = 100;
 
-// The tag of a gRPC operation: a callback that the event loop runs, and then deletes, when the
-// operation completes.
+// The tag that identifies an asynchronous operation in gRPC's completion queue. It is a callback.
+// When the operation completes, the event loop runs the callback and then deletes it.
 using QueueTag = std::function<void(bool ok)>;
 
 grpc::ByteBuffer ToGrpcBytes(const Buffer& bytes) {
@@ -109,8 +110,9 @@ class ChannelPool : public Upstream {
     }
   }
 
-  // Keeps `channel` connected and logs its state changes. gRPC makes progress on a connection only
-  // while a completion queue is waiting on it.
+  // Keeps `channel` connected and logs its state changes. gRPC works on a connection only while a
+  // completion queue is waiting for it, so this method always keeps one NotifyOnStateChange()
+  // operation pending.
   void KeepConnected(const std::string& endpoint,
                      const std::shared_ptr<grpc::Channel>& channel,
                      grpc_connectivity_state before) {
@@ -129,8 +131,9 @@ class ChannelPool : public Upstream {
                                  &queue_, new QueueTag(again));
   }
 
-  // Returns the next connected channel. If there is none, returns null, or a disconnected channel
-  // if `any` is true. A call on that channel then fails with gRPC's reason.
+  // Returns the next connected channel, in round-robin order. If no channel is connected, returns
+  // null, unless `any` is true. In that case it returns a disconnected channel, so that the call
+  // fails with gRPC's description of the connection error.
   std::shared_ptr<grpc::Channel> Pick(bool any) {
     for (size_t i = 0; i < channels_.size(); ++i) {
       const auto place = static_cast<ptrdiff_t>(next_++ % channels_.size());
@@ -183,7 +186,8 @@ class ChannelPool::CallState : public std::enable_shared_from_this<CallState> {
     pool_.streams_.erase(this);
   }
 
-  // Cancels the stream. Its caller sees Unavailable, as if the connection had broken.
+  // Cancels the stream. The `on_end` callback receives Unavailable, as if the connection had
+  // broken.
   void Interrupt() {
     interrupted_ = true;
     context_.TryCancel();
@@ -238,8 +242,8 @@ class ChannelPool::CallState : public std::enable_shared_from_this<CallState> {
       stream_->Read(&received_, Tag(&CallState::OnRead));
     }
   }
-  // Read even if the start or a write has failed. The read then fails too, which fetches the call's
-  // final status.
+  // Starts reading even if the call failed to start (`ok` is false). The read then fails too, and
+  // OnRead() responds by fetching the call's final status.
   void OnStarted(bool ok) {
     can_read_ = true;
     OnWritten(ok);

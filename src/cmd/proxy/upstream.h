@@ -29,8 +29,8 @@ struct Options;
 
 namespace mainstay::proxy {
 
-// The client metadata that affects a member's response. Calls may share a stream or a cache entry
-// only if this metadata is equal.
+// The gRPC metadata of a client's call that affects the member's response. Two client calls may
+// share a stream to a member, or a cache entry, only if their CallerMetadata is equal.
 struct CallerMetadata {
   std::string token{};
   bool require_leader = false;
@@ -44,18 +44,21 @@ struct UpstreamHead {
   std::optional<std::chrono::nanoseconds> timeout{};
 };
 
-// The handle of a call to a member. Its methods apply only to streaming calls.
+// The handle of a call to a member. Destroying the handle cancels the call. The methods may be used
+// only on streaming calls.
 class UpstreamCall {
  public:
   virtual ~UpstreamCall() = default;
   // Queues a request message. If `last` is true, the sending side is closed after it.
   virtual void Write(Buffer message, bool last = false) = 0;
+  // Returns the number of request messages that have not been passed to gRPC yet.
   virtual size_t queued_writes() const = 0;
+  // Stops or resumes reading response messages from the member.
   virtual void SetReadPaused(bool paused) = 0;
 };
 
-// The proxy's connections to the members. A callback never runs before the method that received it
-// has returned.
+// The proxy's connections to the members. Unary() and Open() never run their callbacks
+// synchronously.
 class Upstream {
  public:
   virtual ~Upstream() = default;
@@ -77,8 +80,8 @@ class Upstream {
   virtual std::string PreferredEndpoint() = 0;
 };
 
-// Creates an Upstream without endpoints. Once SetEndpoints() has succeeded, it must never be
-// destroyed.
+// Creates an Upstream that has no endpoints yet. The returned object must not be destroyed once its
+// SetEndpoints() has succeeded.
 std::unique_ptr<Upstream> NewUpstream(net::Loop& loop,
                                       const client::Options& options,
                                       bool ping_without_calls);

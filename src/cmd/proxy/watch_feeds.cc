@@ -1,11 +1,14 @@
 // The gRPC proxy's Watch service. Client watchers with the same keys, options and metadata share
-// one watcher on a member. Such a shared watcher is called a feed.
+// one watch stream to a member. That shared stream is called a feed (WatchFeed).
 //
-// Each new watcher starts with its own feed, so that the member checks its permissions and reports
-// its start revision. A feed then moves its watchers to an equivalent feed that has caught up with
-// the store and is not ahead of it. If a client stops reading, its watchers leave their feeds, and
-// later get new feeds that start where they stopped. Each watcher tracks the next revision that it
-// needs, so no event is lost or repeated.
+// Each new watcher starts with a feed of its own, so that the member checks the client's
+// permissions and reports the start revision. Equivalent feeds are merged later: a feed hands its
+// watchers to another feed that has caught up with the store, provided that they will miss no
+// events there.
+//
+// If a client stops reading, its watchers leave their feeds. When it reads again, they get new
+// feeds that start where they stopped. Each watcher tracks the next revision that it needs, so no
+// event is lost or repeated.
 #include <algorithm>
 #include <chrono>
 #include <cstdint>
@@ -28,7 +31,9 @@ using etcdserverpb::WatchResponse;
 
 constexpr int64_t kNoWatchId = -1;
 constexpr size_t kWatcherBytesMax = 256 << 20;
-constexpr size_t kFeedsMax = 48000;  // Leaves some of Upstream's 65,536 calls for other methods.
+// Maximum number of watch streams to the members. Upstream allows 65,536 calls in total, and the
+// rest are left for other methods.
+constexpr size_t kFeedsMax = 48000;
 constexpr std::chrono::milliseconds kFeedReopenPause{100};
 
 class WatchFeed;
@@ -37,19 +42,20 @@ class ProxiedWatchCall;
 struct FeedRegistry {
   Gauge& shared_watchers;
   Counter& shared_events;
-  // Feeds that others may merge into, keyed by WatchFeed::key_.
+  // The feeds (watch streams to a member) that have caught up with the store. A new feed with the
+  // same WatchFeed::key_ can hand its watchers to one of these.
   std::multimap<std::string, WatchFeed*> caught_up{};
   size_t watcher_bytes = 0;
   size_t feeds = 0;
-  // The memory and the number of watchers of one client connection. `shares` is keyed by the
-  // client's address.
+  // What one client connection is using: the memory of its watchers, and their number.
   struct Share {
     size_t bytes = 0, watchers = 0;
   };
+  // The usage of each client connection, keyed by the client's address.
   std::map<std::string, Share> shares{};
 
-  // Returns true if the connection from `address` may create another watcher. One connection may
-  // use half of each limit.
+  // Returns true if the client connection from `address` may create another watcher. A single
+  // connection may use only half of kWatcherBytesMax and half of kFeedsMax.
   bool HasCapacityFor(const std::string& address) const {
     const auto found = shares.find(address);
     const Share own = found != shares.end() ? found->second : Share();
@@ -75,16 +81,21 @@ struct ProxiedWatcher {
   int64_t id = 0;
   // The create request, without the watch ID and the start revision.
   etcdserverpb::WatchCreateRequest request;
-  std::shared_ptr<WatchFeed> feed;  // Null while the client is not reading.
+  // The stream from a member that supplies this watcher's events. It is null while the client is
+  // not reading.
+  std::shared_ptr<WatchFeed> feed;
   bool created = false;
   int64_t next = 0;  // All events before this revision have been sent to the client.
-  int64_t reported = 0;  // The client has been told that it has all events up to this revision.
-  int64_t confirmed = 0;  // The revision in the member's last progress response, or 0.
-  size_t bytes = 0;  // Estimated memory use, assuming that the watcher has its own feed.
+  // The client knows, from an event or a notification, that it has all events up to this revision.
+  int64_t reported = 0;
+  // The revision in the member's last progress response for this watcher, or 0 if there was none.
+  int64_t confirmed = 0;
+  // Estimated memory usage. The estimate includes a WatchFeed, even if the watcher shares one.
+  size_t bytes = 0;
 };
 
-// One watch stream to a member, whose events go to one or more watchers. These watchers share
-// ownership of the feed.
+// A feed is one watch stream to a member, whose events go to one or more client watchers. Those
+// watchers own the feed through shared_ptrs, so it is destroyed when the last one leaves.
 class WatchFeed : public std::enable_shared_from_this<WatchFeed> {
  public:
   WatchFeed(FeedRegistry& registry, const ProxiedWatcher& first);
@@ -112,7 +123,7 @@ class WatchFeed : public std::enable_shared_from_this<WatchFeed> {
   std::set<ProxiedWatcher*> watchers_;
   std::unique_ptr<UpstreamCall> upstream_;
   net::LoopTimer reopen_;
-  int64_t next_ = 0;  // The stream will deliver all events from this revision on.
+  int64_t next_ = 0;  // The next revision that this feed expects from the member.
   std::multimap<std::string, WatchFeed*>::iterator listing_;
 };
 
@@ -142,7 +153,8 @@ class ProxiedWatchCall : public ServedCall {
       Cancel(watchers_[request.cancel_request().watch_id()], response);
     }
   }
-  void OnHalfClose() override {}  // As on a member, watches continue after a half-close.
+  // The watchers keep running after the client has closed its sending side, as they do on a member.
+  void OnHalfClose() override {}
   void OnWritten(size_t) override {
     if (!waiting_.empty() && !congested()) {
       ResumeSoon();
@@ -151,8 +163,10 @@ class ProxiedWatchCall : public ServedCall {
 
   void OnCreated(ProxiedWatcher& watcher, WatchResponse response) {
     if (std::exchange(watcher.created, true)) {
-      // The member rejected a reopened feed, which means that the token is outdated. The client
-      // must reconnect with a new token.
+      // The watcher already exists, so this is the create response of a reopened stream to the
+      // member, and the client must not see it. If the member rejected that stream, the client's
+      // token is outdated. Fail the call with Unavailable, so that the client reconnects with a new
+      // token.
       return response.canceled() ? Finish(Unavailable(response.cancel_reason())) : void();
     }
     header_ = response.header();
@@ -169,8 +183,8 @@ class ProxiedWatchCall : public ServedCall {
     Reply(response);
   }
 
-  // Sends the events in `response` that `watcher` has not seen yet. `encoded` is the serialized
-  // `response`, which has no watch ID.
+  // Sends the events in `response` that `watcher` has not received yet. `encoded` is `response` in
+  // serialized form. It has no watch ID, because several watchers share it.
   void OnEvents(ProxiedWatcher& watcher, const WatchResponse& response, Buffer encoded) {
     const auto& events = response.events();
     const int64_t last =
@@ -180,7 +194,9 @@ class ProxiedWatchCall : public ServedCall {
     }
     if (congested() || (!events.empty() && !in().call.memory().Reserve(encoded.size()))) {
       waiting_.insert(watcher.id);
-      // Retry on a timer, because no event signals that the memory budget has capacity again.
+      // The client cannot take more data, so take the watcher off its feed and give it a new feed
+      // later. Use a timer for that, because there is no callback when the memory budget has
+      // capacity again.
       ResumeSoon(kFeedReopenPause);
       return WatchFeed::Remove(watcher);
     }
@@ -199,8 +215,9 @@ class ProxiedWatchCall : public ServedCall {
       }
       encoded = wire::Serialize(rest);
     }
-    // Concatenated protobuf messages are parsed as one. Appending the watch ID therefore lets all
-    // watchers share the encoded events.
+    // Set the watch ID by appending a second message that has only that field. Protobuf parses
+    // concatenated messages as one. This way all watchers share the encoded events without copying
+    // them.
     WatchResponse id;
     id.set_watch_id(watcher.id);
     BufferChain message(std::move(encoded));
@@ -208,8 +225,9 @@ class ProxiedWatchCall : public ServedCall {
     Send(std::move(message));
   }
 
-  // Records a member's progress response for `watcher`, and responds to the client once all of its
-  // watchers have one. As with etcd, the client gets no response if any watcher is behind.
+  // Records the member's progress response for `watcher`. Once every watcher of this call has such
+  // a response, sends the client one progress notification with the lowest of their revisions. As
+  // in etcd, nothing is sent if a watcher is behind a revision that the client has already seen.
   void OnProgress(ProxiedWatcher& watcher, int64_t revision) {
     if (unconfirmed_.erase(watcher.id) == 0) {
       return;
@@ -279,8 +297,8 @@ class ProxiedWatchCall : public ServedCall {
     watcher.request = std::move(request);
     watcher.bytes = 512 + 4 * (watcher.request.ByteSizeLong() + in().caller.token.size());
     registry_.Charge(address(), watcher.bytes);
-    // Pause the input until the member has confirmed this watcher, because clients expect create
-    // responses in request order.
+    // Stop reading the client's requests until the member has confirmed this watcher. Otherwise the
+    // create responses could be reordered, and clients expect them in request order.
     creating_ = true;
     SetInputPaused(true);
     OpenFeed(watcher);
@@ -300,8 +318,9 @@ class ProxiedWatchCall : public ServedCall {
     }
   }
 
-  // Reopens the feeds of waiting watchers and resumes the input. This runs from a timer, because
-  // new requests could remove watchers from a feed that is iterating over them.
+  // After `pause`, opens new feeds for the watchers in `waiting_` and resumes reading the client's
+  // requests. The work runs from a timer even without a pause. The caller may be a feed that is
+  // iterating over its watchers, and a client request could remove one of them.
   void ResumeSoon(std::chrono::nanoseconds pause = {}) {
     resume_.Set(pause, [this] {
       if (!congested()) {
@@ -324,8 +343,10 @@ class ProxiedWatchCall : public ServedCall {
 
   FeedRegistry& registry_;
   std::map<int64_t, ProxiedWatcher> watchers_;
-  std::set<int64_t> waiting_;  // Watchers that have no feed at the moment.
-  std::set<int64_t> unconfirmed_;  // Watchers that still await a progress response.
+  // IDs of the watchers that left their feeds because the client could not take more events.
+  std::set<int64_t> waiting_;
+  // IDs of the watchers for which the member has not responded to a progress request yet.
+  std::set<int64_t> unconfirmed_;
   etcdserverpb::ResponseHeader header_;  // The last header that was sent to the client.
   int64_t next_id_ = 0;
   bool creating_ = false;
@@ -366,7 +387,8 @@ void WatchFeed::Open() {
   etcdserverpb::WatchCreateRequest& create = *request.mutable_create_request();
   create = (*watchers_.begin())->request;
   create.set_start_revision(next_);
-  // Progress notifications keep next_ from falling behind compactions.
+  // Always ask for progress notifications, which advance `next_` while the watched keys do not
+  // change. Otherwise a compaction could pass `next_`, and the stream could not be reopened there.
   create.set_progress_notify(true);
   // shared_from_this() keeps the feed alive even if its last watcher leaves during the callback.
   upstream_ = context_.upstream.Open(
@@ -376,7 +398,8 @@ void WatchFeed::Open() {
 }
 
 void WatchFeed::RequestProgress() {
-  // If two writes are queued, the second is already a progress request, so another is not needed.
+  // Skip the request if one is already queued. Only the stream's first write is a create request,
+  // so two queued writes must include a progress request.
   if (upstream_ != nullptr && upstream_->queued_writes() < 2) {
     etcdserverpb::WatchRequest request;
     request.mutable_progress_request();
@@ -391,8 +414,10 @@ void WatchFeed::OnResponse(const Buffer& bytes) {
   }
   Distribute(response);
   if (response.canceled()) {
-    // Any remaining watchers either start after the compacted revision, in which case the feed
-    // reopens for them, or belong to calls that have already been ended.
+    // The member has canceled the stream, and there are two cases. After a compaction, Distribute()
+    // has kept the watchers that need only later revisions, and an OK status makes OnEnd() reopen
+    // the stream for them. After a rejected create request, Distribute() has already reported the
+    // error to every client.
     return OnEnd(response.created() ? Internal(response.cancel_reason()) : absl::OkStatus());
   }
   if (!response.events().empty()) {
@@ -408,7 +433,8 @@ void WatchFeed::Distribute(WatchResponse& response) {
   const Buffer encoded = wire::Serialize(response);
   registry_.shared_events.Add(static_cast<double>(watchers_.size() - 1) * response.events_size());
   for (auto place = watchers_.begin(); place != watchers_.end();) {
-    ProxiedWatcher& watcher = **place++;  // Advance first, because the watcher may leave the set.
+    // Advance the iterator first, because the calls below may remove this watcher from `watchers_`.
+    ProxiedWatcher& watcher = **place++;
     if (response.created()) {
       watcher.client->OnCreated(watcher, response);
     } else if (response.canceled()) {

@@ -24,7 +24,9 @@ void EventLog::Append(std::vector<mvcc::EventBatch> batches, int64_t revision) {
   for (mvcc::EventBatch& batch : batches) {
     logged.push_back(std::make_shared<const LoggedBatch>(std::move(batch)));
   }
-  BatchList dropped;  // Declared before the lock, so that the batches are freed after unlocking.
+  // `dropped` is declared before `lock`, so the evicted batches are freed after the mutex has been
+  // released.
+  BatchList dropped;
   MutexLock lock(mu_);
   for (auto& batch : logged) {
     MS_CHECK_EQ(batch->revision(), revision_ + 1);
@@ -41,7 +43,8 @@ void EventLog::Append(std::vector<mvcc::EventBatch> batches, int64_t revision) {
 }
 
 void EventLog::Reset(int64_t revision) {
-  // Declared before the lock, so that the batches are freed after unlocking.
+  // `dropped` is declared before `lock`, so the old batches are freed after the mutex has been
+  // released.
   std::deque<std::shared_ptr<const LoggedBatch>> dropped;
   MutexLock lock(mu_);
   if (!batches_.empty()) {

@@ -41,18 +41,21 @@ class EventLog {
   // Creates an empty log whose first appended revision will be `revision` + 1.
   EventLog(size_t bytes_max, int64_t revision) : bytes_max_(bytes_max), revision_(revision) {}
 
-  // Appends one batch per revision, and evicts the oldest batches if the log is too large.
-  // REQUIRES: the batches continue the log without a gap, and the last batch is at `revision`.
+  // Appends `batches`, which hold one revision each. Evicts the oldest batches if the log then
+  // exceeds its size limit.
+  // REQUIRES: the batches have the consecutive revisions from revision() + 1 through `revision`.
   void Append(std::vector<mvcc::EventBatch> batches, int64_t revision);
   // Empties the log. The next appended revision must be `revision` + 1.
   void Reset(int64_t revision);
 
-  // Returns the newest revision that was passed to the constructor, Append() or Reset().
+  // Returns the log's current revision, which is the value that was last passed to the constructor,
+  // Append() or Reset().
   int64_t revision() const;
-  // Stores the batches of the revisions greater than `after` in `*out`, oldest first. Stops after
-  // `count_max` batches, or after the batch that brings the total size to `bytes_max`. Sets `*base`
-  // to the revision just before the oldest batch in the log. Returns false, with `*out` empty, if
-  // revision `after` + 1 has already been evicted.
+  // Reads the batches that come after revision `after` into `*out`, oldest first. The read stops
+  // once it has `count_max` batches or at least `bytes_max` bytes.
+  //
+  // Returns false, with `*out` empty, if revision `after` + 1 has already been evicted. In either
+  // case, sets `*base` to the revision just before the oldest batch in the log.
   bool ReadAfter(
       int64_t after, size_t count_max, size_t bytes_max, BatchList* out, int64_t* base) const;
 

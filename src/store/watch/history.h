@@ -21,10 +21,11 @@ struct HistoryChunk {
 class HistorySource {
  public:
   struct Request {
-    int64_t from = 0;  // The revisions to read, both inclusive. REQUIRES: 1 < from <= to.
+    // The first and the last revision to read. REQUIRES: 1 < from <= to.
+    int64_t from = 0;
     int64_t to = 0;
-    // The read stops after the revision that brings the total size to this many bytes. It returns
-    // at least one revision.
+    // The read stops early once its events total this many bytes. It always returns whole
+    // revisions, and at least one.
     size_t bytes_max = 0;
     // If true, Event::prev_kv is filled in for every event that does not create its key. Events at
     // the compacted revision are an exception, because compaction has removed their previous

@@ -83,7 +83,8 @@ Hub::Hub(Params params) : impl_(std::make_unique<Impl>(params.options, params.re
 }
 
 Hub::~Hub() {
-  // A history read on the pool may still hold an inbox. It must not wake a destroyed shard.
+  // Disconnect each inbox from its shard. A history read that is still running on the thread pool
+  // will push its result into the inbox, and that push must not wake a destroyed shard.
   for (const auto& shard : impl_->shards) {
     shard->inbox()->SetHandle(nullptr);
   }
@@ -96,7 +97,7 @@ void Hub::Start(Executor& executor) {
     Shard& shard = *impl_->shards[i];
     impl_->handles.push_back(executor.Start("watch-" + std::to_string(i), shard));
     shard.inbox()->SetHandle(impl_->handles.back().get());
-    // Process any messages that were pushed before the inbox had a handle to wake.
+    // Wake the shard once. Messages that were pushed before SetHandle() could not wake it.
     impl_->handles.back()->Wake();
   }
 }
@@ -126,8 +127,8 @@ void Hub::Publish(std::vector<mvcc::EventBatch> batches, int64_t revision) {
   if (!batches.empty() && impl_->AnyStreamOpen()) {
     impl_->log.Append(std::move(batches), revision);
   } else {
-    // The events are not needed now, or were not collected. If a stream is opened concurrently or
-    // later and needs them, it reads them from history.
+    // Either no stream is open, or the caller did not collect the events. Empty the event log and
+    // move it to `revision`. A stream that opens later reads these events from the store's history.
     impl_->log.Reset(revision);
   }
   impl_->WakeBusyShards();
@@ -153,8 +154,9 @@ void Hub::EndAllStreams(Error error) {
 std::optional<StreamId> Hub::OpenStream(std::shared_ptr<StreamSink> sink, StreamOptions options) {
   const uint64_t number = impl_->next_stream.fetch_add(1);
   const StreamId id{static_cast<uint32_t>(number % impl_->shards.size()), number};
-  // Count the stream before pushing the Open message, so that Publish() wakes the shard for every
-  // revision that is published after this call.
+  // Publish() wakes only the shards whose open_streams() count is positive. Increment the count
+  // here, and not when the shard handles the Open message, so that every later Publish() wakes this
+  // shard.
   Shard& shard = *impl_->shards[id.shard];
   ++shard.open_streams();
   if (!shard.inbox()->TryPush(message::Open{number, std::move(sink), options})) {

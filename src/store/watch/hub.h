@@ -27,11 +27,12 @@
 // Errors      The hub calls StreamSink::Fail() if a stream's history cannot be read, if too many of
 //             its requests are waiting, or if its client stops reading while all streams together
 //             are over their memory limit.
-// Limits      The event log holds `log_bytes_max`. A stream buffers at most `stream_bytes_max` plus
-//             one message, and then its watchers only remember where to resume. All streams
-//             together buffer at most `all_streams_bytes_max`, plus one message of new events for
-//             each stream whose buffer was empty. A stream with more than `stream_requests_max`
-//             waiting requests fails with kTooManyRequests.
+// Limits      The event log holds up to `log_bytes_max` bytes. A stream buffers at most
+//             `stream_bytes_max` plus one message. When that buffer is full, the stream's watchers
+//             stop sending and catch up later. All streams together buffer at most
+//             `all_streams_bytes_max`, except that a stream with an empty buffer may always take
+//             one message of new events. A stream with more than `stream_requests_max` waiting
+//             requests fails with kTooManyRequests.
 #pragma once
 
 #include <cstdint>
@@ -96,7 +97,8 @@ struct StreamOptions {
 // The fields of an etcdserverpb.WatchCreateRequest, and the result of its permission check.
 struct CreateRequest {
   std::string key = {};  // An empty key means the smallest possible key.
-  // Empty watches only `key`. A single zero byte watches all keys >= `key`.
+  // If `range_end` is empty, only `key` is watched. If it is a single zero byte, all keys >= `key`
+  // are watched.
   std::string range_end = {};
   int64_t start_revision = 0;
   bool progress_notify = false;
@@ -105,36 +107,43 @@ struct CreateRequest {
   bool prev_kv = false;
   int64_t watch_id = 0;
   bool fragment = false;
-  // If not empty, the hub rejects the request and sends this text as the cancel_reason.
+  // Why the request failed its permission check, or empty if it passed. If this is set, the hub
+  // rejects the request and sends the text as the cancel_reason.
   std::string refused = {};
 };
 
 struct HubOptions {
   int shards = 1;
-  // The value of --watch-progress-notify-interval. Zero means 10 minutes, and the minimum is 100
-  // ms. Each stream adds a random jitter of up to 10%.
+  // The interval between periodic progress notifications (--watch-progress-notify-interval). Zero
+  // selects 10 minutes. Other values are raised to at least 100 ms. Each stream adds a random
+  // jitter of up to 10%.
   std::chrono::nanoseconds progress_interval = std::chrono::minutes(10);
   // Maximum size of the in-memory log of recent events.
   size_t log_bytes_max = 16 << 20;
-  // Maximum number of unwritten bytes that one stream may buffer.
+  // Maximum number of response bytes that one stream may buffer before they are written to its
+  // client.
   size_t stream_bytes_max = 1 << 20;
-  // Maximum number of unwritten bytes that all streams together may buffer. Each stream may use an
-  // equal share, but at least 64 KiB. Bytes that several streams share count once per stream.
+  // Maximum number of response bytes that all streams together may buffer. Each stream may use an
+  // equal share, but at least 64 KiB. An event that several streams share in memory counts once per
+  // stream.
   //
-  // While this limit is reached, unsynced watchers stop catching up and each stream may buffer only
-  // 64 KiB. A stream whose oldest unwritten message is older than `stalled_max` may then fail with
-  // kTooManyRequests, even if its client is still reading slowly.
+  // While the streams are at this limit, unsynced watchers stop catching up, and each stream may
+  // buffer only 64 KiB. Streams that hold a message older than `stalled_max` may also be failed
+  // with kTooManyRequests.
   size_t all_streams_bytes_max = 256 << 20;
+  // How long a message may stay buffered before its stream counts as stalled. A stalled stream is
+  // failed only while `all_streams_bytes_max` is reached.
   std::chrono::nanoseconds stalled_max = std::chrono::seconds(10);
   // Maximum number of requests that may wait while their stream is blocked by flow control.
   size_t stream_requests_max = 1000;
   // Memory budget for all watchers, including their keys. One stream may use half of the budget.
   // Create requests that would exceed either limit are rejected.
   size_t watcher_bytes_max = 512 << 20;
-  // Maximum number of requests in a shard's inbox.
+  // Maximum number of client requests that may be queued for one shard.
   size_t inbox_max = 65536;
-  // Maximum number of revisions and bytes that one catch-up step reads.
+  // Maximum number of revisions that a shard reads at a time for watchers that are catching up.
   int64_t chunk_revisions_max = 1000;
+  // Maximum number of bytes that a shard reads at a time for watchers that are catching up.
   size_t chunk_bytes_max = 1 << 20;
 };
 
@@ -147,7 +156,9 @@ class Hub {
     Clock& clock;
     Random& random;  // Seeds the shards. Only used by the constructor.
     MetricRegistry& metrics;
-    WorkPool* pool = nullptr;  // Runs history reads. If null, shards read history themselves.
+    // The thread pool that reads past events from `history`. If this is null, each shard reads them
+    // on its own thread.
+    WorkPool* pool = nullptr;
     int64_t revision = 1;  // The store's current revision.
   };
   explicit Hub(Params params);
@@ -166,42 +177,49 @@ class Hub {
   void CheckInvariants() const;
 
   // ---- Methods for the apply thread
-  // Publishes the events of the next revisions, which must be in order and without a gap. Call this
-  // before any client can see `revision`, so that a watch created afterward starts after that
-  // revision. `batches` may be empty if has_open_streams() returned false. Watchers created in the
-  // meantime then read those events from history.
-  // REQUIRES: the last batch, if there is one, is at `revision`.
+  // Publishes the events of the next revisions, up to and including `revision`. Call this before
+  // any client can see `revision`. Otherwise a watch that the client creates next could start too
+  // early.
+  //
+  // If has_open_streams() returned false, the caller may pass no batches. A watcher that needs
+  // those events after all reads them from the store's history.
+  // REQUIRES: the batches have consecutive revisions, and the last one is at `revision`.
   void Publish(std::vector<mvcc::EventBatch> batches, int64_t revision);
-  // Returns true if any stream is open. If none is, the caller need not collect events.
+  // Returns true if any stream is open. While no stream is open, the caller does not need to
+  // collect events for Publish().
   bool has_open_streams() const;
-  // Cancels every watcher with a "compacted" response, so that its client lists the keys again at
-  // `revision` or later. Used when this member's store has diverged from the cluster's, because the
-  // events already sent may be wrong.
+  // Cancels every watcher with a "compacted" response, which makes its client list the keys again
+  // at `revision` or later. This is used when this member's store has diverged from the rest of the
+  // cluster. In that case the events that the watchers have already received may be wrong.
   void CancelAllAsCompacted(int64_t revision);
   // Ends every open stream, so that its client reconnects to another member. Used when this member
   // will not publish events for a while. Each stream stops sending immediately, and fails with
   // `error` once its buffered messages have been written.
   void EndAllStreams(Error error);
   // Tells the hub that a snapshot from the leader has replaced the store, which is now at
-  // `revision`. The history source must already read from the new store. All watchers continue from
-  // their cursors.
+  // `revision`. Params::history must already read from the new store. Each watcher continues at the
+  // next revision that it needs.
   void Reset(int64_t revision);
 
   // ---- Methods for the RPC layer
-  // Opens a stream that sends its responses to `sink`. Returns nullopt if the shard's inbox is
-  // full. The caller should then end the gRPC call with kTooManyRequests.
-  std::optional<StreamId> OpenStream(std::shared_ptr<StreamSink> sink, StreamOptions options = {});
-  // Create(), Cancel() and Progress() queue a client's request for the stream's shard. They return
-  // false if the shard's inbox is full. The caller should then end the gRPC call with
+  // Opens a stream that sends its responses to `sink`. Returns nullopt if the shard that would
+  // serve the stream has too many queued requests. The caller should then end the gRPC call with
   // kTooManyRequests.
+  std::optional<StreamId> OpenStream(std::shared_ptr<StreamSink> sink, StreamOptions options = {});
+  // Queues a client's request to create a watcher. Returns false if the stream's shard has too many
+  // queued requests. The caller should then end the gRPC call with kTooManyRequests.
   [[nodiscard]] bool Create(StreamId stream, CreateRequest request);
+  // Queues a client's request to cancel a watcher. Returns false in the same case as Create().
   [[nodiscard]] bool Cancel(StreamId stream, int64_t watch_id);
+  // Queues a client's request for a progress notification. Returns false in the same case as
+  // Create().
   [[nodiscard]] bool Progress(StreamId stream);
-  // Closes the stream and removes its watchers, even if the inbox is full. Closing is asynchronous,
-  // so the shard may still call the sink after this method returns.
+  // Closes the stream and removes its watchers. This works even if the shard's request queue is
+  // full. Closing is asynchronous, so the shard may still call the sink after this method returns.
   void CloseStream(StreamId stream);
-  // Reports that `bytes` more bytes passed to StreamSink::Send() have been written or discarded,
-  // which lets the stream send more.
+  // Reports that another `bytes` bytes of the messages passed to StreamSink::Send() have been
+  // written to the client or discarded. This makes space in the stream's buffer, so that the stream
+  // can send more.
   void OnDrained(StreamId stream, size_t bytes);
 
  private:

@@ -59,8 +59,8 @@ class KeyIndex {
     ++size_;
   }
 
-  // Removes an item. REQUIRES: `range` is the range that was passed to Add(), and `slot` is the
-  // current value of the item's `*slot`.
+  // Removes an item. `range` must be the range that was passed to Add(). `slot` must be the item's
+  // current position, which the index keeps in the variable that was passed to Add().
   void Remove(const KeyRange& range, size_t slot) {
     if (range.kind == KeyRange::Kind::kSingle) {
       const auto at = singles_.find(range.key);

@@ -72,7 +72,8 @@ size_t EncodedSize(const mvcc::Event& event, bool with_prev_kv) {
 }
 
 BufferChain EncodeEvents(std::span<const EventRef> events, bool with_prev_kv) {
-  // A large key-value that is referenced instead of copied. It belongs at `offset` in `block`.
+  // A large key-value, which is not copied into the output buffer `block`. The returned chain
+  // splices `record` in at byte `offset` of `block`.
   struct Reference {
     size_t offset;
     const Buffer* record;

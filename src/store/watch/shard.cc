@@ -11,10 +11,12 @@
 namespace mainstay::watch {
 namespace {
 
-// Maximum number of revisions and bytes that DrainLog() reads before it sends their events.
+// DrainLog() reads at most this many revisions from the event log before it sends their events.
 constexpr size_t kDrainBatchesMax = 256;
+// DrainLog() reads about this many bytes from the event log before it sends the events.
 constexpr size_t kDrainBytesMax = 4 << 20;
-// Once a watcher's pending events reach this size, the next revision starts a new message.
+// Target size of a response. Once a watcher has this many bytes of pending events, they are sent
+// before the events of the next revision are added.
 constexpr size_t kMessageBytesMax = 1 << 20;
 constexpr size_t kStreamBytesMin = 64 << 10;
 constexpr auto kStalledCheckInterval = std::chrono::seconds(1);
@@ -48,8 +50,8 @@ bool ToRange(CreateRequest* request, KeyRange* out) {
 constexpr std::string_view kWatcherBudgetText =
     "mainstay: the memory budget for watchers is used up";
 
-// Estimates the memory usage of a watcher. The size is doubled because the key index holds a node
-// of similar size, with its own copy of the range.
+// Estimates the memory usage of a watcher. The estimate is doubled because the shard's KeyIndex
+// also holds a node of similar size for the watcher, with its own copy of the key range.
 size_t WatcherBytes(const KeyRange& range) {
   return 2 * (sizeof(Watcher) + range.key.size() + range.end.size());
 }
@@ -118,8 +120,9 @@ bool Shard::RunOnce() {
   now_ = p_.clock.Now();
   bool did = CollectDrained();
   did |= inbox_->PopAll(&messages_);
-  // Read the event log after popping the requests and before handling them. Each request then sees
-  // at least the revision that its client had seen when sending it.
+  // The order matters here: pop the requests, then read the event log, then handle the requests.
+  // Any revision that a client saw before it sent its request is in the log by now. The shard is
+  // therefore never behind that client when it handles the request.
   did |= DrainLog();
   for (ShardMessage& message : messages_) {
     Handle(std::move(message));
@@ -305,7 +308,8 @@ void Shard::HandleCreate(Stream& stream, CreateRequest request) {
 void Shard::StartWatcher(Watcher& watcher) {
   const int64_t start = watcher.start_revision;
   watcher.stream->sent_revision = seen_;
-  // An empty store is at revision 1, so the first event is at revision 2.
+  // Start revision 0 means the next revision. Any other value is raised to at least 2, because an
+  // empty store is at revision 1 and its first event has revision 2.
   watcher.cursor = start == 0 ? seen_ + 1 : std::max<int64_t>(start, 2);
   if (start > seen_) {
     watcher.stream->future_starts.insert(start);
@@ -393,8 +397,9 @@ void Shard::CancelAllAsCompacted(int64_t revision) {
     stream->sent_revision = std::min(stream->sent_revision, revision);
     stream->progress_from = std::min(stream->progress_from, revision);
   }
-  // The diverged store may have been at a higher revision than `revision`. Move back, and discard
-  // everything that was read from that store.
+  // The diverged store may have been ahead of `revision`, so lower `seen_` to `revision`. Also
+  // discard the current chunk and the result of any running history read, because both come from
+  // the diverged store.
   seen_ = std::min(seen_, revision);
   chunk_.reset();
   if (history_read_ == HistoryRead::kRunning) {
@@ -449,8 +454,9 @@ void Shard::EndAllStreams(Error error) {
   }
 }
 
-// Fails a stopped stream once all its messages have been written. Failing it earlier would discard
-// those messages, which may include a watcher's cancel response.
+// Completes EndAllStreams() for one stream: fails the stream once all its buffered messages have
+// been written. Failing it earlier would discard those messages, which may include a watcher's
+// cancel response.
 void Shard::FailIfDrained(Stream& stream) {
   if (stream.ending != Error::kOk && stream.credit.bytes() == 0) {
     FailStream(stream, stream.ending);
@@ -482,14 +488,16 @@ bool Shard::EndStalled() {
     return false;
   }
   stalled_check_at_ = now_ + kStalledCheckInterval;
-  // Aim to bring the buffered bytes down to three quarters of the limit.
+  // `over` is the number of bytes that must be freed to bring the buffers of all streams down to
+  // three quarters of the limit.
   auto over =
       p_.stats->unwritten_bytes.load() -
       static_cast<int64_t>(p_.options.all_streams_bytes_max - p_.options.all_streams_bytes_max / 4);
   std::vector<Stream*> stalled;
   for (const auto& [number, stream] : streams_) {
     if (stream->stopped && stream->ending == Error::kOk) {
-      // This stream has already failed, so its bytes will be freed soon.
+      // This stream has already failed, and closing it will free its buffer soon. Count those bytes
+      // as freed.
       over -= static_cast<int64_t>(stream->credit.bytes());
     } else if (stream->credit.oldest() <= now_ - p_.options.stalled_max) {
       stalled.push_back(stream.get());
@@ -518,7 +526,8 @@ bool Shard::EndStalled() {
 }
 
 void Shard::Post(Stream& stream, BufferChain body, size_t events) {
-  MS_CHECK(!stream.stopped);  // Invariant I5 in hub.h.
+  // Nothing may be sent on a stream that has failed (invariant I5 in hub.h).
+  MS_CHECK(!stream.stopped);
   stream.credit.OnPosted(body.size(), events, now_);
   p_.stats->unwritten_bytes += static_cast<int64_t>(body.size());
   idle_at_ = now_ + kIdleDelay;
@@ -569,10 +578,13 @@ bool Shard::DrainLog() {
       continue;
     }
     if (batches_.empty()) {
-      // The log was just reset to an older revision. A CancelAllAsCompacted message will follow.
+      // The apply thread has reset the log to an older revision since `target` was read, so there
+      // is nothing to deliver. That reset is always followed by a CancelAllAsCompacted message,
+      // which also lowers `seen_`.
       break;
     }
-    MS_CHECK_EQ(batches_.front()->revision(), seen_ + 1);  // Invariant I1 in hub.h.
+    // Synced watchers must not skip a revision (invariant I1 in hub.h).
+    MS_CHECK_EQ(batches_.front()->revision(), seen_ + 1);
     for (const auto& batch : batches_) {
       for (uint32_t i = 0; i < batch->events().size(); ++i) {
         index_.ForEach(batch->events()[i].key, [&](Watcher* watcher) {
@@ -589,8 +601,9 @@ bool Shard::DrainLog() {
   return true;
 }
 
-// Called when the event log has evicted the revisions up to `base` before this shard has read them.
-// Synced watchers that need those revisions become unsynced and read them from history.
+// Handles the case that the event log has evicted the revisions up to `base` before this shard has
+// read them. Each synced watcher that needs those revisions becomes unsynced, and later reads them
+// from the store's history.
 void Shard::MarkAllUnsynced(int64_t base) {
   const int64_t next = seen_ + 1;
   seen_ = base;
@@ -621,8 +634,9 @@ void Shard::Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event) {
   const bool omit_prev_kv =
       watcher.starts_at_compaction && batch.revision() == watcher.start_revision;
   if (watcher.prev_kv && !omit_prev_kv && !e.is_create && e.prev_kv.empty()) {
-    // The watcher needs a previous value that this batch lacks. A revision is sent completely or
-    // not at all, so take back the pending events of this revision.
+    // The watcher asked for prev_kv, but this event does not carry it, so the watcher must stop
+    // before this revision. A revision is sent completely or not at all. Therefore remove the
+    // events of this revision that are already pending.
     while (!watcher.pending.empty() && watcher.pending.back().batch == &batch) {
       watcher.pending.pop_back();
     }
@@ -643,10 +657,11 @@ void Shard::Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event) {
   watcher.pending_bytes += e.kv.size() + (watcher.prev_kv ? e.prev_kv.size() : 0);
 }
 
-// REQUIRES: the batches that the pending events refer to still exist.
+// REQUIRES: the batches that each Watcher::pending points into have not been freed.
 void Shard::FlushTouched() {
-  // Send in revision order, so that the header revisions on a stream do not decrease from one
-  // watcher's message to the next.
+  // Sort the watchers by the revision of their last pending event, which becomes the revision in
+  // the response header. This keeps the header revisions on a stream from decreasing between the
+  // messages of different watchers.
   std::stable_sort(touched_.begin(), touched_.end(), [](const Watcher* a, const Watcher* b) {
     const auto last = [](const Watcher* w) {
       return w->pending.empty() ? 0 : w->pending.back().batch->revision();

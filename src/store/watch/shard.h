@@ -1,6 +1,5 @@
 // A Shard serves a subset of the watch streams, and all their watchers, on a single thread. This
-// header is internal to the watch library. hub.h describes the guarantees and numbers the
-// invariants.
+// header is internal to the watch library. The guarantees and the numbered invariants are in hub.h.
 //
 // Threads     Inbox is thread-safe. Everything else runs on the shard's own "watch-N" thread.
 #pragma once
@@ -31,9 +30,9 @@
 
 namespace mainstay::watch {
 
-// Counters behind the watch metrics, shared by all shards. A shard only subtracts what it has added
-// itself, so no counter becomes negative. The metric callbacks share ownership of this struct
-// because they outlive the hub.
+// The counters that the watch metrics report. All shards update the same Stats. A shard subtracts
+// only what it has added itself, so no counter becomes negative. The metric callbacks outlive the
+// hub, so they hold a shared_ptr to this struct.
 struct Stats {
   std::atomic<int64_t> streams{0};
   std::atomic<int64_t> watchers{0};
@@ -41,8 +40,10 @@ struct Stats {
   std::atomic<int64_t> slow_watchers{0};
   std::atomic<int64_t> pending_events{0};
   std::atomic<int64_t> events{0};
-  std::atomic<int64_t> unwritten_bytes{0};  // Bytes posted to all streams and not yet drained.
-  std::atomic<int64_t> ended_unread{0};  // Number of streams ended by EndStalled().
+  // Response bytes that are buffered in all streams and have not been written to the clients yet.
+  std::atomic<int64_t> unwritten_bytes{0};
+  // Number of streams that were failed because their clients had stopped reading.
+  std::atomic<int64_t> ended_unread{0};
 };
 
 // Messages that other threads send to a shard. Each corresponds to a Hub method, except for
@@ -88,14 +89,15 @@ using ShardMessage = std::variant<message::Open,
                                   message::EndAllStreams,
                                   message::History>;
 
-// Reports that `bytes` more bytes of a stream's messages have been written or discarded.
+// A drain report. It tells a shard that another `bytes` bytes of a stream's buffered messages have
+// been written to the client or discarded.
 struct Drained {
   uint64_t stream;
   size_t bytes;
 };
 
-// The queue through which other threads send work to a shard. A history read on the pool shares
-// ownership of the inbox, so the inbox can outlive its shard.
+// The queue through which other threads send work to a shard. The inbox can outlive its shard,
+// because a history read that runs on the thread pool holds a shared_ptr to it.
 class Inbox {
  public:
   explicit Inbox(size_t count_max) : queue_(count_max) {}
@@ -106,11 +108,14 @@ class Inbox {
   void Push(ShardMessage message);
   // Moves all queued messages to `*out`. Returns false if there were none.
   bool PopAll(std::vector<ShardMessage>* out) { return queue_.PopAll(out); }
-  // Queues a drain report. CollectDrained() controls whether this wakes the shard.
+  // Queues a report that some of a stream's buffered bytes have been written. This wakes the shard
+  // only if the last CollectDrained() call asked for a wakeup.
   void Push(Drained drained);
-  // Moves all queued drain reports to `*out`. If `next_wakes` is true, the next report wakes the
-  // shard. Otherwise reports accumulate until the shard runs for another reason.
+  // Moves all queued Drained reports to `*out`. If `next_wakes` is true, the next Push() of a
+  // report wakes the shard. Otherwise the reports accumulate until the shard runs for another
+  // reason.
   void CollectDrained(bool next_wakes, std::vector<Drained>* out);
+  // Wakes the shard's thread. Does nothing if no handle is set.
   void Wake();
   // Sets the handle that Wake() uses. Pass null when the shard stops running.
   void SetHandle(TaskHandle* handle);
@@ -133,19 +138,24 @@ struct Stream {
   // The watchers by watch ID. A watcher in state kCompacted stays here until the client cancels it.
   absl::btree_map<int64_t, std::unique_ptr<Watcher>> watchers;
   absl::btree_set<int64_t> unsynced;  // IDs of the unsynced watchers.
-  // Start revisions that were in the future when their watchers were created.
+  // The start revisions of the watchers that were created with a future revision. A progress
+  // request gets no response until the store has reached all of them.
   std::multiset<int64_t> future_starts;
   size_t live_watchers = 0;  // Number of watchers that are not in state kCompacted.
   size_t watcher_bytes = 0;
   StreamCredit credit;
   bool stopped = false;  // If true, no more messages are sent on the stream.
-  // If not kOk, the stream is stopped and will fail with this error once its buffered messages have
-  // been written.
+  // If this is not kOk, the stream is shutting down. It accepts no new messages, and fails with
+  // this error once its buffered messages have been written.
   Error ending = Error::kOk;
-  // The highest revision posted so far in an event, a progress notification or a create response.
+  // The highest revision that the client has been sent so far, in an event, a progress notification
+  // or a create response.
   int64_t sent_revision = 0;
-  int64_t progress_from = 0;  // The shard's revision when the pending progress request was handled.
-  // Requests that arrived while flow control blocked the stream.
+  // The shard's revision at the time of the client's pending progress request. The response must
+  // report at least this revision.
+  int64_t progress_from = 0;
+  // Client requests that arrived while the stream's send buffer was full. They are handled once the
+  // buffer has space again.
   std::deque<ShardMessage> deferred;
   MonoTime next_tick = kNever;  // When periodic progress notifications are next due.
   std::chrono::nanoseconds tick_interval{};
@@ -167,8 +177,8 @@ class Shard : public Task {
   explicit Shard(Params params);
   ~Shard() override;
 
-  // Handles queued requests, new events and timers, and runs one catch-up step. Returns true if it
-  // did any work.
+  // Handles queued requests, new events and timers, and then lets unsynced watchers catch up by one
+  // chunk of revisions. Returns true if it did any work.
   bool RunOnce() override;
   MonoTime NextWake() const override;
   // Aborts the process if the shard's state is inconsistent. REQUIRES: RunOnce() is not running.
@@ -189,7 +199,8 @@ class Shard : public Task {
   void HandleClose(uint64_t number);
   void HandleDrained(const Drained& drained);
   void CancelAllAsCompacted(int64_t revision);
-  // Runs a create, cancel or progress request, or defers it while flow control blocks the stream.
+  // Runs a create, cancel or progress request. If the stream's send buffer is full, the request is
+  // queued in Stream::deferred instead.
   void HandleRequest(uint64_t number, ShardMessage message);
   void RunRequest(Stream& stream, ShardMessage message);
   void RefuseCreate(Stream& stream, std::string_view reason);
@@ -205,13 +216,15 @@ class Shard : public Task {
   Header MakeHeader(int64_t revision) const;
   void Post(Stream& stream, BufferChain body, size_t events);
   void PostHead(Stream& stream, const ResponseHead& head);
-  // Subtracts `bytes` that were written or discarded from the stream's buffered bytes.
+  // Subtracts `bytes` from the stream's count of buffered bytes, after they were written to the
+  // client or discarded.
   void ReturnCredit(Stream& stream, size_t bytes);
-  // Blocks or unblocks the stream, depending on how many bytes it has buffered. The watchers of a
-  // blocked stream are taken out of the catch-up queue.
+  // Blocks the stream if it has buffered too many bytes, and unblocks it once enough of them have
+  // been written. While a stream is blocked, its unsynced watchers are kept out of `catch_up_`.
   void UpdateBlocked(Stream& stream);
-  // Returns true if a drain report should wake the shard: a stream is blocked, the shard is idle,
-  // or the byte limit is reached. A busy shard collects the reports on its next run anyway.
+  // Returns true if the shard should be woken as soon as a stream's buffered bytes have been
+  // written. That is the case if a stream is blocked, if the shard is idle, or if OverByteLimit()
+  // is true. Otherwise the shard is busy, and picks up the Drained reports on its next run.
   bool WantsDrained() const;
   bool CollectDrained();
   size_t StreamBytesMax() const;
@@ -222,17 +235,21 @@ class Shard : public Task {
   bool EndStalled();
 
   // ---- Delivering new events to synced watchers (shard.cc)
-  // Delivers the revisions after `seen_` from the event log. Returns false if there are none.
+  // Reads the revisions after `seen_` from the event log, and sends their events to the synced
+  // watchers. Returns false if there are no new revisions.
   bool DrainLog();
   void MarkAllUnsynced(int64_t base);
-  // Adds an event to the watcher's pending events, unless the watcher filters it out.
+  // Appends the event at index `event` of `batch` to Watcher::pending, unless the watcher filters
+  // it out.
   void Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event);
-  // Sends the pending events of each watcher in `touched_`. If a watcher's stream is blocked, drops
-  // the events and sets the watcher's `resume_at` instead.
+  // Sends the pending events of each watcher in `touched_`. If a watcher's stream is blocked by
+  // flow control, its events are dropped, and Watcher::resume_at records the first dropped
+  // revision.
   void FlushTouched();
   void FlushWatcher(Watcher& watcher);
   void Touch(Watcher& watcher);
-  // Sends the pending events, and marks the watchers that could not be served as unsynced.
+  // Sends the pending events of the synced watchers. A watcher whose events could not all be sent
+  // becomes unsynced, so that it catches up later.
   void SettleLive();
 
   // ---- Catching up unsynced watchers (shard_catch_up.cc)
@@ -243,9 +260,11 @@ class Shard : public Task {
   void MarkCompacted(Watcher& watcher, int64_t compact_revision);
   // Moves an unsynced watcher's cursor forward, and marks the watcher synced if it has caught up.
   void Advance(Watcher& watcher, int64_t cursor);
-  // Runs one catch-up step, which reads or delivers a chunk. Returns true if it did any work.
+  // Does one step of work for the unsynced watchers: it reads a chunk of past revisions, or
+  // delivers a chunk that was read before. Returns true if it did any work.
   bool CatchUp();
-  // Reads and delivers a chunk from the event log. Returns false if the log cannot serve `chosen`.
+  // Reads a chunk of revisions from the event log, starting at the cursor of `chosen`, and delivers
+  // it. Returns false if the event log lacks that revision or a prev_kv that `chosen` needs.
   bool ReadLog(const Watcher& chosen);
   void ReadHistory(const Watcher& chosen);
   void HandleHistory(message::History message);
@@ -255,8 +274,9 @@ class Shard : public Task {
   void SettleCaughtUp(Watcher& watcher);
 
   // ---- Progress notifications (shard_catch_up.cc)
-  // Returns the revision that a progress notification on this stream may report now: all events up
-  // to it have been posted. Returns nullopt if the notification must wait.
+  // Returns the revision that a progress notification on this stream may report now. All of the
+  // stream's events up to that revision have already been passed to the sink. Returns nullopt if
+  // the notification must wait.
   std::optional<int64_t> ProgressRevision(const Stream& stream) const;
   void PostProgress(Stream& stream, int64_t watch_id, int64_t revision);
   bool RespondToProgressRequests();
@@ -268,35 +288,46 @@ class Shard : public Task {
 
   SeededRandom random_;
   EventEncoder encoder_;
-  // Allocates response heads. The blocks are small, because one unwritten message keeps its whole
-  // block in memory.
+  // Memory for the non-event fields of responses (see EncodeHead()). The arena uses small blocks,
+  // because a single buffered message keeps its whole block from being freed.
   BufferArena arena_{4096};
   std::vector<ShardMessage> messages_;
   std::vector<Drained> drained_;
-  bool drained_wakes_ = true;  // The value last passed to Inbox::CollectDrained().
-  // When the shard counts as idle, unless it sends again first.
+  // True if the shard has asked its inbox for a wakeup on the next Drained report.
+  bool drained_wakes_ = true;
+  // The shard counts as idle from this time on. Each message that the shard sends moves the time to
+  // kIdleDelay in the future.
   MonoTime idle_at_ = MonoTime::zero();
   size_t blocked_streams_ = 0;
-  // The streams by number. The map is ordered so that simulator runs are deterministic.
+  // The open streams, keyed by Stream::number. The map is ordered so that simulator runs are
+  // deterministic.
   absl::btree_map<uint64_t, std::unique_ptr<Stream>> streams_;
-  KeyIndex<Watcher> index_;  // Contains every watcher that is not in state kCompacted.
+  // Finds the watchers of a key. It contains all watchers except those in state kCompacted.
+  KeyIndex<Watcher> index_;
   MonoTime now_;  // The time at which the current RunOnce() began.
-  int64_t seen_;  // The newest revision whose events were offered to the synced watchers.
-  std::vector<Watcher*> touched_;  // Watchers that were offered events since the last flush.
-  // During catch-up, the revision to put in response headers, which is the shard's current
-  // revision. Unset while delivering new events, whose headers carry the revision of the last
-  // event.
+  // The shard's current revision: the newest revision that it has processed for its synced
+  // watchers.
+  int64_t seen_;
+  // The watchers that have matched an event since pending events were last sent.
+  std::vector<Watcher*> touched_;
+  // The revision to put in the header of a response with events. While unsynced watchers catch up,
+  // this is set to the shard's current revision. While new events are delivered it is unset, and
+  // each header carries the revision of the response's last event.
   std::optional<int64_t> flush_revision_;
   BatchList batches_;
 
   CatchUpQueue catch_up_;
   enum class HistoryRead : uint8_t { kNone, kRunning, kObsolete };
-  // State of the history read on the pool. The result of a kObsolete read is discarded.
+  // Whether a history read is running on the thread pool. kObsolete means that a read is running
+  // but its result will be discarded, because it comes from a store that has diverged.
   HistoryRead history_read_ = HistoryRead::kNone;
-  MonoTime retry_at_ = MonoTime::zero();  // Catching up pauses until this time.
-  // When EndStalled() checks next. kNever while the streams are under the byte limit.
+  // Unsynced watchers do not start another read before this time.
+  MonoTime retry_at_ = MonoTime::zero();
+  // The time at which EndStalled() next looks for stalled streams. This is kNever while
+  // OverByteLimit() is false.
   MonoTime stalled_check_at_ = kNever;
-  // The events of the revisions `from` through `last`, read from the event log or from history.
+  // A run of past revisions, `from` through `last`, that was read for unsynced watchers. It comes
+  // from the event log or from the store's history.
   struct Chunk {
     int64_t from = 0;
     int64_t last = 0;
@@ -306,9 +337,11 @@ class Shard : public Task {
   };
   std::optional<Chunk> chunk_;  // The chunk that is being delivered to unsynced watchers, if any.
 
-  // Numbers of the streams that have a pending progress request.
+  // The streams whose clients are waiting for the response to a progress request, by
+  // Stream::number.
   std::set<uint64_t> progress_wanted_;
-  // The time of the next periodic progress notification, and the stream number, for every stream.
+  // The timers for periodic progress notifications, earliest first. Each stream has one entry,
+  // which holds its due time and its Stream::number.
   absl::btree_set<std::pair<MonoTime, uint64_t>> ticks_;
 };
 

@@ -1,8 +1,9 @@
 // The parts of Shard that catch up unsynced watchers and send progress notifications.
 //
-// Each catch-up step picks one unsynced watcher and reads a chunk of revisions starting at its
-// cursor, from the event log if possible and otherwise from history. The chunk is then delivered to
-// every queued watcher whose cursor lies inside it.
+// A watcher's cursor is the next revision that it needs. Each catch-up step picks one unsynced
+// watcher and reads a chunk of revisions starting at its cursor. The chunk comes from the event log
+// if possible, and otherwise from the store's history. It is then delivered to every waiting
+// watcher whose cursor lies inside the chunk.
 #include <algorithm>
 #include <utility>
 
@@ -14,13 +15,14 @@
 namespace mainstay::watch {
 namespace {
 
-// Maximum number of watchers that one step delivers a chunk to. The rest get it in later steps.
+// Maximum number of watchers that receive a chunk of revisions in one CatchUp() call. The remaining
+// watchers receive it in later calls.
 constexpr size_t kGroupMax = 1024;
-// Up to this many watchers are matched against each event directly. For a larger group, building a
-// temporary KeyIndex is cheaper.
+// If a chunk goes to at most this many watchers, DeliverTo() compares each event with each
+// watcher's key range. For more watchers, it is cheaper to build a temporary KeyIndex.
 constexpr size_t kPlainMatchMax = 8;
-// If a stream has more unsynced watchers than this, its progress request waits. This bounds the
-// cost of scanning their cursors.
+// The response to a progress request is delayed while the stream has more unsynced watchers than
+// this. Computing the response visits every unsynced watcher, so the limit bounds that cost.
 constexpr size_t kProgressScanMax = 64;
 constexpr auto kRetry = std::chrono::milliseconds(10);
 constexpr auto kRetryUnreadable = std::chrono::milliseconds(500);
@@ -65,7 +67,8 @@ void Shard::MarkCompacted(Watcher& watcher, int64_t compact_revision) {
 }
 
 void Shard::Advance(Watcher& watcher, int64_t cursor) {
-  MS_CHECK_GE(cursor, watcher.cursor);  // Invariant I3 in hub.h.
+  // A cursor that moved backward would repeat events (invariant I3 in hub.h).
+  MS_CHECK_GE(cursor, watcher.cursor);
   catch_up_.Remove(watcher);
   watcher.cursor = cursor;
   if (MS_FAULT(kJoinLate) && cursor == seen_ + 1) {
@@ -88,13 +91,14 @@ bool Shard::CatchUp() {
     return false;
   }
   if (OverByteLimit()) {
-    // Catch-up events are rarely shared between streams, so they would use even more memory. Wait
-    // until clients have read some of the buffered bytes.
+    // The streams have reached their total buffer limit, so pause catching up until clients have
+    // read some data. Past events are especially costly to buffer: unlike new events, they are
+    // rarely shared between streams.
     retry_at_ = p_.clock.Now() + kRetryOverByteLimit;
     return false;
   }
-  // The chunk starts at the chosen watcher's cursor. Other watchers whose cursors lie inside the
-  // chunk receive it too.
+  // Choose a watcher and read a chunk of revisions starting at its cursor. The chunk also goes to
+  // all other watchers whose cursors lie inside it.
   Watcher& chosen = catch_up_.TakeTurn();
   if (!ReadLog(chosen)) {
     if (chosen.cursor < p_.history.compacted_revision()) {
@@ -116,12 +120,14 @@ bool Shard::ReadLog(const Watcher& chosen) {
                         p_.options.chunk_bytes_max, &chunk.batches, &base)) {
     return false;
   }
-  // Catch-up must not run ahead of the synced watchers, so drop the revisions after `seen_`.
+  // The event log may already hold revisions after `seen_`, which the shard has not processed yet.
+  // Drop them, so that no watcher gets ahead of the shard.
   while (!chunk.batches.empty() && chunk.batches.back()->revision() > seen_) {
     chunk.batches.pop_back();
   }
   if (chunk.batches.empty()) {
-    // The log was just reset to an older revision. A CancelAllAsCompacted message will follow.
+    // The apply thread has reset the log to an older revision, so there is nothing to read. Wait
+    // for the CancelAllAsCompacted message that always follows that reset.
     retry_at_ = p_.clock.Now() + kRetry;
     return true;
   }
@@ -158,7 +164,7 @@ void Shard::ReadHistory(const Watcher& chosen) {
   if (taken) {
     history_read_ = HistoryRead::kRunning;
   } else {
-    retry_at_ = p_.clock.Now() + kRetry;  // The pool's queue is full.
+    retry_at_ = p_.clock.Now() + kRetry;  // The thread pool's queue is full, so try again later.
   }
 }
 
@@ -171,7 +177,8 @@ void Shard::HandleHistory(message::History message) {
     return;
   }
   if (message.chunk.last_revision < message.request.from) {
-    retry_at_ = p_.clock.Now() + kRetry;  // The revision is not visible in the store yet.
+    // The store cannot read the first requested revision yet, so try again later.
+    retry_at_ = p_.clock.Now() + kRetry;
     return;
   }
   Chunk chunk{.from = message.request.from,
@@ -199,8 +206,9 @@ void Shard::HandleHistoryError(const message::History& message) {
     return;
   }
   if (message.error == Error::kInternal) {
-    // The I/O error may be temporary, so retry. If the member takes its store out of service
-    // instead, it calls EndAllStreams().
+    // The read failed with an I/O error, which may be temporary, so keep the streams open and try
+    // again later. If the member stops using its store because of the error, it ends the streams
+    // with EndAllStreams().
     retry_at_ = p_.clock.Now() + kRetryUnreadable;
     return;
   }
@@ -273,9 +281,10 @@ void Shard::SettleCaughtUp(Watcher& watcher) {
   watcher.log_lacks_prev_at = lacks_prev ? resume_at : 0;
   Advance(watcher, resume_at != 0 ? resume_at : chunk_->last + (MS_FAULT(kJoinEarly) ? 0 : 1));
   if (lacks_prev && chunk_->from_history && !watcher.stream->credit.blocked()) {
-    // A compaction at revision `resume_at` removed the previous value after this watcher was
-    // created, so cancel the watcher. If the client watches again from the compacted revision, it
-    // receives the event without prev_kv.
+    // The watcher needs the prev_kv of an event at revision `resume_at`, and even the store's
+    // history does not have it. A compaction must have removed it after the watcher was created, so
+    // cancel the watcher. If the client watches again from the compacted revision, it receives the
+    // event without prev_kv.
     MarkCompacted(watcher, std::max(resume_at, p_.history.compacted_revision()));
   }
 }
@@ -295,16 +304,19 @@ std::optional<int64_t> Shard::ProgressRevision(const Stream& stream) const {
   if (!stream.future_starts.empty() && *stream.future_starts.rbegin() > covered) {
     return std::nullopt;
   }
-  // Under steady writes, a watcher may keep switching between synced and unsynced, so waiting for
-  // all watchers to be synced could take forever. It is enough to cover the revision at which
-  // progress was requested. The result must also not be below any revision already sent, because
-  // clients resume from it.
+  // Every watcher on the stream has received its events up to `covered`. That revision may be
+  // reported if two conditions hold. First, it has reached the revision at which the client asked.
+  // (Waiting until all watchers are synced could take forever under steady writes.) Second, it is
+  // not below a revision that the client has already been sent, because the client would resume
+  // from it and receive events twice.
   const bool enough = covered >= stream.progress_from && covered >= stream.sent_revision;
   return enough ? std::optional(covered) : std::nullopt;
 }
 
 void Shard::PostProgress(Stream& stream, int64_t watch_id, int64_t revision) {
-  MS_CHECK(stream.sent_revision <= revision && revision <= seen_);  // Invariant I4 in hub.h.
+  // A progress notification must be neither behind the events already sent nor ahead of the shard
+  // (invariant I4 in hub.h).
+  MS_CHECK(stream.sent_revision <= revision && revision <= seen_);
   stream.sent_revision = revision;
   PostHead(stream, {.header = MakeHeader(revision), .watch_id = watch_id});
 }

@@ -17,7 +17,8 @@ ErrorOr<History> ReadView(const mvcc::ReadView& view,
   const auto revisions_max = static_cast<size_t>(to - request.from + 1);
   StatusOr<ErrorOr<History>> read =
       view.ReadHistory(request.from, to, request.bytes_max, revisions_max, prev_kv);
-  // Retry once, in case the read returned wrong bytes but the data on disk is intact.
+  // If the read reports corruption, repeat it once. The bytes may have been damaged only in
+  // transit, while the data on disk is intact.
   if (absl::IsDataLoss(read.status())) {
     read = view.ReadHistory(request.from, to, request.bytes_max, revisions_max, prev_kv);
   }
@@ -41,8 +42,9 @@ ErrorOr<HistoryChunk> StoreHistory::Read(const Request& request) {
   ErrorOr<History> read = ReadView(view, request, to, request.prev_kv);
   if (read.error() == Error::kCompacted && request.prev_kv &&
       request.from >= view.compact_revision()) {
-    // Compaction has removed a previous value, which can only affect events at the compacted
-    // revision itself. Read just that revision, without previous values.
+    // Revision `from` is not compacted, so the read failed because compaction has removed a
+    // prev_kv. That can happen only to events at the compacted revision itself. Read just that
+    // revision, without prev_kv.
     read = ReadView(view, request, request.from, false);
   }
   if (!read.ok()) {

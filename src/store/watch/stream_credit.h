@@ -1,6 +1,6 @@
-// StreamCredit implements flow control for one watch stream. It tracks the messages that were
-// posted to the stream's sink and have not been drained yet. A byte is drained once it has been
-// written to the client or discarded.
+// StreamCredit implements flow control for one watch stream. It counts the response bytes that the
+// stream has buffered. A message is "posted" when it is passed to StreamSink::Send(). Its bytes are
+// "drained" when they have been written to the client or discarded.
 //
 // Invariants  I1 bytes() is the total size of the undrained parts of all messages.
 //             I2 No more bytes are drained than were posted.
@@ -18,15 +18,16 @@ namespace mainstay::watch {
 
 class StreamCredit {
  public:
-  // Records that a message of `bytes` bytes, containing `events` events, was posted at `now`.
+  // Records that a message was passed to the stream's sink at time `now`. The message has `bytes`
+  // bytes and contains `events` events.
   void OnPosted(size_t bytes, size_t events, MonoTime now) {
     posted_ += bytes;
     messages_.push_back({posted_, events, now});
   }
-  // Records that `drained` more bytes were drained. Returns the number of events in the messages
-  // that this call finished draining.
+  // Records that another `drained` bytes were written to the client or discarded. Returns the
+  // number of events in the messages that have thereby left the buffer completely.
   size_t OnDrained(size_t drained) {
-    MS_CHECK_LE(drained, bytes());  // Invariant I2.
+    MS_CHECK_LE(drained, bytes());  // Only bytes that are buffered can be drained (invariant I2).
     drained_ += drained;
     size_t events = 0;
     for (; !messages_.empty() && messages_.front().end <= drained_; messages_.pop_front()) {
@@ -34,25 +35,28 @@ class StreamCredit {
     }
     return events;
   }
-  // Blocks the stream when it has `limit` undrained bytes, and unblocks it when that number has
-  // fallen to half. The gap keeps the state from changing too often. Returns true if blocked()
-  // changed.
+  // Blocks the stream once it has buffered `limit` bytes, and unblocks it once the buffer has
+  // shrunk to half of `limit`. Using two thresholds keeps the state from flipping on every message.
+  // Returns true if blocked() changed.
   bool ApplyLimit(size_t limit) {
     const bool blocked = bytes() >= (blocked_ ? limit / 2 + 1 : limit);
     return std::exchange(blocked_, blocked) != blocked;
   }
 
-  // Returns true if flow control blocks the stream. Its watchers then send no events, and catch up
-  // from their cursors later.
+  // Returns true if the stream has buffered too much to send more. The watchers of a blocked stream
+  // send no events, and catch up after it is unblocked.
   bool blocked() const { return blocked_; }
-  // Returns the number of bytes that were posted and not yet drained.
+  // Returns the number of buffered bytes: those that were passed to the sink but not yet written or
+  // discarded.
   size_t bytes() const { return posted_ - drained_; }
-  // Returns when the oldest undrained message was posted, or kNever if there is none.
+  // Returns the time at which the oldest buffered message was passed to the sink, or kNever if no
+  // message is buffered.
   MonoTime oldest() const { return messages_.empty() ? kNever : messages_.front().posted_at; }
 
  private:
   struct Posted {
-    size_t end;  // The value of `posted_` just after this message was posted.
+    // Offset of the end of this message, counted in bytes from the start of the stream.
+    size_t end;
     size_t events;
     MonoTime posted_at;
   };

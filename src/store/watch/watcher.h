@@ -23,46 +23,60 @@ struct Stream;
 
 struct Watcher {
   enum class State : uint8_t {
-    kSynced,  // Receives new events as they are published, skipping revisions below `cursor`.
-    kUnsynced,  // Is behind its shard, and must catch up starting at revision `cursor`.
-    kCompacted,  // Was canceled because of a compaction. Its watch ID remains in use.
+    // The watcher receives new events as they are published. It skips revisions below `cursor`.
+    kSynced,
+    kUnsynced,  // The watcher has fallen behind, and must catch up starting at revision `cursor`.
+    kCompacted,  // The watcher was canceled because of a compaction. Its watch ID remains in use.
   };
   Stream* stream = nullptr;
   int64_t id = 0;
   KeyRange range;
-  size_t index_slot = 0;  // Position in the shard's KeyIndex, which keeps it up to date.
+  // The watcher's position in the shard's KeyIndex. The index updates this field.
+  size_t index_slot = 0;
   bool progress_notify = false;
   bool no_put = false;
   bool no_delete = false;
   bool prev_kv = false;
   bool fragment = false;
   State state = State::kSynced;
-  bool sent_since_tick = false;  // True if events were sent since the last periodic progress check.
+  // True if events were sent since the progress notification timer last fired.
+  bool sent_since_tick = false;
   int64_t start_revision = 0;  // The start revision from the request. 0 means the next revision.
   // True if start_revision was the compacted revision when the watcher was created. As in etcd, the
   // events of that revision are sent without prev_kv, even if the previous values are still in
   // memory.
   bool starts_at_compaction = false;
-  int64_t cursor = 0;  // The watcher needs no events before this revision.
-  uint64_t turn = 0;  // Sequence number that orders the CatchUpQueue, or 0 if none is assigned.
+  // The watcher's position in the history. It needs no events from before this revision.
+  int64_t cursor = 0;
+  // The watcher's place in line in the CatchUpQueue, where a lower number has waited longer. 0
+  // means that it has no place.
+  uint64_t turn = 0;
   bool queued = false;  // True while the watcher is in the CatchUpQueue.
   bool in_future_starts = false;
   // The next five fields are temporary state for delivering events. They are reset before
   // Shard::RunOnce() returns.
   std::vector<EventRef> pending;  // Events that matched and have not been sent yet.
   size_t pending_bytes = 0;
-  bool touched = false;  // True while the watcher is in Shard::touched_.
-  bool lacks_prev = false;  // True if `resume_at` was set because an event lacked its prev_kv.
-  int64_t resume_at = 0;  // The first revision that could not be sent, or 0 if all were sent.
-  // A revision that must be read from history because the event log has it without prev_kv, or 0.
+  // True while the watcher is in Shard::touched_, the list of watchers that have just matched an
+  // event.
+  bool touched = false;
+  // True if delivery stopped at `resume_at` because an event there had no prev_kv.
+  bool lacks_prev = false;
+  // If delivery had to stop, the first revision that was not sent. Otherwise 0.
+  int64_t resume_at = 0;
+  // If not 0, the event log holds this revision without the prev_kv that the watcher needs. The
+  // watcher must then read the revision from the store's history instead.
   int64_t log_lacks_prev_at = 0;
 };
 
 class CatchUpQueue {
  public:
-  // Adds the watcher to the queue or removes it. Does nothing if the watcher is already in that
-  // state. The watcher keeps its `turn` while it is out of the queue, so the watchers of a stream
-  // that blocks after every chunk are still served in rotation.
+  // Adds the watcher to the queue if `queued` is true, and removes it otherwise. Does nothing if
+  // the watcher is already in that state.
+  //
+  // Unlike Remove(), this keeps the watcher's place in line (`turn`). All watchers of a stream
+  // leave the queue whenever flow control blocks the stream. If they lost their places each time,
+  // some of them might never be served.
   void SetQueued(Watcher& watcher, bool queued) {
     if (std::exchange(watcher.queued, queued) == queued) {
       return;
@@ -72,11 +86,13 @@ class CatchUpQueue {
       by_cursor_.emplace(std::pair(watcher.cursor, watcher.turn), &watcher);
       by_turn_.emplace(watcher.turn, &watcher);
     } else {
-      MS_CHECK(by_cursor_.erase({watcher.cursor, watcher.turn}) == 1);  // Invariant I1.
+      // The entry must be found, because a queued watcher's cursor does not change (invariant I1).
+      MS_CHECK(by_cursor_.erase({watcher.cursor, watcher.turn}) == 1);
       by_turn_.erase(watcher.turn);
     }
   }
-  // Removes the watcher and resets its `turn`. If it is queued again, it goes to the back.
+  // Removes the watcher from the queue, and gives up its place in line (`turn`). If the watcher is
+  // queued again, it goes to the back.
   void Remove(Watcher& watcher) {
     SetQueued(watcher, false);
     watcher.turn = 0;
@@ -88,10 +104,11 @@ class CatchUpQueue {
   bool empty() const { return by_turn_.empty(); }
   // Returns the watcher with the lowest cursor. REQUIRES: !empty().
   Watcher& furthest_behind() const { return *by_cursor_.begin()->second; }
-  // Returns the watcher whose cursor determines the next chunk to read. Calls alternate between two
-  // choices. Choosing the watcher that has waited longest keeps nearly synced watchers from
-  // starving. Choosing the watcher that is furthest behind lets it reach the others and share their
-  // chunks. REQUIRES: !empty().
+  // Returns the watcher to read the next chunk of revisions for. Successive calls alternate between
+  // two choices:
+  // - The watcher that has waited longest, so that nearly synced watchers do not starve.
+  // - The watcher that is furthest behind, so that it reaches the others and can share their reads.
+  // REQUIRES: !empty().
   Watcher& TakeTurn() {
     furthest_behind_is_next_ = !furthest_behind_is_next_;
     return furthest_behind_is_next_ ? *by_turn_.begin()->second : furthest_behind();
