@@ -28,7 +28,8 @@ bool WireReader::SkipGroup() {
   std::vector<uint64_t> open{field()};
   bool ok = true;
   while (ok && !open.empty()) {
-    // Inside a group, Go accepts field numbers up to 2^31 - 1 instead of the usual 2^29 - 1.
+    // Inside a protobuf group, Go's decoder accepts field numbers up to 2^31 - 1 instead of the
+    // usual 2^29 - 1. Apply the same limit, so that this reader accepts the same inputs as etcd.
     uint64_t tag = 0;
     if (!ReadVarint(&tag) || tag >> 3 == 0 || tag >> 3 > INT32_MAX) {
       return false;

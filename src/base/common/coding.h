@@ -96,9 +96,9 @@ constexpr uint32_t BytesTag(uint32_t field) {
   return WireTag(field, WireType::kBytes);
 }
 
-// The ...FieldSize() functions return the encoded size of a field, including its tag. The Put...()
-// functions write at `to` and return a pointer past the last byte written. As in proto3, a field
-// that is zero or empty is omitted.
+// Returns the encoded size of a varint field, including its tag. In this function and the
+// ...FieldSize() and Put...Field() functions below, a zero or empty value is omitted, as in proto3.
+// The Put...() functions write at `to` and return a pointer past the last byte written.
 inline size_t VarintFieldSize(uint32_t field, uint64_t v) {
   return v == 0 ? 0 : VarintSize(WireTag(field, WireType::kVarint)) + VarintSize(v);
 }
@@ -145,12 +145,14 @@ inline void AppendBytesField(std::string* to, uint32_t field, std::string_view b
 //   if (!r.ok()) { /* The message is malformed. */ }
 class WireReader {
  public:
-  // The maximum nesting depth of groups, which matches Go's protobuf library.
+  // The maximum nesting depth of groups (a deprecated protobuf wire type). Go's protobuf library
+  // has the same limit.
   static constexpr size_t kGroupDepthMax = 10'001;
 
   explicit WireReader(std::string_view in) : at_(in.data()), end_(in.data() + in.size()) {}
-  // Advances to the next field. Returns false at the end of the input or if the input is malformed,
-  // which ok() tells apart. A group is skipped and reported as one field without a value.
+  // Advances to the next field. Returns false at the end of the input or if the input is malformed.
+  // Call ok() to tell these cases apart. A group (a deprecated protobuf wire type) is reported as
+  // one field without a value, and its content is skipped.
   bool Next() {
     if (at_ == end_) {
       return false;
@@ -221,9 +223,9 @@ class WireReader {
   std::string_view bytes_;
 };
 
-// Calls `add(uint64_t)` for each value in the reader's current field, which is a packed or unpacked
-// repeated varint field. Returns false as soon as `add` returns false or a value is malformed. A
-// field with any other wire type has no values.
+// Calls `add(uint64_t)` for each value of the repeated varint field at which the reader `field` is
+// positioned. The values may be packed or unpacked. Returns false as soon as `add` returns false or
+// a value is malformed. If the field has another wire type, `add` is not called.
 template <class Add>
 bool ForEachVarint(const WireReader& field, Add add) {
   if (field.type() == WireType::kVarint) {

@@ -78,8 +78,8 @@ bool HaveHardware() {
 }
 #endif
 
-// Returns a * b in GF(2)[x], modulo kPolynomial. All values are in reversed bit order, so the top
-// bit is the coefficient of x^0.
+// Multiplies `a` and `b` as polynomials over GF(2), modulo kPolynomial. All values are in reversed
+// bit order, so the top bit is the coefficient of x^0.
 uint32_t MultiplySoftware(uint32_t a, uint32_t b) {
   uint32_t product = 0;
   for (uint32_t bit = 0x80000000; bit != 0; bit >>= 1) {
@@ -92,9 +92,10 @@ uint32_t MultiplySoftware(uint32_t a, uint32_t b) {
 }
 
 #if defined(__x86_64__)
-// Computes the same result as MultiplySoftware() with a carry-less multiplication. In reversed bit
-// order, the low 32 bits of the product hold the terms x^32 and above. The CRC32 instruction
-// reduces those terms modulo the polynomial.
+// Computes the same result as MultiplySoftware() with the CPU's carry-less multiplication. The
+// 64-bit product must then be reduced modulo kPolynomial. Because the bit order is reversed, the
+// terms x^32 and above are in the low half. The CRC32 instruction reduces that half, and the result
+// is added (XORed) to the high half.
 __attribute__((target("sse4.2,pclmul"))) uint32_t MultiplyHardware(uint32_t a, uint32_t b) {
   const __m128i product = _mm_clmulepi64_si128(_mm_cvtsi64_si128(static_cast<int64_t>(a)),
                                                _mm_cvtsi64_si128(static_cast<int64_t>(b)), 0);
@@ -121,7 +122,7 @@ uint32_t MultiplyModP(uint32_t a, uint32_t b) {
 // Returns a table whose element i is x^(8 * 2^i) modulo kPolynomial.
 std::array<uint32_t, 64> MakePowers() {
   std::array<uint32_t, 64> powers{};
-  powers[0] = 0x00800000;  // x^8
+  powers[0] = 0x00800000;  // The polynomial x^8, in reversed bit order.
   for (size_t i = 1; i < powers.size(); ++i) {
     powers[i] = MultiplyModP(powers[i - 1], powers[i - 1]);
   }
@@ -136,8 +137,9 @@ uint32_t Crc32cExtend(uint32_t crc, std::string_view bytes) {
 }
 
 uint32_t Crc32cCombine(uint32_t crc_a, uint32_t crc_b, uint64_t length_b) {
-  // Appending n bytes multiplies the first checksum by x^(8n), which is built from the powers for
-  // the set bits of n. The CRC's initial and final XOR cancel out, so they need no correction.
+  // A CRC is linear, so crc(A followed by B) = crc(A) * x^(8 * length_b) XOR crc(B), modulo
+  // kPolynomial. This holds even with CRC-32C's initial and final inversion, which cancel out. The
+  // loop does the multiplication with one precomputed power of x for each set bit of length_b.
   static const std::array<uint32_t, 64> powers = MakePowers();
   for (size_t i = 0; length_b != 0; ++i, length_b >>= 1) {
     if (length_b & 1) {

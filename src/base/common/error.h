@@ -1,5 +1,6 @@
-// Error lists every error that an API client can receive. The names follow etcd's ErrGRPC...
-// constants. src/api/rpc/errors.cc maps each error to its gRPC code and exact text.
+// The enum Error lists every error that an API client can receive. Most names follow etcd's
+// constants, so kEmptyKey stands for ErrGRPCEmptyKey. src/api/rpc/errors.cc maps each error to its
+// gRPC code and exact text.
 #pragma once
 
 #include <cstdint>
@@ -70,35 +71,35 @@ enum class Error : uint8_t {
   kDowngradeInProcess,
   kCanceled,
   kDeadlineExceeded,
-  // Errors for which etcd has no named constant. Each comment gives the gRPC code and the text.
-  kContextDeadlineExceeded,  // DeadlineExceeded "context deadline exceeded"
-  kNotPrimaryLessor,         // Unknown "not a primary lessor"
-  kLeaderTransferTimeout,  // Unknown "etcdserver: request timed out, leader transfer took too long"
-  kUnknownMethod,          // Unknown "etcdserver: unknown method"
-  kRangeStreamSortOrder,   // Unimplemented "RangeStream does not support custom sort orders"
-  kRangeStreamFilters,     // Unimplemented "RangeStream does not support revision filters"
-  // Errors of the Lock and Election services, with their gRPC codes and texts.
-  kSessionExpired,     // Unknown "mutex: session is expired"
-  kElectionNotLeader,  // Unknown "election: not leader"
-  kElectionNoLeader,   // Unknown "election: no leader"
-  kLeaderNotProvided,  // Unknown "\"leader\" field must be provided"
-  // Further errors of the Auth service, with their gRPC codes and texts.
-  kNoPasswordUser,  // Unknown "auth: authentication failed, password was given for no password ..."
-  kVerifyOnly,      // Unknown "auth: token signing attempted with verify-only key"
-  kPasswordTooLong,  // Unknown "bcrypt: password length exceeds 72 bytes"
-  // Errors that only Mainstay returns. Each comment gives the gRPC code and the cause.
-  kInternal,  // Internal: an unexpected failure, whose details are in the server log.
-  kOverloaded,  // ResourceExhausted: a memory or queue limit was reached.
-  kUnknownEnum,  // InvalidArgument: the request has an undefined enum value.
-  kStoreFault,  // Unavailable: this member is replacing its store with a snapshot from the leader.
-  kLastVoter,  // FailedPrecondition: the change would leave the cluster without a voter.
-  kNameTooLong,  // InvalidArgument: the user or role name is longer than etcd can store.
+  // Errors that etcd also returns, but for which it has no ErrGRPC... constant.
+  kContextDeadlineExceeded,
+  kNotPrimaryLessor,
+  kLeaderTransferTimeout,
+  kUnknownMethod,
+  kRangeStreamSortOrder,
+  kRangeStreamFilters,
+  // Errors of etcd's Lock and Election services.
+  kSessionExpired,
+  kElectionNotLeader,
+  kElectionNoLeader,
+  kLeaderNotProvided,
+  // Errors of etcd's Auth service that have no ErrGRPC... constant.
+  kNoPasswordUser,
+  kVerifyOnly,
+  kPasswordTooLong,
+  // Errors that only Mainstay returns, and etcd does not.
+  kInternal,  // An unexpected failure, whose details are in the server log.
+  kOverloaded,  // A memory or queue limit was reached.
+  kUnknownEnum,  // The request has an undefined enum value.
+  kStoreFault,  // This member is replacing its store with a snapshot from the leader.
+  kLastVoter,  // The membership change would leave the cluster without a voter.
+  kNameTooLong,  // The user or role name is longer than etcd can store.
   kCount,
 };
 
-// Clients compare etcd's error texts exactly, so an explanation cannot be appended to them. It
-// travels in this gRPC trailer. The client library puts it into the absl::Status as a payload under
-// the same name.
+// The name of the gRPC trailer in which the server can send extra detail about an error. The detail
+// cannot be appended to the error text, because clients compare etcd's texts exactly. Mainstay's
+// client library attaches the detail to the absl::Status, as a payload with this name.
 inline constexpr char kErrorDetailKey[] = "mainstay-error-detail-bin";
 
 // Holds either a value or an Error, like absl::StatusOr.

@@ -1,7 +1,7 @@
-// Field numbers of the protobuf messages that are encoded or decoded by hand. These are the
-// messages on the hot path, and the raftpb messages, because the Raft library does not link
-// protobuf. All other messages use the generated classes. The tests in tests/property/wire check
-// the handwritten decoders against the generated ones.
+// Field numbers of the protobuf messages that Mainstay encodes or decodes by hand. Messages on the
+// hot path are handled this way for speed, and raftpb messages because the Raft library does not
+// link protobuf. All other messages use the generated classes. The tests in tests/property/wire
+// check the handwritten decoders against the generated ones.
 #pragma once
 
 #include <cstdint>
@@ -87,7 +87,8 @@ namespace request_header {  // etcdserverpb.RequestHeader
 inline constexpr uint32_t kId = 1, kUsername = 2, kAuthRevision = 3;
 }  // namespace request_header
 
-// etcdserverpb.InternalRaftRequest, except for the fields that hold the request itself.
+// The metadata fields of etcdserverpb.InternalRaftRequest, the payload of a Raft entry. Numbers
+// from 20000 up are Mainstay's additions.
 namespace log_request {
 inline constexpr uint32_t kId = 1, kHeader = 100, kClientAddress = 20000, kWallTime = 20001,
                           kProposer = 20002;

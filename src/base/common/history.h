@@ -1,8 +1,9 @@
-// Identifies a cluster's history, which is one unbroken sequence of committed writes.
+// A cluster's "history" is its unbroken sequence of committed writes. Every bootstrap, restore and
+// --force-new-cluster starts a new history with a new ID.
 //
-// The cluster ID cannot serve this purpose, because it is computed from the flags. A restored
-// cluster can have the same cluster ID as the original, and so do all clusters that use the default
-// flags. Every bootstrap, restore and --force-new-cluster therefore starts a history with a new ID.
+// The cluster ID cannot tell histories apart, because it is computed from the flags. A restored
+// cluster can have the same cluster ID as the original, and all clusters that use the default flags
+// share one cluster ID.
 //
 // Sources     docs/backups/histories.md, and decision D100.
 #pragma once
@@ -13,13 +14,13 @@
 
 namespace mainstay {
 
-// How a history began.
+// The event that started a cluster's history, that is, its current unbroken sequence of writes.
 enum class HistoryStart : uint8_t {
-  // The history began under etcd, or under a version of Mainstay without history IDs.
+  // The cluster's data was first written by etcd, or by a version of Mainstay without history IDs.
   kInherited,
   kBootstrapped,
   kRestored,
-  kForced,  // The history began with --force-new-cluster.
+  kForced,  // A member was started with --force-new-cluster.
 };
 
 // Returns "inherited", "bootstrapped", "restored" or "forced". These names are stored on disk.
@@ -28,20 +29,22 @@ constexpr std::string_view NameOf(HistoryStart start) {
   return kNames[static_cast<size_t>(start)];
 }
 
-// What a member knows about the history that it belongs to.
+// Identifies a cluster's history: the unbroken sequence of committed writes since the cluster's
+// last bootstrap, restore or --force-new-cluster.
 struct History {
   // The history ID, which is the same on all members and is printed as 16 hex digits. It is 0 if
   // the member does not know it yet.
   uint64_t id = 0;
-  // The ID of the history that this one was restored or forced from. 0 means none or unknown.
+  // The history ID that the data had before the restore or --force-new-cluster that started this
+  // history. It is 0 if there is none or if it is unknown.
   uint64_t parent = 0;
   HistoryStart start = HistoryStart::kInherited;
-  // The revision at which this history began, including any --bump-revision of a restore. It is 0
-  // if unknown.
+  // The store's revision when this history began. After a restore, this includes the amount given
+  // with --bump-revision. It is 0 if unknown.
   int64_t first_revision = 0;
-  // Describes the state before the first Raft entry, for example by a snapshot's revision and
-  // checksum. Members that do not know the history ID yet compare this text instead. It is empty if
-  // unknown.
+  // A text that identifies the data from which this history started, such as the revision and
+  // checksum of a restored snapshot. Members that do not know the history ID yet compare this text
+  // to check that they started from the same data. It is empty if unknown.
   std::string origin{};
 
   friend bool operator==(const History&, const History&) = default;

@@ -62,7 +62,8 @@ int64_t Json::Signed() const {
 }
 
 uint64_t Json::Unsigned() const {
-  // Boost stores a number as uint64 only if it is at least 2^63.
+  // Boost.JSON stores an integer as uint64 only if it is at least 2^63. Smaller integers are stored
+  // as int64, so read those with Signed().
   if (exists() && value_->is_uint64()) {
     return value_->get_uint64();
   }

@@ -40,15 +40,17 @@ class Json {
   uint64_t Unsigned() const;
   double Number() const;
   std::string String() const;
-  // These two methods read an array. They treat null as an empty array, because Go encodes a nil
+  // Returns the elements of an array. JSON null counts as an empty array, because Go encodes a nil
   // slice as null.
   std::vector<Json> Items() const;
+  // Like Items(), but for an array of strings.
   std::vector<std::string> Strings() const;
 
  private:
   struct Document;
   Json Child(const boost::json::value* value) const;
-  // Returns `right_type`. If it is false, also marks the whole document as not ok().
+  // Takes the result of a type check and returns it unchanged. If the check failed, ok() returns
+  // false for the whole document from then on.
   bool Expect(bool right_type) const;
 
   std::shared_ptr<Document> document_;

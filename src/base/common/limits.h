@@ -19,7 +19,7 @@ inline constexpr size_t kReadsPendingMax = 262144;
 // Maximum time that a membership change may wait to be proposed and committed. etcd has no such
 // limit.
 inline constexpr std::chrono::nanoseconds kMemberChangeTimeMax = std::chrono::minutes(1);
-// etcd adds this to --max-request-bytes for gRPC's receive limit.
+// The gRPC server accepts messages of up to --max-request-bytes plus this many bytes, as etcd does.
 inline constexpr size_t kGrpcOverheadBytes = 512 << 10;
 // A Buffer of at least this size is added to an output queue by reference. Smaller ones are copied.
 inline constexpr size_t kReferenceBytesMin = 4096;

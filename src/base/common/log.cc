@@ -20,8 +20,8 @@
 namespace mainstay {
 namespace {
 
-// A longer field is truncated. This bounds memory usage, because clients control some logged
-// strings and thousands of lines can be queued for a slow output.
+// Log field values longer than this are truncated. This bounds memory usage, because clients
+// control some logged strings, and thousands of lines can be queued if the log output is slow.
 constexpr size_t kLogFieldBytesMax = 8 << 10;
 
 class StderrSink : public LogSink {
@@ -178,8 +178,8 @@ void LogLine::Key(std::string_view key) {
 LogLine& LogLine::Str(std::string_view key, std::string_view value) {
   Key(key);
   const size_t start = fields_.size();
-  // JSON escaping can make a string six times longer, so halve the kept prefix until the escaped
-  // field fits.
+  // Truncate the value if it would exceed kLogFieldBytesMax after JSON escaping. Escaping can make
+  // a string up to six times longer, so keep halving the length until the escaped text fits.
   for (size_t kept = std::min(value.size(), kLogFieldBytesMax);; kept /= 2) {
     if (kept == value.size()) {
       AppendJsonString(&fields_, value);

@@ -77,8 +77,10 @@ struct LogVoidify {
 }  // namespace internal
 }  // namespace mainstay
 
+// NOLINTBEGIN(bugprone-macro-parentheses): Callers append method calls to the macro.
 #define MS_LOG(level, message)                         \
   !::mainstay::LogEnabled(::mainstay::LogLevel::level) \
       ? (void)0                                        \
       : ::mainstay::internal::LogVoidify() &           \
             ::mainstay::LogLine(::mainstay::LogLevel::level, __FILE__, __LINE__, message)
+// NOLINTEND(bugprone-macro-parentheses)

@@ -164,8 +164,9 @@ std::string MetricRegistry::RenderText() const {
           out += fmt::format("{}_bucket{} {}\n", name,
                              Braced(labels, "le=\"" + Number(bound) + "\""), below);
         }
-        // Report the +Inf bucket as the count, so that the two agree even if other threads call
-        // Observe() during the scrape.
+        // For the _count line, reuse `below`, the value just printed for the +Inf bucket.
+        // Prometheus expects the two to be equal, and a separate read could differ if another
+        // thread calls Observe() during the scrape.
         out += fmt::format("{}_sum{} {}\n{}_count{} {}\n", name, Braced(labels),
                            Number(h.sum_.load(std::memory_order_relaxed)), name, Braced(labels),
                            below);

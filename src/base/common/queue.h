@@ -13,8 +13,9 @@
 
 namespace mainstay {
 
-// The queue does not wake its consumer. Instead, the push methods tell the producer when it must do
-// so.
+// A queue with many producer threads and one consumer thread. The queue does not wake the consumer
+// itself. Instead, each push method reports whether the queue was empty, and in that case the
+// producer must wake the consumer.
 //
 // Threads     All methods are thread-safe. Only the consumer calls PopAll().
 // Limits      TryPush() and TryPushSome() reject items once the queue holds `count_max`.
@@ -22,8 +23,10 @@ template <class T>
 class BoundedQueue {
  public:
   enum class PushResult {
-    kFull,  // The queue is full. The item was not moved from.
-    kPushed,  // The item was added behind others, for which the consumer was already woken.
+    kFull,  // The queue is full. The caller still owns the item.
+    // The item was added to a non-empty queue. The caller need not wake the consumer, because an
+    // earlier producer is responsible for that.
+    kPushed,
     kPushedFirst,  // The item was added to an empty queue. The caller must wake the consumer.
   };
   explicit BoundedQueue(size_t count_max) : count_max_(count_max) {}

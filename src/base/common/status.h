@@ -74,9 +74,11 @@ Status ErrnoStatus(std::string_view what, int errno_value);
 // function.
 #define MS_ASSIGN_OR_RETURN(lhs, expr) \
   MS_ASSIGN_OR_RETURN_INNER(MS_STATUS_CONCAT(ms_or_, __LINE__), lhs, expr)
+// NOLINTBEGIN(bugprone-macro-parentheses): `tmp` and `lhs` are used in declarations.
 #define MS_ASSIGN_OR_RETURN_INNER(tmp, lhs, expr) \
   auto tmp = (expr);                              \
   if (!tmp.ok()) [[unlikely]] {                   \
     return std::move(tmp).status();               \
   }                                               \
   lhs = std::move(tmp).value()
+// NOLINTEND(bugprone-macro-parentheses)

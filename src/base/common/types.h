@@ -29,7 +29,7 @@ class Counter64 : public Tagged<Tag, uint64_t> {
  public:
   using Tagged<Tag, uint64_t>::Tagged;
   constexpr Counter64 Next() const { return Counter64(this->value() + 1); }
-  // REQUIRES: value() > 0.
+  // Returns the preceding value. REQUIRES: value() > 0.
   constexpr Counter64 Prev() const { return Counter64(this->value() - 1); }
   constexpr Counter64 operator+(uint64_t n) const { return Counter64(this->value() + n); }
   constexpr Counter64 operator-(uint64_t n) const { return Counter64(this->value() - n); }

@@ -22,7 +22,8 @@ size_t SchemeLength(std::string_view url) {
   return found ? static_cast<size_t>(end - url.begin()) : 0;
 }
 
-// Fills in the fields that follow `has_authority`.
+// Splits parts->location into userinfo, host, port, path, and query and fragment, and stores them
+// in `*parts`.
 void SplitLocation(UrlParts* parts) {
   std::string_view rest = parts->location;
   const auto consume_until = [&rest](std::string_view delimiters) {
@@ -55,8 +56,8 @@ bool IsHostPort(std::string_view host_port) {
                                : host.find_first_of(":[]") == host.npos;
 }
 
-// Returns true if each '%' begins an escape. In a host, Go allows only "%25" and escapes of bytes
-// above ASCII.
+// Returns true if every '%' in `text` is followed by two hex digits. If `is_host` is set, also
+// applies Go's rule for hosts: an escape must be "%25" or encode a non-ASCII byte.
 bool HasValidEscapes(std::string_view text, bool is_host = false) {
   for (size_t at = text.find('%'); at != text.npos; at = text.find('%', at + 1)) {
     const std::string_view digits = text.substr(at + 1, 2);
@@ -90,8 +91,8 @@ bool GoAcceptsHost(std::string_view host) {
   return port.empty() || (port[0] == ':' && port.find_first_not_of("0123456789", 1) == port.npos);
 }
 
-// Returns true if Go's net/url accepts all that follows the scheme. Go does not check the escapes
-// in a query or in a path that has no leading slash.
+// Returns true if Go's net/url accepts the part of the URL after the scheme. Like Go, this does not
+// check percent-escapes in the query, or in a path that has no leading slash.
 bool GoAcceptsLocation(const UrlParts& parts) {
   const std::string_view user = parts.userinfo.value_or("");
   const auto allowed_in_user = [](char c) {
@@ -105,7 +106,9 @@ bool GoAcceptsLocation(const UrlParts& parts) {
          (!parts.path.starts_with('/') || HasValidEscapes(parts.path)) && HasValidEscapes(fragment);
 }
 
-// Returns true if an HTTP URL meets UrlRules::kFlag. A path is reported with its own error.
+// Returns true if an HTTP URL is acceptable in a flag: it has a port, no password, and no query or
+// fragment. A URL with a path passes the last test, so that CheckUrl() can reject it with the more
+// specific error about the path.
 bool FitsFlag(const UrlParts& parts) {
   return !parts.port.empty() && parts.userinfo.value_or("").find(':') == std::string_view::npos &&
          (parts.query_and_fragment.empty() || !parts.path.empty());

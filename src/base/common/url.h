@@ -30,33 +30,36 @@ HostPort SplitHostPort(std::string_view address);
 
 // The parts of a URL. The examples are for "HTTPS://me:secret@[::1]:2379/a/b?x=1#top".
 struct UrlParts {
-  std::string scheme;  // "https". Always in lower case, and empty if there is no scheme.
-  // All that follows "scheme:" or "scheme://". For a Unix socket, this is the path of the socket.
+  std::string scheme;  // The scheme in lower case, such as "https". Empty if the URL has no scheme.
+  // Everything after "scheme:" or "scheme://". For a Unix socket, this is the path of the socket.
   std::string_view location;
-  // False if "//" does not follow the scheme. The next four fields are then empty.
+  // True if "//" follows the scheme. If false, userinfo, host_port, host and port are empty.
   bool has_authority = false;
-  std::optional<std::string_view> userinfo;  // "me:secret"
-  std::string_view host_port;                // "[::1]:2379"
-  std::string_view host;                     // "::1"
-  std::string_view port;                     // "2379"
-  std::string_view path;                     // "/a/b"
-  std::string_view query_and_fragment;       // "?x=1#top"
+  std::optional<std::string_view> userinfo;  // The part before '@', such as "me:secret".
+  std::string_view host_port;  // The host and port, such as "[::1]:2379".
+  std::string_view host;  // The host without brackets, such as "::1".
+  std::string_view port;  // The port, such as "2379".
+  std::string_view path;  // The path, such as "/a/b".
+  std::string_view query_and_fragment;  // The rest of the URL, such as "?x=1#top".
 
   bool is_http() const { return scheme == "http" || scheme == "https"; }
   bool is_unix() const { return scheme == "unix" || scheme == "unixs"; }
   bool is_tls() const { return scheme == "https" || scheme == "unixs"; }
 };
 
-// Splits a URL. As in Go, the scheme of "localhost:2379" is "localhost".
+// Splits a URL into its parts. As in Go, a name before the first colon counts as the scheme, so
+// "localhost:2379" has the scheme "localhost".
 UrlParts SplitUrl(std::string_view url);
-// Like SplitUrl(), but a text without "://" has no scheme and begins with the host.
+// Like SplitUrl(), but also accepts an address such as "localhost:2379". If `text` has no "://", it
+// is read as beginning with the host.
 UrlParts SplitUrlOrAddress(std::string_view text);
 
 enum class UrlRules : uint8_t {
-  // For a URL that becomes part of the membership. Go must be able to parse the whole URL.
+  // The rules for a member's URL that is stored in the cluster membership. Go's net/url must accept
+  // the whole URL, because etcd members parse it too.
   kMembership,
-  // For the value of a flag. An HTTP URL must end with a port number and must have no password. The
-  // path of a Unix socket may contain any character.
+  // The rules for a URL in a command-line flag. An HTTP URL must end with a port number and must
+  // have no password. The path of a Unix socket may contain any character.
   kFlag,
 };
 
@@ -64,8 +67,8 @@ enum class UrlRules : uint8_t {
 // without a path, and that the URL meets `rules`. Returns InvalidArgument with etcd's error text.
 Status CheckUrl(std::string_view url, UrlRules rules);
 
-// Returns `url` with its scheme in lower case. Member IDs and cluster IDs are hashes of the result,
-// so any further normalization would change those IDs.
+// Returns `url` with its scheme in lower case and nothing else changed. Member IDs and cluster IDs
+// are computed by hashing normalized URLs, so any further normalization would change those IDs.
 std::string NormalizeUrl(std::string_view url);
 
 }  // namespace mainstay

@@ -7,7 +7,8 @@
 namespace mainstay {
 
 size_t Utf8Length(std::string_view text) {
-  // The shortest valid prefix is one whole character.
+  // Try prefixes of 1 to 4 bytes. The shortest prefix that is valid UTF-8 is exactly the first
+  // character.
   for (size_t length = 1; length <= 4 && length <= text.size(); ++length) {
     if (ValidUtf8(text.substr(0, length))) {
       return length;

@@ -8,8 +8,10 @@
 //     MS_RETURN_IF_ERROR(control.Check(segment.bytes()));
 //   }
 //
-// Threads     Check() runs on the thread that does the work. Any thread may set the flag.
-// Ownership   Copies share the flag. The flag, and all that a hook refers to, must outlive the work.
+// Threads     Check() runs on the thread that does the work. Any thread may set the cancellation
+//             flag.
+// Ownership   Copies of a WorkControl share the cancellation flag. The flag, and everything that a
+//             hook refers to, must outlive the work.
 #pragma once
 
 #include <atomic>
@@ -23,18 +25,19 @@ namespace mainstay {
 
 class WorkControl {
  public:
-  // Receives the argument of Check(). A hook may sleep to pace the work, and returns an error to end
-  // the work.
+  // A callback that Check() calls with its `bytes_done` argument. The callback may sleep to slow
+  // the work down, or return an error to cancel the work.
   using Hook = std::function<Status(size_t bytes_done)>;
 
-  // Lets the work run to its end at full speed.
+  // Creates a WorkControl that never cancels or slows down the work.
   WorkControl() = default;
-  // Cancels the work once `canceled` is true. This form is cheap enough for a check after every
-  // key, and only this form can interrupt a RocksDB compaction.
+  // Creates a WorkControl that cancels the work once `canceled` is true. Check() is then cheap
+  // enough to call after every key. Use this constructor if the work includes a RocksDB compaction,
+  // because RocksDB can poll only a flag.
   explicit WorkControl(std::atomic<bool>& canceled) : canceled_(&canceled) {}
-  // Calls `hook` at every check.
+  // Creates a WorkControl whose Check() calls `hook` and returns the hook's result.
   explicit WorkControl(Hook hook) : hook_(std::move(hook)) {}
-  // Cancels the work once `condition` returns false.
+  // Returns a WorkControl that cancels the work once `condition` returns false.
   static WorkControl While(std::function<bool()> condition) {
     return WorkControl([condition = std::move(condition)](size_t) {
       return condition() ? absl::OkStatus() : CanceledError();
@@ -50,7 +53,8 @@ class WorkControl {
     return hook_ ? hook_(bytes_done) : absl::OkStatus();
   }
 
-  // Returns the flag, for a library that polls a flag itself. Null if there is no flag.
+  // Returns the cancellation flag that was passed to the constructor, or null if there is none.
+  // This is for libraries such as RocksDB that poll a flag instead of calling Check().
   std::atomic<bool>* canceled_flag() const { return canceled_; }
 
  private:

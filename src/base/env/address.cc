@@ -28,7 +28,8 @@ std::string SocketAddress::text() const {
   }
   if (storage.ss_family == AF_INET6) {
     const auto& in = reinterpret_cast<const sockaddr_in6&>(storage);
-    // An IPv4 client connected to a dual-stack listener.
+    // Print an IPv4-mapped address (::ffff:a.b.c.d) in IPv4 form. A dual-stack listener reports its
+    // IPv4 clients with such addresses.
     if (IN6_IS_ADDR_V4MAPPED(&in.sin6_addr)) {
       inet_ntop(AF_INET, &in.sin6_addr.s6_addr[12], out.data(), out.size());
       return fmt::format("{}:{}", out.data(), ntohs(in.sin6_port));

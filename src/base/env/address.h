@@ -22,7 +22,8 @@ struct SocketAddress {
 };
 
 // Resolves a host name or a numeric address with the system's resolver, which may block for a long
-// time. `flags` are those of getaddrinfo(). Returns at least one address, NotFound or Unavailable.
+// time. `flags` are passed to getaddrinfo(). On success, the result has at least one address.
+// Returns NotFound if the host does not exist, and Unavailable for any other failure.
 StatusOr<std::vector<SocketAddress>> LookUpHost(std::string host,
                                                 const std::string& port,
                                                 int flags = 0);

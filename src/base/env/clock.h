@@ -12,7 +12,7 @@ inline constexpr MonoTime kNever = MonoTime::max();
 // Time since the Unix epoch. Use it for logs, certificates and IDs, but never for deadlines.
 using WallTime = std::chrono::nanoseconds;
 
-// Implementations must be thread-safe.
+// A source of monotonic time and wall-clock time. Implementations must be thread-safe.
 class Clock {
  public:
   virtual ~Clock() = default;

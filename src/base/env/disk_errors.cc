@@ -27,7 +27,7 @@ bool MentionsErrno(std::string_view message, std::initializer_list<int> errno_va
 template <class Call>
 auto RetryForValue(DiskRetry& retry, const Call& call) {
   decltype(call()) result;
-  // Any error is returned to the caller in `result`.
+  // The status of Run() can be ignored, because `result` holds the same error.
   retry.Run([&] { return (result = call()).status(); }).IgnoreError();
   return result;
 }
@@ -75,8 +75,8 @@ class RetryingFileSystem : public FileSystem {
   StatusOr<std::unique_ptr<FileLock>> Lock(const std::string& path) override {
     return RetryForValue(retry_, [&] { return files_.Lock(path); });
   }
-  // Retry only if opening the directory fails, for example because no file descriptor is free. A
-  // failed sync must not be retried.
+  // Retries only if opening the directory fails, for example because no file descriptor is free. A
+  // failed fsync() is never retried, because a second attempt can succeed although data was lost.
   Status SyncDir(const std::string& dir) override {
     Status synced;
     retry_
@@ -84,7 +84,7 @@ class RetryingFileSystem : public FileSystem {
           synced = files_.SyncDir(dir);
           return Message(synced).starts_with("open ") ? synced : Status();
         })
-        .IgnoreError();  // Any error is returned in `synced`.
+        .IgnoreError();  // `synced` already holds any error.
     return synced;
   }
   Status Rename(const std::string& from, const std::string& to) override {
@@ -139,7 +139,8 @@ Status DiskRetry::Run(absl::FunctionRef<Status()> call) {
     MS_LOG(kWarn, "a disk operation failed; check the disk if this continues")
         .Error(Message(status));
   }
-  // Also add up the time slept, because a simulated clock does not advance during this call.
+  // Track the total time slept as a second measure of the timeout. A simulated clock does not
+  // advance during this call, so the clock alone would never end the loop.
   std::chrono::nanoseconds slept{0};
   for (auto pause = kRetryPauseMin; is_transient(status); pause = std::min(2 * pause, kRetryPauseMax)) {
     const MonoTime now = clock_.Now();
@@ -173,7 +174,8 @@ StatusOr<bool> CheckExists(FileSystem& files, const std::string& path) {
   if (files.Exists(path)) {
     return true;
   }
-  // Exists() also returns false on errors. List the parent directory to tell the two cases apart.
+  // Exists() returns false both for a missing file and on an I/O error. List the parent directory
+  // to tell these apart, because List() reports errors.
   const std::string_view trimmed = std::string_view(path).substr(0, path.find_last_not_of('/') + 1);
   const size_t name_at = trimmed.rfind('/') + 1;
   const StatusOr<std::vector<std::string>> names =

@@ -20,18 +20,22 @@
 
 namespace mainstay {
 
-// The next two functions search a message for strerror() texts. They cannot use errno, because
-// RocksDB's statuses and the fault reasons recorded at startup keep only the text.
+// IsResourceShortage() and IsTransientDiskError() classify an error by searching its message for
+// strerror() texts. They cannot use errno, because some errors are available only as text, such as
+// those from RocksDB.
 
 // Returns true if `message` reports that the process or the machine ran out of file descriptors or
-// memory. Such an error is never a reason to replace a file.
+// memory. Such an error says nothing about a file's content, so the caller must not treat the file
+// as corrupt.
 bool IsResourceShortage(std::string_view message);
-// Returns true if `message` reports a resource shortage, or a failure of a device or network file
-// system (EIO, ESTALE and similar errors). A bad sector also matches, although it is permanent.
+// Returns true if `message` reports an error that may go away on a retry. These are resource
+// shortages, and failures of a device or a network file system (EIO, ESTALE and similar). A bad
+// sector is permanent, but also returns true because it is reported as EIO.
 bool IsTransientDiskError(std::string_view message);
 
-// Returns the status with which a member stops when it cannot continue but has found no corruption.
-// The code that runs the member then destroys it and starts it again from its data directory.
+// Returns an error status that requests a restart of the member. Use it when the member cannot
+// continue but has found no corruption. On seeing this status, the code that runs the member shuts
+// the member down and starts it again from its data directory.
 Status RestartNeeded(std::string_view cause);
 // Returns true if `status` was created by RestartNeeded().
 bool IsRestartNeeded(const Status& status);
@@ -42,13 +46,14 @@ class DiskRetry {
   // The maximum time for which one call is retried.
   static constexpr std::chrono::seconds kRetryTimeout{10};
 
-  // `sleep` blocks the calling thread for the given time. `clock` outlives this object.
+  // `sleep` must block the calling thread for the given time. `clock` must outlive this object.
   DiskRetry(const Clock& clock, std::function<void(std::chrono::nanoseconds)> sleep)
       : clock_(clock), sleep_(std::move(sleep)) {}
 
-  // Runs `call`, retries it for up to kRetryTimeout while it fails with a transient disk error, and
-  // returns its last status. Once a call has timed out, later calls are not retried, so that a dead
-  // disk does not block every thread. Retries resume after kRetryTimeout has passed without an error.
+  // Runs `call` and returns its status. If the call fails with a transient disk error, retries it
+  // for up to kRetryTimeout.
+  // Once any call has used up that time, later calls fail without retries, so that a dead disk does
+  // not block every thread. Retries resume when no call has failed this way for kRetryTimeout.
   Status Run(absl::FunctionRef<Status()> call);
 
  private:
@@ -69,9 +74,9 @@ DiskRetry& SystemDiskRetry();
 // directory.
 FileSystem& DataFileSystem();
 
-// Returns whether `path` exists, or an error if that cannot be determined. FileSystem::Exists()
-// returns false on any error, so use this function when a missing file would cause data to be
-// changed.
+// Returns whether `path` exists, or an error if that cannot be determined. In contrast,
+// FileSystem::Exists() returns false on any error. Use this function if mistaking an I/O error for
+// a missing file could make the caller overwrite or delete data.
 StatusOr<bool> CheckExists(FileSystem& files, const std::string& path);
 
 }  // namespace mainstay

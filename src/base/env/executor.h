@@ -17,21 +17,23 @@
 
 namespace mainstay {
 
-// The work of one thread. While that thread sleeps, another thread may run the task inline (see
-// inline_runner.h). Calls to a task never overlap, except for calls to cost().
+// The work of one long-lived thread. While that thread sleeps, a thread that calls
+// TaskHandle::Wake() may run the task itself, to save a thread switch (see inline_runner.h). A
+// task's methods are never called concurrently, except for cost().
 class Task {
  public:
   virtual ~Task() = default;
-  // Does the work that is ready now, without waiting for more. Returns true if it did any work. If
-  // it returns true and HasMore() is also true, it is called again immediately.
+  // Does the work that is ready now, without waiting for more. Returns true if there was any work.
+  // If RunOnce() and HasMore() both return true, the executor calls RunOnce() again immediately.
   virtual bool RunOnce() = 0;
-  // Returns true if the last RunOnce() may have left work undone. Work that is announced by a
-  // TaskHandle::Wake() call need not be reported here.
+  // Returns true if the last RunOnce() may have left work undone. Newly arrived work need not be
+  // reported if its sender calls TaskHandle::Wake(), which causes another run anyway.
   virtual bool HasMore() const { return true; }
   // Returns the time at which RunOnce() must be called even if nothing wakes the task, or kNever.
   virtual MonoTime NextWake() const { return kNever; }
-  // Returns how expensive the pending work is. Unless the result is kUnbounded, the thread that
-  // wakes the task may run it inline. Must be thread-safe.
+  // Returns how expensive the pending work is. Unless the result is kUnbounded, a thread that calls
+  // TaskHandle::Wake() may do the work itself instead of waking the task's thread. Must be
+  // thread-safe.
   virtual Cost cost() const { return Cost::kUnbounded; }
 };
 
@@ -45,8 +47,8 @@ class TaskHandle {
   virtual void Wake() = 0;
 };
 
-// Runs each task on its own thread. Every RunOnce() is wrapped in an InlineRunner, so a task that
-// it wakes may run on the same thread.
+// Gives each Task its own thread. As an optimization, when one task wakes another that has only
+// cheap work, the first task's thread may do that work too (see inline_runner.h).
 class Executor {
  public:
   virtual ~Executor() = default;

@@ -25,8 +25,9 @@ class File {
   virtual ~File() = default;
   // Reads `length` bytes at `offset` into `*out`, or fewer at the end of the file. Thread-safe.
   virtual Status ReadAt(uint64_t offset, size_t length, std::string* out) const = 0;
-  // Fills `out` with the bytes at `offset` and returns true, if they are all in the page cache.
-  // Otherwise returns false without blocking, and the caller should use ReadAt(). Thread-safe.
+  // If all requested bytes at `offset` are in the page cache, copies them to `out` and returns
+  // true. Otherwise returns false without blocking, and the caller should use ReadAt().
+  // Thread-safe.
   virtual bool ReadCached(uint64_t /*offset*/, std::span<char> /*out*/) const { return false; }
   // Hints that these bytes will be read soon, so that the kernel can start loading them.
   // Thread-safe.
@@ -95,7 +96,7 @@ FileSystem& PosixFileSystem();
 // the disk.
 Status CheckFreeSpace(FileSystem& fs, const std::string& path, uint64_t bytes = 0);
 // Returns the content of a file. Returns NotFound if the file does not exist, and ResourceExhausted
-// if it is larger than `size_max`. Files smaller than 64 KiB are always accepted.
+// if it is larger than `size_max`. The size limit is not enforced for files smaller than 64 KiB.
 StatusOr<std::string> ReadWholeFile(FileSystem& fs, const std::string& path, uint64_t size_max);
 // Replaces the content of `path` so that a crash leaves either the old or the new content. It
 // writes and syncs a temporary file, renames it, and syncs the directory.

@@ -10,18 +10,17 @@
 
 namespace mainstay {
 
-// Decides whether an event loop thread should briefly busy-poll (spin) before it sleeps. The thread
-// spins only after kHitsMin consecutive events have each arrived within kSpinMax, so few spins are
-// wasted.
+// Decides whether an event loop thread should briefly busy-poll (spin) for the next event before it
+// sleeps. The thread spins only if each of the last kHitsMin events arrived within kSpinMax. The
+// next event is then likely to arrive as quickly, so little CPU time is wasted.
 class AdaptiveSpin {
  public:
-  // The longest time to spin. It covers the gap between two consecutive requests of a client on the
-  // same machine, even a slow one.
+  // The longest time to spin. This is long enough for a client on the same machine to receive a
+  // response and send its next request.
   static constexpr std::chrono::nanoseconds kSpinMax = std::chrono::microseconds(200);
   static constexpr int kHitsMin = 8;
 
-  // Returns true if each of the last kHitsMin waits was short enough for spinning to find the
-  // event.
+  // Returns true if each of the last kHitsMin waits for an event was shorter than kSpinMax.
   bool ShouldSpin() const { return hits_ == kHitsMin; }
   // Records how long the thread has waited for an event.
   void Record(std::chrono::nanoseconds idle) {
@@ -32,10 +31,14 @@ class AdaptiveSpin {
   int hits_ = 0;
 };
 
-// Decides whether an event loop thread may hand its loop to the standby thread in order to run a
-// blocking task inline. A handoff only pays off if the standby thread stays idle. Each such handoff
-// adds 1 to the budget, and each other handoff subtracts kDisturbance. When the budget is used up,
-// handoffs are refused for a number of attempts that doubles each time.
+// Limits how often an event loop's primary thread hands the loop to its standby thread. The primary
+// thread does such a handoff in order to run a task that may block, without waking the task's own
+// thread. This saves time only if no events arrive meanwhile, so that the standby thread stays
+// asleep.
+//
+// A handoff during which the standby thread stays asleep adds 1 to a budget. Any other handoff
+// subtracts kDisturbance. When the budget reaches 0, the next kAttemptsMin handoffs are refused.
+// That number doubles each time the budget runs out again, up to kAttemptsMax.
 class HandoffBudget {
  public:
   static constexpr int kMax = 64;
@@ -43,7 +46,8 @@ class HandoffBudget {
   static constexpr int kAttemptsMin = 32;
   static constexpr int kAttemptsMax = 4096;
 
-  // Counts an attempt, and returns true if the handoff may happen.
+  // Returns true if the event loop may be handed to the standby thread now. If the budget is 0,
+  // counts the refusal, and refills half of the budget after enough refusals.
   bool Allows() {
     if (left_ == 0 && ++attempts_ > attempts_needed_) {
       attempts_ = 0;
@@ -52,8 +56,8 @@ class HandoffBudget {
     }
     return left_ > 0;
   }
-  // Updates the budget after a handoff. `disturbed` is true if the standby thread had to run the
-  // loop.
+  // Updates the budget after the primary thread has taken the event loop back. `disturbed` is true
+  // if the standby thread had to wake up and run the loop in the meantime.
   void Record(bool disturbed) {
     left_ = std::clamp(left_ + (disturbed ? -kDisturbance : 1), 0, kMax);
     if (left_ == kMax) {
@@ -63,7 +67,7 @@ class HandoffBudget {
 
  private:
   int left_ = kMax / 2;
-  int attempts_ = 0;  // Number of attempts since the budget ran out.
+  int attempts_ = 0;  // The number of handoffs that were refused since the budget reached 0.
   int attempts_needed_ = kAttemptsMin;
 };
 

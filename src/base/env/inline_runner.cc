@@ -69,7 +69,9 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
       const InlineRunner inline_runner;
       wait_ms = body_.RunTurn({events.data(), n});
     }
-    SetStandbyActive(true);  // Activate the standby thread, so that the Wake() below reaches it.
+    // An inactive standby thread does not see events. Activate it, so that Wake() wakes it and it
+    // notices `stop_`.
+    SetStandbyActive(true);
     body_.Wake();
     standby_.join();
     body_.Finish();
@@ -89,10 +91,13 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
       disturbed_.store(true);
       wait_ms = body_.RunTurn({events.data(), n});
       if (!standby_active_.load()) {
-        body_.Wake();  // The primary thread may have computed its timeout before this turn.
+        // The primary thread took the loop back during this iteration, and may be sleeping with an
+        // outdated timeout. Wake it so that it computes a new one.
+        body_.Wake();
       }
     }
-    // This thread may have consumed the wake-up that Stop() sent to the primary thread.
+    // Wake the primary thread again so that it notices `stop_`. This standby thread may have
+    // consumed the wake-up event that Stop() sent.
     body_.Wake();
   }
 
@@ -103,7 +108,8 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
 
   size_t AwaitAfterHandoff(Events& events) {
     const MonoTime idle_from = clock_.Now();
-    // The standby thread may have changed the next timeout.
+    // Compute the timeout again. The standby thread may have run the event loop during the handoff,
+    // which makes the primary thread's earlier timeout outdated.
     const int wait_ms = body_.ReplanSleep();
     for (;;) {
       const bool spins = wait_ms > 0 && spin_.ShouldSpin();
@@ -134,7 +140,8 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
     standby_active_.store(on);
     epoll_event event{};
     event.events = on ? uint32_t{EPOLLIN} : 0;
-    // Enabling EPOLLIN also wakes the standby thread for events that are already pending.
+    // Make standby_epoll_ start or stop watching epoll_. If epoll_ already has pending events,
+    // starting to watch it wakes the standby thread at once.
     MS_CHECK(::epoll_ctl(standby_epoll_, EPOLL_CTL_MOD, epoll_, &event) == 0);
   }
 
@@ -152,7 +159,7 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
 
   std::atomic<bool> stop_{false};
   std::atomic<bool> standby_active_{false};
-  // True if the standby thread ran a turn during this handoff.
+  // True if the standby thread has had to run the event loop since the last TakeOver().
   std::atomic<bool> disturbed_{false};
   std::thread standby_, primary_;
 };
@@ -165,7 +172,8 @@ InlineRunner::~InlineRunner() {
   if (!outermost_) {
     return;
   }
-  // A task may wake further tasks, which are added to the queues during this loop.
+  // Run the queued tasks, with the CPU-only tasks first. A task may queue further tasks while it
+  // runs. After kRunsMax tasks, wake the remaining tasks on their own threads instead.
   for (int runs = 0; !offers.cpu_only.empty() || !offers.may_block.empty(); ++runs) {
     const std::shared_ptr<InlineTask> next =
         PopFront(offers.cpu_only.empty() ? &offers.may_block : &offers.cpu_only);

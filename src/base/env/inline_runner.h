@@ -1,5 +1,6 @@
-// InlineRunner runs a woken task on the thread that woke it, instead of on the task's own thread.
-// This lowers latency, because waking another thread takes longer than handling a single request.
+// When thread A gives work to a task that belongs to a sleeping thread B, InlineRunner lets A do
+// that work itself ("inline") instead of waking B. This lowers latency, because waking a thread
+// takes longer than handling a single request.
 //
 // Role        The tasks of an Executor and the network event loops implement InlineTask. Their
 //             threads create an InlineRunner around each unit of work.
@@ -24,27 +25,31 @@
 
 namespace mainstay {
 
-// How expensive a task's pending work is. This decides whether the task may run inline.
+// How expensive a task's pending work is. This decides whether the work may run inline, that is, on
+// the thread that submitted it instead of on the task's own thread.
 enum class Cost : uint8_t {
   kUnbounded,  // The work is large or of unknown size, and must run on the task's own thread.
-  // The work is small but may wait for the disk. It runs inline only if a Standby takes over the
-  // calling thread's own work.
+  // The work is small but may wait for the disk. The submitting thread runs it only if a standby
+  // thread covers that thread's normal work in the meantime (see InlineRunner::Standby).
   kMayBlock,
   // The work takes microseconds. It does no disk I/O and takes no lock that is held during I/O.
   kCpuOnly,
 };
 
+// A task that normally runs on its own thread, but that an InlineRunner can also run on another
+// thread.
 class InlineTask {
  public:
   virtual ~InlineTask() = default;
   // Does the pending work on the calling thread.
   virtual void RunInline() = 0;
-  // Wakes the task's own thread for the pending work.
+  // Wakes the task's own thread, which then does the pending work.
   virtual void RunOnOwnThread() = 0;
 };
 
-// Collects the tasks that the current thread wakes while this object exists, and runs them in its
-// destructor. REQUIRES: at destruction, the thread holds no lock that a task may need.
+// While an InlineRunner exists, tasks that the current thread would wake are queued instead (see
+// Offer()). The destructor runs the queued tasks on the current thread. REQUIRES: at destruction,
+// the thread holds no lock that a task may need.
 class InlineRunner {
  public:
   static constexpr int kRunsMax = 16;
@@ -54,48 +59,53 @@ class InlineRunner {
   InlineRunner(const InlineRunner&) = delete;
   InlineRunner& operator=(const InlineRunner&) = delete;
 
-  // Queues `task` to run when this thread's InlineRunner is destroyed. Returns false if the thread
-  // has no InlineRunner or `cost` is too high. The caller must then wake the task's own thread.
+  // Queues `task` to run on the calling thread when that thread's InlineRunner is destroyed.
+  // Returns false if the calling thread has no InlineRunner or `cost` is too high. The caller must
+  // then wake the task's own thread.
   [[nodiscard]] static bool Offer(std::shared_ptr<InlineTask> task, Cost cost);
 
-  // A second thread that takes over this thread's normal work, such as its event loop, while this
-  // thread runs tasks that may block.
+  // Controls a standby thread. While an InlineRunner's thread runs tasks that may block, the
+  // standby thread does that thread's normal work, such as running its event loop.
   class Standby {
    public:
     virtual ~Standby() = default;
-    // TakeOver() asks the standby to start working, and returns false if it declines. The
-    // InlineRunner calls GiveBack() when it has run its tasks. Both methods are called on the
-    // InlineRunner's thread.
+    // Asks the standby thread to take over the calling thread's normal work. Returns false if the
+    // request is declined.
     virtual bool TakeOver() = 0;
+    // Ends the takeover. The InlineRunner calls this on its own thread after it has run its tasks.
     virtual void GiveBack() = 0;
   };
-  // Sets the Standby of the calling thread, for the rest of the thread's life.
+  // Registers `standby` to cover for the calling thread, for the rest of that thread's life.
   static void SetStandby(Standby* standby);
 
  private:
   const bool outermost_;
 };
 
-// The two threads of an event loop. The primary thread runs each iteration (turn) of the loop
-// inside an InlineRunner. The standby thread runs the loop while the primary thread runs a task
-// that may block.
+// The two threads that run one event loop. Normally the primary thread runs each iteration ("turn")
+// of the loop. After a turn, it may use an InlineRunner to run another thread's task. If that task
+// may block, the standby thread runs the loop in the meantime.
 class LoopThreads {
  public:
-  // The event loop's logic. Both threads may call it concurrently, so it must do its own locking.
+  // The event loop's logic. The primary and the standby thread may call these methods concurrently,
+  // so the implementation must do its own locking.
   class Body {
    public:
     virtual ~Body() = default;
-    // Handles `events`. Returns the number of milliseconds after which it must be called again even
-    // if there are no events.
+    // Runs one iteration of the event loop, which handles `events`. Returns the longest time in
+    // milliseconds that the thread may wait for events before it calls RunTurn() again.
     virtual int RunTurn(std::span<const epoll_event> events) = 0;
-    // Recomputes the timeout that RunTurn() returns, without handling any events.
+    // Returns the longest time in milliseconds that the thread may now wait for events, like
+    // RunTurn() but without handling any events.
     virtual int ReplanSleep() = 0;
-    // Triggers an epoll event, so that a waiting thread runs another turn.
+    // Triggers an epoll event, so that a thread that is waiting for events calls RunTurn().
     virtual void Wake() = 0;
-    // Called last, on the primary thread, after the standby thread has exited.
+    // Called once at shutdown, after the last RunTurn(). Runs on the primary thread, after the
+    // standby thread has exited.
     virtual void Finish() = 0;
   };
-  // Starts both threads. They wait on the epoll descriptor `epoll` and pass its events to `body`.
+  // Starts the primary and the standby thread. They wait on the epoll descriptor `epoll` and pass
+  // its events to `body`.
   static StatusOr<std::unique_ptr<LoopThreads>> Start(const std::string& name,
                                                       int epoll,
                                                       Clock& clock,

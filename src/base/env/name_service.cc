@@ -82,7 +82,8 @@ class DnsNameService : public NameService {
   StatusOr<std::vector<Service>> Services(const std::string& name) override {
     SrvResponse response;
     ares_options options{};
-    // Try twice, like glibc. Passing empty flags makes all c-ares versions send plain DNS queries.
+    // Try each query twice, as glibc does. ARES_OPT_FLAGS below sets the flags to 0, because the
+    // default flags differ between c-ares versions and newer versions would enable EDNS.
     options.tries = 2;
     ares_channel channel = nullptr;
     const int opened = ares_init_options(&channel, &options, ARES_OPT_TRIES | ARES_OPT_FLAGS);

@@ -23,11 +23,12 @@
 namespace mainstay {
 namespace {
 
-// After this many bytes are written to a file, writeback is started explicitly. Otherwise the
-// kernel could buffer gigabytes of a snapshot and write them all at once, which would stall WAL
-// syncs.
+// After this many bytes are written to a file, WriteAt() tells the kernel to start writing them to
+// disk. Otherwise the kernel could buffer gigabytes of a snapshot and write them all at once, which
+// would stall WAL syncs.
 constexpr uint64_t kUnsyncedBytesMax = 256 << 10;
-// Deleted files of at least this size are freed in the background by Closer.
+// A deleted file of at least this size is slow to free, so the Closer class below frees its disk
+// blocks on a background thread.
 constexpr off_t kSlowBytes = 1 << 20;
 
 // Frees the disk blocks of deleted files gradually, on a background thread. Freeing a large file at
@@ -64,7 +65,8 @@ class Closer {
   static constexpr size_t kWaitingMax = 200;
   static constexpr off_t kTruncateChunkBytes = 1 << 20;
   static constexpr std::chrono::milliseconds kPause{20};
-  // The pauses are shortened as needed to free the whole backlog in about this time.
+  // The target time for freeing all queued files. If pausing for kPause after each chunk would take
+  // longer than this, the pauses are shortened.
   static constexpr std::chrono::seconds kDelay{20};
 
   static void* Run(void* self) {
@@ -79,9 +81,11 @@ class Closer {
     const int file = ::open(self.c_str(), O_RDWR | O_CLOEXEC);
     ::close(next.fd);
     off_t left = next.bytes;
-    // Truncate the file only if nobody else has it open. Briefly taking a write lease (see
-    // fcntl(2)) tests exactly that. A concurrent open() would break the lease and raise a signal,
-    // so select SIGURG, which is ignored, instead of SIGIO, which would kill the process.
+    // Shrink the file in steps, but only if no other descriptor has it open, because a reader may
+    // still need the data. The kernel grants a write lease (F_SETLEASE) only in that case, so take
+    // one and release it. If someone opens the file during the lease, the kernel sends this process
+    // a signal. F_SETSIG changes that signal from SIGIO, which would kill the process, to the
+    // harmless SIGURG.
     if (::fcntl(file, F_SETSIG, SIGURG) == 0 && ::fcntl(file, F_SETLEASE, F_WRLCK) == 0 &&
         ::fcntl(file, F_SETLEASE, F_UNLCK) == 0) {
       while (left > 0) {
@@ -100,17 +104,19 @@ class Closer {
     }
     Forget(left);
   }
-  // Subtracts `bytes` from the backlog and returns the number of bytes that remain to be freed.
+  // Records that `bytes` of the queued files have been freed. Returns the number of bytes that
+  // remain to be freed.
   off_t Forget(off_t bytes) {
     MutexLock lock(mu_);
     return waiting_bytes_ -= bytes;
   }
-  // Sleeps between two truncations of `file`. `waiting` is the size of the backlog in bytes.
+  // Sleeps between two truncations of `file`. `waiting` is the number of bytes that remain to be
+  // freed in all queued files.
   static void Pause(int file, off_t waiting) {
     struct statvfs disk{};
     if (::fstatvfs(file, &disk) == 0 &&
         disk.f_bavail * disk.f_frsize < 4 * static_cast<uint64_t>(waiting)) {
-      return;  // The disk is short of space, so free the backlog without pausing.
+      return;  // The disk is short of space, so free the queued files without pausing.
     }
     const off_t chunks = std::max<off_t>(1, waiting / kTruncateChunkBytes);
     std::this_thread::sleep_for(
@@ -133,8 +139,9 @@ class Closer {
   bool runs_ ABSL_GUARDED_BY(mu_) = false;
 };
 
-// Closes `fd`. Closing the last descriptor of a deleted file frees its blocks, so a large deleted
-// file is handed to the Closer instead.
+// Closes `fd`. If `fd` refers to a large deleted file, closing it would free all of the file's
+// blocks at once and could stall WAL syncs. Such a descriptor is passed to Closer, which frees the
+// blocks gradually.
 void Close(int fd) {
   struct stat info{};
   const bool is_slow = ::fstat(fd, &info) == 0 && info.st_nlink == 0 && info.st_size >= kSlowBytes;
@@ -226,8 +233,8 @@ class PosixFile : public File {
   Status Fail(std::string_view what) const {
     return ErrnoStatus(std::string(what) + " " + path_, errno);
   }
-  // Waits for the previous writeback of this file to finish, and starts writing its dirty pages.
-  // This does not make them durable.
+  // Tells the kernel to start writing this file's dirty pages to disk, after waiting for any
+  // earlier such write to finish. Unlike a sync, this does not make the data durable.
   Status WriteBack() {
     unsynced_ = 0;
     return ::sync_file_range(fd_, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) == 0
@@ -237,7 +244,8 @@ class PosixFile : public File {
 
   const int fd_;
   const std::string path_;
-  // Bytes written since the last sync or writeback. Only the writing thread uses it.
+  // The number of bytes written since the last DataSync() or WriteBack(). Only the thread that
+  // writes the file uses this field.
   uint64_t unsynced_ = 0;
 };
 
@@ -291,8 +299,8 @@ class Posix : public FileSystem {
       at = path.find('/', at + 1);
       made = path.substr(0, at);
       if (::mkdir(made.c_str(), 0700) == 0) {
-        // Sync the parent, or a crash could lose the new directory with all files in it. A parent
-        // without read permission cannot be opened for syncing, and is skipped.
+        // Sync the parent directory, because a crash could otherwise lose the new directory and all
+        // files in it. Skip a parent without read permission, which cannot be opened for syncing.
         if (const std::string parent = made + "/.."; ::access(parent.c_str(), R_OK) == 0) {
           MS_RETURN_IF_ERROR(SyncDir(parent));
         }

@@ -12,8 +12,8 @@ class Random {
   virtual uint64_t Next64() = 0;
   // Returns a uniformly distributed number in [0, bound). REQUIRES: bound > 0.
   uint64_t Below(uint64_t bound) {
-    // Scale by multiplying and shifting. The resulting bias of at most bound / 2^64 is negligible
-    // for jitter, IDs and tests.
+    // Map the 64-bit number to [0, bound) by taking the high half of its product with `bound`. The
+    // resulting bias of at most bound / 2^64 is negligible for jitter, IDs and tests.
     return static_cast<uint64_t>((static_cast<unsigned __int128>(Next64()) * bound) >> 64);
   }
 };

@@ -11,8 +11,8 @@
 
 namespace mainstay {
 
-// If a SpooledFile is shared through std::shared_ptr, the file is deleted on whichever thread drops
-// the last reference.
+// Owns a temporary file and deletes it on destruction. If the object is shared through
+// std::shared_ptr, the deletion runs on whichever thread drops the last reference.
 class SpooledFile {
  public:
   // Takes ownership of the file at `path`, which need not exist yet. `files` must outlive this

@@ -47,6 +47,7 @@ Status SendDatagram(std::string_view path, std::string_view bytes) {
 }  // namespace
 
 void NotifySystemd() {
+  // NOLINTNEXTLINE(concurrency-mt-unsafe): Only main() changes the environment, at startup.
   const char* const path = std::getenv("NOTIFY_SOCKET");
   if (path == nullptr || *path == '\0') {
     return;
@@ -63,8 +64,8 @@ Status SendToJournal(int priority, std::string_view line) {
   line = line.substr(0, kJournalLineBytesMax);
   std::string entry = "PRIORITY=" + std::to_string(priority) +
                       "\nPACKAGE=mainstay\nSYSLOG_IDENTIFIER=etcd\nMESSAGE\n";
-  // Use the protocol's length-prefixed field format, so that a newline in the message cannot start
-  // another field.
+  // Write the message's length as 8 little-endian bytes. With this form of the journal protocol, a
+  // newline in the message cannot be mistaken for the start of another field.
   for (int shift = 0; shift < 64; shift += 8) {
     entry.push_back(static_cast<char>(line.size() >> shift));
   }

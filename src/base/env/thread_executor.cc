@@ -37,10 +37,11 @@ class Flag {
   static_assert(sizeof(up_) == 4 && std::atomic<uint32_t>::is_always_lock_free);
 };
 
-// Runs a task on its own thread, or inline on a waking thread while its own thread sleeps.
+// Runs one Task, normally on the task's own thread. While that thread sleeps, a thread that calls
+// Wake() may run the task instead.
 //
-// No wake-up is lost: the waker raises `work_` and then reads `sleeps_`, while the thread sets
-// `sleeps_` and then reads `work_`.
+// A wake-up cannot be lost. The caller of Wake() raises `work_` and then reads `sleeps_`, while the
+// task's thread sets `sleeps_` and then reads `work_`. At least one of them sees the other's write.
 class Runner : public InlineTask, public std::enable_shared_from_this<Runner> {
  public:
   Runner(Task& task, Clock& clock) : task_(&task), clock_(clock) {}
@@ -53,8 +54,9 @@ class Runner : public InlineTask, public std::enable_shared_from_this<Runner> {
     work_.Raise();
     work_.WakeSleeper();
   }
-  // Drops the pointer to the task, so that a pending RunInline() does nothing. Called after the
-  // thread has exited.
+  // Detaches the task, which may be destroyed afterward. Another thread may still have a
+  // RunInline() call queued, and that call then does nothing. Called after the task's thread has
+  // exited.
   void Forget() {
     std::lock_guard running(running_);
     task_ = nullptr;
@@ -75,9 +77,10 @@ class Runner : public InlineTask, public std::enable_shared_from_this<Runner> {
 };
 
 void Runner::Wake() {
-  // If the task's thread is asleep, try to run the task inline. `work_` is not raised in that case,
-  // so that other threads can still wake the task before the inline run happens. The caller
-  // guarantees that `task_` is still valid.
+  // If the task's thread is asleep, try to queue the task to run on the calling thread instead.
+  // That does not raise `work_`, so another thread can still wake the task's thread if the calling
+  // thread is slow to get to the task. Reading `task_` without the lock is safe, because the
+  // caller's TaskHandle is still alive.
   if (!sleeps_.load() || !InlineRunner::Offer(shared_from_this(), task_->cost())) {
     RunOnOwnThread();
   }

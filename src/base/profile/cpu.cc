@@ -21,7 +21,8 @@ namespace {
 constexpr size_t kCpuSamplesMax = 32768;
 constexpr size_t kFramesMax = 48;
 constexpr int64_t kCpuPeriodUs = 10'000;
-// Pointer authentication on arm64 keeps a signature in the upper bits of a return address.
+// Keeps the low 48 bits of a return address. On arm64, pointer authentication stores a signature in
+// the upper bits, which must be removed.
 constexpr uintptr_t kAddressMask = (uintptr_t{1} << 48) - 1;
 
 struct RawStack {
@@ -86,8 +87,8 @@ void OnProfilingSignal(int, siginfo_t*, void* context) {
   errno = saved_errno;
 }
 
-// Stops the timer and waits for running signal handlers. The handler stays installed, because a
-// pending SIGPROF would otherwise kill the process.
+// Stops the profiling timer and waits for running SIGPROF handlers to return. The handler stays
+// installed, because a SIGPROF may still be pending and its default action kills the process.
 void StopSampling() {
   const itimerval off{};
   ::setitimer(ITIMER_PROF, &off, nullptr);

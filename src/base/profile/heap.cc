@@ -16,7 +16,8 @@
 
 #include "base/profile/pprof.h"
 
-// The reference is weak, because tests and sanitizer builds have no jemalloc.
+// jemalloc's control function. It is declared weak so that tests and sanitizer builds link without
+// jemalloc. The symbol is null in those builds.
 extern "C" __attribute__((weak)) int mallctl(const char*, void*, size_t*, void*, size_t);
 
 namespace mainstay::profile {

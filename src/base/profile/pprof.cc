@@ -74,7 +74,8 @@ class PprofWriter {
     const auto end = names.lower_bound(segment.end);
     for (auto it = names.lower_bound(segment.begin); it != end; ++it) {
       const uint64_t address = it->first, name = Intern(it->second);
-      // Give both fields the mangled name. pprof demangles the name when the two are equal.
+      // Set both `name` and `system_name` to the mangled function name. When these two fields are
+      // equal, pprof demangles the name itself.
       AppendBytesField(&out_, profile_field::kFunction,
                        NumberFields({{function_field::kId, address},
                                      {function_field::kName, name},
@@ -92,8 +93,9 @@ class PprofWriter {
     std::string message, values;
     for (const uintptr_t address : sample.addresses) {
       if (names.at(address).empty()) {
-        // The address is not in any code segment, so a library has used the frame pointer register
-        // for other data. Drop the rest of the stack.
+        // This address is not in any code segment, so the stack walk went wrong here. That happens
+        // when a library uses the frame pointer register for other data. Drop the rest of the
+        // stack.
         break;
       }
       AppendVarintField(&message, sample_field::kLocationId, address);

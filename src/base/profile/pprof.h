@@ -13,7 +13,8 @@
 namespace mainstay::profile {
 
 struct StackSample {
-  // Innermost frame first. A caller's address points into its call instruction, not after it.
+  // The code addresses of the stack frames, innermost first. For a calling frame, this is the
+  // return address minus 1, so that it lies within the call instruction.
   std::vector<uintptr_t> addresses;
   int64_t count = 0;
   int64_t amount = 0;
@@ -25,7 +26,8 @@ struct StackProfile {
   int64_t period = 0;  // The sampling interval, in `amount_unit`.
   std::chrono::nanoseconds duration{0};
   std::vector<StackSample> samples{};
-  // pprof hides the functions that match this regular expression, and all that they call.
+  // A regular expression for function names. pprof hides each matching stack frame and all frames
+  // called from it.
   std::string hidden_frames{};
   std::string comment{};
 };

@@ -9,8 +9,8 @@ namespace mainstay::wire {
 namespace {
 
 constexpr size_t kDescribedKeyBytesMax = 256;
-// Maximum length of a description. Each level of nesting adds text, so this also limits the
-// recursion depth.
+// DescribeFields() stops adding fields once the description has this many bytes. Each nested
+// message adds text, so this also limits the recursion depth.
 constexpr size_t kDescriptionBytes = 1024;
 
 std::string DescribeNumber(const google::protobuf::FieldDescriptor& field, const WireReader& r) {

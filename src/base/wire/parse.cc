@@ -57,8 +57,8 @@ pb::Message* Submessage(const pb::FieldDescriptor* field, pb::Message* of) {
                               : of->GetReflection()->MutableMessage(of, field);
 }
 
-// Merges the encoded fields into `*out`, skipping unknown fields. REQUIRES: Schema::Inspect() has
-// found `bytes` to be Readable().
+// Decodes the fields in `bytes` into `*out`, and skips unknown fields. REQUIRES: Readable() is true
+// for the result of Schema::Inspect(bytes).
 void Merge(std::string_view bytes, pb::Message* out) {
   WireReader r(bytes);
   while (r.Next()) {
@@ -81,11 +81,13 @@ void Merge(std::string_view bytes, pb::Message* out) {
   MS_CHECK(r.ok());
 }
 
-// The legacy decoder accepted transactions nested up to 128 levels deep.
+// The nesting limit for CanonicalizeLegacy(). Early Mainstay versions accepted transactions nested
+// up to 128 levels deep, and each level takes two messages (RequestOp and TxnRequest).
 constexpr int kLegacyDepthMax = 1 + 2 * 128 + 2;
 
 bool MergeLegacy(std::string_view bytes, int depth, pb::Message* out) {
-  // Like the legacy decoder, CodedInputStream ignores the bits of a varint beyond 64.
+  // Use CodedInputStream instead of WireReader, because it ignores the bits of a varint beyond 64,
+  // as the decoder of early Mainstay versions did.
   pb::io::CodedInputStream in(reinterpret_cast<const uint8_t*>(bytes.data()),
                               static_cast<int>(bytes.size()));
   const auto rest = [&] { return bytes.substr(static_cast<size_t>(in.CurrentPosition())); };
@@ -136,8 +138,9 @@ bool Parse(const Schema& schema, std::string_view bytes, pb::Message* out) {
   if (!Readable(form) || bytes.size() > INT_MAX) {
     return false;
   }
-  // Prefer the generated parser, which is faster and agrees with Go on canonical input. Fall back
-  // to Merge() for other input, and for messages beyond the generated parser's depth limit of 100.
+  // Use protobuf's generated parser if the encoding is canonical (see schema.h). That parser is
+  // faster, but is only known to agree with Go on canonical input. Use Merge() for other input, and
+  // if the generated parser fails because the message is nested more than 100 levels deep.
   if (form != Form::kCanonical ||
       !out->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
     out->Clear();

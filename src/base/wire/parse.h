@@ -36,14 +36,17 @@ template <class Message>
 // Returns the serialized `message`.
 Buffer Serialize(const google::protobuf::Message& message);
 
-// Re-encodes the message `bytes` in canonical form. REQUIRES: Readable(schema.Inspect(bytes)).
+// Re-encodes the message `bytes` in canonical form, which is the encoding that protobuf's C++
+// classes produce (see schema.h). REQUIRES: Readable(schema.Inspect(bytes)).
 Buffer Canonicalize(const Schema& schema, std::string_view bytes);
 
-// Decodes `bytes` the way Mainstay did up to commit 478a9be, and returns the result in canonical
-// form. Returns nullopt if that version rejected the input. That version wrote requests to the Raft
-// log unchanged, so old entries must still be read by its rules. It ignored varint bits beyond 64
-// and wire types, and a repeated occurrence of a submessage replaced the earlier one instead of
-// being merged into it.
+// Like Canonicalize(), but decodes `bytes` by the rules of early Mainstay versions (up to commit
+// 478a9be). Those versions wrote client requests to the Raft log unchanged, so their log entries
+// must still be decoded by the same rules. Returns nullopt if those versions rejected the input.
+//
+// The old rules differ in three ways. Wire types are not checked. Varint bits beyond 64 are
+// ignored. If a submessage occurs twice, the second occurrence replaces the first instead of being
+// merged into it.
 std::optional<Buffer> CanonicalizeLegacy(const Schema& schema, std::string_view bytes);
 
 }  // namespace mainstay::wire

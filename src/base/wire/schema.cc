@@ -52,7 +52,8 @@ class Schema::Registry {
   const Schema& Build(const Descriptor& type) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
     Schema& schema = schemas_[&type];
     if (schema.type_ != nullptr) {
-      // The schema is already built, or is being built further up the stack for a recursive type.
+      // The schema is already built, or the message type contains itself and an outer Build() call
+      // is still building the schema.
       return schema;
     }
     schema.type_ = &type;
@@ -112,8 +113,8 @@ const Schema* Schema::Child(uint32_t number) const {
   return field != nullptr ? field->child : nullptr;
 }
 
-// Implements Inspect(). It visits the fields depth-first, so that it reports the same error as Go
-// when a message has several.
+// Implements Schema::Inspect(). Fields are visited depth-first, in the same order as in Go's
+// decoder. If a message has several errors, both therefore report the same one.
 class Schema::Inspector {
  public:
   Form Run(const Schema& schema, std::string_view bytes, size_t fields_max) {
@@ -145,7 +146,9 @@ class Schema::Inspector {
     Level(const Schema* of, std::string_view bytes) : schema(of), reader(bytes) {}
     const Schema* schema;
     WireReader reader;
-    uint32_t next_number = 0;  // The lowest field number that may come next in canonical form.
+    // The lowest field number that may come next if the fields are in ascending order, as canonical
+    // encoding requires.
+    uint32_t next_number = 0;
     uint32_t oneofs_seen = 0;
   };
 
@@ -155,8 +158,8 @@ class Schema::Inspector {
     }
   }
 
-  // Returns true if `value` is within the range of the field type, so that re-encoding would not
-  // change it.
+  // Returns true if `value` is within the range of the field type `kind`. A decoder would truncate
+  // any other value, so its encoding is not canonical.
   static bool Fits(Kind kind, uint64_t value) {
     switch (kind) {
       case Kind::kInt32:

@@ -29,31 +29,35 @@ namespace mainstay::wire {
 
 // The maximum nesting depth that Go's protobuf library accepts, counting the outermost message.
 inline constexpr size_t kGoDepthMax = 10'000;
-// Mainstay's lower limit on nesting depth, which protects the stack of its recursive decoders. It
-// allows a Raft entry that holds a transaction with 1,024 nested transactions and a final
-// operation.
+// The maximum nesting depth that Mainstay accepts. It is smaller than Go's limit, so that the
+// recursive decoders cannot overflow the stack. It allows 1,024 nested transactions of two messages
+// each, plus two messages for the Raft entry with its outermost transaction and two for the
+// innermost operation.
 inline constexpr size_t kDepthMax = 2 + 2 * 1024 + 2;
 
 // Maximum number of fields in a client request. A field can be as small as two bytes but takes
 // about 0.5 microseconds to decode, so this limits how long one request can block an event loop.
 inline constexpr size_t kRequestFieldsMax = 1 << 17;
 
-// Maximum length of a name to look up in protobuf's descriptor pool. The lookup time is quadratic
-// in the number of dots in the name.
+// The maximum length of a symbol name that a client may look up through gRPC reflection. The limit
+// is needed because protobuf's lookup time is quadratic in the number of dots in the name.
 inline constexpr size_t kSymbolBytesMax = 256;
 
 // The result of Schema::Inspect(), ordered from best to worst.
 enum class Form : uint8_t {
   kCanonical,
-  kIrregular,  // Valid, but not in canonical form.
-  kTooComplex,  // Valid, but nested deeper than kDepthMax or with too many fields.
-  // The remaining values correspond to the three errors of Go's decoder.
+  kIrregular,  // Valid, but encoded differently than protobuf's C++ classes would encode it.
+  // Valid, but nested deeper than kDepthMax, or has more fields than the caller allows.
+  kTooComplex,
+  // The following values mean that Go's protobuf decoder rejects the message. There is one value
+  // for each error that it can return.
   kMalformed,
   kInvalidUtf8,
   kRecursionLimit,
 };
 
-// Returns true if a message in this form may be decoded.
+// Returns true if a message with this result from Schema::Inspect() is valid and small enough to
+// decode.
 inline bool Readable(Form form) {
   return form == Form::kCanonical || form == Form::kIrregular;
 }
@@ -65,8 +69,9 @@ class Schema {
   static const Schema& Of(const google::protobuf::Descriptor& type);
   static const Schema& Named(std::string_view full_name);
 
-  // Classifies the encoded message `bytes`. `fields_max` limits the total number of fields and list
-  // elements, at all nesting levels.
+  // Checks whether `bytes` is a valid message of this type, and whether its encoding is canonical.
+  // Returns kTooComplex if the message has more than `fields_max` fields and list elements, counted
+  // over all nesting levels.
   Form Inspect(std::string_view bytes, size_t fields_max = SIZE_MAX) const;
   // Returns the schema of the submessage in field `number`, or null if there is no such message
   // field.
@@ -77,7 +82,7 @@ class Schema {
   enum class Kind : uint8_t { kInt64, kInt32, kUint32, kBool, kBytes, kString, kMessage };
   struct Field {
     uint32_t number = 0;
-    uint32_t tag = 0;  // The field's tag in canonical form.
+    uint32_t tag = 0;  // The expected protobuf tag: the field number combined with the wire type.
     Kind kind = Kind::kInt64;
     bool repeated = false;
     bool writes_zero = false;

@@ -38,8 +38,9 @@ struct KeyPair {
 // an error.
 StatusOr<KeyPair> ParseKeyPair(const File& certificates, const File& key);
 
-// Returns the revoked serial numbers, in the form of SerialText(). The file holds one revocation
-// list in DER, or one or more in PEM. A file without a list, or with a truncated one, is an error.
+// Parses a certificate revocation list (CRL) file, and returns the revoked serial numbers as
+// formatted by SerialText(). The file holds one list in DER, or one or more lists in PEM. A file
+// with no list or with a truncated list is an error.
 StatusOr<std::set<std::string>> ParseRevokedSerials(const File& file);
 // Returns a certificate serial number in lowercase hex.
 std::string SerialText(const ASN1_INTEGER& serial);

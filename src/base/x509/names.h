@@ -18,16 +18,16 @@
 namespace mainstay::x509 {
 
 struct Names {
-  // The subject's common name in UTF-8, or the last one if there are several. It may contain zero
-  // bytes.
+  // The subject's common name in UTF-8. If the subject has several, this is the last one. The
+  // string may contain NUL characters.
   std::string common_name;
   std::vector<std::string> dns;  // The DNS subject alternative names.
   // The IP subject alternative names, formatted by CanonicalAddress().
   std::vector<std::string> addresses;
 
   // Returns true if a subject alternative name matches `host`, which is a DNS name or an IP
-  // address. The common name is never used. A wildcard matches exactly one label, which must be the
-  // first.
+  // address. The common name is never used. A wildcard is allowed only as the first label, as in
+  // "*.example.com", and matches exactly one label.
   bool Cover(std::string_view host) const;
 };
 
@@ -46,9 +46,9 @@ std::optional<std::string> CanonicalAddress(std::string_view text);
 // trailing dot is allowed.
 bool IsHostName(std::string_view text);
 
-// Returns the host name that the certificate of a server on the Unix socket `path` must match. This
-// is "host" if the socket file is named "host:port", as etcd names its sockets, and "localhost"
-// otherwise.
+// Returns the host name to verify in the certificate of a server that listens on the Unix socket
+// `path`. etcd names its socket files "host:port", and the result for such a file is the host part.
+// For any other file name, the result is "localhost".
 std::string HostOfSocket(std::string_view path);
 
 }  // namespace mainstay::x509

@@ -15,7 +15,8 @@
 namespace mainstay::x509 {
 namespace {
 
-constexpr int kSecurityBits = 80;  // The strength that kSecurityLevel requires.
+// The minimum signature strength in bits that OpenSSL requires at kSecurityLevel.
+constexpr int kSecurityBits = 80;
 
 bool IsUnknownAuthority(int error) {
   return error == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT ||
@@ -71,8 +72,9 @@ struct ChainSearch {
   const uint32_t usage;  // The acceptable extended key usages, as XKU_* flags.
   const std::time_t now;
 
-  // Tries each trust anchor separately. OpenSSL would only try the first anchor whose name matches,
-  // but two anchors have the same name while a CA's key is being rotated.
+  // Verifies the chain against each trusted CA certificate in turn, and accepts it if any attempt
+  // succeeds. While a CA's key is being rotated, two trusted certificates have the same subject
+  // name. Given both at once, OpenSSL would try only the first.
   Verdict Run() const {
     if (policy.authorities.empty()) {
       return Try(presented, {});
@@ -116,7 +118,8 @@ struct ChainSearch {
     X509_VERIFY_PARAM_set_flags(param, X509_V_FLAG_PARTIAL_CHAIN);
     X509_VERIFY_PARAM_set_time(param, now);
     X509_VERIFY_PARAM_set_auth_level(param, kSecurityLevel);
-    // Do not apply name constraints to the common name, which names a user and not a host.
+    // Keep OpenSSL from checking the common name against a CA's DNS name constraints. In etcd, the
+    // common name is a user name and not a host name.
     X509_VERIFY_PARAM_set_hostflags(param, X509_CHECK_FLAG_NEVER_CHECK_SUBJECT);
     if (X509_verify_cert(search.get()) == 1) {
       return CheckChain(X509_STORE_CTX_get0_chain(search.get()));
@@ -127,10 +130,11 @@ struct ChainSearch {
                   *(culprit != nullptr ? culprit : links[0].get()));
   }
 
-  // Handles a leaf that has the same subject as its issuer and no key identifier, which OpenSSL
-  // mistakes for a self-signed certificate. Verifies the anchor's signature on the leaf, and then
-  // each certificate on its own. This would skip name constraints, so an anchor that has any is
-  // rejected.
+  // Verifies a leaf certificate that has the same subject as its issuer `anchor` and no key
+  // identifier. OpenSSL mistakes such a leaf for a self-signed certificate and builds no chain.
+  // This function therefore checks the anchor's signature on the leaf itself, and then has OpenSSL
+  // verify each of the two certificates alone. Name constraints cannot be enforced that way, so an
+  // anchor with name constraints is rejected.
   Verdict TryWithSameSubject(const Certificate& anchor) const {
     X509* const leaf = presented[0].get();
     int bits = 0;
@@ -147,9 +151,9 @@ struct ChainSearch {
     return out;
   }
 
-  // Checks key usage and CA flags by Go's rules, which differ from OpenSSL's purpose checks. Go
-  // looks only at the extended key usage, accepts the usage "any", and requires basic constraints
-  // in every version 3 issuer certificate.
+  // Checks the key usage and CA flag of each certificate in the chain. This follows Go's rules
+  // instead of OpenSSL's purpose checks. Go checks only the extended key usage, and accepts the
+  // usage "any". Go also requires every X.509 v3 issuer certificate to be marked as a CA.
   Verdict CheckChain(const STACK_OF(X509) * chain) const {
     Verdict out;
     for (int i = 0; i < sk_X509_num(chain); ++i) {
@@ -179,7 +183,8 @@ Verdict CheckSerials(const Policy& policy, std::span<const Certificate> presente
     if (serial.type == V_ASN1_NEG_INTEGER) {
       return {X509_V_ERR_CERT_REJECTED, "x509: negative serial number"};
     }
-    // Like etcd, this compares serial numbers without regard to the issuer.
+    // As in etcd, a certificate counts as revoked if its serial number is on the list, regardless
+    // of which CA issued it.
     if (const std::string text = SerialText(serial); policy.revoked_serials.contains(text)) {
       return {X509_V_ERR_CERT_REVOKED, "transport: certificate serial " + text + " revoked"};
     }
@@ -253,7 +258,9 @@ Verdict VerifyOwn(const Policy& policy, std::span<const Certificate> chain, std:
     const Verdict serials = CheckSerials(policy, chain);
     out = {serials.error, serials.reason, out.valid};
   } else {
-    // No chain was verified, so compute the validity period from all certificates in the file.
+    // Verification failed, but the caller still needs the validity period. Compute the period from
+    // all certificates in `chain`. If the only error was an unknown CA, report invalid dates
+    // instead.
     Period valid;
     for (const Certificate& link : chain) {
       valid = Overlap(valid, ValidityOf(*link));

@@ -23,8 +23,8 @@
 
 namespace mainstay::x509 {
 
-// OpenSSL security level 1 requires 80 bits of security. It accepts the same RSA keys and digests
-// as Go.
+// The OpenSSL security level for verification. Level 1 requires 80 bits of security, and so accepts
+// the same RSA key sizes and digests as Go does.
 inline constexpr int kSecurityLevel = 1;
 
 // Defines which certificates are accepted.
@@ -35,11 +35,12 @@ struct Policy {
   std::shared_ptr<X509_STORE> system{};
   // Serial numbers of revoked certificates, formatted by SerialText().
   std::set<std::string> revoked_serials{};
-  // If one of these lists is not empty, the leaf certificate must match one of its entries.
+  // Restricts the names in the leaf certificate. The certificate must match at least one entry of
+  // each list that is not empty.
   std::vector<std::string> allowed_hosts{}, allowed_common_names{};
 };
-// Returns a policy that trusts the certificates in a PEM file, or the system's CAs if the file's
-// path is empty.
+// Returns a policy that trusts the CA certificates in the PEM file `authorities`. If the file's
+// path is empty, the policy trusts the system's CAs instead.
 StatusOr<Policy> Trust(const File& authorities);
 
 // The time interval [begin, end), in seconds since the Unix epoch.
@@ -55,8 +56,12 @@ Period Overlap(Period a, Period b);
 
 // The result of verifying a certificate chain.
 struct Verdict {
-  int error = 0;  // 0 on success, or the X509_V_ERR_* code that determines the TLS alert.
-  std::string reason{};  // Go's error text, followed by the certificate's subject and issuer.
+  // 0 on success. Otherwise an OpenSSL X509_V_ERR_* code, which selects the TLS alert that is sent
+  // to the other end.
+  int error = 0;
+  // On failure, the error text that Go would give, followed by the certificate's subject and
+  // issuer.
+  std::string reason{};
   Period valid{};  // The period in which every certificate of the chain is valid.
   bool ok() const { return error == 0; }
   // Returns true if the certificate was rejected because no trusted CA has issued it.
@@ -70,10 +75,10 @@ Verdict Verify(const Policy& policy,
                const std::optional<std::string>& server_name,
                std::time_t now);
 
-// Checks this process's own certificate chain, starting with the leaf. It checks the validity dates
-// and, if a CA in `policy` has issued the chain, also signatures and revocation. It does not check
-// names, and accepts both client and server certificates. Verdict::valid is set even if the chain
-// is rejected. REQUIRES: `chain` is not empty.
+// Checks this process's own certificate chain, which starts with the leaf. Validity dates are
+// always checked. Signatures and revocation are checked only if a CA in `policy` has issued the
+// chain. Names are not checked, and both client and server certificates are accepted.
+// Verdict::valid is set even if the chain is rejected. REQUIRES: `chain` is not empty.
 Verdict VerifyOwn(const Policy& policy, std::span<const Certificate> chain, std::time_t now);
 
 }  // namespace mainstay::x509
