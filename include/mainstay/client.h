@@ -88,10 +88,11 @@ struct Options {
   // two seconds if the call has no deadline. The callback runs on the thread that waits for the
   // connection.
   std::function<void(const std::string& endpoint, const std::string& reason)> on_unreachable{};
-  // Optional diagnostic callback. It is called once for each endpoint when a call fails with an
-  // error that does not reveal the cause, such as a timeout or Unavailable. It is also called, with
-  // `still_waits` set to true, while a call or stream without a deadline keeps retrying because no
-  // member serves it. The callback runs on the thread that makes the call.
+  // Optional diagnostic callback, which is called once for each endpoint in two cases. In the
+  // first, a call has failed with an error that does not reveal the cause, such as a timeout or
+  // Unavailable, and `still_waits` is false. In the second, a call or stream without a deadline
+  // gets no service from any member and keeps retrying, and `still_waits` is true. The callback
+  // runs on the thread that makes the call.
   std::function<void(const Options& options, const std::string& endpoint, bool still_waits)>
       on_no_response{};
 };

@@ -41,11 +41,12 @@ struct WatchOptions {
   bool no_put = false;  // Filters out PUT events.
   bool no_delete = false;  // Filters out DELETE events.
   bool fragment = false;  // Allows the server to split a large response into several gRPC messages.
-  // Makes the server close the stream while its member has no leader. The watch then reopens the
-  // stream at the next endpoint.
+  // If true, a member that has no leader closes the stream. The watch then reopens the stream at
+  // the next endpoint.
   bool require_leader = false;
-  // Maximum number of responses that wait for Next(). A response counts as one more for each 256
-  // KiB of events. At the limit the watch stops reading its stream, so no events are lost.
+  // Maximum number of responses that may be queued for Next(). A large response counts as several:
+  // one, plus one for each 256 KiB of events. When the queue is full, the watch stops reading from
+  // the server, so no events are lost.
   size_t pending_max = 1024;
 };
 

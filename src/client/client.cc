@@ -192,7 +192,8 @@ absl::StatusOr<pb::LeaseKeepAliveResponse> Client::LeaseKeepAliveOnce(int64_t id
         const bool responded = stream->Write(KeepAliveRequest(id)) && stream->Read(&response);
         stream->WritesDone();
         if (responded) {
-          // One response is enough, so the stream's final status is not needed.
+          // The lease has been renewed, so cancel the stream instead of waiting for its final
+          // status.
           context.TryCancel();
           return grpc::Status::OK;
         }
@@ -302,8 +303,9 @@ absl::StatusOr<SnapshotInfo> Client::Snapshot(
         if (info.bytes == 0 && sink_status.ok()) {
           return ended;
         }
-        // The sink has already received data, so return OK to prevent a retry. The real error is
-        // reported through sink_status.
+        // The sink has already received data, and a retry would send it the same data again. Return
+        // OK so that Transport does not retry. Any real error reaches the caller through
+        // `sink_status`.
         sink_status.Update(FromGrpc(ended));
         return grpc::Status();
       });

@@ -55,8 +55,8 @@ bool InNetwork(const IpAddress& address, std::string_view cidr) {
   return bits <= 8 * address.size() && SharePrefix(address, *network, bits);
 }
 
-// Returns true if the NO_PROXY entry `entry` matches the target. `entry` and `host` must be in
-// lower case.
+// Returns true if `entry`, one item of NO_PROXY, matches `host` and `port`. `entry` and `host` must
+// be in lower case.
 bool Excludes(std::string_view entry, std::string_view host, std::string_view port) {
   const std::optional<IpAddress> address = ParseIp(host);
   if (entry == "*") {
@@ -125,7 +125,8 @@ std::optional<HttpProxy> ChooseProxy(const ProxySettings& settings,
   const std::string name = absl::AsciiStrToLower(std::string(host));
   const std::vector<std::string> entries =
       Split(absl::AsciiStrToLower("localhost,127.0.0.0/8,::1," + settings.no_proxy), ',');
-  // Go treats only "localhost" itself as loopback, not its subdomains.
+  // The first entry, "localhost", is compared exactly. Excludes() would also match its subdomains,
+  // which Go does not treat as loopback.
   const bool direct =
       name == entries.front() ||
       std::any_of(entries.begin() + 1, entries.end(),

@@ -16,7 +16,8 @@ namespace mainstay::client {
 struct ProxySettings {
   std::string https_proxy;
   std::string no_proxy;
-  // Reads HTTPS_PROXY and NO_PROXY, or their lower-case forms where those are unset or empty.
+  // Reads the environment variables HTTPS_PROXY and NO_PROXY. If one is unset or empty, its
+  // lower-case form is read instead.
   static ProxySettings FromEnvironment();
 };
 
@@ -25,8 +26,8 @@ struct HttpProxy {
   std::string credentials;  // "user:password", percent-decoded. Empty if the URL has none.
 };
 
-// Returns the proxy for `host` and `port`, or nullopt for a direct connection. An IPv6 address may
-// have brackets.
+// Returns the HTTP proxy to use for `host` and `port`, or nullopt for a direct connection. If
+// `host` is an IPv6 address, it may be enclosed in brackets.
 std::optional<HttpProxy> ChooseProxy(const ProxySettings& settings,
                                      std::string_view host,
                                      std::string_view port);

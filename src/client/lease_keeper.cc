@@ -12,7 +12,8 @@ namespace {
 
 constexpr size_t kResponsesMax = 16;
 constexpr std::chrono::milliseconds kReopenPause{500};
-// How long the keeper tries to connect before the first response has told it the lease's TTL.
+// How long the keeper keeps trying to connect while it does not know the lease's TTL. After the
+// first response, it keeps trying until the TTL runs out.
 constexpr std::chrono::seconds kFirstResponseTimeout{5};
 
 }  // namespace
@@ -84,7 +85,9 @@ class LeaseKeeper::Impl {
         break;
       }
     }
-    // Cancel only a healthy stream. Canceling a broken stream could hide the error that broke it.
+    // `finished_` means that the lease is gone but the stream still works. Cancel the stream, so
+    // that Finish() does not block. A stream that broke is not canceled, because that could hide
+    // its error.
     if (finished_) {
       context.TryCancel();
     }

@@ -24,9 +24,9 @@ class MigrationClient {
   Status Login(CallOptions call);
   // Sends one migration step to the member and returns the resulting state of the migration.
   StatusOr<migrationpb::State> Step(const migrationpb::StepRequest& request, CallOptions call);
-  // Reads keys from the cluster that is being filled by the migration.
+  // Reads keys from the migration's target cluster.
   StatusOr<pb::RangeResponse> Range(const pb::RangeRequest& request, CallOptions call);
-  // Returns the hash of that cluster's key-value history.
+  // Returns the hash of the target cluster's key-value history.
   StatusOr<pb::HashKVResponse> HashKv(const pb::HashKVRequest& request, CallOptions call);
 
  private:

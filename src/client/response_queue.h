@@ -46,12 +46,13 @@ class ResponseQueue {
     changed_.notify_all();
     return response;
   }
+  // Returns true if the queue is stopped and Next() has returned all responses.
   bool done() {
     MutexLock lock(mu_);
     return stopped_ && responses_.empty();
   }
-  // Cancels the current gRPC call and wakes up all waiting threads. The reader thread also calls
-  // this when it exits.
+  // Stops the queue: cancels the gRPC call registered with SetCall(), and wakes up all waiting
+  // threads. The reader thread also calls Stop() when it exits.
   void Stop() {
     MutexLock lock(mu_);
     stopped_ = true;
@@ -65,7 +66,8 @@ class ResponseQueue {
     MutexLock lock(mu_);
     return stopped_;
   }
-  // Appends a response, which counts `counts_as` times toward the queue's limit.
+  // Appends a response. It takes up `counts_as` of the queue's `count_max` places, so a large
+  // response can count as several.
   void Push(Response response, size_t counts_as = 1) {
     MutexLock lock(mu_);
     while (count_ >= count_max_ && !stopped_) {

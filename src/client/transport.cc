@@ -30,12 +30,13 @@
 namespace mainstay::client {
 namespace {
 
-// How often Connected() checks all channels again while none is connected.
+// While no channel is connected, Connected() checks all channels at this interval.
 constexpr std::chrono::milliseconds kConnectSlice{20};
 constexpr std::chrono::seconds kReportAfter{2};
 constexpr std::chrono::seconds kStreamLoginMax{5};
 constexpr std::chrono::milliseconds kRetryPause{25};
-// The error text of a member that is not ready. The rejected request has had no effect.
+// The error text that a member returns while it is not ready to serve. The member has not executed
+// the request, so it is always safe to retry.
 constexpr std::string_view kMemberNotReady = "there is no connection available";
 
 struct Target {
@@ -77,7 +78,8 @@ Target ParseEndpoint(std::string_view endpoint) {
 // Returns the target name for gRPC to dial. If the connection goes through a proxy, also adds the
 // settings for HTTP CONNECT to `args`.
 std::string DialTarget(const Target& target, grpc::ChannelArguments& args) {
-  // Stops gRPC from reading the proxy environment variables itself.
+  // ChooseProxy() has already selected the proxy, so stop gRPC from reading the proxy environment
+  // variables itself.
   args.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
   if (!target.proxy) {
     return (target.is_unix ? "unix:" : "dns:///") + target.address;
@@ -108,17 +110,18 @@ void OfferWhatGoOffers(void* connection, void*, CRYPTO_EX_DATA*, int, long, void
   if (!IsInGrpcLibrary(reinterpret_cast<const void*>(SSL_get_verify_callback(ssl)))) {
     return;
   }
-  // If the OpenSSL configuration rejects one of these lists, discard the error and keep gRPC's
-  // list.
+  // OpenSSL's configuration may reject one of the two lists below, in which case gRPC's own list
+  // stays in effect. ERR_set_mark() and ERR_pop_to_mark() discard the resulting error.
   ERR_set_mark();
   SSL_set1_groups_list(ssl, "P-256:X25519:P-384:P-521");
   SSL_set_cipher_list(ssl, "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES+SHA1");
   ERR_pop_to_mark();
 }
 
-// Verifies the server's certificate by Go's rules. It replaces gRPC's built-in check, which accepts
-// only self-signed trust anchors, falls back to the common name, and does not report why it rejects
-// a certificate.
+// Verifies the server's certificate by the same rules as Go's TLS client. This replaces gRPC's
+// built-in check, which has three drawbacks: it accepts only self-signed CAs as trust anchors, it
+// falls back to the common name when it checks the host name, and it does not say why it rejects a
+// certificate.
 class ServerVerifier : public grpc::experimental::ExternalCertificateVerifier {
  public:
   using Request = grpc::experimental::TlsCustomVerificationCheckRequest;
@@ -170,7 +173,8 @@ StatusOr<std::shared_ptr<grpc::ChannelCredentials>> TlsCredentials(const TlsOpti
         std::make_shared<e::StaticDataCertificateProvider>(ca.bytes, identity));
   }
   if (!ca.bytes.empty()) {
-    // Without this, gRPC would load the system's root CAs, which may be missing.
+    // Tell gRPC to use the CA file. Otherwise gRPC would try to load the system's root CAs, which
+    // may be missing.
     options.watch_root_certs();
   }
   if (!identity.empty()) {
@@ -179,8 +183,9 @@ StatusOr<std::shared_ptr<grpc::ChannelCredentials>> TlsCredentials(const TlsOpti
   return e::TlsCredentials(options);
 }
 
-// Implements ProbeEndpoint(). The only way to learn from gRPC why a channel is down is to make a
-// call without wait-for-ready and read its error.
+// Sends one Status request on `channel`. gRPC has no API that says why a channel is down. This call
+// therefore does not wait for a connection, so that it fails with the connection error as its
+// message.
 StatusOr<pb::StatusResponse> Probe(const std::shared_ptr<grpc::Channel>& channel,
                                    std::chrono::nanoseconds timeout) {
   grpc::ClientContext context;
@@ -223,7 +228,8 @@ grpc::ChannelArguments Arguments(const Options& options) {
   args.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 100);
   args.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, 1000);
   args.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 3000);
-  // Transport does its own retries, because it knows which calls are safe to repeat.
+  // Turn off gRPC's retries. Transport retries calls itself, because only it knows which calls are
+  // safe to repeat.
   args.SetInt(GRPC_ARG_ENABLE_RETRIES, 0);
   // Give each channel its own connection. `mainstayctl check perf` relies on opening many
   // connections to the same endpoint.
@@ -399,8 +405,9 @@ absl::Status Transport::Login(TimePoint deadline) {
 }
 
 bool Transport::NeedsLogin(std::string_view text) const {
-  // A client that authenticates with a certificate has no login to repeat. This still returns true
-  // for such a client, so that its request is retried.
+  // With a fixed Options::token, logging in cannot help, so the result is false. A client that
+  // authenticates with a certificate also has no login, but the result is true for it. Login() then
+  // does nothing, and the request is simply retried.
   return options_.token.empty() &&
          (text.ends_with("etcdserver: invalid auth token") ||
           text.ends_with("etcdserver: revision of auth store is old") ||
@@ -436,8 +443,9 @@ absl::Status Transport::Unary(bool repeatable, const CallOptions& call, const Se
 
 absl::Status Transport::Retry(const Attempts& how, const Send& send) {
   absl::Status status = RetryWithoutReport(how, send);
-  // A server that is not etcd may respond with an HTTP error, which gRPC maps to Unimplemented or
-  // Unknown.
+  // Call Options::on_no_response if the error does not show that an etcd server responded. This
+  // includes Unimplemented and Unknown, because gRPC maps the HTTP errors of other kinds of servers
+  // to those codes.
   if (absl::IsDeadlineExceeded(status) || absl::IsUnavailable(status) ||
       absl::IsUnimplemented(status) ||
       (absl::IsUnknown(status) && !Message(status).starts_with("etcdserver: "))) {
@@ -461,17 +469,19 @@ absl::Status Transport::RetryWithoutReport(const Attempts& how, const Send& send
     if (status.ok() || attempt == kAttemptsMax || Clock::now() >= how.deadline) {
       return status;
     }
-    // If "user name is empty" persists after a new login, the error refers to the request itself,
-    // as in UserAdd(""), and another login would not help.
+    // Decide whether to log in again. The error "user name is empty" normally means that the token
+    // is missing. If it persists after a login, it refers to the request itself, as in UserAdd(""),
+    // and another login would not help.
     const bool login =
         how.with_token && NeedsLogin(text) && !(logged_in && text.ends_with("is empty"));
-    // The client's deadline has not passed, so a timeout or cancellation came from the server.
+    // The client's own deadline was checked above, so a timeout or cancellation here came from the
+    // server. Like Unavailable, it may go away on a retry.
     const bool transient = absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status) ||
                            absl::IsCancelled(status);
     if (!login && !NeedsOtherEndpoint(text) && !(how.repeatable && transient)) {
       return status;
     }
-    // Pause after each full round over the endpoints.
+    // Pause whenever every endpoint has had another attempt.
     if (static_cast<size_t>(attempt) % channels_.size() == 0) {
       if (transient && how.deadline == TimePoint::max()) {
         ReportNoResponse(/*still_waits=*/true);

@@ -64,9 +64,10 @@ class Transport {
   // Sets the deadline of `context`, and adds the client API version and the auth token as metadata.
   void Prepare(grpc::ClientContext& context, TimePoint deadline, bool require_leader = false);
 
-  // Decides whether to reopen a stream that ended with the status `ended`. Returns OK if the caller
-  // should reopen it, and logs in again first if necessary. Otherwise returns the final error.
-  // `refusals` counts the rejected attempts since the stream last worked.
+  // Decides what to do after a stream has ended with the status `ended`. Returns OK if the caller
+  // should reopen the stream, after logging in again if that was necessary. Otherwise returns the
+  // error to report. `refusals` is the caller's count of rejected attempts since the stream last
+  // worked. This method increments it, and gives up at kAttemptsMax.
   absl::Status PrepareReopen(const absl::Status& ended, int& refusals);
   // Returns true if the server's error `text` means that the request had no effect and may succeed
   // after a new login.
@@ -75,7 +76,7 @@ class Transport {
   // at another endpoint.
   bool NeedsOtherEndpoint(std::string_view text) const;
 
-  // Makes one attempt of a call on the given channel.
+  // A callback that makes one attempt of a call on the given channel.
   using Send =
       std::function<grpc::Status(const std::shared_ptr<grpc::Channel>&, grpc::ClientContext&)>;
   // Runs a unary call by invoking `send` until it succeeds, fails permanently or times out. Set
@@ -99,9 +100,11 @@ class Transport {
   Options options_;
   std::vector<std::shared_ptr<grpc::Channel>> channels_;
   // True if the last response came from a member that is not ready. Such a member closes every
-  // connection, which must not be reported as an unreachable endpoint.
+  // connection, so it looks unreachable although it is running. This flag suppresses the misleading
+  // Options::on_unreachable report.
   std::atomic<bool> refused_as_not_ready_{false};
-  std::atomic<size_t> next_{0};  // Round-robin counter. Relaxed memory ordering is sufficient.
+  // A counter that rotates the calls over `channels_`. Relaxed memory ordering is sufficient.
+  std::atomic<size_t> next_{0};
   Mutex mu_;
   std::string token_ ABSL_GUARDED_BY(mu_);
 };

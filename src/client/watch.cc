@@ -31,8 +31,9 @@ class Watch::Impl {
   ResponseQueue<WatchResult>& responses() { return responses_; }
 
   void RequestProgress() {
-    // write_mu_ serializes writes to the stream. The reader thread writes the create request
-    // without the lock, which is safe because stream_ is still null at that point.
+    // Hold write_mu_, because gRPC allows only one write on a stream at a time. The reader thread
+    // writes the create request without this lock. That is safe because `stream_` is still null
+    // then, so this method does not write.
     MutexLock lock(write_mu_);
     if (stream_ == nullptr) {
       progress_wanted_ = true;
@@ -107,8 +108,8 @@ class Watch::Impl {
     return refusal.empty() ? status : grpc::Status(grpc::StatusCode::UNKNOWN, refusal);
   }
 
-  // Makes `stream` available to RequestProgress(), and sends a progress request that was made while
-  // there was no stream.
+  // Sets the stream that RequestProgress() writes to, or clears it if `stream` is null. If the
+  // application asked for progress while there was no stream, sends that request now.
   void PublishStream(Stream* stream) {
     MutexLock lock(write_mu_);
     stream_ = stream;
@@ -200,10 +201,11 @@ class Watch::Impl {
   int64_t next_revision_;
   bool finished_ = false;
   int refusals_ = 0;
-  WatchResult partial_;  // The events from the fragments received so far.
+  // The events of a fragmented response whose last fragment has not arrived yet.
+  WatchResult partial_;
 
   Mutex write_mu_;
-  // Null until the server has confirmed the watch.
+  // The open gRPC stream. It is null until the server has confirmed the watch on that stream.
   Stream* stream_ ABSL_GUARDED_BY(write_mu_) = nullptr;
   bool progress_wanted_ ABSL_GUARDED_BY(write_mu_) = false;
 

@@ -1,10 +1,11 @@
-// Intervals is a union of key ranges. Each user has one for the keys it may read and one for the
-// keys it may write.
+// Intervals is a union of key ranges. Each user has two of these sets: the keys that the user may
+// read, and the keys that the user may write.
 //
 // Threads     After Build(), the object is immutable and can be read from any thread.
-// Sources     etcd: server/auth/range_perm_cache.go. Cover() treats a range whose end is before its
-//             key as just that key. etcd does the same for a user with one permission. With several
-//             permissions, etcd's result depends on the shape of its interval tree.
+// Sources     etcd: server/auth/range_perm_cache.go. One case can differ from etcd: a requested
+//             range whose end is before its start key. Cover() checks only the start key of such a
+//             range. etcd does the same if the user has one permission, but with several
+//             permissions its result depends on the shape of its interval tree.
 #pragma once
 
 #include <string>
@@ -28,7 +29,8 @@ class Intervals {
     std::string begin;
     std::string end;  // Exclusive end. Empty means that there is no upper bound.
   };
-  std::vector<Interval> intervals_;  // After Build(), sorted and neither overlapping nor touching.
+  // The ranges. Build() sorts them and merges those that overlap or touch.
+  std::vector<Interval> intervals_;
 };
 
 }  // namespace mainstay::auth

@@ -134,8 +134,10 @@ std::optional<std::string> FromPair(std::string_view pair, size_t number_size) {
   const std::unique_ptr<ECDSA_SIG, Deleter<ECDSA_SIG_free>> signature(ECDSA_SIG_new());
   BIGNUM* const r = BN_bin2bn(from, size, nullptr);
   BIGNUM* const s = BN_bin2bn(from + size, size, nullptr);
+  // If ECDSA_SIG_set0() succeeds, `signature` takes ownership of `r` and `s`. Otherwise they must
+  // be freed here.
   if (signature == nullptr || r == nullptr || s == nullptr ||
-      ECDSA_SIG_set0(signature.get(), r, s) != 1) {  // On success, `signature` owns `r` and `s`.
+      ECDSA_SIG_set0(signature.get(), r, s) != 1) {
     BN_free(r);
     BN_free(s);
     return std::nullopt;

@@ -14,19 +14,21 @@ namespace mainstay::auth {
 namespace {
 
 constexpr size_t kBytesMax = 72;
-constexpr size_t kSettingSize = 29;  // A prefix such as "$2b$10$", plus 22 characters of salt.
+// Length of the start of a hash that holds its parameters: a prefix such as "$2b$10$", plus 22
+// characters of salt.
+constexpr size_t kSettingSize = 29;
 constexpr size_t kHashSize = 60;
 
-// Replaces the variant letter in the prefix of a bcrypt hash. etcd labels its hashes "$2a$", but
-// libxcrypt deliberately computes that variant differently for some passwords. libxcrypt's "$2b$"
-// gives the same results as etcd.
+// Replaces the variant letter in the prefix of a bcrypt hash, for example "$2a$" with "$2b$".
+// Hashes are stored as "$2a$", as in etcd, but are computed as "$2b$". The reason is that
+// libxcrypt's "$2a$" differs from etcd's for some passwords, while its "$2b$" matches.
 std::string WithVariant(std::string text, char variant) {
   text[2] = variant;
   return text;
 }
 
-// Hashes `password` with the cost and salt at the start of `setting`, which may be a complete hash.
-// Returns nullopt on failure.
+// Hashes `password` with the cost and salt given in `setting`. `setting` may also be a complete
+// hash, because a hash begins with its cost and salt. Returns nullopt on failure.
 std::optional<std::string> Crypt(std::string_view password, const std::string& setting) {
   if (password.find('\0') != std::string_view::npos) {
     return std::nullopt;

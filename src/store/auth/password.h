@@ -17,7 +17,7 @@ namespace mainstay::auth {
 
 inline constexpr int kCostMin = 4;
 inline constexpr int kCostMax = 31;
-using Salt = std::array<char, 16>;  // The caller must fill a salt with random bytes.
+using Salt = std::array<char, 16>;  // A bcrypt salt. The caller must fill it with random bytes.
 
 // Returns the bcrypt hash of `password`. Returns kPasswordTooLong for more than 72 bytes, and
 // kAuthFailed if the password cannot be hashed. REQUIRES: kCostMin <= cost <= kCostMax.
@@ -25,8 +25,9 @@ ErrorOr<std::string> HashPassword(std::string_view password, int cost, const Sal
 // Returns true if `password` matches the bcrypt hash `hash`. Returns false if `hash` is malformed.
 bool VerifyPassword(std::string_view password, const std::string& hash);
 
-// Returns the SHA-256 of `secret` in hex. It is fast, so it suits only secrets that cannot be
-// guessed, such as a random key or a salted hash.
+// Returns the SHA-256 of `secret` in hex. Unlike bcrypt, SHA-256 is fast enough for brute-force
+// guessing. Use this only for secrets that cannot be guessed, such as a random key or a salted
+// hash.
 std::string Fingerprint(std::string_view secret);
 
 }  // namespace mainstay::auth

@@ -41,11 +41,13 @@ struct User {
   std::optional<bool> no_password;
 };
 
-// Encode() returns the serialized authpb.User or authpb.Role.
+// Returns the user serialized as an authpb.User.
 std::string Encode(const User& user);
+// Returns the role serialized as an authpb.Role.
 std::string Encode(const Role& role);
-// DecodeUser() and DecodeRole() skip unknown fields, and return nullopt if `bytes` is malformed.
+// Parses an authpb.User, skipping unknown fields. Returns nullopt if `bytes` is malformed.
 std::optional<User> DecodeUser(std::string_view bytes);
+// Parses an authpb.Role, skipping unknown fields. Returns nullopt if `bytes` is malformed.
 std::optional<Role> DecodeRole(std::string_view bytes);
 
 }  // namespace mainstay::auth

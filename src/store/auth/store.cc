@@ -244,9 +244,9 @@ Error Store::ChangePassword(std::string_view name,
   return Error::kOk;
 }
 
-Error Store::GrantRole(std::string_view name, std::string_view role, backend::WriteBatch& batch) {
+Error Store::GrantRole(std::string_view user_name, std::string_view role, backend::WriteBatch& batch) {
   const std::shared_ptr<const View> now = view();
-  const Account* account = now->Find(name);
+  const Account* account = now->Find(user_name);
   if (account == nullptr) {
     return Error::kUserNotFound;
   }
@@ -262,16 +262,16 @@ Error Store::GrantRole(std::string_view name, std::string_view role, backend::Wr
   View next = Next(batch);
   WriteUser(std::move(user), &next, batch);
   Publish(std::move(next));
-  MS_LOG(kInfo, "granted a role to a user").Str("user-name", name).Str("added-role-name", role);
+  MS_LOG(kInfo, "granted a role to a user").Str("user-name", user_name).Str("added-role-name", role);
   return Error::kOk;
 }
 
-Error Store::RevokeRole(std::string_view name, std::string_view role, backend::WriteBatch& batch) {
+Error Store::RevokeRole(std::string_view user_name, std::string_view role, backend::WriteBatch& batch) {
   const std::shared_ptr<const View> now = view();
-  if (now->enabled && name == kRoot && role == kRoot) {
+  if (now->enabled && user_name == kRoot && role == kRoot) {
     return Error::kInvalidAuthMgmt;
   }
-  const Account* account = now->Find(name);
+  const Account* account = now->Find(user_name);
   if (account == nullptr) {
     return Error::kUserNotFound;
   }
@@ -282,7 +282,7 @@ Error Store::RevokeRole(std::string_view name, std::string_view role, backend::W
   View next = Next(batch);
   WriteUser(std::move(user), &next, batch);
   Publish(std::move(next));
-  MS_LOG(kInfo, "revoked a role from a user").Str("user-name", name).Str("revoked-role-name", role);
+  MS_LOG(kInfo, "revoked a role from a user").Str("user-name", user_name).Str("revoked-role-name", role);
   return Error::kOk;
 }
 
@@ -320,10 +320,10 @@ Error Store::DeleteRole(std::string_view name, backend::WriteBatch& batch) {
   return Error::kOk;
 }
 
-// Like etcd, this only compares the new permission with the first existing permission that has the
-// same key. If their range ends differ, the new permission is appended, even if a later one has the
-// same range.
-Error Store::GrantPermission(std::string_view name,
+// A role can end up with two permissions for the same range, exactly as in etcd. The search for a
+// permission to update checks only the first one that has the same start key. If that permission
+// has a different range end, the new permission is added, even if a later one matches exactly.
+Error Store::GrantPermission(std::string_view role_name,
                              const std::optional<Permission>& permission,
                              backend::WriteBatch& batch) {
   if (!permission.has_value()) {
@@ -333,7 +333,7 @@ Error Store::GrantPermission(std::string_view name,
     return Error::kInvalidAuthMgmt;
   }
   const std::shared_ptr<const View> now = view();
-  const auto found = now->roles.find(name);
+  const auto found = now->roles.find(role_name);
   if (found == now->roles.end()) {
     return Error::kRoleNotFound;
   }
@@ -352,18 +352,18 @@ Error Store::GrantPermission(std::string_view name,
   SetRole(std::move(role), &next, batch);
   Publish(std::move(next));
   MS_LOG(kInfo, "granted/updated a permission to a user")
-      .Str("role-name", name)
+      .Str("role-name", role_name)
       .Str("key", permission->key)
       .Str("range-end", permission->range_end);
   return Error::kOk;
 }
 
-Error Store::RevokePermission(std::string_view name,
+Error Store::RevokePermission(std::string_view role_name,
                               std::string_view key,
                               std::string_view range_end,
                               backend::WriteBatch& batch) {
   const std::shared_ptr<const View> now = view();
-  const auto found = now->roles.find(name);
+  const auto found = now->roles.find(role_name);
   if (found == now->roles.end()) {
     return Error::kRoleNotFound;
   }
@@ -378,7 +378,7 @@ Error Store::RevokePermission(std::string_view name,
   SetRole(std::move(role), &next, batch);
   Publish(std::move(next));
   MS_LOG(kInfo, "revoked a permission on range")
-      .Str("role-name", name)
+      .Str("role-name", role_name)
       .Str("key", key)
       .Str("range-end", range_end);
   return Error::kOk;

@@ -57,9 +57,10 @@ class Store {
   Error Enable(backend::WriteBatch& batch);
   // Disables authentication. Does nothing if it is already disabled.
   void Disable(backend::WriteBatch& batch);
-  // Adds a user. `password` is the bcrypt hash that the proposing member computed, or nullopt if
-  // the request has no usable hash. It is ignored if `no_password` is true. Fails with kUserEmpty,
-  // kUserAlreadyExist, or kNoPasswordUser if a required hash is missing.
+  // Adds a user. `password` is the bcrypt hash of the user's password, or nullopt if the request
+  // had no usable hash. `password` is ignored if `no_password` is true. Fails with kUserEmpty or
+  // kUserAlreadyExist, or with kNoPasswordUser if the user needs a password and `password` is
+  // nullopt.
   Error AddUser(std::string_view name,
                 std::optional<std::string> password,
                 bool no_password,
@@ -67,29 +68,31 @@ class Store {
   // Deletes a user. Fails with kUserNotFound, or with kInvalidAuthMgmt for the root user while
   // authentication is enabled.
   Error DeleteUser(std::string_view name, backend::WriteBatch& batch);
-  // Sets a user's password hash, as in AddUser(). Fails with kUserNotFound or kNoPasswordUser.
+  // Sets a user's password hash. `password` has the same meaning as in AddUser(). Fails with
+  // kUserNotFound or kNoPasswordUser.
   Error ChangePassword(std::string_view name,
                        std::optional<std::string> password,
                        backend::WriteBatch& batch);
-  // Gives a role to a user. Fails with kUserNotFound or kRoleNotFound. The root role can be granted
-  // even if it was never added.
-  Error GrantRole(std::string_view user, std::string_view role, backend::WriteBatch& batch);
-  // Takes a role from a user. Fails with kUserNotFound or kRoleNotGranted, or with kInvalidAuthMgmt
-  // for the root user's root role while authentication is enabled.
-  Error RevokeRole(std::string_view user, std::string_view role, backend::WriteBatch& batch);
+  // Grants a role to a user. Fails with kUserNotFound or kRoleNotFound. The root role can be
+  // granted even if AddRole() never created it.
+  Error GrantRole(std::string_view user_name, std::string_view role, backend::WriteBatch& batch);
+  // Revokes a role from a user. Fails with kUserNotFound or kRoleNotGranted. While authentication
+  // is enabled, revoking the root role from the root user fails with kInvalidAuthMgmt.
+  Error RevokeRole(std::string_view user_name, std::string_view role, backend::WriteBatch& batch);
   // Adds a role without permissions. Fails with kRoleEmpty or kRoleAlreadyExist.
   Error AddRole(std::string_view name, backend::WriteBatch& batch);
-  // Deletes a role and takes it from all users. Fails with kRoleNotFound, or with kInvalidAuthMgmt
-  // for the root role while authentication is enabled.
+  // Deletes a role and revokes it from all users. Fails with kRoleNotFound. While authentication is
+  // enabled, deleting the root role fails with kInvalidAuthMgmt.
   Error DeleteRole(std::string_view name, backend::WriteBatch& batch);
-  // Adds a permission to a role, or changes the type of its permission for the same range. Fails
-  // with kPermissionNotGiven, kRoleNotFound, or kInvalidAuthMgmt if the range is invalid.
-  Error GrantPermission(std::string_view role,
+  // Adds a permission to a role. If the role already has a permission for the same key range, only
+  // its type (read, write or both) is changed. Fails with kPermissionNotGiven or kRoleNotFound, or
+  // with kInvalidAuthMgmt if the range is invalid.
+  Error GrantPermission(std::string_view role_name,
                         const std::optional<Permission>& permission,
                         backend::WriteBatch& batch);
   // Removes a role's permissions for exactly this range. Fails with kRoleNotFound or
   // kPermissionNotGranted.
-  Error RevokePermission(std::string_view role,
+  Error RevokePermission(std::string_view role_name,
                          std::string_view key,
                          std::string_view range_end,
                          backend::WriteBatch& batch);
@@ -101,8 +104,8 @@ class Store {
   bool enabled() const { return enabled_.load(std::memory_order_acquire); }
 
  private:
-  // Returns a copy of the current state with the next auth revision, and writes that revision to
-  // `batch`.
+  // Begins a change. Returns a copy of the current state with the auth revision incremented, and
+  // adds the write of the new revision to `batch`.
   View Next(backend::WriteBatch& batch) const;
   void Publish(View next);
 

@@ -23,7 +23,8 @@
 namespace mainstay::auth {
 
 inline constexpr size_t kTokensMax = 100'000;
-// Maximum total size of the user names of all stored tokens.
+// Limits the memory of stored tokens. Each token holds a copy of its user's name, and these copies
+// may total at most this many bytes.
 inline constexpr size_t kTokenNameBytesMax = 32 << 20;
 inline constexpr size_t kTokenLetters = 16;
 

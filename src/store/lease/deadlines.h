@@ -37,7 +37,7 @@ class Deadlines {
   bool empty() const { return slots_.empty(); }
 
  private:
-  // The timers of each slot. The key is the time at which the slot is due, divided by kSlot.
+  // The timers, grouped by due time. The map key is the due time in units of kSlot.
   absl::btree_map<int64_t, std::vector<Entry>>
       slots_;
 };

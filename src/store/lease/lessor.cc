@@ -82,8 +82,8 @@ Status Lessor::LoadEntry(std::string_view key, std::string_view value) {
     return DataLoss("lease: malformed backend entry " + Hex(key));
   }
   Lease lease;
-  // The stored TTL may be below this member's minimum, if a member with a shorter election timeout
-  // wrote it.
+  // Raise the stored TTL to this member's minimum. The minimum depends on the election timeout, so
+  // the member that wrote the entry may have had a lower one.
   lease.ttl_seconds = EffectiveTtl(message.ttl());
   lease.remaining_seconds = message.remainingttl();
   MutexLock lock(state_->mu);
@@ -157,7 +157,8 @@ ErrorOr<std::vector<std::string>> Lessor::Revoke(LeaseId id, backend::WriteBatch
     state_->leases.erase(id.value());
     if (const auto at = state_->waiters.find(id); at != state_->waiters.end()) {
       waiters = std::move(at->second);
-      MS_CHECK_LE(waiters.size(), state_->waiter_count);  // Invariant I4 in lessor.h.
+      // `waiter_count` includes every queued callback (invariant I4 in lessor.h).
+      MS_CHECK_LE(waiters.size(), state_->waiter_count);
       state_->waiter_count -= waiters.size();
       state_->waiters.erase(at);
     }
@@ -222,7 +223,8 @@ std::optional<TimeToLive> Lessor::GetTimeToLive(LeaseId id,
   out.granted_ttl_seconds = lease->ttl_seconds;
   if (*primary) {
     const auto left = std::chrono::duration_cast<std::chrono::seconds>(lease->deadline - now);
-    // Promote() may have extended the deadline beyond the TTL. Do not report that extra time.
+    // A new leader extends all deadlines in Promote(), so `left` can exceed the granted TTL. Never
+    // report more than the granted TTL.
     out.remaining_ttl_seconds = std::clamp<int64_t>(left.count(), 0, lease->ttl_seconds);
   }
   if (with_keys) {

@@ -46,21 +46,22 @@ using Time = std::chrono::nanoseconds;
 // The largest TTL that can be granted, as in etcd.
 inline constexpr int64_t kTtlMaxSeconds = 9'000'000'000;
 
-// Returns the minimum lease TTL: 1.5 election timeouts, rounded up to whole seconds. As in etcd, 3
-// * election_ticks / 2 is computed with integer division.
+// Returns the minimum lease TTL, which is 1.5 election timeouts. As in etcd, the result is first
+// rounded down to whole heartbeat intervals and then rounded up to whole seconds.
 int64_t MinTtlSeconds(int election_ticks, std::chrono::milliseconds heartbeat);
 
 struct LessorOptions {
   int64_t min_ttl_seconds = 2;
   int revokes_per_second_max = 1000;  // Limits the rate at which expired leases are revoked.
-  // How long to wait before reporting an expired lease again.
+  // If an expired lease has not been revoked after this time, ExpiredLeases() returns it again.
   Time revoke_retry = std::chrono::seconds(7);
   bool checkpoints = false;  // True if the LeaseCheckpoint feature gate is enabled.
   Time checkpoint_interval = std::chrono::minutes(5);
   size_t renew_waiters_max = 100'000;
 };
 
-// A lease's remaining TTL. It is replicated so that a new leader does not restart the full TTL.
+// A checkpoint records a lease's remaining TTL. Checkpoints are replicated through Raft, so that a
+// new leader continues with the remaining TTL instead of restarting the full TTL.
 struct Checkpoint {
   LeaseId id;
   int64_t remaining_ttl_seconds = 0;
@@ -73,15 +74,17 @@ struct RenewResult {
     kNotPrimary,  // This member is not the leader. Forward the request to the leader.
     // The lease has expired but is not revoked yet. Call WaitSettled(), and then Renew() again.
     kExpiredWaiting,
-    // The deadline was extended, but a checkpoint that is applied or in flight would shorten the
-    // lease after a leader change. Commit a checkpoint with a remaining TTL of 0 to clear it, and
-    // then call Renew() again with `checkpoint_round`.
+    // The renewal is not complete yet. The lease has a checkpoint (a replicated remaining TTL),
+    // which is either applied or still being proposed. A new leader would use that checkpoint and
+    // expire the lease too early. The caller must clear it by committing a checkpoint with a
+    // remaining TTL of 0, and then call Renew() again.
     kClearCheckpoint,
   };
   Outcome outcome = Outcome::kNotFound;
   int64_t granted_ttl_seconds = 0;
-  // With kClearCheckpoint, the number of OnCheckpointsProposed() calls so far. The caller's
-  // clearing checkpoint will be ordered after the checkpoints of those rounds.
+  // Set only with kClearCheckpoint. Pass it as `cleared_round` when calling Renew() again. It
+  // counts the OnCheckpointsProposed() calls so far, and so tells Renew() which checkpoints were
+  // proposed before the caller cleared them.
   uint64_t checkpoint_round = 0;
 };
 
@@ -104,13 +107,12 @@ class Lessor {
   // Attaches `key` to lease `id`. Call this for every live key that has a lease, after loading the
   // leases. If the lease does not exist, a warning is logged and the key never expires.
   void LoadAttachment(std::string_view key, LeaseId id);
-  // Demotes this lessor and atomically swaps its leases with those of `loaded`. Used when a
-  // snapshot replaces the store. `loaded` receives the old leases, so that the caller can free them
-  // on another thread, which may take a long time.
+  // Replaces this lessor's leases with those of `loaded`, and demotes this lessor. This is used
+  // when a snapshot replaces the store. `loaded` receives the old leases. Freeing them can take a
+  // long time, so the caller can do that on another thread.
   void Adopt(Lessor& loaded);
 
-  // ---- Changing the replicated state. These methods run on the apply thread, and add their
-  // backend writes to the caller's batch.
+  // ---- Changing the replicated state (apply thread)
   // Returns the TTL that Grant() would give: `ttl_seconds`, raised to the minimum TTL if necessary.
   int64_t EffectiveTtl(int64_t ttl_seconds) const;
   // Creates a lease and returns its granted TTL, or fails with kLeaseTtlTooLarge or kLeaseExist.
@@ -124,17 +126,19 @@ class Lessor {
   void Reattach(std::string_view key, LeaseId from, LeaseId to);
   // Detaches `key` from lease `from`.
   void Detach(std::string_view key, LeaseId from) { Reattach(key, from, LeaseId(0)); }
-  // Applies a LeaseCheckpoint Raft entry, skipping leases that no longer exist. The checkpoints are
-  // written to `batch` only if `persist` is true, which requires cluster version 3.6 or later.
+  // Applies a LeaseCheckpoint Raft entry, which sets the remaining TTL of some leases. Leases that
+  // no longer exist are skipped. If `persist` is true, the new values are also written to `batch`.
+  // Set `persist` only at cluster version 3.6 or later.
   void ApplyCheckpoints(const std::vector<Checkpoint>& checkpoints,
                         bool persist,
                         Time now,
                         backend::WriteBatch& batch);
 
   // ---- Expiring and renewing leases on the leader
-  // Makes this lessor the primary for `term`. Each lease's deadline becomes `now` + `extend` + its
-  // TTL, or its remaining TTL if it has a checkpoint. Deadlines are then postponed as needed, so
-  // that expirations use at most three quarters of the maximum revoke rate.
+  // Makes this lessor the primary for `term`, and gives every lease a deadline of `now` + `extend`
+  // + its TTL. A lease that has a checkpoint uses the checkpoint's remaining TTL instead. If too
+  // many deadlines fall close together, some are postponed, so that revoking the leases takes at
+  // most three quarters of `revokes_per_second_max`.
   void Promote(Term term, Time extend, Time now);
   // Stops being the primary. Clears all deadlines and runs the WaitSettled() callbacks.
   void Demote();
@@ -143,26 +147,32 @@ class Lessor {
   // Returns up to `max` expired leases, earliest first. A lease that has not been revoked after
   // `revoke_retry` is returned again. Call this every 500 ms with `max` = expired_batch_max().
   std::vector<LeaseId> ExpiredLeases(Time now, size_t max);
-  // Returns how many leases may be revoked per 500 ms.
+  // Returns the `max` to pass to ExpiredLeases(): the number of leases that may be revoked in one
+  // 500 ms polling interval.
   size_t expired_batch_max() const;
   // Returns up to `max` checkpoints that are due. The caller proposes them through Raft.
   std::vector<Checkpoint> DueCheckpoints(Time now, size_t max);
-  // Ends a checkpoint round. Call this once the result of DueCheckpoints() has been proposed or
-  // dropped, so that any later proposal is known to be ordered after those checkpoints.
+  // Call this after the checkpoints from DueCheckpoints() have been proposed or dropped. It ends
+  // the current checkpoint round. Renew() relies on the fact that any later proposal comes after
+  // these checkpoints in the Raft log.
   void OnCheckpointsProposed();
-  // Restarts the lease's TTL. See RenewResult::Outcome for the results. When retrying after
-  // kClearCheckpoint, wait until the clearing checkpoint is applied, and pass the earlier result's
-  // `checkpoint_round` as `cleared_round`.
+  // Restarts the lease's TTL. RenewResult::Outcome describes the possible results.
+  //
+  // `cleared_round` is used only to retry after kClearCheckpoint. In that case, commit a checkpoint
+  // with a remaining TTL of 0 and wait until it is applied. Then pass the `checkpoint_round` of the
+  // first result.
   RenewResult Renew(LeaseId id, Time now, uint64_t cleared_round = 0);
-  // Calls `done` once the lease is revoked or this lessor is demoted, on the thread that does so.
-  // Calls `done` immediately if either has already happened. Returns false, without calling `done`,
-  // if too many callbacks are already waiting.
+  // Calls `done` once the lease is revoked or this lessor is demoted. `done` runs on the thread
+  // that calls Revoke() or Demote(), or immediately if the lease is already gone or this lessor is
+  // not the primary. Returns false, without calling `done`, if too many callbacks are already
+  // waiting.
   [[nodiscard]] bool WaitSettled(LeaseId id, absl::AnyInvocable<void()> done);
 
   // ---- Reading leases
   bool Exists(LeaseId id) const;
-  // Returns the lease's TTLs, or nullopt if the lease does not exist. Sets `*primary` to whether
-  // this lessor is the primary. Only the primary knows the remaining TTL, and others report 0.
+  // Returns the lease's granted and remaining TTL, or nullopt if the lease does not exist. Sets
+  // `*primary` to whether this lessor is the primary. Only the primary knows the remaining TTL.
+  // Other members report it as 0.
   std::optional<TimeToLive> GetTimeToLive(LeaseId id,
                                           bool with_keys,
                                           Time now,
@@ -171,6 +181,7 @@ class Lessor {
   std::vector<LeaseId> Leases() const;
   // Returns the lease's keys in ascending order, or no keys if the lease does not exist.
   std::vector<std::string> Keys(LeaseId id) const;
+  // Returns the number of leases.
   size_t size() const;
   // Checks all leases, and aborts the process if they are inconsistent. Used by tests.
   void CheckInvariants() const;

@@ -11,7 +11,8 @@
 namespace mainstay::lease {
 namespace {
 
-// ExpiredLeases() releases the mutex after this many timers, so that other threads can proceed.
+// ExpiredLeases() briefly releases the mutex after it has processed this many timers, so that it
+// does not block other threads for long.
 constexpr int kEntriesPerLock = 4096;
 
 // Postpones deadlines so that at most `per_second` of them fall within any one second.
@@ -26,13 +27,13 @@ void Spread(std::vector<std::pair<Time, LeaseId>>* deadlines, size_t per_second)
 }  // namespace
 
 void Lessor::State::Arm(LeaseId id, Lease& lease, Time deadline) {
-  MS_CHECK(term.has_value());  // Invariant I3 in lessor.h.
+  MS_CHECK(term.has_value());  // Only the primary has deadlines (invariant I3 in lessor.h).
   lease.deadline = deadline;
   expiries.Add({id, lease.serial}, deadline);
 }
 
 void Lessor::State::ScheduleCheckpoint(LeaseId id, Lease& lease, Time now) {
-  MS_CHECK(term.has_value());  // Invariant I3 in lessor.h.
+  MS_CHECK(term.has_value());  // Only the primary has deadlines (invariant I3 in lessor.h).
   if (!options.checkpoints) {
     return;
   }
@@ -53,7 +54,8 @@ Lease* Lessor::State::Expired(const Deadlines::Entry& entry, Time now) {
     return nullptr;
   }
   if (lease->deadline > now) {
-    expiries.Add(entry, lease->deadline);  // The lease was renewed after this timer was set.
+    // The lease was renewed after this timer was set, so set the timer again for the new deadline.
+    expiries.Add(entry, lease->deadline);
     return nullptr;
   }
   return lease;
@@ -76,8 +78,9 @@ void Lessor::Promote(Term term, Time extend, Time now) {
         LeaseId(id));
   }
   std::sort(deadlines.begin(), deadlines.end());
-  // Promotion restarts all leases at once, so many could expire at once. Spread their deadlines to
-  // leave part of the revoke rate for other leases.
+  // All leases restart their TTLs at this moment, so many of them could expire together. Spread the
+  // deadlines so that these leases use at most three quarters of the revoke rate. The rest stays
+  // available for leases that are granted later.
   Spread(&deadlines,
          static_cast<size_t>(std::max(1, state_->options.revokes_per_second_max * 3 / 4)));
   for (const auto& [deadline, id] : deadlines) {
@@ -100,7 +103,8 @@ void Lessor::Demote() {
       lease.checkpoint_queued = false;
     }
     waiters.swap(state_->waiters);
-    MS_CHECK(waiters.empty() == (state_->waiter_count == 0));  // Invariant I4 in lessor.h.
+    // `waiter_count` includes every queued callback (invariant I4 in lessor.h).
+    MS_CHECK(waiters.empty() == (state_->waiter_count == 0));
     state_->waiter_count = 0;
   }
   for (auto& [id, list] : waiters) {
@@ -135,7 +139,8 @@ std::vector<LeaseId> Lessor::ExpiredLeases(Time now, size_t max) {
       }
       if (state_->Expired(*entry, now) != nullptr) {
         out.push_back(entry->id);
-        // Report the lease again later, in case the proposal to revoke it is lost.
+        // Set a new timer, so that the lease is returned again if the proposal to revoke it is
+        // lost.
         state_->expiries.Add(*entry, now + state_->options.revoke_retry);
       }
     }
@@ -195,8 +200,9 @@ RenewResult Lessor::Renew(LeaseId id, Time now, uint64_t cleared_round) {
   // A renewal never shortens the deadline, which Promote() may have extended beyond the TTL.
   lease->deadline = std::max(lease->deadline, After(now, lease->ttl_seconds));
   state_->ScheduleCheckpoint(id, *lease, now);
-  // Check this even if checkpoints are disabled on this member, because Promote() honors a
-  // checkpoint that any earlier leader wrote.
+  // If the lease has a checkpoint, whether applied or only proposed, the caller must clear it.
+  // Otherwise the next leader would use the old remaining TTL. This applies even if checkpoints are
+  // disabled on this member, because an earlier leader may have written one.
   if (lease->remaining_seconds > 0 || lease->checkpoint_round > cleared_round) {
     return {Outcome::kClearCheckpoint, 0, state_->checkpoint_rounds_proposed};
   }

@@ -20,8 +20,8 @@ namespace mainstay::lease {
 
 inline constexpr Time kForever = Time::max();
 
-// Returns `now` + `seconds`, clamped so that the result does not overflow or reach kForever. A TTL
-// that another member wrote to a Raft entry or a snapshot can have any value.
+// Returns `now` + `seconds`, clamped so that the result does not overflow or reach kForever. The
+// clamping is needed because `seconds` may be an unchecked TTL from a Raft entry or a snapshot.
 inline Time After(Time now, int64_t seconds) {
   const Time span = std::chrono::seconds(std::clamp<int64_t>(seconds, 0, kTtlMaxSeconds));
   return std::min(now, kForever - Time(1) - span) + span;
@@ -31,10 +31,11 @@ struct Lease {
   int64_t ttl_seconds = 0;
   int64_t remaining_seconds = 0;  // Remaining TTL from the last checkpoint, or 0 if there is none.
   uint64_t serial = 0;  // Distinguishes this lease from revoked leases that had the same ID.
-  Time deadline = kForever;  // When the lease expires. kForever unless the lessor is the primary.
+  // The time at which the lease expires. Only the leader tracks it. Other members keep kForever.
+  Time deadline = kForever;
   Time checkpoint_at = kForever;  // When the next checkpoint is due, or kForever if none is needed.
-  // The round in which DueCheckpoints() last returned this lease, or 0 if a renewal has cleared
-  // that checkpoint or there was none.
+  // Nonzero if the leader has proposed a checkpoint for this lease since its last renewal. The
+  // value is the number of the round (one DueCheckpoints() call) that produced the checkpoint.
   uint64_t checkpoint_round = 0;
   bool checkpoint_queued = false;  // True if State::checkpoints has a timer for this lease.
   absl::btree_set<std::string> keys;
@@ -66,9 +67,11 @@ struct Lessor::State {
 
   mutable Mutex mu;
   absl::flat_hash_map<int64_t, Lease> leases ABSL_GUARDED_BY(mu);
-  std::optional<Term> term ABSL_GUARDED_BY(mu);  // Set only while the lessor is the primary.
+  // The Raft term in which this member became leader. Unset while it is not the leader.
+  std::optional<Term> term ABSL_GUARDED_BY(mu);
   uint64_t next_serial ABSL_GUARDED_BY(mu) = 1;
-  Deadlines expiries ABSL_GUARDED_BY(mu);  // Expiry timers. On the primary, every lease has one.
+  // The timers that expire leases. On the leader, every lease has one.
+  Deadlines expiries ABSL_GUARDED_BY(mu);
   Deadlines checkpoints ABSL_GUARDED_BY(mu);  // Checkpoint timers, at most one per lease.
   uint64_t checkpoint_rounds_proposed ABSL_GUARDED_BY(mu) = 0;
   std::map<LeaseId, std::vector<Waiter>> waiters ABSL_GUARDED_BY(mu);

@@ -13,9 +13,9 @@ inline constexpr std::string_view kRemovedBucket = "members_removed";
 inline constexpr std::string_view kClusterBucket = "cluster";
 inline constexpr std::string_view kClusterVersionKey = "clusterVersion";
 inline constexpr std::string_view kDowngradeKey = "downgrade";
-// View::migration is stored under the first key during a migration, and under the second key
-// afterward.
+// The key that holds the migration state (View::migration) while a migration is in progress.
 inline constexpr std::string_view kMigratingKey = "mainstayMigrating";
+// The key that holds the migration state after the migration has finished.
 inline constexpr std::string_view kMigratedKey = "mainstayMigrated";
 
 }  // namespace mainstay::membership

@@ -114,7 +114,8 @@ std::vector<MemberId> View::Learners() const {
 bool View::ReadyToAddVoter() const {
   const std::vector<MemberId> voters = Voters();
   const size_t started = Started(*this, voters);
-  // A single-member cluster may always add a second member. Otherwise it could never grow.
+  // A single-member cluster may always add a second member. Without this exception it could never
+  // grow, because one started member is not a quorum of two.
   return (started == 1 && voters.size() == 1) || started >= Quorum(voters.size() + 1);
 }
 
@@ -127,7 +128,8 @@ bool View::ReadyToRemoveVoter(MemberId id) const {
 
 bool View::ReadyToPromote(MemberId) const {
   const std::vector<MemberId> voters = Voters();
-  // Count the learner as started, because it is already replicating the Raft log.
+  // The first + 1 counts the learner as a started voter, because it is already replicating the Raft
+  // log.
   return Started(*this, voters) + 1 >= Quorum(voters.size() + 1);
 }
 
@@ -194,7 +196,8 @@ Error Cluster::Validate(const Change& change) const {
     return Error::kMemberNotFound;
   }
   const StatusOr<ChangeContext> context = ChangeContextFromJson(change.context);
-  // A correct member always puts the same ID in the ConfChange and in its context.
+  // Reject a context that is malformed or names a different member than the ConfChange. A correctly
+  // working member never proposes such a change.
   if (!context.ok() || (context->member.id != change.id)) {
     return Error::kMemberBadUrls;
   }

@@ -49,26 +49,32 @@ struct View {
   ClusterId cluster_id;
   std::map<MemberId, Member> members;  // Sorted by ID, the order in which MemberList returns them.
   std::set<MemberId> removed;
-  // For example "3.7.0". Empty until the cluster has decided on a version.
+  // The cluster version, for example "3.7.0". Empty until the cluster has decided on a version.
   std::string cluster_version;
   DowngradeInfo downgrade;
   // The progress of `mainstayctl migrate`, as a serialized migrationpb.State. Empty if this cluster
   // was never the target of a migration.
   std::string migration = {};
-  // True until the migration hands over to this cluster. Until then, the cluster does not serve
-  // clients.
+  // True while `mainstayctl migrate` is copying another cluster's data into this one. This cluster
+  // does not serve clients during that time.
   bool migrating = false;
 
   // Returns the member with this ID, or null if there is none.
   const Member* Find(MemberId id) const;
+  // Returns the IDs of the voting members, in ascending order.
   std::vector<MemberId> Voters() const;
+  // Returns the IDs of the learners, in ascending order.
   std::vector<MemberId> Learners() const;
-  // Returns true if `id` is the only voter. An etcd member panics if the only voter is removed.
+  // Returns true if `id` is the only voting member. Removing that member must be prevented, because
+  // it would make an etcd member panic.
   bool IsOnlyVoter(MemberId id) const { return Voters() == std::vector{id}; }
-  // These three methods return true if the started voters would still form a quorum after the
-  // change. They are the part of --strict-reconfig-check that does not depend on peer connections.
+  // Returns true if, after adding a voter, the voters that have already started
+  // (Member::IsStarted()) would still form a quorum. This is one of the checks of
+  // --strict-reconfig-check.
   bool ReadyToAddVoter() const;
+  // Like ReadyToAddVoter(), but for removing the voter `id`.
   bool ReadyToRemoveVoter(MemberId id) const;
+  // Like ReadyToAddVoter(), but for promoting the learner `id` to a voter.
   bool ReadyToPromote(MemberId id) const;
 };
 
@@ -118,9 +124,11 @@ class Cluster {
                       std::string name,
                       std::vector<std::string> client_urls,
                       backend::WriteBatch& batch);
-  // These three methods update the matching fields of View, and add the backend writes to `batch`.
+  // Sets the cluster version, and adds the backend write to `batch`.
   void SetClusterVersion(std::string version, backend::WriteBatch& batch);
+  // Sets the downgrade state, and adds the backend write to `batch`.
   void SetDowngrade(DowngradeInfo info, backend::WriteBatch& batch);
+  // Sets View::migration and View::migrating, and adds the backend writes to `batch`.
   void SetMigration(std::string state, bool migrating, backend::WriteBatch& batch);
 
   // ---- Reading the state (any thread)

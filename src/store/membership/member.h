@@ -51,8 +51,8 @@ struct ChangeContext {
   Member member;
   bool is_promote = false;
 };
-// Encodes the context as etcd does. For an add or an update, it is the member's JSON. For a
-// promotion, it holds only the ID, "peerURLs":null and "isPromote":true.
+// Encodes a ConfChange context as etcd does. For an add or an update, the result is the member's
+// JSON. For a promotion, the result holds only the member ID, "peerURLs":null and "isPromote":true.
 std::string ChangeContextToJson(const ChangeContext& context);
 // Parses the context of a ConfChange. Returns DataLoss if the JSON is malformed.
 StatusOr<ChangeContext> ChangeContextFromJson(std::string_view json);

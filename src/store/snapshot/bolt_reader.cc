@@ -44,8 +44,9 @@ std::optional<BoltReader::Meta> BoltReader::ReadMeta(const File& file, uint64_t 
 StatusOr<BoltReader> BoltReader::Open(const File& file) {
   MS_ASSIGN_OR_RETURN(const uint64_t size, file.Size());
   std::optional<Meta> newest = ReadMeta(file, 0);
-  // The second meta page starts at an offset of one page. The page size is unknown if the first
-  // meta page is corrupt, so try every possible size.
+  // bbolt has two meta pages, and the second one starts at byte offset `page size`. If the first
+  // meta page is corrupt, the page size is unknown, so look for the second at every possible page
+  // size.
   for (uint64_t at = kPageBytesMin; at <= kPageBytesMax; at *= 2) {
     const std::optional<Meta> second = ReadMeta(file, at);
     if (second && second->page_bytes == at && (!newest || newest->page_bytes == at) &&
@@ -196,7 +197,8 @@ Status BoltReader::WalkBucket(const Element& element,
   if (root != 0) {
     return WalkTree(root, 0, {}, leaf);
   }
-  // A root page of 0 marks an inline bucket, whose only page follows the bucket header.
+  // A root page ID of 0 marks an inline bucket. Its only page is stored in the element's value,
+  // right after the bucket header.
   const std::string_view page = element.value.substr(kBucketHeaderBytes);
   if (page.size() < kHeaderBytes || LoadLE<uint16_t>(page.data() + 8) != kLeafPage) {
     return Damaged(where, "its inline page is not a leaf");

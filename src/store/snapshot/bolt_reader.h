@@ -53,8 +53,8 @@ class BoltReader {
   struct Meta {
     uint64_t page_bytes = 0, root = 0, high_water = 0, txid = 0;
   };
-  // The key range [low, high) that a page's parent assigns to the page. An unset bound is
-  // unlimited.
+  // The range [low, high) in which all keys of a page must lie, according to its parent page. An
+  // unset bound means that the range is unlimited on that side.
   struct Bounds {
     std::optional<std::string> low, high;
   };

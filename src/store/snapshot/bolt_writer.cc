@@ -10,8 +10,8 @@
 namespace mainstay::snapshot {
 namespace {
 
-// If an entry does not fit and more than 1/16 of the leaf would stay unused, the leaf grows by
-// overflow pages instead of being closed.
+// A leaf is closed only when at most 1/16 of it is unused. If more is unused and the next entry
+// does not fit, the leaf is extended with overflow pages instead. This keeps the database compact.
 constexpr size_t kUnusedSpaceDivisor = 16;
 constexpr size_t kElementsMax = 65534;
 constexpr size_t kInlineMax = kPageBytes / 4;
@@ -55,8 +55,8 @@ void BoltWriter::AddSizeOnly(std::string_view key, size_t value_bytes) {
   Place(key, value_bytes);
 }
 
-// Reserves space for an entry. Starts a new leaf first if the current leaf is full enough and the
-// entry does not fit.
+// Records an entry of this size in the current leaf. If the entry does not fit and the leaf is
+// nearly full, first writes that leaf and starts a new one.
 void BoltWriter::Place(std::string_view key, size_t value_bytes) {
   MS_CHECK(!key.empty() && (elements_.empty() || last_key_ < key));
   const size_t size = kElementBytes + key.size() + value_bytes;
@@ -76,8 +76,9 @@ void BoltWriter::Append(std::string_view key, size_t value_bytes) {
   leaf_bytes_ += kElementBytes + key.size() + value_bytes;
 }
 
-// Appends the current leaf's elements and data to `*out`, if not null, and clears the leaf. The
-// data of entries that were added by AddSizeOnly() is written as zeros.
+// Encodes the body of the current leaf page, appends it to `*out`, and empties the leaf. `out` may
+// be null, in which case nothing is encoded. Entries from AddSizeOnly() have no data, so zeros take
+// its place.
 void BoltWriter::TakeLeaf(uint32_t element_flags, std::string* out) {
   if (out != nullptr) {
     size_t data = 0;
@@ -126,7 +127,9 @@ void BoltWriter::AddChild(size_t height, Child child) {
   Level& level = levels_[height];
   level.bytes += kElementBytes + child.first.size();
   level.children.push_back(std::move(child));
-  // Every branch page needs at least two children, so keep two back for the level's last page.
+  // If the children no longer fit in one page, write a branch page for all but the last two. Those
+  // two stay behind because every branch page needs at least two children, including the level's
+  // final page.
   if (level.children.size() >= 4 && kHeaderBytes + level.bytes > kPageBytes) {
     FlushBranch(height, level.children.size() - 2);
   }
@@ -155,8 +158,8 @@ void BoltWriter::FlushBranch(size_t height, size_t count) {
   AddChild(height + 1, std::move(made));
 }
 
-// Writes the remaining branch pages and returns the ID of the tree's root page. Only the top level
-// can have a single child, which is the root.
+// Writes the remaining branch pages, from the lowest level upward, and returns the ID of the tree's
+// root page. The loop stops at the first level that holds a single page. That page is the root.
 uint64_t BoltWriter::FinishTree() {
   size_t height = 0;
   for (; levels_[height].children.size() > 1; ++height) {
@@ -213,7 +216,7 @@ std::string BoltWriter::MetaPages(const Layout& layout) {
     AppendLE<uint64_t>(&page, 0);
     AppendLE<uint64_t>(&page, kNoFreelist);
     AppendLE<uint64_t>(&page, layout.pages);
-    // The transaction ID. Page 0 gets the higher one, so readers use it.
+    // The transaction ID. bbolt uses the meta page with the higher ID, which here is page 0.
     AppendLE<uint64_t>(&page, 1 - id);
     AppendLE<uint64_t>(&page, Fnv1a(std::string_view(page).substr(kHeaderBytes)));
     page.resize(kPageBytes, '\0');

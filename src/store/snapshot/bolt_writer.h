@@ -34,8 +34,10 @@ class BoltWriter {
   void BeginBucket(std::string_view name);
   // Adds an entry to the current bucket. REQUIRES: keys are not empty and are strictly ascending.
   void Add(std::string_view key, std::string_view value);
-  // Like Add(), but takes only the size of the value. REQUIRES: this is a measuring writer.
+  // Like Add(), but takes only the size of the value. REQUIRES: this writer only measures, which
+  // means that it was created with the default constructor.
   void AddSizeOnly(std::string_view key, size_t value_bytes);
+  // Ends the current bucket.
   void EndBucket();
 
   struct Layout {
@@ -61,7 +63,8 @@ class BoltWriter {
     std::string first;
     uint64_t page;
   };
-  // Collects the children of the next branch page at one level of the tree.
+  // One level of the B+tree that is being built. It holds the pages that have been written at this
+  // level but have no parent branch page yet.
   struct Level {
     std::vector<Child> children;
     size_t bytes = 0;
@@ -79,7 +82,8 @@ class BoltWriter {
   std::string* const pages_ = nullptr;
   uint64_t next_page_ = 2;
   std::string bucket_;
-  // The leaf page being filled. `data_` holds its keys and values, concatenated.
+  // The leaf page that is being filled. `elements_` has the sizes of its entries, and `data_` has
+  // their keys and values, concatenated.
   std::vector<Element> elements_;
   std::string data_;
   size_t leaf_bytes_ = 16;

@@ -10,7 +10,8 @@ namespace mainstay::snapshot {
 
 enum class DigestCheck : uint8_t {
   kSkip,  // Do not verify. A database copied from a data directory has no digest.
-  // Verify if the file has a digest, which shows as 32 bytes after the last whole page.
+  // Verify the digest if the file has one. A file has a digest if exactly 32 bytes follow its last
+  // whole page.
   kIfPresent,
   kRequired,
 };

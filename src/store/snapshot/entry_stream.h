@@ -5,8 +5,9 @@
 // followed by the key and the value. An entry with an empty key starts the bucket that its value
 // names. An entry with an empty key and value ends the stream, and is followed by a CRC-32C.
 //
-// Invariants  A measuring writer computes the same size as a real one. The reader treats its input
-//             as untrusted, and accepts only buckets and keys in strictly ascending order.
+// Invariants  A writer that only measures computes the same size as a writer that produces output.
+//             The reader treats its input as untrusted, and requires buckets and keys to be in
+//             strictly ascending order.
 // Threads     The writer and the reader are not thread-safe.
 // Errors      Malformed input gives DataLoss. A reader must not be used after an error.
 // Limits      The reader buffers the latest chunk and at most one incomplete entry.
@@ -23,7 +24,8 @@
 
 namespace mainstay::snapshot {
 
-// Encodes an entry stream. The methods are used in the same way as those of BoltWriter.
+// Encodes an entry stream (see the top of this file). It has the same methods as BoltWriter, so
+// that export.cc can use either class.
 class EntryStreamWriter {
  public:
   // Creates a writer that appends to `*out`. The caller may remove data from `*out` between calls.
@@ -49,13 +51,14 @@ class EntryStreamReader {
  public:
   using Visitor =
       std::function<Status(std::string_view bucket, std::string_view key, std::string_view value)>;
-  // An entry whose key and value together exceed `pair_bytes_max` is rejected as soon as its
-  // lengths have been read.
+  // Creates a reader that calls `visit` for each entry. An entry whose key and value together
+  // exceed `pair_bytes_max` is rejected as soon as its lengths have been read.
   EntryStreamReader(Visitor visit, uint64_t pair_bytes_max)
       : visit_(std::move(visit)), pair_bytes_max_(pair_bytes_max) {}
 
-  // Consumes the next chunk, which may be split at any byte, and visits each complete entry. The
-  // visited entries are unverified until Finish() returns OK.
+  // Consumes the next chunk of the stream, and calls the visitor for each complete entry. Chunks
+  // may be split at any byte. The checksum comes last, so the entries cannot be trusted until
+  // Finish() returns OK.
   Status Feed(std::string_view bytes);
   // Returns OK if the stream is complete and its checksum matches.
   Status Finish() const;

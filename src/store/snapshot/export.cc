@@ -26,20 +26,23 @@ void AddBucket(Writer& writer,
   writer.EndBucket();
 }
 
-// The data that the two streams of a snapshot share.
+// The content of a snapshot. The bbolt stream and the entry stream of one snapshot share it.
 struct SnapshotContent {
   BucketEntries entries;
-  // The `key` bucket. Released once it has been read.
+  // The source of the key-values in etcd's "key" bucket. It is released when the snapshot has been
+  // generated completely.
   std::optional<mvcc::RevisionSnapshot> revisions;
 };
 
-// Generates a snapshot on demand. `Writer` is BoltWriter or EntryStreamWriter.
+// A ByteStream that generates a snapshot as it is read. `Writer` selects the format, and is
+// BoltWriter or EntryStreamWriter.
 template <class Writer>
 class SnapshotStream : public ByteStream {
  public:
   using Measured = decltype(Writer().Finish());
-  // The stream consists of `head`, followed by the writer's output. `measured` is what a measuring
-  // writer's Finish() returned for the same content.
+  // The stream consists of `head`, followed by the writer's output. `measured` is the layout or
+  // size that Measure() computed for this content. The real output is checked against it at the
+  // end.
   SnapshotStream(std::shared_ptr<SnapshotContent> content, Measured measured, uint64_t size, std::string head)
       : content_(std::move(content)),
         measured_(measured),
@@ -103,12 +106,13 @@ class SnapshotStream : public ByteStream {
   size_t taken_ = 0;
   Writer writer_;
   size_t bucket_ = 0;  // Index in kBuckets of the bucket to encode next.
-  bool in_keys_ = false;  // True once the `key` bucket has been started.
+  bool in_keys_ = false;  // True once encoding has reached the bucket named "key".
   bool complete_ = false;
 };
 
-// Runs measuring writers over the content to compute the size of both formats and the bbolt layout,
-// and then creates the two streams.
+// Creates the snapshot's two streams. Each stream must know its size in advance, and the bbolt
+// stream must also know its layout. This function computes them in a dry run of both writers, which
+// produces no output.
 StatusOr<SnapshotStreams> Measure(mvcc::ReadView view,
                              BucketEntries side,
                              const WorkControl& control) {
@@ -145,8 +149,9 @@ StatusOr<SnapshotStreams> OpenSnapshotStreams(mvcc::ReadView view,
                                     BucketEntries entries,
                                     const WorkControl& control) {
   std::map<std::string, std::string>& meta = entries["meta"];
-  // The snapshot omits all compacted revisions, even those that this store has not deleted yet. It
-  // therefore records the compaction as finished.
+  // Record the last compaction as finished, even if this store is still deleting the compacted
+  // revisions. The snapshot contains none of those revisions, so its reader has nothing left to
+  // delete.
   if (view.compact_revision() >= 0) {
     meta["scheduledCompactRev"] = meta["finishedCompactRev"] =
         mvcc::RevisionKey({view.compact_revision(), 0}, false);

@@ -20,21 +20,23 @@
 
 namespace mainstay::snapshot {
 
-// The entries of all buckets except `key`, indexed by bucket name and then by key. They must be
-// from the same applied index as the ReadView that they are exported with.
+// The entries of every etcd bucket except the MVCC bucket "key", indexed by bucket name and then by
+// key. The entries must reflect the same applied Raft index as the ReadView that is exported with
+// them.
 using BucketEntries = std::map<std::string, std::map<std::string, std::string>, std::less<>>;
 
 // Returns a stream of the snapshot's bbolt database. The bytes are generated as they are read, so
 // no temporary file is needed. The stream does not include the SHA-256 trailer, and must not
 // outlive the view's backend.
 //
-// The database begins with its size and root page, so this function first scans all revisions,
-// without reading their values. `control` can cancel the scan.
+// A bbolt file states its size and root page at the very beginning. To compute them, this function
+// scans all revisions before it returns, without reading their values. `control` can cancel the
+// scan.
 StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(
     mvcc::ReadView view, BucketEntries entries, const WorkControl& control = {});
 
-// The same snapshot in two formats, for a sender that chooses the format later. The streams share
-// state, so only one of them may be read.
+// One snapshot in both of its formats, for a sender that does not know yet which format the
+// receiver wants. The two streams share state, so only one of them may be read.
 struct SnapshotStreams {
   std::unique_ptr<ByteStream> database;  // The bbolt database.
   std::unique_ptr<ByteStream> entries;  // The entry stream (entry_stream.h).

@@ -22,13 +22,14 @@ namespace {
 
 constexpr std::string_view kScheduled = "scheduledCompactRev";
 constexpr std::string_view kFinished = "finishedCompactRev";
-// Upper limits for imported revisions and key versions. They leave enough headroom that later
-// increments cannot overflow. The limit for a bumped revision is lower still, so that a snapshot of
-// the bumped store can be imported again.
+// The largest revision or key version that a snapshot may contain. The limit is far below
+// INT64_MAX, so that later increments cannot overflow.
 constexpr int64_t kCounterMax = int64_t{3} << 61;
+// The limit for the revision that results from --bump-revision. It is well below kCounterMax, so
+// that later snapshots of the restored store can still be imported.
 constexpr int64_t kBumpedRevisionMax = int64_t{1} << 62;
-// Returns true if `version` is newer than the etcd version that Mainstay implements. A version that
-// cannot be parsed is not rejected here, but is checked when the member starts.
+// Returns true if `version` is newer than the etcd version that Mainstay implements. Returns false
+// if `version` cannot be parsed. The member checks such a version later, when it starts.
 bool IsNewer(std::string_view version) {
   return ParseServerVersion(version) > ParseServerVersion(kEtcdVersion);
 }
@@ -115,7 +116,8 @@ class Importer {
     if (!mvcc::DecodeRecord(record, &fields) || fields.version > kCounterMax) {
       return damaged("does not decode");
     }
-    // An empty key-value is valid. An earlier restore with --bump-revision wrote it.
+    // Skip the mod_revision check for an empty key-value. A restore with --bump-revision writes
+    // such a placeholder, so it is valid in a snapshot.
     if (!record.empty() && fields.mod_revision != (id->tombstone ? 0 : id->revision.main)) {
       return damaged("has the wrong mod_revision");
     }
@@ -129,7 +131,9 @@ class Importer {
     if (key == "consistent_index") {
       MS_ASSIGN_OR_RETURN(const uint64_t index, Number(key, value));
       out_.position.index = Index(index);
-      return absl::OkStatus();  // The index is stored in the applied position, not as an entry.
+      // Do not copy this entry. Finish() stores the index separately, as the backend's applied
+      // position.
+      return absl::OkStatus();
     }
     if (key == "term") {
       MS_ASSIGN_OR_RETURN(const uint64_t term, Number(key, value));

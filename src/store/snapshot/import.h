@@ -4,8 +4,9 @@
 //
 // Role        The importer treats the snapshot as untrusted input. It writes the backend entries
 //             that are described in docs/internals/on-disk-format.md.
-// Invariants  I1 The applied position is written with the last batch. An interrupted import
-//                therefore leaves the store at index 0, and no member starts from it.
+// Invariants  I1 The applied Raft index and term are written with the last batch. An interrupted
+//                import therefore leaves the store at index 0, and no member starts from such a
+//                store.
 //             I2 When an import returns OK, everything that it wrote has been flushed.
 // Threads     The import runs on the calling thread. It reads the file once, plus once more if it
 //             verifies the digest.
@@ -38,11 +39,12 @@ struct ImportOptions {
   DigestCheck digest = DigestCheck::kIfPresent;
   // If false, the members, the removed members and the Raft configuration are not imported.
   bool with_membership = true;
-  // An additional backend entry. The last batch writes `entries`, which overwrite any entries of
-  // the snapshot that have the same bucket and key.
+  // A backend entry that the caller adds to the imported store.
   struct Entry {
     std::string bucket, key, value;
   };
+  // Extra entries to write after the snapshot's own. An extra entry overwrites a snapshot entry
+  // that has the same bucket and key.
   std::vector<Entry> entries = {};
   // If not 0, the store's revision is raised by this amount, and all earlier revisions are marked
   // as compacted. Like etcdutl, the importer does this by writing an empty key-value at the new
@@ -58,8 +60,10 @@ struct ImportOptions {
 
 // Describes a finished import.
 struct Imported {
-  backend::AppliedPosition position;  // The applied position that was stored.
-  // The applied position that the snapshot itself records, or zero if it records none.
+  // The applied Raft index and term that were written to the new store.
+  backend::AppliedPosition position;
+  // The Raft index and term that the snapshot itself records, or zero if it records none. This
+  // differs from `position` if ImportOptions::position was set.
   backend::AppliedPosition snapshot_position;
   int64_t snapshot_revision = 0;  // The snapshot's revision, before `bump_revision` is added.
   int64_t revision = 0;
@@ -69,7 +73,8 @@ struct Imported {
   // compacted revision, leases, alarms, users, roles and the cluster version. The member list is
   // not included.
   uint32_t content_crc = 0;
-  std::string storage_version;  // Empty for a snapshot from etcd before 3.6.
+  // The snapshot's etcd storage version. Empty for a snapshot from etcd before 3.6.
+  std::string storage_version;
 };
 
 // Imports the snapshot file at `path` into the empty backend `to`.
@@ -87,13 +92,14 @@ class StreamingImport {
   // Completes the import after the last chunk.
   virtual StatusOr<Imported> Finish() = 0;
 };
-// Starts importing an entry stream (entry_stream.h). Entries are written to `to` as they arrive.
-// The applied position is written only after the stream's checksum has been verified.
+// Starts importing a snapshot in the entry stream format (entry_stream.h). Entries are written to
+// `to` as they arrive. The applied Raft index, which makes the store usable, is written only after
+// the stream's checksum has been verified.
 StatusOr<std::unique_ptr<StreamingImport>> BeginEntryStreamImport(backend::Backend& to,
                                                         ImportOptions options);
-// Starts importing a bbolt database. Its pages cannot be processed in file order, so the chunks are
-// collected in a new temporary file at `spool`, and Finish() imports that file. Destroying the
-// returned object deletes the file.
+// Starts importing a snapshot in bbolt format. A bbolt database cannot be read sequentially, so the
+// chunks are first collected in a new temporary file at `spool`. Finish() then imports that file.
+// Destroying the returned object deletes the file.
 StatusOr<std::unique_ptr<StreamingImport>> BeginSpooledImport(FileSystem& files,
                                                             const std::string& spool,
                                                             backend::Backend& to,

@@ -45,8 +45,9 @@ StatusOr<std::string_view> UserKey(std::string_view record) {
   return fields.key;
 }
 
-// The result of FindNewest(): each key's newest revision up to the requested one, and the
-// snapshot's current and compacted revisions.
+// The result of FindNewest(). `entries` maps each key to its newest version at or below the
+// requested revision. `revision` and `compacted` are the snapshot's current and compacted
+// revisions.
 struct Newest {
   std::map<std::string, RevisionKey, std::less<>> entries;
   int64_t revision = 0;
@@ -71,8 +72,8 @@ StatusOr<Newest> FindNewest(BoltReader& reader, int64_t at) {
         }
         return absl::OkStatus();
       }));
-  // Compaction may have removed the newest entry if it was a tombstone, so the current revision is
-  // at least the compacted revision.
+  // The current revision is at least the compacted revision. The "key" bucket alone may suggest a
+  // lower one, because compaction can remove the newest entry if that entry is a tombstone.
   out.revision = std::max({out.revision, out.compacted, int64_t{1}});
   return out;
 }
@@ -139,8 +140,8 @@ StatusOr<SnapshotFileHash> ReadSnapshotFileHash(FileSystem& files, const std::st
           return absl::OkStatus();
         }
         if (id.main <= newest.compacted && any_alive) {
-          // At or below the compacted revision, hash only entries that are still their key's newest
-          // version at the requested revision.
+          // This entry is at or below the compacted revision. Like etcd's HashKV, include it only
+          // if it is still the live version of its key at the requested revision.
           const auto entry = newest.entries.find(user_key);
           if (entry == newest.entries.end() || entry->second.tombstone || entry->second.main != id.main ||
               entry->second.sub != id.sub) {

@@ -18,7 +18,7 @@ namespace mainstay::snapshot {
 struct SnapshotFileStatus {
   uint32_t hash = 0;  // CRC-32C of all bucket names, keys and values.
   int64_t revision = 0;  // Revision of the newest key-value.
-  int64_t total_keys = 0;  // Number of keys that exist at that revision.
+  int64_t total_keys = 0;  // Number of keys that exist at `revision`.
   int64_t total_bytes = 0;
   std::string version;  // The storage version. Empty for a snapshot from etcd before 3.6.
 };
