@@ -59,9 +59,9 @@ void HashAndPropose(const CallPtr& call, RequestKind kind, Request request) {
       });
 }
 
-// Serves a read-only auth request after a read barrier. The caller must have the root role, or
-// `own` must return true, which means that the request is about the caller's own user or role.
-// `fill` builds and sends the response.
+// Handles a read-only auth request linearizably, and calls `fill` to build and send the response. A
+// client needs the root role, unless the request is about the client's own user or role. The
+// predicate `own` returns true for such a request.
 template <class Request, class Own, class Fill>
 void Read(const CallPtr& call, const Buffer& bytes, Own own, Fill fill) {
   auto request = std::make_shared<Request>();
@@ -83,8 +83,8 @@ void Read(const CallPtr& call, const Buffer& bytes, Own own, Fill fill) {
 
 constexpr auto kRootOnly = [](const auth::View&, const std::string&, const auto&) { return false; };
 
-// Checks the password and proposes the login. It is called again if users or roles change while the
-// login is in progress.
+// Verifies the password and proposes the login to Raft. If users or roles have changed by the time
+// the login is applied, ProposeLogin() calls this function again.
 void LogIn(const CallPtr& call,
            const std::shared_ptr<const etcdserverpb::AuthenticateRequest>& request);
 
@@ -128,8 +128,9 @@ void ProposeLogin(const CallPtr& call,
       return;
     }
     const auto& result = std::get<server::LoginResult>(reply.body);
-    // Compare the password hash as well as the auth revision, because a migration replaces all
-    // users and can leave the auth revision unchanged.
+    // Check whether the password may have changed since LogIn() verified it. A change normally
+    // raises the auth revision. A migration, however, replaces all users and can leave the auth
+    // revision unchanged, so compare the password hash as well.
     const std::shared_ptr<const auth::View> users = ServerOf(*call).Users();
     const auth::Account* const account = users->Find(login->user);
     if (result.auth_revision != login->auth_revision || account == nullptr ||
@@ -228,7 +229,8 @@ void UserChangePassword(const CallPtr& call, Buffer request) {
   if (!ParseRequest(call, request, &change)) {
     return;
   }
-  // As in etcd, the client's own `hashedPassword` is used if `password` is empty.
+  // Hash a plaintext password if the client sent one. Otherwise propose the request unchanged, so
+  // that the `hashedPassword` from the client is used, as in etcd.
   if (!change.password().empty()) {
     return HashAndPropose(call, RequestKind::kAuthUserChangePassword, std::move(change));
   }

@@ -2,8 +2,9 @@
 // Each function handles the RPC of the same name in proto/etcdserverpb/rpc.proto, and runs on the
 // call's event loop.
 //
-// Role        Changes go through the Raft log, as in etcd, and permissions are checked when the
-//             entry is applied. Read-only methods wait for a read barrier instead, which is also
+// Role        A request that changes users or roles goes through the Raft log, as in etcd, and its
+//             permission is checked when the entry is applied. A read-only request does not go
+//             through the Raft log. It waits for a read barrier (Raft's ReadIndex), which makes it
 //             linearizable.
 // Sources     etcd: server/etcdserver/api/v3rpc/auth.go.
 #pragma once

@@ -13,8 +13,9 @@
 namespace mainstay::rpc {
 namespace {
 
-// Requests up to this size do not count as abandoned bytes, because the queue length limits already
-// bound their memory.
+// Requests up to this size are exempt from ServicesOptions::abandoned_bytes_max, the limit on
+// queued requests whose clients have disconnected. The queues have a maximum length, so requests
+// this small cannot use much memory.
 constexpr size_t kUncountedRequestBytesMax = 1 << 10;
 
 void Count(Counter* counter, double n = 1) {
@@ -32,7 +33,8 @@ size_t RequestFieldsMax(size_t txn_ops_max) {
 // Returns the status for a request that cannot be decoded. The texts match those of etcd.
 GrpcStatus UnreadableStatus(wire::Form form, MethodType type) {
   if (form == wire::Form::kTooComplex) {
-    // Only a transaction can legitimately have that many fields.
+    // The request has too many protobuf fields. Only a transaction can have very many fields, so
+    // report etcd's error for a transaction with too many operations.
     return ToStatus(Error::kTooManyOps);
   }
   const std::string prefix = type == MethodType::kUnary
@@ -67,7 +69,8 @@ Call::Work::~Work() {
   const MonoTime now = services.clock().Now();
   trace.Lap(trace.works_on, now);
   trace.uncharged.busy += now - began_;
-  // A stream can stay open for days, so its cost is charged continuously and not only at the end.
+  // Add the call's usage to the cost table when the call ends. For a call with a stream handler, do
+  // so after every piece of work, because a stream can stay open for days.
   if (call_.ended_ || call_.handler_ != nullptr) {
     call_.loop_.Charge(call_);
   }
@@ -139,8 +142,9 @@ void Call::CountSent(uint64_t bytes) {
   trace_.response_bytes += bytes;
 }
 
-// Replaces the stored request with a short description for the server log, so that a long-lived
-// call does not keep the connection's input buffer alive.
+// Replaces the copy of the request in the trace with a short description, which is enough for the
+// server log. The request points into the connection's input buffer, and a long-lived call would
+// otherwise keep that whole buffer in memory.
 void Call::ReleaseRequest() {
   trace_.description =
       wire::Describe(*method_.request_schema, std::exchange(trace_.request, {}).view());
@@ -282,8 +286,9 @@ void Call::End(Code code) {
     const std::chrono::duration<double> took = loop_.services().clock().Now() - started();
     method_.metrics.seconds->Observe(took.count());
   }
-  // Destroy the handler later, because it often ends the call from inside one of its own methods.
-  // The posted task also keeps this call alive, since the handler refers to it.
+  // Destroy the handler in a posted task and not now, because one of the handler's own methods may
+  // be what is ending the call. The handler refers to this Call, so the task keeps the Call alive
+  // too.
   if (handler_ != nullptr) {
     handler_->OnEnd();
     loop_.Post(

@@ -43,8 +43,8 @@ class StreamHandler {
   virtual void OnMalformed(const GrpcStatus& status) { (void)status; }
   // Reports that the client will send no more messages.
   virtual void OnHalfClose() {}
-  // Reports that another `bytes` of the sent messages have been written to the connection. Messages
-  // are written in the order of Send().
+  // Reports that `bytes` more bytes of response data have been written to the connection. Messages
+  // are written in the order in which they were passed to Send().
   virtual void OnWritten(size_t bytes) { (void)bytes; }
   // Reports that the server or the client has ended the call. No message is sent or received
   // afterwards.
@@ -53,9 +53,12 @@ class StreamHandler {
 
 class Call : public std::enable_shared_from_this<Call> {
  public:
-  // A scope that measures the time that the event loop spends on a call. The call must outlive the
-  // scope. If scopes are nested, only the outermost one measures. If the call has ended when that
-  // scope closes, the call is charged to its client and passed to the RequestLog.
+  // A scoped timer. Create one around code that works on a call on the event loop, and its lifetime
+  // is added to the call's trace. If timers are nested, only the outermost one measures. The call
+  // must outlive the timer.
+  //
+  // If the call has ended when the outermost timer is destroyed, the destructor also adds the
+  // call's cost to the CostTable and passes the call to the RequestLog.
   class Work {
    public:
     explicit Work(Call& call);
@@ -65,7 +68,8 @@ class Call : public std::enable_shared_from_this<Call> {
 
    private:
     Call& call_;
-    MonoTime began_ = kNever;  // Stays kNever in a nested scope.
+    // When the measurement began. It stays kNever in a nested timer, which measures nothing.
+    MonoTime began_ = kNever;
   };
 
   // `address` is the client's address and `common_name` comes from the client's certificate. Both
@@ -111,8 +115,8 @@ class Call : public std::enable_shared_from_this<Call> {
   // Ends the call with DeadlineExceeded after `timeout`. Transports that do not enforce deadlines
   // themselves use this.
   void SetTimeout(std::chrono::nanoseconds timeout);
-  // Runs `work` after `delay`. A call has only one such timer, so this cancels the previous one.
-  // The timer is also canceled when the call ends.
+  // Runs `work` after `delay`, unless the call ends first. A call has only one timer for this
+  // purpose, so a second After() cancels the first.
   void After(std::chrono::nanoseconds delay, absl::AnyInvocable<void()> work);
   bool ended() const { return ended_; }
   Loop& loop() { return loop_; }
@@ -129,17 +133,18 @@ class Call : public std::enable_shared_from_this<Call> {
   void Incoming(Buffer message);
   // Reports that the client will send no more messages.
   void HalfClosed();
-  // Reports that another `bytes` of the sent messages have been written to the connection.
+  // Reports that `bytes` more bytes of response data have been written to the connection.
   void Written(size_t bytes);
   // Reports that the transport has ended the call, so nothing more can be sent. `code` is
   // kCancelled if the client disconnected or reset the stream, and kDeadlineExceeded if the
   // deadline passed.
   void Gone(Code code);
-  // Must be called just before the transport drops its reference, when the connection's memory
-  // budget stops counting the request. If the call still waits in a queue (for Raft, a read barrier
-  // or a pool), its request counts against ServicesOptions::abandoned_bytes_max until the call is
-  // destroyed. Otherwise a client could fill those queues by sending large requests and canceling
-  // them.
+  // The transport must call this method just before it drops its reference to the call.
+  //
+  // The call may still be waiting in a queue (for Raft, a read barrier or a worker pool), although
+  // the connection's memory budget no longer counts its request. This method then counts the
+  // request against ServicesOptions::abandoned_bytes_max until the call is destroyed. Without that
+  // limit, a client could exhaust the memory by sending large requests and canceling them.
   void Release();
 
  protected:
@@ -161,7 +166,8 @@ class Call : public std::enable_shared_from_this<Call> {
   mutable CallTrace trace_;
   std::unique_ptr<StreamHandler> handler_;
   uint64_t deadline_timer_ = 0, handler_timer_ = 0;  // Timer IDs; 0 means that no timer is set.
-  // The total of abandoned request bytes. It is set only while this request counts toward it.
+  // Points to the counter Services::abandoned_bytes() if Release() has added this call's request
+  // size to it, so that the destructor can subtract the size again. Otherwise null.
   std::shared_ptr<std::atomic<size_t>> abandoned_total_;
   bool started_request_ = false;
   bool ended_ = false;

@@ -26,9 +26,9 @@ class CallQueue {
   void Enter(const CallPtr& call, Fn start);
   // Marks one running call as finished, and starts the call that has waited longest.
   void Leave();
-  // Waits in the queue, runs `work` on the worker pool, and leaves the queue. Then runs `then` on
-  // the call's event loop, unless the call has ended. If the pool is full, the call ends with
-  // kTooManyRequests.
+  // Enters the queue, runs `work` on the worker pool when the call's turn comes, and then calls
+  // Leave(). Afterwards runs `then` on the call's event loop, unless the call has ended. Does not
+  // block. If the pool is full, the call ends with kTooManyRequests.
   void RunInPool(const CallPtr& call, Fn work, Fn then);
 
  private:

@@ -51,8 +51,10 @@ struct CallSubject {
       ranges = true;
       const auto [in_key, in_end] =
           std::mismatch(key.begin(), key.end(), range_end.begin(), range_end.end());
-      // Recognize a prefix range. For example, all keys in ["a/x", "a0") start with "a/", because
-      // '0' is the byte after '/'.
+      // Reduce `key` to the prefix that all keys in the range share. That is normally the common
+      // prefix of `key` and `range_end`. It is one byte longer if `range_end` ends with the
+      // successor of the first differing byte. For example, all keys in ["a/x", "a0") start with
+      // "a/", because '0' follows '/'.
       const bool next_byte = in_key != key.end() && range_end.end() - in_end == 1 &&
                              static_cast<uint8_t>(*in_key) + 1 == static_cast<uint8_t>(*in_end);
       const bool open_ended = range_end == std::string_view("\0", 1);
@@ -81,7 +83,7 @@ struct CallUsage {
   std::chrono::nanoseconds busy{0};  // Time that threads spent working on the call.
 };
 
-// The phases among which the duration of a call is divided in the slow request log.
+// The phases of a call. The log line for a slow request reports the time spent in each phase.
 enum class CallPhase : uint8_t {
   kQueue,      // Waiting in a queue between threads.
   kReadIndex,  // Waiting for a read barrier.
@@ -103,8 +105,8 @@ struct CallTrace {
       counted_until = until;
     }
   }
-  // Marks the call as a range or a read-only transaction. `kind` is the text that etcd logs for
-  // this type of read.
+  // Marks the call as a read: a Range or a read-only transaction. `kind` is the label that etcd
+  // logs for a slow read of this type, such as "read-only range ".
   void SetReadOnly(std::string_view kind) {
     read_kind = kind;
     works_on = CallPhase::kRead;
@@ -116,9 +118,11 @@ struct CallTrace {
   const MonoTime began;
   MonoTime counted_until;
   std::array<std::chrono::nanoseconds, static_cast<size_t>(CallPhase::kCount)> spent{};
-  // The phase that is charged for the time until the next Call::Work scope begins.
+  // What the call is currently waiting for. When work on the call resumes (see Call::Work), the
+  // time spent waiting is added to this phase.
   CallPhase waits_for = CallPhase::kQueue;
-  // The phase that is charged for the time inside Call::Work scopes and on a worker pool.
+  // The phase to which the call's working time is added, both on the event loop (see Call::Work)
+  // and on a worker pool.
   CallPhase works_on = CallPhase::kOther;
   std::atomic<MonoTime> pool_began{};
   std::atomic<std::chrono::nanoseconds> pool_took{};

@@ -142,9 +142,10 @@ std::vector<ClientCost> CostTable::Drain() {
 
 std::vector<ClientCost> RankCosts(const std::vector<ClientCost>& entries) {
   std::vector<ClientCost> groups = JoinAndSort(entries);
-  // Merge the key groups of each connection into one entry, because they belong to one client.
-  // Groups that cost less than a quarter of the connection's most expensive group stay separate, so
-  // that they do not shorten the reported prefix.
+  // A client that uses several key groups (such as "/registry/pods/") has one entry for each group.
+  // Merge the entries of one connection and method, by giving them the ID of the most expensive
+  // one. Skip an entry that costs less than a quarter of the most expensive one, because merging
+  // shortens the reported key prefix to the common prefix.
   std::unordered_map<uint64_t, const ClientCost*> heaviest;
   for (ClientCost& entry : groups) {
     const uint64_t connection = CostEntryId(entry.method, entry.subject, entry.subject.address.view());

@@ -8,8 +8,9 @@
 // single entry.
 //
 // Invariants  I1 An entry never reports more usage than its client caused.
-//             I2 The table consists of hash sets of eight entries. A new entry replaces the
-//                cheapest entry of its set and inherits that entry's weight. A client that causes
+//             I2 The table is set-associative, with eight entries per set. A new entry evicts
+//                the entry of its set that has the lowest weight. An entry's weight is its own
+//                CPU time plus the weight of the entry that it evicted. A client that causes
 //                more than an eighth of its set's cost therefore always has an entry.
 // Threads     CostTable is not thread-safe. Each event loop has its own table.
 // Limits      The table holds 512 entries. After 256 entries have been created, all further key
@@ -30,28 +31,34 @@ namespace mainstay::rpc {
 // be measured per call.
 std::chrono::nanoseconds ProcessorTime(const CallUsage& usage);
 
-// One entry of a CostTable.
+// One entry of a CostTable: the resources that one client has used with one RPC method and one
+// group of keys.
 struct ClientCost {
-  // Adds the usage `used` to this entry. `votes` is the weight of `other.address` in the majority
-  // vote for `subject.address`.
+  // Adds `used`, the usage of the client `other`, to this entry. An entry can cover several
+  // connections, and it reports the address that dominates its cost. `votes` is the CPU time that
+  // counts in favor of `other.address` in that choice.
   void Add(const CallSubject& other, const CallUsage& used, std::chrono::nanoseconds votes);
 
   uint64_t id = 0;
   std::string_view method{};
-  // `subject.prefix` is the common prefix of all keys. `subject.address` is the connection that
-  // caused more than half of the cost, if there is such a connection. It is found with the
-  // Boyer-Moore majority vote, whose counter is `address_lead`.
+  // The client and its keys. `subject.prefix` is the common prefix of all keys in this entry. If
+  // one connection caused more than half of the cost, `subject.address` is the address of that
+  // connection.
   CallSubject subject{};
+  // The counter of the Boyer-Moore majority vote that selects `subject.address`.
   std::chrono::nanoseconds address_lead{0};
   bool several_connections = false;
   CallUsage usage{};
-  std::chrono::nanoseconds inherited{0};  // The weight of the entry that this entry evicted (I2).
+  // The CPU time of the entries that were evicted from this table slot before. It is added to this
+  // entry's own CPU time when the table chooses the cheapest entry to evict.
+  std::chrono::nanoseconds inherited{0};
 };
 
 class CostTable {
  public:
-  // Adds `usage` to the entry for this method and subject. Methods are compared by address, so the
-  // same method must always be passed as the same string, and that string must outlive the entries.
+  // Adds `usage` to the entry for this method and subject. `method` is compared by pointer and not
+  // by content. The caller must therefore always pass the same string object for a method, and that
+  // string must outlive the entries.
   void Charge(std::string_view method, const CallSubject& subject, const CallUsage& usage);
   bool empty() const { return made_ == 0; }
   // Returns all entries and empties the table.

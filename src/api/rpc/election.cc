@@ -14,8 +14,9 @@
 namespace mainstay::rpc::election {
 namespace {
 
-// Proposes `txn`, which compares the leader's key, and responds with only a header. If the
-// comparison fails, the call ends with the error `lost`, unless `lost` is kOk.
+// Proposes `txn`, whose comparison checks that the election leader's key still exists, and sends a
+// response that contains only a header. If the comparison fails, the call ends with the error
+// `lost` instead. Pass kOk as `lost` to ignore a failed comparison.
 template <class Response>
 void RunAsLeader(const CallPtr& call, const etcdserverpb::TxnRequest& txn, Error lost) {
   const std::optional<server::RequestInfo> who = InnerClient(call);
@@ -51,8 +52,8 @@ struct LeaderLookup {
   }
 };
 
-// Looks up the leader in a linearizable view that includes `revision`, and passes the LeaderLookup
-// to `then`. An error ends the call.
+// Finds the election's leader with a linearizable read at `revision` or later, and passes the
+// result to `then`. If the read fails, the call ends with the error.
 template <class Then>
 void FindLeader(const CallPtr& call, const std::string& prefix, int64_t revision, Then then) {
   WithFreshView(call, revision, [call, prefix, then](mvcc::ReadView view) {
@@ -146,7 +147,8 @@ class ObserveHandler : public StreamHandler, public HubListener {
       }
       SendLeader(MakeHeader(call_, response.header().revision()), event.kv());
     }
-    // The watch was canceled by a compaction, so read the current leader again.
+    // A canceled watch means that a compaction removed events that it had not seen yet. The leader
+    // may have changed, so look it up again.
     if (response.canceled()) {
       return Refresh(0);
     }
@@ -154,8 +156,9 @@ class ObserveHandler : public StreamHandler, public HubListener {
   }
   void OnHubFailed(Error error) override { call_.FinishUnread(InnerStatus(error)); }
 
-  // Acknowledges the hub's messages only after all responses have been written, so that the hub
-  // does not send faster than the client reads.
+  // Tells the watch hub that its messages have been consumed, but only if all responses have been
+  // written to the connection. The hub waits for this acknowledgment, so it cannot send events
+  // faster than the client reads them.
   void AcknowledgeIfWritten() {
     if (unwritten_ == 0 && stream_.has_value()) {
       stream_->DrainedAll();
@@ -165,7 +168,8 @@ class ObserveHandler : public StreamHandler, public HubListener {
   Call& call_;
   std::string prefix_;
   std::optional<HubStream> stream_;
-  // True while the leader's key is watched, and false while the whole prefix is watched.
+  // True if the election has a leader, whose key this handler then watches. Without a leader, the
+  // handler watches the election's whole prefix.
   bool leads_ = false;
   int64_t last_sent_ = 0;  // The mod revision of the last key-value that was sent.
   size_t unwritten_ = 0;
@@ -185,8 +189,8 @@ void Campaign(const CallPtr& call, Buffer request) {
          .lease = lease,
          .value = campaign.value(),
          .renew_value = true,
-         // Unlike etcd, fail a candidate whose key was deleted while it waited. etcd lets such a
-         // candidate win.
+         // If the candidate's key is deleted while the candidate waits, the campaign fails with
+         // this error. In etcd, the candidate could still win the election.
          .lost = Error::kElectionNotLeader},
         [name = campaign.name(), lease](const CallPtr& c, const QueueEntry& position, const Header&) {
           v3electionpb::CampaignResponse response;

@@ -23,8 +23,8 @@ char* PutHeader(char* at, const Header& header) {
   return PutVarintField(at, field::response_header::kRaftTerm, header.raft_term);
 }
 
-// Returns the size of the header including its tag and length. The field is written even if the
-// header is empty.
+// Returns the encoded size of the response's header field, including its tag and length. An empty
+// header is encoded too, so the result is never 0.
 size_t HeaderFieldSize(const Header& header) {
   const size_t size = HeaderSize(header);
   return 1 + VarintSize(size) + size;
@@ -50,8 +50,8 @@ bool Shared(const Buffer& record) {
 // and large key-values are appended by reference.
 class FieldWriter {
  public:
-  // `size` is the size of the whole message in bytes. `shared` is the number of those bytes that
-  // are not copied.
+  // `size` is the size of the whole message in bytes. `shared` is how many of those bytes need no
+  // space in the arena, because they are appended by reference or streamed later.
   FieldWriter(size_t size, size_t shared, BufferArena* arena)
       : arena_(arena), left_(size - shared) {
     start_ = at_ = arena_->Reserve(left_);
@@ -76,7 +76,8 @@ class FieldWriter {
       Record(field, record);
     }
   }
-  // Ends the current TxnPart. The key-values of the cursor `rest` belong at this position.
+  // Ends the current part of a TxnResponse, and records that the key-values from the cursor `rest`
+  // must be sent between this part and the next.
   void Rest(const std::shared_ptr<mvcc::RangeCursor>& rest) {
     Cut();
     parts_.push_back({std::exchange(chain_, {}), rest});
@@ -92,8 +93,8 @@ class FieldWriter {
   }
 
  private:
-  // Appends the bytes written so far to the chain, and reserves arena space for the remaining
-  // bytes.
+  // Appends the bytes written so far to `chain_`, so that other buffers can be appended after them.
+  // Then reserves new arena space for the rest of the message.
   void Cut() {
     const auto used = static_cast<size_t>(at_ - start_);
     MS_CHECK_LE(used, left_);
@@ -118,7 +119,8 @@ size_t SharedBytes(const std::vector<Buffer>& records) {
   return bytes;
 }
 
-// ---- Sizes and writers for the fields that follow a response's header.
+// ---- Functions that compute the size of a response's body (all fields after the header) and that
+// write the body.
 size_t RestSize(const mvcc::RangeResult& r) {
   return r.rest != nullptr ? r.rest->encoded_bytes() : 0;
 }
@@ -174,7 +176,8 @@ class TxnSizes {
     return size;
   }
   size_t Next() { return sizes_[next_++]; }
-  // Returns the number of bytes that are referenced or streamed instead of copied.
+  // Returns how many bytes of the response are not copied by the encoder. These are large
+  // key-values, which are appended by reference, and ranges that are streamed later.
   size_t shared() const { return shared_; }
 
  private:

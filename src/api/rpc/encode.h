@@ -54,8 +54,9 @@ struct TxnParts {
   uint64_t size = 0;  // Size of the whole message in bytes.
   std::vector<TxnPart> parts;
 };
-// Like EncodeTxn(), but allows ranges that still have a cursor (RangeResult::rest). The message is
-// split after each such range.
+// Like EncodeTxn(), but `result` may contain ranges whose key-values have not been read yet
+// (RangeResult::rest). The encoded message is split wherever such key-values belong, so that the
+// caller can read and insert them while it sends the parts.
 TxnParts EncodeTxnParts(const Header& header, const mvcc::TxnResult& result, BufferArena* arena);
 
 // These functions encode the two ends of a streamed RangeResponse. The head (the header field)

@@ -27,8 +27,8 @@ class WireCall : public Call {
     return wire_ == nullptr ? std::string_view() : wire_->peer().address;
   }
   std::optional<std::string_view> certificate_name() const override {
-    // The certificate needs no further check here, because a TLS listener that requires client
-    // certificates has already verified it.
+    // Return the common name of the client's certificate if the connection uses TLS. A listener
+    // that requires client certificates has already verified the certificate in the handshake.
     if (wire_ == nullptr || !wire_->peer().tls) {
       return std::nullopt;
     }
@@ -43,9 +43,9 @@ class WireCall : public Call {
     return wire_ != nullptr ? wire_->memory() : Call::memory();
   }
   void Detach() { wire_ = nullptr; }
-  // Reports written bytes to the handler, minus the five-byte gRPC prefix of each message. Handlers
-  // count only message bytes, so including the prefixes would let a slow stream buffer five more
-  // bytes with every message.
+  // Reports `bytes` as written to the handler, after subtracting the five-byte gRPC prefix of each
+  // message. The handler limits its buffered output by comparing the bytes it sent with the bytes
+  // written. It does not count prefixes as sent, so they must not count as written either.
   void WrittenWithPrefixes(size_t bytes) {
     const size_t prefixes = std::min(bytes, prefix_bytes_);
     prefix_bytes_ -= prefixes;
@@ -77,12 +77,14 @@ class WireCall : public Call {
  private:
   static constexpr size_t kMessagePrefixBytes = 5;  // A compression flag and a four-byte length.
   net::GrpcCall* wire_;
-  // Prefix bytes that were sent but not yet subtracted from the written bytes.
+  // Size of the gRPC message prefixes that have been sent, and that WrittenWithPrefixes() has yet
+  // to subtract from the bytes that it reports as written.
   size_t prefix_bytes_ = 0;
 };
 
-// Forwards the events of a gRPC stream to its Call. Finish() may destroy this sink, so Call keeps a
-// reference to itself in every method that can reach Finish().
+// Forwards the events of a gRPC stream to its Call. Ending the call may destroy this sink in the
+// middle of one of its methods, together with its reference to the Call. That is safe, because each
+// Call method that can end the call holds its own reference.
 class WireSink : public net::GrpcSink, public net::InCachedBlock {
  public:
   explicit WireSink(std::shared_ptr<WireCall> call) : call_(std::move(call)) {}
@@ -133,9 +135,10 @@ std::unique_ptr<net::GrpcSink> BeginGrpcCall(Services& services,
 
 std::unique_ptr<net::GrpcSink> GrpcFront::OnCall(net::GrpcCall& call) {
   const Method* method = services_.Find(call.path());
-  // During startup, reject the call in a way that makes the client retry it. Clients that send
-  // "client-api-version" retry after the error from FinishAsNotReady(). Other clients retry a write
-  // only if the HTTP/2 stream is refused.
+  // While the member is starting, reject the call in a way that makes the client retry. A generic
+  // gRPC client retries a write only if its HTTP/2 stream is refused, so refuse the stream. etcd's
+  // Go client, which sends "client-api-version", needs a specific error instead, and
+  // Services::Begin() sends that error.
   if (method != nullptr && services_.RefusesWhileStarting(*method) &&
       call.Metadata("client-api-version").data() == nullptr) {
     call.Refuse();

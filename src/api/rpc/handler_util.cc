@@ -83,8 +83,9 @@ ErrorOr<server::RequestInfo> IdentifyCaller(const Call& call) {
   server::Server& server = ServerOf(call);
   if (server.authorizer().enabled()) {
     server::Credentials credentials{.token = TokenOf(call), .certificate = std::nullopt};
-    // Ignore the certificate if the request came through a gRPC gateway, because it identifies the
-    // gateway and not the client.
+    // Identify the client by its certificate only if --client-cert-auth is set. Skip this for a
+    // request that a grpc-gateway has forwarded, because the certificate then belongs to the
+    // gateway and not to the client.
     if (const_cast<Call&>(call).loop().services().options().client_certificates &&
         !call.Metadata("grpcgateway-accept").has_value()) {
       credentials.certificate = call.certificate_name();

@@ -39,15 +39,16 @@ void FinishError(const CallPtr& call, const server::Reply& reply);
 // Ends a call whose request cannot be decoded. This indicates a bug in the server, because
 // Call::Incoming() has already validated the request.
 void FinishMalformed(const CallPtr& call);
-// Ends a call after a failure of the store or of a file. The cause is logged, and the client
-// receives a generic error. The exception is a ResourceExhausted status, whose message is sent to
-// the client.
+// Ends a call after the store or a file has failed with `status`. Logs `status` and sends the
+// client a generic error. A ResourceExhausted status is different: it is not logged, and is sent to
+// the client unchanged.
 void FinishInternalError(const CallPtr& call, const Status& status);
-// Ends with `error` a call whose client reads so slowly that it pins old data. Logs `reason` and
-// increments mainstay_readers_ended_total.
+// Ends the call with `error` because its client reads the response so slowly that old data cannot
+// be freed. Logs `reason` and increments mainstay_readers_ended_total.
 void FinishSlowReader(Call& call, Error error, std::string_view reason);
-// Ends a call whose read from an mvcc::HeldView has failed. If the store has revoked the view, the
-// client receives `if_revoked`. Any other status is handled by FinishInternalError().
+// Ends a call whose read from the store has failed with `status`. Aborted means that the store
+// revoked the call's read view (mvcc::HeldView) to free old data, and the client then receives the
+// error `if_revoked`. Any other status is passed to FinishInternalError().
 void FinishFailedRead(const CallPtr& call, const Status& status, Error if_revoked);
 
 // Returns the auth token from the "token" or "authorization" metadata, or nullopt if the client
@@ -64,8 +65,9 @@ Error CheckPermission(const Call& call, std::span<const server::Operation> opera
 // false.
 bool Permitted(const CallPtr& call, std::span<const server::Operation> operations);
 bool Permitted(const CallPtr& call, server::Access access);
-// Like Permitted(), for the keys that `request` reads. Take the read view before calling this
-// function. The client then never sees data that was written after its permission was revoked.
+// Like Permitted(), for the keys that `request` reads. The caller must take its read view of the
+// store first and check the permission afterwards. In the opposite order, the view could contain
+// data that was written after the client's permission was revoked.
 template <class Request>
 bool MayDo(const CallPtr& call, const Request& request) {
   if (!ServerOf(*call).authorizer().enabled()) {
@@ -115,8 +117,9 @@ void ProposeFor(const CallPtr& call, server::RequestKind kind, Buffer request, T
   call->loop().Propose(std::move(proposal), OnSuccess(call, std::move(then)));
 }
 
-// Runs `then` once a read on this member is linearizable, which may be immediately. If the read
-// barrier fails, the call ends with its error.
+// Waits for a read barrier (Raft's ReadIndex) and then runs `then`, so that a read in `then` is
+// linearizable. If no wait is needed, `then` runs immediately. If the barrier fails, the call ends
+// with the barrier's error.
 template <class Then>
 void AfterBarrier(const CallPtr& call, Then then) {
   server::Server& server = ServerOf(*call);

@@ -82,8 +82,9 @@ std::unique_ptr<StreamHandler> HealthWatch(const CallPtr& call) {
 }
 
 void HealthList(const CallPtr& call, Buffer /*request*/) {
-  // Encode the map by hand. Under ThreadSanitizer, the protobuf headers use a map layout that
-  // differs from the one in Debian's precompiled library.
+  // Encode the response's `statuses` map by hand instead of with the generated class. The generated
+  // map does not work in ThreadSanitizer builds, where the protobuf headers assume a different
+  // memory layout than Debian's precompiled protobuf library.
   std::string entry;
   AppendBytesField(&entry, field::map_entry::kKey, "");
   AppendBytesField(&entry, field::map_entry::kValue, EncodeStatus(StatusOf(*call, "")));

@@ -10,8 +10,8 @@
 
 namespace mainstay::rpc {
 
-// Receives messages on the hub's shard thread and forwards them in order to the event loop. One
-// wake-up of the event loop delivers all queued messages.
+// Receives messages on one of the watch hub's threads and forwards them, in order, to the call's
+// event loop. One wake-up of the event loop delivers all queued messages.
 class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from_this<Sink> {
  public:
   Sink(Call& call, HubListener& listener, HubStream& stream)
@@ -21,8 +21,8 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
   void Fail(Error error) override { Offer({.error = error}); }
   void OnRequestHandled() override { Offer({.took = true}); }
 
-  // Detaches the sink from its stream. Messages that arrive later are acknowledged to the hub and
-  // dropped. Runs on the event loop.
+  // Disconnects this sink from its HubStream. Messages that arrive later are dropped, but still
+  // acknowledged to the watch hub. Must run on the event loop.
   void Close() { stream_ = nullptr; }
 
  private:
@@ -69,7 +69,9 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
     }
   }
 
-  // Passes one item to the listener, which may close the stream.
+  // Passes one message, error or notification to the listener. The listener may destroy the
+  // HubStream during this call. If the HubStream is already gone, only acknowledges the message to
+  // the watch hub.
   void Dispatch(Item item) {
     if (stream_ == nullptr) {
       if (id_.has_value() && !item.body.empty()) {
@@ -112,8 +114,9 @@ HubStream::HubStream(Call& call, HubListener& listener)
   const size_t request_max = call.loop().services().options().request_bytes_max;
   id_ = hub_.OpenStream(sink_, {.fragment_bytes = request_max + kGrpcOverheadBytes});
   sink_->id_ = id_;
-  // Check the store again. It may have failed since Services::Begin() admitted the call, and the
-  // hub ends only the streams that were open at the time of the failure.
+  // Fail the new stream if the store has become faulty since Services::Begin() admitted the call.
+  // The watch hub would not do so, because it ends only the streams that were open when the fault
+  // was detected.
   if (!ServerOf(call).store_ok()) {
     sink_->Fail(Error::kStoreFault);
   }

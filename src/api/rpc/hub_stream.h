@@ -18,37 +18,39 @@
 
 namespace mainstay::rpc {
 
-// Receives the output of a HubStream.
+// Receives the watch responses and errors that the watch hub (watch::Hub) sends on a HubStream.
 class HubListener {
  public:
   virtual ~HubListener() = default;
   // Receives one encoded WatchResponse. The listener may destroy the stream inside this call.
   virtual void OnHubMessage(BufferChain body) = 0;
-  // Reports that the hub has ended the stream with `error`. No further messages follow.
+  // Reports that the watch hub has ended the stream with `error`. No further messages follow.
   virtual void OnHubFailed(Error error) = 0;
-  // Reports that the hub has processed one more Create, Cancel or Progress request of this stream.
+  // Reports that the watch hub has processed one of this stream's Create, Cancel or Progress
+  // requests.
   virtual void OnHubRequestHandled() {}
 };
 
 class HubStream {
  public:
-  // Opens a stream. `call` and `listener` must outlive this object. The listener is not called
-  // after the call has ended.
+  // Opens a stream in the watch hub. `call` and `listener` must outlive this object. The listener
+  // is not invoked after `call` has ended.
   HubStream(Call& call, HubListener& listener);
   HubStream(const HubStream&) = delete;
   HubStream& operator=(const HubStream&) = delete;
   ~HubStream();
 
-  // Returns false if the hub was too busy to open the stream. The caller must then end the call
-  // with kTooManyRequests.
+  // Returns false if the watch hub was too busy to open the stream. The caller must then end the
+  // call with kTooManyRequests.
   bool open() const { return id_.has_value(); }
-  // These methods queue a watch request in the hub. They return false if the hub is too busy, and
-  // the caller must then end the call with kTooManyRequests.
+  // Create(), Cancel() and Progress() each queue the corresponding watch request in the watch hub.
+  // They return false if the hub is too busy, and the caller must then end the call with
+  // kTooManyRequests.
   [[nodiscard]] bool Create(watch::CreateRequest request);
   [[nodiscard]] bool Cancel(int64_t watch_id);
   [[nodiscard]] bool Progress();
-  // Tells the hub that `bytes` of its messages have been written or consumed, so that it can send
-  // more.
+  // Tells the watch hub that `bytes` bytes of its messages have been written to the client or
+  // otherwise consumed. The hub limits a stream's unacknowledged bytes, so this lets it send more.
   void Drained(size_t bytes);
   void DrainedAll() { Drained(undrained_); }
 

@@ -9,8 +9,9 @@ namespace mainstay::rpc {
 
 GrpcStatus InnerStatus(Error error) {
   GrpcStatus status = ToStatus(error);
-  // etcd's in-process client loses the status code of every error that rpctypes declares. Those
-  // errors come first in enum Error.
+  // etcd's Lock and Election services report the code Unknown for every error that is declared in
+  // etcd's rpctypes package, so do the same. In enum Error, those are the values before
+  // kContextDeadlineExceeded.
   if (error < Error::kContextDeadlineExceeded) {
     status.code = Code::kUnknown;
   }
@@ -78,7 +79,8 @@ void WithFreshView(const CallPtr& call, int64_t revision, ViewFn then) {
       return then(std::move(view));
     }
   }
-  // A new read barrier waits until every committed entry is applied, which includes `revision`.
+  // Wait for a read barrier. It completes when all committed entries are applied, so the view will
+  // then include `revision`.
   server.ReadBarrier(
       call->loop().Await([call, then = std::move(then)](server::Reply&& reply) mutable {
         if (reply.error != Error::kOk) {

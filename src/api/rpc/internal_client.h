@@ -50,8 +50,9 @@ void ProposeTxn(Loop& loop,
                 const etcdserverpb::TxnRequest& txn,
                 Loop::ReplyFn then);
 
-// Passes `then` a linearizable view that includes `revision`. The revision must be committed, but
-// it need not be visible to readers yet. An error ends the call.
+// Calls `then` with a linearizable read view of the store at `revision` or later. `revision` must
+// be committed already. If it is not visible to readers yet, `then` is delayed until it is. If the
+// read barrier fails, the call ends with the error.
 using ViewFn = absl::AnyInvocable<void(mvcc::ReadView)>;
 void WithFreshView(const CallPtr& call, int64_t revision, ViewFn then);
 
@@ -62,7 +63,9 @@ StatusOr<Buffer> FindByCreation(const mvcc::ReadView& view,
                                 const std::string& prefix,
                                 int64_t before = 0);
 
-// Like InPool(), but reports a full pool through FinishInner().
+// Runs `work` on the worker pool, and then runs `then` on the event loop unless the call has ended.
+// If the pool is full, the call ends with kTooManyRequests in the form that the Lock and Election
+// services use (see InnerStatus()).
 template <class Work, class Then>
 void InPoolInner(const CallPtr& call, Work work, Then then) {
   const bool taken = call->loop().RunInPool(

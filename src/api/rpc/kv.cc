@@ -53,7 +53,9 @@ void ServeReadTxn(const CallPtr& call, const std::shared_ptr<ReadTxn>& txn) {
   using Source = net::ResponseMemory::Source;
   const Source source = txn->CanServeFromMemory() ? Source::kMemory : Source::kDisk;
   if (!call->memory().HasCapacity(source)) {
-    txn->view = {};  // Release the view while waiting, because it would block compactions.
+    // The connection has too much unsent output, so wait and start over later. Release the read
+    // view in the meantime, because an open view blocks compactions.
+    txn->view = {};
     call->trace().waits_for = CallPhase::kSending;
     call->memory().WhenCapacityAvailable([call, txn] {
       if (!call->ended()) {
@@ -79,8 +81,8 @@ void StartReadTxn(const CallPtr& call, std::shared_ptr<ReadTxn> txn) {
   }
 }
 
-// Returns the result of a transaction that contains nothing but nested empty transactions. Returns
-// nullopt if the transaction names a key at any depth.
+// If `txn` has no comparisons and no operations other than nested transactions that are equally
+// empty, returns its result, which does not depend on the store. Otherwise returns nullopt.
 std::optional<mvcc::TxnResult> ResultOfEmptyTxn(const mvcc::TxnRequest& txn) {
   if (!txn.compare.empty()) {
     return std::nullopt;
@@ -102,8 +104,9 @@ std::optional<mvcc::TxnResult> ResultOfEmptyTxn(const mvcc::TxnRequest& txn) {
   return result;
 }
 
-// Responds to a transaction that names no key. As in the state machine, it fails only because of an
-// invalid token or the CORRUPT alarm.
+// Responds to a transaction that names no key and was therefore not proposed to Raft. It fails in
+// the two cases in which applying it would have failed: the client's token is invalid, or the
+// CORRUPT alarm is active.
 void RespondToEmptyTxn(const CallPtr& call, mvcc::TxnResult& result) {
   if (const ErrorOr<server::RequestInfo> who = IdentifyCaller(*call); !who.ok()) {
     return FinishError(call, who.error());
@@ -209,7 +212,7 @@ void Txn(const CallPtr& call, Buffer request) {
     return StartReadTxn(call, std::move(txn));
   }
   // A transaction that names no key needs no permission, so even an anonymous client can send it.
-  // Serve it locally, so that such clients cannot fill the WAL.
+  // Respond without proposing it to Raft, so that anonymous clients cannot fill the WAL.
   if (ServerOf(*call).authorizer().enabled()) {
     if (std::optional<mvcc::TxnResult> result = ResultOfEmptyTxn(txn->request)) {
       txn->result = *std::move(result);

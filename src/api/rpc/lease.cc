@@ -64,14 +64,16 @@ class KeepAliveHandler : public StreamHandler {
     }
     if (paused_ && pending_.size() <= kRenewalsPendingResume) {
       paused_ = false;
-      // This may call OnMessage(), which only queues the request because `busy_` is set.
+      // Resuming the input may call OnMessage() immediately. That is safe: `busy_` is set, so
+      // OnMessage() only queues the request and does not start another renewal.
       call_.SetInputPaused(false);
       if (call_.ended()) {
         return;
       }
     }
-    // Read the revision before renewing, so that a successful response never carries a revision at
-    // which the lease was already revoked.
+    // Read the revision for the response header before the renewal. If it were read afterwards, the
+    // lease could be revoked in between, and the response would report a live lease at a revision
+    // where the lease no longer exists.
     const int64_t revision = ServerOf(call_).View().revision();
     const auto on_reply = [this, id, revision](const CallPtr& call, server::Reply&& reply) {
       SendRenewal(*call, id, revision, reply);
@@ -92,8 +94,9 @@ class KeepAliveHandler : public StreamHandler {
   bool half_closed_ = false;
 };
 
-// Returns true if the caller may read all `keys`, and otherwise ends the call. The keys come from
-// the leader's reply, because this member's own list of the lease's keys may be stale.
+// Returns true if the client may read all `keys` of a lease. Otherwise ends the call and returns
+// false. Pass the keys from the leader's LeaseTimeToLive reply, because this member's own list of
+// the lease's keys may be stale.
 bool MayReadKeys(const CallPtr& call, const std::vector<std::string>& keys) {
   const server::Operation admin{.access = server::Access::kAdmin};
   if (keys.empty() || CheckPermission(*call, {&admin, 1}) == Error::kOk) {

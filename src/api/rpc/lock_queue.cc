@@ -19,7 +19,8 @@ constexpr std::chrono::milliseconds kStorePollInterval(200);
 
 // Deletes the key of a call that ended before it acquired the lock.
 void Leave(Loop& loop, server::RequestInfo who, const QueueEntry& position) {
-  // Use the current auth revision, because the caller's may have become stale while it waited.
+  // The client's auth revision may have become stale while it waited for the lock, and the deletion
+  // would then be rejected. Use the current auth revision instead.
   if (who.auth_revision != 0) {
     who.auth_revision = loop.services().server().authorizer().revision();
   }
@@ -152,9 +153,10 @@ class TurnHandler : public StreamHandler, public HubListener {
     }
     FinishInner(call_.shared_from_this(), error);
   }
-  // Reads the queue again in a view that includes `revision`. While the member's store is being
-  // replaced, this polls instead of failing, because a failed call could not delete its key and
-  // that key would block the queue.
+  // Checks the call's position in the queue again, at `revision` or later. While this member's
+  // store is faulty and being replaced, retries periodically instead of failing the call. A failed
+  // call could not delete its key during that time, and the leftover key would block the other
+  // waiters.
   void Recheck(int64_t revision) {
     stream_.reset();
     if (!ServerOf(call_).store_ok()) {
@@ -171,7 +173,8 @@ class TurnHandler : public StreamHandler, public HubListener {
   const server::RequestInfo who_;
   AcquiredFn first_;
   std::optional<HubStream> stream_;
-  // True once the lock is acquired or the key is gone, so that OnEnd() must not delete the key.
+  // True once the call has acquired the lock or its key has been deleted. While it is false,
+  // OnEnd() deletes the key to remove the call from the queue.
   bool settled_ = false;
 };
 
@@ -246,8 +249,8 @@ void AcquireInOrder(const CallPtr& call, LockRequest candidate, AcquiredFn first
   if (!client.has_value()) {
     return;
   }
-  // The client needs read permission for the whole queue, because the response reveals that no
-  // older key exists.
+  // Require read permission for all keys of the queue, and not only for the client's own key.
+  // Acquiring the lock tells the client something about the other keys: that none of them is older.
   if (const Error error = CheckQueuePermission(*call, candidate.queue + "/"); error != Error::kOk) {
     return FinishInner(call, error);
   }
@@ -267,8 +270,9 @@ void AcquireInOrder(const CallPtr& call, LockRequest candidate, AcquiredFn first
                position.created = *created;
                position.entered = MakeHeader(*call, reply);
                if (call->ended()) {
-                 // Delete the key only if this call created it. An existing key may belong to
-                 // another call.
+                 // The client has gone, so remove its key from the queue, but only if this call
+                 // created the key. A key that already existed may belong to another call with the
+                 // same lease.
                  if (result.succeeded) {
                    Leave(call->loop(), who, position);
                  }
@@ -278,8 +282,8 @@ void AcquireInOrder(const CallPtr& call, LockRequest candidate, AcquiredFn first
                    *call, std::move(candidate), std::move(position), who, std::move(first));
                TurnHandler& waiting = *handler;
                call->set_handler(std::move(handler));
-               // The current view contains the key, because a write is visible before its reply is
-               // delivered.
+               // No read barrier is needed here. A write becomes visible before its reply is
+               // delivered, so the current view already contains the key.
                waiting.CheckPosition(ServerOf(*call).View());
              });
 }

@@ -2,8 +2,9 @@
 // queue's name. The client whose key has the lowest create revision holds the lock or leads the
 // election.
 //
-// Invariants  I1 A call acquires the lock only if a single view, taken after the call was last
-//                woken, contains the call's key and no older key.
+// Invariants  I1 A call acquires the lock only after one consistent read of the store has shown
+//                that the call's key exists and that no older key does. A watch event only
+//                triggers that read.
 //             I2 If a call ends before it acquires the lock, its key is deleted.
 // Threads     All functions run on the call's event loop and never block. A waiting call watches
 //             only its own key and the preceding key, so releasing a lock wakes only the next
@@ -31,10 +32,11 @@ void WithLease(const CallPtr& call, LeaseId lease, LeaseFn then);
 
 struct LockRequest {
   std::string queue;  // The name of the lock or election.
-  // The client's lease. The key is named after the lease, so a repeated request finds the same key.
+  // The client's lease. The client's key in the queue is "<queue>/<lease ID>", so a repeated
+  // request with the same lease finds the same key.
   LeaseId lease;
   std::string value = {};
-  // If true and the key already exists, its value is updated to `value`.
+  // If true and the client's key is already in the queue, the key's value is updated to `value`.
   bool renew_value = false;
   // The error to report if the key is deleted while the call waits.
   Error lost = Error::kSessionExpired;
@@ -44,11 +46,13 @@ struct LockRequest {
 struct QueueEntry {
   std::string key;
   int64_t created = 0;  // The key's create revision.
-  Header entered;  // The header of the transaction that created or found the key.
+  // The response header of the transaction that created the key, or found that it already existed.
+  Header entered;
 };
 
-// Adds the candidate's key to the queue, and calls `first` once that key is the oldest. `now` is
-// the header of the view in which the key was seen to be the oldest. An error ends the call.
+// Adds the candidate's key to the queue of a lock or election, and calls `first` once that key is
+// the oldest in the queue. The argument `now` is a response header with the revision at which the
+// key was found to be the oldest. On an error, the call ends and `first` is not called.
 using AcquiredFn = absl::AnyInvocable<void(const CallPtr&, const QueueEntry&, const Header& now)>;
 void AcquireInOrder(const CallPtr& call, LockRequest candidate, AcquiredFn first);
 

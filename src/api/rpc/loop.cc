@@ -13,19 +13,23 @@
 namespace mainstay::rpc {
 namespace {
 
-constexpr int kLeaderlessChecksMax = 3;  // etcd uses the same number.
-// Further client versions are counted under the label "other", so that a client cannot create an
-// unlimited number of time series.
+// A stream that requires a leader is ended after this many consecutive checks find no leader. etcd
+// uses the same number.
+constexpr int kLeaderlessChecksMax = 3;
+// Limits on the number and length of the client API versions that become metric labels. A version
+// beyond these limits is counted as "other", so that a client cannot create an unlimited number of
+// time series.
 constexpr size_t kClientVersionsMax = 64;
 constexpr size_t kClientVersionBytesMax = 128;
-// The thread that produced the replies may send up to this many itself. A larger batch wakes the
-// event loop's thread.
+// If at most this many replies are pending, the server thread that delivered them may run their
+// callbacks itself (see LoopHost::PostShort()). For more replies, it wakes the event loop's thread.
 constexpr size_t kInlineRepliesMax = 8;
 constexpr int kReplyRoundsMax = 64;
 
-// Rejects a proposal early if its client is not a known user, that is, if the client is anonymous
-// or its certificate or JWT names no existing user. Returns the permission error that the state
-// machine would return, or kOk.
+// Checks whether a proposal can be rejected before it enters the Raft log, because its client is
+// not a known user. That is the case if the client is anonymous, or if its certificate or JWT names
+// a user that does not exist. Returns the permission error that applying the proposal would
+// produce, or kOk.
 Error RefusalOfNonUser(const server::Server& server, const server::Proposal& proposal) {
   using enum server::RequestKind;
   if (!server.authorizer().enabled() || server.Users()->Find(proposal.info.username) != nullptr) {
@@ -45,8 +49,9 @@ Error RefusalOfNonUser(const server::Server& server, const server::Proposal& pro
   return server.Authorize(proposal.info, {&operation, 1});
 }
 
-// Returns the error that etcd reports for a write without permission. etcd checks the request size
-// and the alarms first, so those errors take precedence over `refusal`.
+// Returns the error to report for a write that has failed the permission check with `refusal`. etcd
+// checks the request size and the alarms before the permission, so an error from those checks is
+// returned in preference to `refusal`.
 Error FirstErrorOf(const server::Server& server, const server::Proposal& proposal, Error refusal) {
   const auto kind = static_cast<uint32_t>(proposal.kind);
   const std::string_view request = proposal.request.view();
@@ -74,7 +79,8 @@ Loop::Loop(Services& services, LoopHost& host)
 
 Loop::~Loop() {
   *alive_ = false;
-  // This batch is never flushed, because no call is left to receive the replies.
+  // Discard the proposals that were never submitted. Adding each responder to a batch marks it as
+  // replied to. The batch is not flushed, because no call is left to receive the replies.
   server::ReplyBatch unsent;
   for (server::Proposal& proposal : proposals_) {
     unsent.Add(proposal.responder, Error::kStopped);
@@ -94,9 +100,9 @@ void Loop::Propose(server::Proposal proposal, ReplyFn then) {
   if (RefusalOfNonUser(server, proposal) == Error::kOk) {
     return enqueue(proposal, then);
   }
-  // Reject the write here, because the state machine would reject it only after it has reached
-  // every WAL and the backup target. This member's list of users may be stale, so check again after
-  // a read barrier.
+  // The client is not a known user. Reject its write without proposing it, because a proposal would
+  // be written to every member's WAL and to the backup target before it fails. This member's list
+  // of users may be stale, so first wait for a read barrier and check the user again.
   server.ReadBarrier(Await([&server, enqueue, proposal = std::move(proposal),
                             then = std::move(then)](server::Reply&& barrier) mutable {
     const Error refusal =
@@ -120,12 +126,15 @@ bool Loop::RunInPool(absl::AnyInvocable<void()> work, WorkFn then, CallPtr call)
 }
 
 bool Loop::RunInPool(WorkPool& pool, absl::AnyInvocable<void()> work, WorkFn then, CallPtr call) {
-  // The entry in `works_` keeps the call and its trace alive.
+  // The pool thread can safely use this pointer, because the call that owns the trace is kept in
+  // `works_` until the work has finished.
   CallTrace* const trace = call != nullptr ? &call->trace() : nullptr;
   if (trace != nullptr) {
-    // This scope closes the phase in which the call was waiting, for example for a lock.
+    // Creating a Call::Work records the time that the call has waited until now (for example, for a
+    // lock), so that this time is not attributed to the worker pool.
     const Call::Work submitting(*call);
-    // If the call ends before the work finishes, the elapsed time counts as work.
+    // If the call ends while the pool is still working, attribute the time until then to the call's
+    // working phase.
     trace->waits_for = trace->works_on;
   }
   const uint64_t slot = works_.Add({std::move(then), std::move(call)});
@@ -171,9 +180,9 @@ void Loop::Charge(const Call& call) {
                 std::exchange(call.trace().uncharged, {}));
 }
 
-// Passes this event loop's cost table to the RequestLog. The first event loop to do so waits
-// briefly for the others and then logs the costs. An event loop that misses this wait produces a
-// separate log line.
+// Passes this event loop's cost table to the RequestLog, which merges the tables of all event
+// loops. The event loop that submits first waits briefly for the others, and then logs the merged
+// costs. A table that arrives after that is logged in a separate line.
 void Loop::SubmitCosts() {
   const auto wait = std::min<std::chrono::nanoseconds>(services_.options().log.cost_interval / 4,
                                                        std::chrono::seconds(1));
@@ -223,9 +232,9 @@ void Loop::Flush() {
   }
 }
 
-// Runs the callbacks of all delivered replies. A callback may issue a request that is completed
-// immediately, as a keep-alive stream does. The extra rounds pick up those replies, so that their
-// responses share one socket write.
+// Runs the callbacks of all delivered replies. A callback may make a new request to which the
+// server replies immediately, as happens with queued lease renewals. The loop therefore repeats and
+// handles those replies too, so that all responses go out in one socket write.
 void Loop::DrainReplies() {
   std::vector<Delivered> delivered;
   for (int round = 1; round <= kReplyRoundsMax; ++round) {
@@ -233,7 +242,8 @@ void Loop::DrainReplies() {
       MutexLock lock(mu_);
       drain_scheduled_ = false;
       if (delivered_.empty() || (round > 1 && delivered_.size() > kInlineRepliesMax)) {
-        // No reply is lost, because the Flush() after each Deliver() schedules another drain.
+        // Any replies that are left in `delivered_` are handled by a later DrainReplies(). It is
+        // scheduled by the Flush() that follows every Deliver().
         return;
       }
       delivered.swap(delivered_);

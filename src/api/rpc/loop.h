@@ -109,8 +109,9 @@ class Loop : public server::ReplySink {
   // Returns the arena from which handlers on this event loop allocate small response buffers.
   BufferArena& arena() { return arena_; }
 
-  // Returns a Responder to pass to the server. `then` later receives the reply on the event loop.
-  // It never runs inside the server method that takes the Responder.
+  // Returns a Responder to pass to a method of server::Server. When the server replies, `then`
+  // receives the reply on the event loop. `then` always runs later, and never from inside that
+  // server method.
   server::Responder Await(ReplyFn then);
   // Queues a write, which OnBatchEnd() submits to the server. `then` receives the result or the
   // error.
@@ -119,9 +120,9 @@ class Loop : public server::ReplySink {
   void OnBatchEnd();
 
   // Runs `work` on a worker pool (Services::pool() by default), and then runs `then` on the event
-  // loop. `then` and its captures never leave the event loop's thread. If `call` is given, the time
-  // of both functions is charged to it. Returns false, and runs neither function, if the pool is
-  // full.
+  // loop. `then` is also destroyed on the event loop, so it may capture objects that are not
+  // thread-safe. If `call` is given, the time that both functions take is added to the call's
+  // trace. Returns false, and runs neither function, if the pool is full.
   [[nodiscard]] bool RunInPool(absl::AnyInvocable<void()> work,
                                WorkFn then,
                                CallPtr call = nullptr);
@@ -130,7 +131,8 @@ class Loop : public server::ReplySink {
                                WorkFn then,
                                CallPtr call = nullptr);
 
-  // Adds the call's usage since the previous Charge() to its client's entry in the cost table.
+  // Moves the CPU time and traffic that `call` has accumulated since the previous Charge() into
+  // this event loop's CostTable, from which the most expensive clients are logged.
   void Charge(const Call& call);
 
   // Schedules `work` on the event loop. Work that is posted at about the same time shares one

@@ -1,11 +1,12 @@
-// MigrationFront routes the gRPC calls that arrive on --listen-migration-urls, through which
-// `mainstayctl migrate` fills a new cluster (docs/migration/live.md).
+// MigrationFront routes the gRPC calls that arrive on --listen-migration-urls. `mainstayctl
+// migrate` uses that port to copy the data of an etcd cluster into a new Mainstay cluster
+// (docs/migration/live.md).
 //
-// Role        It serves Migration.Step, which the client port does not offer, and
-//             Auth.Authenticate. Until the migration is complete, it also serves Range, HashKV and
-//             Snapshot.
-// Threads     It can be used from any event loop.
-// Ownership   Services must outlive it, and it must outlive the net::Server.
+// Role        The port offers Auth.Authenticate and Migration.Step, which carries one step of the
+//             migration and is not available on the client port. Until the migration is complete,
+//             the port also offers Range, HashKV and Snapshot.
+// Threads     A MigrationFront can be used from any event loop.
+// Ownership   Services must outlive the MigrationFront, which must outlive the net::Server.
 // Errors      If authentication is enabled, a step requires the root role. A rejected step fails
 //             with FailedPrecondition. A step that would exceed the quota fails with kNoSpace, but
 //             raises no alarm.

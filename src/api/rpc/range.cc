@@ -24,13 +24,14 @@ struct RangeJob {
   // Open() sets the following fields.
   Error error = Error::kOk;
   Status status;
-  // The cursor is detached from the view, so it can be read later.
+  // The cursor over the range. It does not depend on the read view that opened it (see
+  // RangeCursor::Detach()), so it can be kept while the client reads.
   std::optional<mvcc::RangeCursor> cursor;
   // All encoded key-values if they fit in `whole_bytes_max`, and otherwise empty.
   BufferChain records;
 
-  // Opens the cursor. Then releases the request and the view, because the job stays alive for as
-  // long as the client reads.
+  // Opens the cursor, and then frees the request and the read view. They are no longer needed, and
+  // this job stays in memory for as long as the client reads the response.
   void Open() {
     status = OpenCursor();
     held = {};
@@ -179,8 +180,9 @@ void Serve(const CallPtr& call, Buffer bytes, const mvcc::RangeRequest& range) {
   InPool(call, [job] { job->Open(); }, [call, job] { SendRangeResponse(call, job); });
 }
 
-// Validates a RangeStream request. As in etcd, a sort target without a sort order is accepted. The
-// result is then sorted as it is for Range.
+// Validates a RangeStream request. Custom sort orders and revision filters are not supported. As in
+// etcd, a request that sets only a sort target and no sort order is accepted, and is sorted as a
+// Range would be.
 Error CheckStream(const mvcc::RangeRequest& range) {
   if (const Error error = mvcc::CheckRange(range); error != Error::kOk) {
     return error;

@@ -77,8 +77,8 @@ bool ReadTxn::Holds(const mvcc::Compare& compare) {
   }
   mvcc::RangeCursor& kvs = **found;
   if (kvs.done()) {
-    // No key matches. A comparison of values then always fails, and any other target is treated as
-    // 0.
+    // No key exists in the range. As in etcd, a comparison of the value then always fails. A
+    // comparison of the version, a revision or the lease uses 0 for the missing key.
     return compare.target != mvcc::CompareTarget::kValue &&
            Matches(compare.result, Order(compare, {}));
   }
@@ -123,8 +123,9 @@ void ReadTxn::Run() {
   }
   for (const mvcc::Op& op : result.succeeded ? request.success : request.failure) {
     const auto& range = std::get<mvcc::RangeRequest>(op.request);
-    // As in etcd, a negative revision inside a transaction is checked against the compact revision
-    // instead of selecting the current revision.
+    // A negative revision normally selects the current revision. Inside a transaction, however,
+    // etcd first compares it with the compact revision and reports it as compacted if it is lower,
+    // so do the same.
     if (range.revision < 0 && range.revision < view.compact_revision()) {
       error = Error::kCompacted;
       return;

@@ -18,10 +18,14 @@ struct ReadTxn {
   Buffer bytes;  // The encoded request, which `request` points into.
   mvcc::TxnRequest request;
   mvcc::ReadView view;
-  mvcc::HeldView held;  // Replaces `view` while the transaction waits for the worker pool.
-  // Run() reads up to this many bytes, and returns cursors for the remaining ranges.
+  // A suspended form of `view` that keeps less memory alive. It is set instead of `view` while the
+  // transaction waits for the worker pool.
+  mvcc::HeldView held;
+  // Run() reads the key-values of the ranges into `result` until the response reaches this size.
+  // For the remaining ranges it stores cursors, which are read while the response is sent.
   uint64_t whole_bytes_max = 0;
-  // Run() stops once the response exceeds this size, because it cannot be sent.
+  // The maximum size of a response. Run() stops early once the response is larger, because it would
+  // be rejected anyway.
   uint64_t response_bytes_max = 0;
 
   // Run() sets the following fields. `error` reports a bad request, and `status` a failed read.
@@ -35,7 +39,7 @@ struct ReadTxn {
   // Evaluates the comparisons and executes the ranges of the chosen branch.
   // REQUIRES: `request` is read-only and has passed CheckTxn(), and `view` is set.
   void Run();
-  // Like Run(), but reads from `held`. Releases `held` and `view` afterwards.
+  // Like Run(), but reads from the suspended view `held`. Releases the view afterwards.
   void RunHeld();
 
  private:

@@ -17,7 +17,8 @@ namespace mainstay::rpc {
 namespace {
 
 constexpr size_t kCostliestShown = 3;
-// Costs are logged only if all clients together use at least 1/1000 of a CPU core.
+// The most expensive clients are logged only if all clients together use at least 1/kLoadDivisor of
+// a CPU core.
 constexpr int kLoadDivisor = 1000;
 
 constexpr std::string_view kPhaseFields[] = {"time-queue", "time-read-index", "time-log-sync",
@@ -87,15 +88,17 @@ RequestLog::RequestLog(RequestLogOptions options, Clock& clock, MetricRegistry& 
 void RequestLog::OnCallEnded(const Method& method, const CallTrace& trace) {
   const bool reads = !trace.read_kind.empty();
   if (method.type != MethodType::kUnary && !reads) {
-    return;  // The duration of any other stream depends on the client, so it is never logged.
+    // Do not log streams other than RangeStream. The client decides how long they stay open, so
+    // their duration says nothing about the server.
+    return;
   }
   const std::chrono::nanoseconds took = trace.counted_until - trace.began;
   const auto without_sending = took - trace.spent[static_cast<size_t>(CallPhase::kSending)];
   if (reads && without_sending > options_.slow_read) {
     LogSlowRead(method, trace, without_sending);
   }
-  // Time spent waiting for a lock is not server latency, so it must not use up the rate limit for
-  // warnings.
+  // Calls such as Lock wait for other clients, so they never count as slow. Warnings about them
+  // would use up the log's rate limit and hide the requests that really are slow.
   const bool slow = took > options_.slow_request && !method.waits_for_others;
   if (slow || LogEnabled(LogLevel::kDebug)) {
     LogStats(method, trace, slow);

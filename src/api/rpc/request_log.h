@@ -23,8 +23,10 @@
 namespace mainstay::rpc {
 
 struct RequestLogOptions {
-  // A request or a read that takes longer than these thresholds is logged as slow.
+  // A request that takes longer than this is logged as slow.
   std::chrono::nanoseconds slow_request = std::chrono::milliseconds(300);
+  // A Range or read-only transaction that takes longer than this is logged as a slow read. The time
+  // for sending the response does not count.
   std::chrono::nanoseconds slow_read = std::chrono::milliseconds(100);
   // How often the most expensive clients are logged; 0 disables cost accounting.
   std::chrono::nanoseconds cost_interval{0};
@@ -37,10 +39,12 @@ class RequestLog {
   // Logs a finished call if it was slow, or if the log level is debug.
   void OnCallEnded(const Method& method, const CallTrace& trace);
 
-  // Returns the time until the current cost interval ends. REQUIRES: cost_interval > 0.
+  // Returns the time until the most expensive clients are logged next. REQUIRES:
+  // RequestLogOptions::cost_interval > 0.
   std::chrono::nanoseconds UntilIntervalEnds() const;
-  // Collects the cost entries of one event loop. Returns true for the first event loop of an
-  // interval, which must call LogCosts() after giving the other event loops time to submit theirs.
+  // Collects the cost entries of one event loop. Returns true if they are the first entries since
+  // the last LogCosts(). The caller must then give the other event loops time to submit their
+  // entries, and call LogCosts().
   bool SubmitCosts(const std::vector<ClientCost>& entries);
   // Logs the most expensive clients among the collected entries, and discards the entries.
   void LogCosts();

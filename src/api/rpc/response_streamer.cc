@@ -50,8 +50,9 @@ bool ResponseStreamer::CountHeld(size_t bytes) {
     return true;
   }
   done_ = true;
-  // A transaction that has already written uses kTimeout as its error. Keep that error, because
-  // kOverloaded would tell the client that the write did not happen.
+  // The error is normally kOverloaded. But if this is the response of a transaction that has
+  // already been applied, kOverloaded would wrongly tell the client that the write did not happen.
+  // Such a caller sets `limit_.error` to kTimeout, which leaves the outcome open, so use that.
   call_.FinishUnread(
       ToStatus(limit_.error == Error::kTimeout ? Error::kTimeout : Error::kOverloaded));
   return false;
@@ -71,12 +72,13 @@ void ResponseStreamer::CheckProgress() {
     return;
   }
   const size_t enough = call_.loop().services().options().slow_progress_bytes_min;
-  // The client is slow only if output is waiting for it. Otherwise `produce` is the bottleneck.
+  // Count the client as slow only if it read too little although output was waiting for it. If no
+  // output is waiting, the delay is the server's and not the client's.
   const bool slow = std::exchange(written_, 0) < enough && (unwritten_ > 0 || awaits_capacity_);
   pressure_periods_ = limit_.under_pressure() ? pressure_periods_ + 1 : 0;
   if (pressure_periods_ > 0 && (slow || pressure_periods_ == limit_.pressure_periods_max)) {
     done_ = true;
-    // Ending the call destroys this streamer, which releases the pinned data.
+    // End the call. That destroys this streamer, and so frees the old data that `produce` holds.
     return FinishSlowReader(
         call_, limit_.error,
         slow ? "the client read too little of a response that keeps old data alive"
@@ -134,7 +136,8 @@ void ResponseStreamer::OnStep() {
     done_ = true;
     return FinishFailedRead(call_.shared_from_this(), step.read_error, limit_.error);
   }
-  // Set this before sending, because Send() can call OnWritten(), which would start another step.
+  // Set `done_` before sending. Send() can call OnWritten(), which would otherwise start another
+  // step after the last one.
   done_ = step.done;
   for (BufferChain& part : step.parts) {
     unwritten_ += part.size();

@@ -46,26 +46,31 @@ class ResponseStreamer {
   ResponseStreamer(const ResponseStreamer&) = delete;
   ResponseStreamer& operator=(const ResponseStreamer&) = delete;
   ~ResponseStreamer();
-  // Starts sending. `held_bytes` is the memory that `produce` keeps for later steps. It counts
-  // toward the connection's memory budget until the next step reports a new value. The call ends if
-  // the budget is exceeded.
+  // Starts sending. `held_bytes` is the size of the data that `produce` keeps in memory for its
+  // later steps. It counts toward the connection's memory budget until a step reports a new size in
+  // Step::held_bytes. If the budget is exceeded, the call ends.
   void Start(size_t held_bytes = 0);
-  // Checks the client's progress once per `period`. The call ends with `error` if `under_pressure`
-  // returns true and the client has read less than ServicesOptions::slow_progress_bytes_min in that
-  // period. `under_pressure` should report whether the data that `produce` pins needs to be freed.
+  // Keeps a slow client from pinning data indefinitely. Once per `period`, calls `under_pressure`,
+  // which returns true if the data that `produce` holds needs to be freed. If it does, and the
+  // client has read less than ServicesOptions::slow_progress_bytes_min in that period, the call
+  // ends with `error`.
   void EndIfSlow(std::chrono::nanoseconds period, UnderPressure under_pressure, Error error);
-  // Like EndIfSlow(), for a `produce` that holds detached cursors at `read_revision` or later. The
-  // cursors are under pressure if a compaction waits for them, if their store has been replaced, or
-  // if `uses_sort_budget` is true and half of the sort budget is in use. After
-  // ServicesOptions::slow_range_periods_max consecutive periods under pressure, the call ends even
-  // if the client reads quickly.
+  // Like EndIfSlow(), for a `produce` that reads from range cursors. `read_revision` is the oldest
+  // revision that the cursors read. The cursors need to be freed in any of these cases:
+  //   - A compaction past `read_revision` is waiting for them.
+  //   - A snapshot from another member has replaced the store that they read.
+  //   - They hold memory for sorting (`uses_sort_budget`), and half of the store's budget for
+  //     sorting is in use.
+  // If that lasts for ServicesOptions::slow_range_periods_max consecutive periods, the call ends
+  // even if the client reads quickly.
   void EndIfSlowWithCursors(int64_t read_revision, bool uses_sort_budget, Error error);
-  // The owning handler must forward StreamHandler::OnWritten() to this method.
+  // Reports that `bytes` bytes of the response have been written to the connection. The
+  // StreamHandler that owns this streamer must call it from its own OnWritten().
   void OnWritten(size_t bytes);
 
  private:
   struct Shared {
-    // Null after the streamer is destroyed. Only the event loop uses this field.
+    // The streamer, or null after it has been destroyed. Only the event loop uses this field.
     ResponseStreamer* owner;
     Produce produce;
     Step step;
@@ -74,7 +79,9 @@ class ResponseStreamer {
     std::chrono::nanoseconds period{0};
     UnderPressure under_pressure;
     Error error = Error::kOk;
-    int pressure_periods_max = 0;  // 0 means no limit.
+    // The call ends when `under_pressure` has returned true this many times in a row. 0 means no
+    // limit.
+    int pressure_periods_max = 0;
   };
   // Reserves `bytes` in the connection's memory budget. If they do not fit, ends the call and
   // returns false.
@@ -92,7 +99,8 @@ class ResponseStreamer {
   Limit limit_;
   size_t unwritten_ = 0;
   size_t written_ = 0;  // Bytes written since the last progress check.
-  int pressure_periods_ = 0;  // Number of consecutive periods under pressure.
+  // Number of consecutive progress checks in which `limit_.under_pressure` returned true.
+  int pressure_periods_ = 0;
   bool running_ = false;
   // True while waiting for capacity in the connection's memory budget.
   bool awaits_capacity_ = false;

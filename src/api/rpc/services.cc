@@ -149,8 +149,10 @@ Error Services::CheckGate(Call& call, bool stream) {
 }
 
 void Services::FinishAsNotReady(Call& call) {
-  // etcd's Go client sends this header, and it retries a write on another endpoint only after this
-  // exact message. Mainstay's client library and gRPC proxy do the same.
+  // etcd's Go client retries a write on another endpoint only if it fails with the exact message
+  // "there is no connection available". Send that message to clients that set "client-api-version":
+  // etcd's Go client does, and so do Mainstay's client library and gRPC proxy, which retry in the
+  // same way.
   const bool repeats = call.Metadata("client-api-version").has_value();
   call.Finish({Code::kUnavailable,
                std::string(repeats ? "there is no connection available" : kStartingText)});
@@ -182,8 +184,9 @@ void Services::Begin(const CallPtr& call) {
 }
 
 bool Services::MustCatchUp(const Call& call) {
-  // If reads are linearizable without waiting, as with a single voter, every login is already
-  // visible.
+  // There is no login to wait for if authentication is disabled, or if this member is known to be
+  // up to date without a read barrier (as the only voter is). A starting member has no quorum, so
+  // it cannot wait for a read barrier.
   if (!p_.server.authorizer().enabled() || p_.server.ReadBarrierInline() || starting()) {
     return false;
   }
@@ -194,7 +197,8 @@ bool Services::MustCatchUp(const Call& call) {
 void Services::Start(const CallPtr& call) {
   const Method& method = call->method();
   if (method.stream == nullptr) {
-    return;  // A unary call starts when its request message arrives.
+    // A unary method needs no stream handler. Call::Incoming() runs it when the request arrives.
+    return;
   }
   call->set_handler(method.stream(call));
   if (!call->ended() && call->Metadata("hasleader") == std::string_view("true")) {

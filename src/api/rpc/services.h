@@ -35,9 +35,9 @@
 
 namespace mainstay::rpc {
 
-// Opens `state` as a byte stream in the format of an etcd snapshot file, without the checksum
-// trailer. The stream fails as soon as `control` cancels it. The function is called, and the stream
-// is read, on a worker pool.
+// A function that opens `state`, a point-in-time view of the member's data, as a byte stream in the
+// format of an etcd snapshot file. The stream does not include the file's trailing checksum, and it
+// fails once `control` is canceled. Both the function and the stream are used on a worker pool.
 using SnapshotOpener = std::function<StatusOr<std::unique_ptr<ByteStream>>(
     server::PinnedState state, const WorkControl& control)>;
 
@@ -52,19 +52,21 @@ struct ServicesOptions {
   size_t read_ahead_bytes_max = 512 << 10;
   // A range response up to this size is built completely in memory. A larger one is streamed.
   size_t whole_response_bytes_max = 256 << 10;
-  // A larger response message ends the call with ResourceExhausted. etcd has the same limit.
+  // The maximum size of a response message. A larger response ends the call with ResourceExhausted.
+  // etcd has the same limit.
   size_t response_bytes_max = INT32_MAX;
-  // How often the progress of a streamed range is checked. The call ends if its client reads slowly
-  // while a compaction waits for it.
+  // The interval at which the client of a streamed range response is checked for slowness. If the
+  // client is slow and its unread response blocks a compaction, the call is ended.
   std::chrono::nanoseconds slow_range_period = std::chrono::seconds(30);
-  // A streamed range that blocks a compaction for this many consecutive periods ends even if its
-  // client reads quickly.
+  // If a streamed range response blocks a compaction for this many slow_range_periods in a row, the
+  // call is ended even if its client reads quickly.
   int slow_range_periods_max = 10;
-  // How often the progress of a snapshot download is checked. A slow download always ends, because
-  // it keeps deleted files on the disk.
+  // The interval at which the client of a snapshot download is checked for slowness. A slow
+  // download is always ended, because it keeps the disk space of deleted files from being freed.
   std::chrono::nanoseconds slow_snapshot_period = std::chrono::minutes(5);
   size_t snapshots_max = 8;  // Maximum number of concurrent snapshot downloads.
-  // A client that reads fewer bytes than this in one period is slow.
+  // A client counts as slow if it reads fewer bytes than this in one slow_range_period or
+  // slow_snapshot_period.
   size_t slow_progress_bytes_min = 8 << 20;
   // Limit on the total size of requests that still wait in a queue after their clients have
   // disconnected. See Call::Release().
@@ -80,7 +82,8 @@ struct ServicesMetrics {
   Counter* watch_send_failures = nullptr;
   // Time to pass one batch of watch responses to the connection.
   Histogram* watch_send_events = nullptr;
-  // The same time, divided by the number of responses in the batch.
+  // Time to pass one batch of watch responses to the connection, divided by the number of responses
+  // in the batch.
   Histogram* watch_send_per_event = nullptr;
   // Time for which a snapshot download pins the store's state.
   Histogram* snapshot_seconds = nullptr;
@@ -103,10 +106,10 @@ class Services {
     ServicesOptions options;
     server::Server& server;
     Clock& clock;
-    // The general worker pool. It is the same pool as in server::Environment.
+    // The general-purpose worker pool, which is shared with server::Server.
     WorkPool& pool;
-    // The pool that reads streamed responses. It is separate so that many large responses cannot
-    // delay writes.
+    // The worker pool that reads the data of large, streamed responses. It is separate from `pool`,
+    // which writes also depend on, so that many large responses cannot delay writes.
     WorkPool& long_response_pool;
     WorkPool& maintenance_pool;
     MetricRegistry& metrics;
@@ -128,19 +131,22 @@ class Services {
   void MakeMethodMetrics(const Method& method);
 
   // Admits a new call, or ends it with an error. The call is rejected if the member is starting or
-  // its store is faulty. Then etcd's checks follow in etcd's order: learner, `client-api-version`
-  // and `hasleader`. An admitted streaming call gets its handler now, and a unary call runs when
-  // its request arrives.
+  // its store is faulty. After that, three checks of etcd follow: a learner must support the
+  // method, `client-api-version` must be valid UTF-8, and a call with `hasleader` needs a leader.
+  //
+  // For an admitted streaming call, the handler is created now. The handler of a unary call runs
+  // when the request message arrives.
   void Begin(const CallPtr& call);
 
-  // While `starting` is true, the member accepts connections but is not ready. It then serves only
-  // Status, a serializable MemberList, and the health and reflection services. Both methods are
-  // thread-safe.
+  // Sets whether the member is starting, which means that it accepts connections but is not ready
+  // yet. A starting member serves only Status, a serializable MemberList, and the health and
+  // reflection services. set_starting() and starting() are thread-safe.
   void set_starting(bool starting) { starting_.store(starting); }
   bool starting() const { return starting_.load(std::memory_order_relaxed); }
   // Returns true if the member is starting and must reject `method`.
   bool RefusesWhileStarting(const Method& method) const {
-    // MemberList is admitted because its handler rejects linearizable requests itself.
+    // A serializable MemberList is allowed during startup. Only the request message shows whether
+    // it is serializable, so admit the call here and let its handler decide.
     return starting() && !method.served_without_store && method.name != "MemberList";
   }
   // Ends `call` with an Unavailable error that tells the client that it can safely retry the
@@ -163,8 +169,9 @@ class Services {
   // Returns the queue for LeaseTimeToLive requests that list keys. Each such request copies all
   // keys of the lease before a memory budget can count them, so only a few may run at once.
   CallQueue& lease_key_lists() { return lease_key_lists_; }
-  // Returns the total that ServicesOptions::abandoned_bytes_max limits. It is shared because a call
-  // may outlive this object.
+  // Returns the total size of the requests that still wait in a queue after their clients have
+  // disconnected. The counter is a shared_ptr because a Call that updates it may outlive this
+  // object.
   const std::shared_ptr<std::atomic<size_t>>& abandoned_bytes() const { return abandoned_bytes_; }
   // Records the duration and the outcome of a finished read in the metrics.
   void ObserveRead(ReadType type, bool success, MonoTime started);
@@ -182,7 +189,8 @@ class Services {
 
   Params p_;
   std::vector<Method> methods_;
-  // One flag per method, which guards the registration of metrics on first use.
+  // One flag for each entry of `methods_`. It ensures that a method with `metrics_on_use` registers
+  // its metrics only once.
   std::vector<std::once_flag> used_;
   absl::flat_hash_map<absl::string_view, const Method*> by_path_;
   absl::flat_hash_map<absl::string_view, const Method*> by_route_;
@@ -196,8 +204,8 @@ class Services {
   Counter* ranges_ = nullptr;
   Histogram* range_seconds_[2] = {};
   Histogram* read_seconds_[static_cast<size_t>(ReadType::kCount)][2] = {};
-  // The number of snapshot downloads in progress. It is shared because a download's last step on
-  // the pool may outlive this object.
+  // The number of snapshot downloads in progress. It is a shared_ptr because a download may finish
+  // on the worker pool, and decrement the counter, after this object is destroyed.
   const std::shared_ptr<std::atomic<size_t>> snapshots_ = std::make_shared<std::atomic<size_t>>(0);
 };
 

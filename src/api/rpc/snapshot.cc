@@ -64,7 +64,8 @@ class Sending {
 
   ResponseStreamer::Step Next() {
     ResponseStreamer::Step step;
-    // Never finish a snapshot of a faulty store, because its valid checksum would hide the fault.
+    // Abort the download if the store is faulty. A completed snapshot would have a valid checksum,
+    // and so the client could not tell that its data is wrong.
     if (!services_.server().store_ok()) {
       return {.parts = {}, .done = true, .status = ToStatus(Error::kStoreFault)};
     }
@@ -99,9 +100,9 @@ class Sending {
   }
 
  private:
-  // Returns true if the snapshot's store was replaced more than one slow_snapshot_period ago. The
-  // download must then end even if the client reads quickly, because it keeps the old store's index
-  // and files alive.
+  // Returns true if the member replaced the store that this download reads more than
+  // slow_snapshot_period ago. The download must then end even if the client reads quickly, because
+  // it keeps the old store's index in memory and its files on disk.
   bool KeepsReplacedStoreTooLong() {
     const MonoTime now = services_.clock().Now();
     if (snapshot_ == nullptr || services_.server().stores_installed() == stores_installed_) {
@@ -109,8 +110,9 @@ class Sending {
     }
     return now - current_at_ > services_.options().slow_snapshot_period;
   }
-  // Returns true if the store's revision has changed within about the last second. The snapshot
-  // yields the CPU only then, because otherwise it would most likely yield to its own network I/O.
+  // Returns true if clients have written within about the last second, judging by the store's
+  // revision. Next() gives up the CPU to other threads only in that case. On an idle member, doing
+  // so would just slow down the download.
   bool OthersWrite() {
     const MonoTime now = services_.clock().Now();
     if (const int64_t revision = services_.server().View().revision(); revision != revision_) {
@@ -119,8 +121,9 @@ class Sending {
     }
     return now < throttle_until_;
   }
-  // Pins the store's state and opens the snapshot. This happens in the first step and not earlier,
-  // because a client that does not read can delay that step for minutes.
+  // Pins the store's current state and opens it as a snapshot. The first Next() calls this, and not
+  // the constructor. A client that is not reading can delay the first Next() for minutes, and no
+  // old data should stay pinned during that time.
   mainstay::Status Open() {
     stores_installed_ = services_.server().stores_installed();
     MS_ASSIGN_OR_RETURN(snapshot_, services_.open_snapshot()(services_.server().PinState(),
@@ -142,9 +145,11 @@ class Sending {
   std::unique_ptr<ByteStream> snapshot_;
   std::string blob_;
   uint64_t sent_ = 0;
-  // The value of Server::stores_installed() when the state was pinned.
+  // The value of Server::stores_installed() when Open() ran. A different value means that the
+  // member has replaced its store since then.
   uint64_t stores_installed_ = 0;
-  // The last time at which the snapshot's store was still the member's current store.
+  // The last time at which the store that this download reads was seen to be the member's current
+  // store.
   MonoTime current_at_{0};
   int64_t revision_;  // The latest store revision that OthersWrite() has seen.
   MonoTime throttle_until_{0};
@@ -174,8 +179,9 @@ class SnapshotHandler : public StreamHandler {
     server::Server& server = ServerOf(call_);
     sending_ =
         std::make_shared<Sending>(call_.loop().services(), server.GetStatus().storage_version);
-    // The lambda owns the slot, so the slot stays reserved if a step is still running when the call
-    // ends.
+    // Move the download's slot into the lambda. The lambda lives until its last run on the pool has
+    // finished, so the download counts toward `snapshots_max` until then, even if the call ends
+    // earlier.
     streamer_.emplace(call_, ResponseStreamer::Mode::kMessages, services.maintenance_pool(),
                       [sending = sending_, slot = std::move(slot)] { return sending->Next(); });
     streamer_->EndIfSlow(

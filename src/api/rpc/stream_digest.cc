@@ -15,7 +15,8 @@ class StreamDigest::Queue {
     bytes_ += chunk.size();
     chunks_.push_back(std::move(chunk));
   }
-  // Returns true if no pool job exists. The caller must then submit one, or call EndJob().
+  // Records that a hashing job exists for the worker pool. Returns true if there was none before.
+  // The caller must then submit the job, or call EndJob() if that fails.
   bool ClaimJob() {
     MutexLock lock(mu_);
     return !std::exchange(has_job_, true);
@@ -61,7 +62,8 @@ class StreamDigest::Queue {
     hashed_.notify_one();
   }
 
-  RunningSha256 sha_;  // Only the thread that has set `hashing_` adds to it.
+  // Not guarded by `mu_`. Only the thread that has set `hashing_` adds data to the hash.
+  RunningSha256 sha_;
   Mutex mu_;
   CondVar hashed_;
   std::deque<BufferChain> chunks_ ABSL_GUARDED_BY(mu_);

@@ -13,15 +13,15 @@ namespace mainstay::rpc {
 namespace {
 
 constexpr size_t kPartBytes = 256 << 10;
-// The approximate memory of one detached cursor.
+// The approximate memory use, in bytes, of a range cursor that waits to be read.
 constexpr size_t kCursorBytes = 2 << 10;
 
 struct Sending {
   std::vector<TxnPart> parts;
   size_t at = 0;
 
-  // Returns the memory of the parts that have not been sent yet. It can be large, because the parts
-  // may contain the previous values of many keys.
+  // Returns the memory use, in bytes, of the parts that have not been sent yet. It can be large,
+  // because the parts may contain the previous values (prev_kv) of many keys.
   size_t HeldBytes() const {
     size_t bytes = 0;
     for (size_t i = at; i < parts.size(); ++i) {

@@ -19,15 +19,17 @@
 
 namespace mainstay::rpc {
 
-// Stores the range of `cursor` in `out`, and adds its encoded size to `response_bytes`. If that
-// total is at most `whole_max`, the key-values are read now. Otherwise `out` keeps the detached
-// cursor for streaming.
+// Fills `out` with the result of one range of a transaction, and adds the range's encoded size to
+// `*response_bytes`. If `*response_bytes` is then at most `whole_max`, reads all key-values from
+// `cursor` now. Otherwise stores the cursor in `out`, so that the key-values are read while the
+// response is sent.
 Status FinishRange(mvcc::RangeCursor cursor,
                    uint64_t whole_max,
                    uint64_t* response_bytes,
                    mvcc::RangeResult* out);
 
-// Returns true if `result` contains a range that ReadDeferred() has yet to open.
+// Returns true if `result` contains a deferred range, which is a range that the store left unread
+// when it applied the transaction. ReadDeferred() reads those ranges.
 bool HasDeferred(const mvcc::TxnResult& result);
 // Opens the ranges that the store left unread when it applied the transaction, including those in
 // nested transactions, and passes each to FinishRange(). Stops early if the response exceeds

@@ -28,11 +28,13 @@ watch::CreateRequest ToCreateRequest(etcdserverpb::WatchCreateRequest&& from) {
   return to;
 }
 
-// A stream pauses its input when kPendingRequestsMax of its requests wait in the hub, and resumes
-// it at kPendingRequestsResume. The hub's own limit per stream is higher.
+// A watch stream stops reading from its client when kPendingRequestsMax of its requests are waiting
+// in the watch hub, and continues when only kPendingRequestsResume are left. The hub itself rejects
+// requests only at a higher number.
 constexpr size_t kPendingRequestsMax = 256;
 constexpr size_t kPendingRequestsResume = 64;
-// The input also pauses while the total size of the pending requests exceeds this limit.
+// A watch stream also stops reading from its client while its waiting requests are larger than this
+// in total.
 constexpr size_t kPendingRequestBytesMax = 1 << 20;
 
 // Returns the cancel_reason for a rejected watch. As in etcd, it is formatted like a Go gRPC status
@@ -42,12 +44,14 @@ std::string RefusalReason(Error error) {
          " desc = " + std::string(ErrorText(error));
 }
 
-// Handles a Watch stream. It always ends the call with FinishUnread(), because the hub stops
-// counting the unread events of a closed stream and so they must be freed immediately.
+// Handles a Watch stream. The handler ends the call with FinishUnread(), which discards the events
+// that the client has not read. They must be freed immediately, because the watch hub's memory
+// limit no longer counts them once the stream is closed.
 class WatchHandler : public StreamHandler, public HubListener {
  public:
   explicit WatchHandler(Call& call) : call_(call), stream_(call, *this) {
-    // The hub limits the memory of unread events itself, because streams share those buffers.
+    // Exempt this stream's output from the connection's memory budget. Many streams share the same
+    // event buffers, so the watch hub limits their memory instead.
     call_.memory().Exempt();
     if (!stream_.open()) {
       call_.FinishUnread(ToStatus(Error::kTooManyRequests));
@@ -99,13 +103,14 @@ class WatchHandler : public StreamHandler, public HubListener {
   void OnHubMessage(BufferChain body) override {
     call_.Send(std::move(body));
     if (pending_bytes_ > 0) {
-      // Sending a message clears the reservation for pending requests, so renew it.
+      // Sending a message ends this stream's reservation in the connection's memory budget. Reserve
+      // the memory of the pending requests again.
       ReservePending();
     }
   }
-  // Reserves the size of the requests that wait in the hub in the connection's memory budget. They
-  // can wait for as long as the client does not read. If they do not fit, ends the call and returns
-  // false.
+  // Reserves `pending_bytes_` in the connection's memory budget. The pending requests must be
+  // counted, because they stay in the watch hub for as long as the client does not read its
+  // responses. If the budget is exceeded, ends the call and returns false.
   bool ReservePending() {
     if (call_.ended() || call_.memory().Reserve(pending_bytes_)) {
       return true;
@@ -114,8 +119,8 @@ class WatchHandler : public StreamHandler, public HubListener {
     return false;
   }
   void OnHubFailed(Error error) override { call_.FinishUnread(ToStatus(error)); }
-  // Resumes the input once few requests are pending. Resuming may call OnMessage() before this
-  // method returns.
+  // Removes the oldest pending request, and resumes reading from the client if few enough are left.
+  // Resuming may call OnMessage() before this method returns.
   void OnHubRequestHandled() override {
     pending_bytes_ -= pending_.front();
     pending_.erase(pending_.begin());
@@ -131,10 +136,13 @@ class WatchHandler : public StreamHandler, public HubListener {
   // string.
   std::string Refusal(const watch::CreateRequest& create) const {
     if (create.start_revision < 0) {
-      return {};  // The hub rejects a negative revision as compacted, regardless of permissions.
+      // Skip the permission check. The watch hub rejects a negative revision as compacted, and that
+      // error takes precedence.
+      return {};
     }
-    // Check the range exactly as the client sent it, so that a range_end of "\0" requires
-    // permission for all keys from `key` on.
+    // Check the read permission for the watched range. `range_end` is passed unchanged, so "\0"
+    // requires permission for all keys from `key` on. An empty key stands for the smallest key,
+    // "\0".
     const server::Operation read{
         .access = server::Access::kRead,
         .key = create.key.empty() ? std::string_view("\0", 1) : std::string_view(create.key),
