@@ -35,18 +35,20 @@ class Exchange {
   // Sends a complete response. Does nothing if alive() is false.
   void Respond(int status, const net::FieldList& fields, std::string_view body);
   void RespondChain(int status, const net::FieldList& fields, BufferChain body);
-  // These methods stream a response. Start() sends the header, Write() sends body data, and End()
-  // completes the response. Reset() aborts it.
+  // Sends the status and the header fields of a response whose body follows with Write().
   void Start(int status, const net::FieldList& fields);
+  // Sends the next part of the body of a response that Start() has begun.
   void Write(BufferChain body);
+  // Completes a response that Start() has begun.
   void End();
+  // Aborts the response by resetting the stream.
   void Reset();
   // Sends `body` and a newline as a plain text response, with the same header fields as Go's
   // http.Error.
   void Text(int status, std::string_view body);
   // Returns true for a GET request. Otherwise responds with status 405 and returns false.
   bool RequireGet();
-  // Must be called when the stream closes.
+  // The owner must call this when the client's stream closes. Any later response is then dropped.
   void Detach() { stream_ = nullptr; }
 
  private:

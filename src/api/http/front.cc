@@ -54,8 +54,8 @@ class EndpointSink : public net::StreamSink {
   const ExchangePtr exchange_;
 };
 
-// Responds with 404, but only after the whole request has arrived. A request with a malformed body
-// therefore gets the protocol error instead.
+// Responds with 404, but only after the whole request has arrived. If the request's body violates
+// the HTTP protocol, the client therefore receives that error and not the 404.
 class NotFoundSink : public EndpointSink {
  public:
   using EndpointSink::EndpointSink;
@@ -115,9 +115,10 @@ bool HttpFront::HostAllowed(const net::Stream& stream) const {
   return Contains(options_.host_whitelist, HostOf(stream.head().authority));
 }
 
-// Returns true for a gateway request whose client certificate has a common name while certificate
-// authentication is enabled. The client would expect to be logged in under that name, but the
-// gateway ignores certificates. etcd rejects such requests too.
+// Returns true if a gateway request must be rejected because of its client certificate. That is the
+// case if authentication by certificate is enabled and the certificate has a common name. The
+// client would expect to be logged in under that name, but the gateway ignores certificates. etcd
+// rejects such requests too.
 bool HttpFront::NameWouldMislead(const net::Stream& stream) const {
   const std::string& path = stream.head().path;
   return services_.options().client_certificates && options_.gateway &&

@@ -51,15 +51,15 @@ class GatewayCall : public rpc::Call {
     Throttle();
   }
   bool input_paused() const { return handler_full_ || output_full_; }
-  // Sets the sink to notify when the input resumes. The sink resets this to null when it is
-  // destroyed.
+  // Sets the GatewaySink that is notified when the paused input resumes. The GatewaySink passes
+  // null when it is destroyed.
   void set_sink(GatewaySink* sink) { sink_ = sink; }
   void Deliver(Buffer request) {
     delivered_bytes_ += request.size();
     Incoming(std::move(request));
   }
-  // Returns the size of the requests delivered since the last response. The handler may still hold
-  // them in memory.
+  // Returns the total size of the request messages that have been passed to the handler since it
+  // last sent a response. They count as memory in use, because the handler may still hold them.
   size_t delivered_bytes() const { return delivered_bytes_; }
   void OnOutputWritten() {
     if (written_ > 0 && exchange_->alive() && exchange_->stream().unsent_bytes() == 0) {
@@ -79,7 +79,8 @@ class GatewayCall : public rpc::Call {
     }
   }
   void DoSendBegin(uint64_t length) override {
-    // Base64 makes the JSON a third longer than the message.
+    // Reserve memory for the JSON form of the message. It is about a third larger than the message,
+    // because keys and values are encoded in base64.
     if (length > kGatewayResponseBytesMax || !Reserve(length / 3 * 4)) {
       Finish(rpc::ToStatus(Error::kOverloaded));
     }
@@ -95,7 +96,8 @@ class GatewayCall : public rpc::Call {
     if (method().type != MethodType::kUnary) {
       return EndStream(status);
     }
-    // Charge the time for the JSON conversion to the sending phase.
+    // In the call's trace, close the current phase and switch to the sending phase, so that the
+    // JSON conversion below counts as sending time.
     trace().Lap(std::exchange(trace().works_on, rpc::CallPhase::kSending),
                 loop().services().clock().Now());
     BufferChain response = std::exchange(response_, {});
@@ -162,9 +164,9 @@ class GatewayCall : public rpc::Call {
   BufferChain response_;
   size_t delivered_bytes_ = 0;
   bool started_ = false;
-  // The protobuf size of the messages whose JSON has not been written yet. JSON has a different
-  // length, so these bytes are reported as written all at once, when the stream's output buffer is
-  // empty.
+  // The protobuf size of the response messages that have not been reported to the handler as
+  // written yet. The connection writes JSON, whose byte counts do not match the protobuf sizes.
+  // OnOutputWritten() therefore waits until all output is written, and then reports this total.
   size_t written_ = 0;
   GatewaySink* sink_ = nullptr;
   bool handler_full_ = false, output_full_ = false, paused_ = false;
@@ -273,8 +275,9 @@ class GatewaySink : public net::StreamSink {
       Message(document);
     }
   }
-  // Rejects invalid JSON. As in grpc-gateway, a bidirectional stream is only half-closed, and its
-  // client is not told why.
+  // Handles invalid JSON from the client. A call with a single request fails with InvalidArgument.
+  // A bidirectional stream instead behaves as if the client had stopped sending, and reports no
+  // error, as in grpc-gateway.
   void Refuse(std::string_view why) {
     if (!bidi()) {
       return call_->Finish({Code::kInvalidArgument, std::string(why)});

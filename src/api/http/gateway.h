@@ -18,8 +18,8 @@ namespace mainstay::http {
 
 inline constexpr std::string_view kJson = "application/json";
 
-// A larger response message fails with kOverloaded, because its JSON form has to be built in
-// memory.
+// The maximum size of a response message on the gateway. The limit exists because the whole JSON
+// form is built in memory. A larger response fails with kOverloaded.
 inline constexpr size_t kGatewayResponseBytesMax = 256 << 20;
 
 // Starts a gateway call for `path`, and returns the sink for the request body. An unknown path gets

@@ -84,7 +84,7 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
   }
 
   // ---- net::Stream methods, which the gateway calls.
-  // A WebSocket cannot carry an HTTP status or header fields.
+  // SendHead() does nothing, because a WebSocket cannot carry an HTTP status or header fields.
   void SendHead(int, const net::FieldList&) override {}
   void SendBody(BufferChain body) override {
     line_ += body.Flatten().view();
@@ -166,8 +166,9 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
     outer_->End();
     Cancel();
   }
-  // Closes the gateway's sink, once. The gateway itself may cause this call, even before Start()
-  // has stored the sink.
+  // Cancels the gateway call by reporting to its sink, at most once, that the stream has closed.
+  // `inner_` can still be null here: if StartGateway() rejects the request, this method runs before
+  // Start() has stored the sink.
   void Cancel() {
     closed_ = true;
     if (inner_ != nullptr && !std::exchange(cancelled_, true)) {

@@ -48,8 +48,8 @@ void CheckLinearizableRead(rpc::Loop& loop, Done done) {
   }));
 }
 
-// Returns a reason why a linearizable read would fail that is known without a read barrier, or an
-// empty string.
+// Returns the reason if `health` already shows that a linearizable read would fail, so that no read
+// needs to be attempted. Otherwise returns an empty string.
 std::string_view WhyNotLinearizable(const server::HealthInfo& health) {
   return health.store_faulty   ? rpc::ErrorText(Error::kStoreFault)
          : health.migrating    ? kAwaitsHandOver

@@ -31,8 +31,9 @@ struct HealthMetrics {
 // without TLS.
 using CertificateCheck = std::function<std::string()>;
 
-// Returns false if the request's path is not a health endpoint. Otherwise returns true, and
-// responds either immediately or after a read barrier.
+// Handles a request for /health, /livez or /readyz and returns true. The response may be sent
+// later, if a check has to wait for a read barrier. For any other path, does nothing and returns
+// false.
 bool ServeHealth(rpc::Loop& loop,
                  HealthMetrics& metrics,
                  const CertificateCheck& certificate,

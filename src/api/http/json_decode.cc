@@ -26,7 +26,7 @@ bool IsDelimiter(char c) {
          std::string_view("-+._").find(c) == std::string_view::npos;
 }
 
-// The parts of a JSON number. The views point into the number's text.
+// The parts of a JSON number. The string_views point into the parsed text.
 struct Number {
   bool negative = false;
   std::string_view whole;  // The digits before the decimal point. Empty if they are "0".
@@ -129,16 +129,17 @@ std::optional<T> ParseInteger(std::string_view text) {
 }
 
 // Decodes base64 as Go's protojson does. The text may use the standard or the URL-safe alphabet,
-// but not both. Padding is expected only if the length is a multiple of four. Line breaks are
-// skipped, but they count toward that length.
+// but not both. If the length of `text` is a multiple of four, it is decoded as padded base64, and
+// otherwise as unpadded base64. Line breaks count toward that length, but are otherwise ignored.
 std::optional<std::string> ParseBase64(std::string_view text) {
   std::string digits(text);
   const auto has = [text](char c) { return text.find(c) != std::string_view::npos; };
   if ((has('-') || has('_')) && (has('+') || has('/'))) {
     return std::nullopt;
   }
-  // FromBase64() accepts padding only with the standard alphabet, and no padding only with the
-  // URL-safe alphabet. Convert the text to the matching alphabet.
+  // FromBase64() supports only two forms: the standard alphabet with padding, and the URL-safe
+  // alphabet without padding. Convert padded text to the standard alphabet, and unpadded text to
+  // the URL-safe one.
   const bool padded = text.size() % 4 == 0;
   std::replace(digits.begin(), digits.end(), padded ? '-' : '+', padded ? '+' : '-');
   std::replace(digits.begin(), digits.end(), padded ? '_' : '/', padded ? '/' : '_');
@@ -163,8 +164,8 @@ struct Token {
   std::string text;  // The unescaped content of a string token.
 };
 
-// Decodes a JSON document into a protobuf message. JsonScanner must already have checked the
-// syntax, so only the content of strings is validated here.
+// Decodes a JSON document into a protobuf message. The decoder assumes that JsonScanner has already
+// checked the syntax. It only adds the checks for valid UTF-8 and surrogate pairs in strings.
 class Decoder {
  public:
   explicit Decoder(std::string_view json) : json_(json) {}
@@ -180,8 +181,8 @@ class Decoder {
   bool Escape(size_t start, size_t* at, std::string* out);
   // Skips white space and separators, and returns the first byte of the next token.
   char Ahead();
-  // Skips one value if `open` is 0. Otherwise skips to the end of the `open` enclosing objects or
-  // arrays.
+  // Skips input. If `open` is 0, skips the next value. Otherwise `open` is the number of objects or
+  // arrays that the decoder has already entered, and the input is skipped until they are closed.
   bool Skip(int open);
   bool Field(pb::Message* message, const FieldDescriptor& field, int depth);
   bool List(pb::Message* message, const FieldDescriptor& field, int depth);
@@ -206,7 +207,7 @@ class Decoder {
 std::string Decoder::Position(size_t at) const {
   const std::string_view before = json_.substr(0, at);
   const auto lines = std::count(before.begin(), before.end(), '\n');
-  // On the first line, npos + 1 wraps around to 0.
+  // If there is no newline, rfind() returns npos, and adding 1 wraps around to offset 0.
   const size_t line_start = before.rfind('\n') + 1;
   const auto is_tail = [](char c) { return (c & 0xC0) == 0x80; };
   const std::string_view line = before.substr(line_start);
@@ -289,8 +290,8 @@ bool Decoder::Escape(size_t start, size_t* at, std::string* out) {
     *at += 2;
     return true;
   }
-  // Returns the UTF-16 code unit of a \uXXXX escape. Returns 0, which is not a surrogate, for any
-  // other text.
+  // Returns the UTF-16 code unit that the \uXXXX escape `text` encodes. Returns 0 if `text` is not
+  // such an escape, which makes the check for a second surrogate below fail.
   const auto unit = [](std::string_view text) -> uint32_t {
     return text.starts_with("\\u") ? ToInteger<uint32_t>(text.substr(2), 16).value_or(0) : 0;
   };
@@ -395,9 +396,9 @@ bool Decoder::Field(pb::Message* message, const FieldDescriptor& field, int dept
       depth + 1);
 }
 
-// Returns the text of a number token, or of a string token that may contain a number. Returns
-// nullopt for other tokens, and for a string that is empty or ends with white space. As in Go's
-// protojson, the caller ignores any text after a space inside the string.
+// Returns the text to parse for a numeric field. JSON may give the number bare (5) or as a string
+// ("5"). Returns nullopt for any other token, and for a string that is empty or ends with white
+// space. A string such as "5 x" is accepted and later parsed as 5, as in Go's protojson.
 std::optional<std::string_view> NumberText(const Token& token) {
   constexpr std::string_view kSpaces = " \t\n\v\f\r";
   if (token.kind == Kind::kNumber) {

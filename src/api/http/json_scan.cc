@@ -246,12 +246,13 @@ std::optional<std::string> DocumentSplitter::End() {
   return Cut();
 }
 
-// Discards the consumed input once it fills more than half of the buffer. Doing this after every
-// document would take quadratic time. Skipped white space counts as consumed, so it cannot grow the
-// buffer indefinitely.
+// Removes the consumed input, including skipped white space, from the start of the buffer. It does
+// so only once that input fills more than half of the buffer, because moving the rest after every
+// document would take quadratic time.
 void DocumentSplitter::Compact() {
   if (start_ > text_.size() / 2) {
-    // Copying also frees the capacity that a large document needed.
+    // Copy the rest into a new string instead of erasing in place. That frees the large buffer that
+    // an earlier document may have needed.
     text_.substr(start_).swap(text_);
     at_ -= start_;
     start_ = 0;

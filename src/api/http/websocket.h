@@ -64,8 +64,8 @@ class FrameReader {
   FrameReader(const FrameReader&) = delete;
   FrameReader& operator=(const FrameReader&) = delete;
   ~FrameReader();
-  // Parses `bytes`, and invokes the callbacks for every message and control frame that they
-  // complete.
+  // Parses the next `bytes` from the client. Invokes a callback from Events for each message or
+  // control frame that is now complete.
   void Add(std::string_view bytes);
   // Makes the reader ignore all further input.
   void Stop() { stopped_ = true; }
