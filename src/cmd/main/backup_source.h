@@ -9,8 +9,8 @@
 
 namespace mainstay::main {
 
-// Returns a MemberSource that reads from `server`. The server must outlive it, and must not be
-// stopped while a call is in progress.
+// Returns a MemberSource that reads from `server`. The server must outlive the MemberSource, and
+// must not be stopped while one of the MemberSource's methods is running.
 std::unique_ptr<backup::MemberSource> NewBackupSource(server::Server& server);
 
 }  // namespace mainstay::main

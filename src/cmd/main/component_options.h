@@ -12,8 +12,9 @@ server::Options ServerOptions(const Config& config);
 // Returns the options of the gRPC services.
 rpc::ServicesOptions RpcOptions(const Config& config);
 
-// Returns the memory budget of a listener in bytes. It is `wanted`, raised if necessary to 16
-// requests of the maximum size, so that several of those fit even when they are encoded as JSON.
+// Returns the memory budget of a listener in bytes: `wanted`, but at least 16 times the maximum
+// request size. That minimum lets several requests of the maximum size fit at once, even in their
+// larger JSON form.
 size_t MemoryBudgetBytes(const Config& config, size_t wanted);
 // Returns the options of a client listener that has `loops` event loops.
 net::ServerOptions NetOptions(const Config& config, int loops, net::ConnectionLimit& connections);

@@ -2,8 +2,8 @@
 // configuration file. Names, defaults and error messages follow etcd 3.7 (see
 // docs/reference/configuration.md).
 //
-// Role        ParseCommandLine() fills in a Config and checks it with Validate(). It does not
-//             change afterward.
+// Role        ParseCommandLine() fills in a Config and checks it with Validate(). The Config does
+//             not change afterward.
 // Errors      On an error, ParseOutcome holds the message and the exit code that etcd would use.
 #pragma once
 
@@ -88,7 +88,7 @@ struct Config {
   std::string log_rotation_config_json =
       R"({"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false})";
 
-  // Unsafe flags.
+  // The flags from the "Unsafe" section of --help.
   bool force_new_cluster = false;
 
   std::string config_file;

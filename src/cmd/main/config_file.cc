@@ -1,6 +1,6 @@
-// Reads the YAML configuration file. Its keys are the flag names, except in the nested maps, and
-// durations are integer nanoseconds. As in etcd, scalars follow YAML 1.1: `yes` is true and `8e9`
-// is a number.
+// Reads the YAML configuration file, in etcd's format. A top-level key has the name of its flag.
+// The TLS, socket and discovery settings are in nested maps with key names of their own. Durations
+// are integer nanoseconds. Scalars follow YAML 1.1, so `yes` is true and `8e9` is a number.
 #include <yaml-cpp/yaml.h>
 
 #include <array>
@@ -94,10 +94,12 @@ std::string YamlAsFlagText(const YAML::Node& node, FlagValue::Type type) {
   return node.Scalar();
 }
 
-// Returns the current flag for an experimental-* key of etcd 3.5 or 3.6. The returned value is
-// meaningful only if the key has become a feature gate.
+// Returns the flag that replaces an experimental-* key of etcd 3.5 or 3.6. If that flag is
+// --feature-gates, Replacement::value holds the gate setting to use. For any other flag, the caller
+// should use the value of `node` instead.
 Replacement ReplacementOfKey(const std::string& key, const YAML::Node& node) {
-  // The key and the flag are spelled differently.
+  // ReplaceExperimental() does not know this key, because etcd spells it "catch-up" in the file but
+  // "catchup" in the flag.
   if (key == "experimental-snapshot-catch-up-entries") {
     return {"snapshot-catchup-entries", {}};
   }
@@ -162,7 +164,8 @@ class YamlLoader {
         below != flags_.end() && below->first.starts_with(key + "/")) {
       return LoadMap(node, key + "/");
     }
-    // Set these lists directly instead of through their flag, because a name may contain a comma.
+    // Store the lists of allowed certificate names directly. Setting them through their flags would
+    // join and split them at commas, and so break a name that contains a comma.
     TlsConfig& tls = key.starts_with("peer") ? config_.peer_tls : config_.client_tls;
     if (key.ends_with("-transport-security/allowed-cn")) {
       tls.allowed_cn = YamlItems(node);
@@ -176,7 +179,8 @@ class YamlLoader {
 
   std::string SetFlag(const FlagRow& row, const YAML::Node& node) {
     std::string text = YamlAsFlagText(node, row.value.type);
-    // Mainstay's own --backup-* keys also accept a duration with a unit, such as 1h.
+    // As in etcd, a duration in the file must be a number of nanoseconds. The exception is
+    // Mainstay's own backup-* keys, which also accept a unit, such as 1h.
     const bool has_unit = row.name.starts_with("backup-") && !GoParseInt(text, 0).ok();
     if (row.value.type == FlagValue::Type::kDuration && !has_unit) {
       const Parsed<int64_t> count = GoParseInt(text, 0);
@@ -200,8 +204,9 @@ class YamlLoader {
                  : fmt::format("invalid value \"{}\" for {} in the configuration file: {}", text,
                                row.name, reason);
     }
-    // Do not mark listen-client-urls as set. Unlike the flag, the key in a file does not make
-    // advertise-client-urls mandatory.
+    // Record that the flag was set, except for listen-client-urls. Validate() would then require
+    // advertise-client-urls, which etcd requires only if the URLs come from the flag and not from
+    // the configuration file.
     if (row.name != "listen-client-urls") {
       config_.set[std::string(row.name)] = true;
     }

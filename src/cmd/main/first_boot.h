@@ -29,12 +29,13 @@ struct FirstBootTools {
 // Sets initial_cluster_token in `options`, and either initial_cluster (for a new cluster) or join
 // (for --initial-cluster-state=existing).
 Status SetFirstBoot(const Config& config, const FirstBootTools& tools, server::Options* options);
-// Returns true if `status` is an error of SetFirstBoot() from joining through a discovery cluster.
+// Returns true if `status`, an error from SetFirstBoot(), means that joining through the discovery
+// service (--discovery-endpoints) has failed.
 bool DiscoveryFailed(const Status& status);
 
 // Looks up the SRV records of --discovery-srv and returns the members in the format of
-// --initial-cluster. This member gets its own name and the others get numbers:
-// "name=url,0=url,1=url".
+// --initial-cluster. DNS provides no member names, so this member is listed under its --name and
+// the other members are numbered, as in "name=url,0=url,1=url".
 StatusOr<std::string> ClusterFromDns(const Config& config, NameService& names);
 
 }  // namespace mainstay::main

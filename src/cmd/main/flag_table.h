@@ -21,8 +21,8 @@ struct FlagValue {
   // Parses the value and stores it. Returns an empty string on success, or else the reason that
   // etcd prints after "invalid value ...: ".
   std::function<std::string(Config&, std::string_view)> set;
-  // Returns the value as it would be written on the command line, with any password hidden. A flag
-  // without effect returns its default.
+  // Returns the value as it would be written on the command line, with any password hidden. For a
+  // flag that Mainstay accepts but ignores, returns the flag's default.
   std::function<std::string(const Config&)> get;
   bool is_list = false;
   std::string expected{};  // Describes a valid value in error messages, such as "true or false".
@@ -32,15 +32,15 @@ struct FlagRow {
   std::string_view name;
   FlagValue value;
   std::string_view help{};
-  // For an etcd flag that Mainstay accepts but ignores: the reason, which replaces `help`. Setting
-  // such a flag logs a warning.
+  // If not empty, Mainstay accepts this etcd flag but ignores it, and this text says why. --help
+  // shows the text instead of `help`, and setting the flag logs a warning.
   std::string_view no_effect{};
   std::string_view deprecation{};  // The deprecation warning that etcd logs if the flag is set.
   std::string_view section{};  // The flag's heading in --help. FlagTable() fills it in.
 
   bool is_switch() const { return value.type == FlagValue::Type::kSwitch; }
-  // Parses `text` into `config`. Returns an empty string on success, or else etcd's reason followed
-  // by a description of a valid value.
+  // Parses `text` as this flag's value and stores it in `config`. Returns an empty string on
+  // success. Otherwise returns etcd's error text, followed by a description of the valid values.
   std::string Set(Config& config, std::string_view text) const;
 };
 
@@ -57,7 +57,8 @@ struct Replacement {
   std::string flag;
   std::string value;
 };
-// Returns the replacement for the flag `name` with `value`. Its `flag` is empty if there is none.
+// Returns the flag and value to use instead of the removed flag `name` set to `value`.
+// Replacement::flag is empty if `name` has no replacement.
 Replacement ReplaceExperimental(std::string_view name, std::string_view value);
 
 }  // namespace mainstay::main

@@ -35,8 +35,8 @@ Status MakeSelfSigned(const Config& config,
 
 // Binds --listen-client-urls and --listen-client-http-urls.
 Status ListenClients(const Config& config, net::TlsContext* tls, net::Server* server);
-// Binds --listen-metrics-urls. They need a separate `server`, because they accept requests before
-// the member is ready.
+// Binds --listen-metrics-urls. `server` must not be the net::Server of the client URLs, because
+// metrics are served before the member is ready for clients.
 Status ListenMetrics(const Config& config, net::TlsContext* tls, net::Server* server);
 // Binds --listen-migration-urls, which serve only gRPC.
 Status ListenMigration(const Config& config, net::TlsContext* tls, net::Server* server);

@@ -5,8 +5,9 @@
 
 namespace mainstay::main {
 
-// Locks each page of the process in RAM when it is first used. Address space that is only reserved,
-// such as unused stack, takes no RAM. Fails unless the process may lock an unlimited amount.
+// Locks the process's memory in RAM, so that it is never swapped out. A page is locked only when it
+// is first used, so unused stack space takes no RAM. Fails if the process has a limit on locked
+// memory (RLIMIT_MEMLOCK) that it is not privileged to exceed.
 Status LockMemory();
 
 }  // namespace mainstay::main

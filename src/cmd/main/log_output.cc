@@ -52,7 +52,8 @@ class JournalSink : public spdlog::sinks::base_sink<std::mutex> {
   void flush_() override {}
 };
 
-// Counts log lines. It is placed after all other sinks, so a counted line has been written by them.
+// An spdlog sink that only counts log lines. It is the last sink in the list, so all other sinks
+// have already written a line when it is counted.
 class LineCounter : public spdlog::sinks::sink {
  public:
   size_t lines() const { return lines_.load(); }
@@ -100,9 +101,9 @@ class SpdlogSink : public LogSink {
     taken_.fetch_add(1);
     logger_->log(ToSpdlog(level), spdlog::string_view_t(line.data(), line.size()));
   }
-  // Waits until every line logged so far has been written or dropped. spdlog's own flush is not
-  // enough, because it only queues a request, and an empty queue does not mean that the last line
-  // is written.
+  // Waits, for at most kFlushMax, until every line logged so far has been written or dropped. It
+  // counts the lines, because spdlog offers no way to wait: its flush only queues a request, and
+  // its queue is already empty while the last line is being written.
   void Flush() override {
     const size_t taken = taken_.load();
     const auto end = std::chrono::steady_clock::now() + kFlushMax;

@@ -14,7 +14,8 @@
 namespace mainstay::main {
 namespace {
 
-// Maximum number of times to propose the AWAIT step. Each attempt waits up to the request timeout.
+// Maximum number of times to propose the AWAIT step, the Raft entry that makes the cluster wait for
+// a migration. Each attempt waits up to the request timeout.
 constexpr int kAwaitAttemptsMax = 10;
 
 Error ProposeAwait(server::Server& server) {
@@ -37,8 +38,10 @@ Error ProposeAwait(server::Server& server) {
 Status BeginToWait(server::Server& server) {
   Error error = Error::kTimeout;
   for (int attempt = 0;; ++attempt) {
-    // The state machine also checks that the cluster is unused. Checking here as well keeps the
-    // AWAIT step out of the Raft log of a cluster that has data.
+    // Only an unused cluster may wait for a migration. Check that here, so that the AWAIT step
+    // never enters the Raft log of a cluster that has data. The state machine checks it too, so a
+    // step that was applied (`error` is kOk) without starting a migration also means that the
+    // cluster is in use.
     const bool used = error == Error::kOk || server.View().revision() > 1 ||
                       !server.Leases().empty() || server.Users()->revision > 1;
     if (!server.Members()->migration.empty()) {

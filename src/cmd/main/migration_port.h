@@ -23,8 +23,9 @@ class MigrationPort {
   MigrationPort(const Config& config, rpc::Services& services, std::unique_ptr<net::Server> bound);
   // Starts the event loop. Connections are not accepted until Open().
   Status Start();
-  // Proposes that the cluster wait for a migration, blocks until that is applied, and then accepts
-  // connections. Returns FailedPrecondition if the cluster already has data.
+  // Puts the cluster into the state in which it waits for a migration, and then starts accepting
+  // connections. Blocks until that change has been applied through Raft. Returns FailedPrecondition
+  // if the cluster already has data.
   // REQUIRES: The member is ready.
   Status Open();
   void Shutdown() { net_->Shutdown({}); }

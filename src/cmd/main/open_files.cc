@@ -10,9 +10,12 @@
 namespace mainstay::main {
 
 StatusOr<OpenFileShares> ClaimOpenFiles() {
-  constexpr rlim_t kReservedMin = 150;  // etcd reserves the same number.
+  // The minimum number of file descriptors that are kept for uses other than accepted connections.
+  // etcd keeps the same number.
+  constexpr rlim_t kReservedMin = 150;
   constexpr rlim_t kReservedMax = 2048;
-  // Cap the number of connections, because each has buffers that the memory budget does not count.
+  // Limit the number of connections even if there are more descriptors. Each connection has buffers
+  // that no memory budget counts.
   constexpr rlim_t kConnectionsMax = 100'000;
   rlimit files{};
   if (::getrlimit(RLIMIT_NOFILE, &files) != 0) {

@@ -7,15 +7,19 @@
 
 namespace mainstay::main {
 
-// The number of file descriptors for each use. The remaining descriptors are reserved for the WAL,
-// event loops, outgoing peer connections and snapshots.
+// How many file descriptors client and peer connections may use, and how many the store may use.
+// The remaining descriptors are reserved for the WAL, event loops, outgoing peer connections and
+// snapshots.
 struct OpenFileShares {
   size_t connections = 0;  // Accepted connections on all ports together.
-  int store = 0;  // Files of one store. Two stores are open while a snapshot is installed.
+  // The limit for one store. While a snapshot is installed, the old and the new store each use up
+  // to this many.
+  int store = 0;
 };
 
-// Raises the soft limit on open files to the hard limit, as Go's runtime does, and divides it.
-// Returns FailedPrecondition, with etcd's text, if the limit leaves nothing for connections.
+// Raises the soft limit on open files to the hard limit, as Go's runtime does, and returns how many
+// descriptors go to connections and to the store. Returns FailedPrecondition, with etcd's error
+// text, if the limit is too low to leave any for connections.
 StatusOr<OpenFileShares> ClaimOpenFiles();
 
 }  // namespace mainstay::main

@@ -38,8 +38,9 @@ net::ClientTlsOptions DialTls(const Config& config, const TlsConfig& tls, bool s
   // Check the revocation list on outgoing connections too, because Raft messages also arrive over
   // the connections that this member opens.
   out.crl_file = tls.crl_file;
-  // With DNS discovery and no CA file, expect a certificate for the --discovery-srv domain, which
-  // all members share.
+  // With DNS discovery and no CA file, verify a peer's certificate against the --discovery-srv
+  // domain instead of the peer's host name. Every member's certificate must then include that
+  // domain.
   out.server_name = tls.trusted_ca_file.empty() ? config.discovery_srv : "";
   out.skip_verify = self_signed;
   out.allowed_names = tls.allowed_hostname;

@@ -19,8 +19,8 @@ namespace mainstay::main {
 
 class PeerReporter : public Task {
  public:
-  // `flags` is the parsed --initial-cluster. It supplies the names of members that have not
-  // published a name yet.
+  // `flags` is the parsed --initial-cluster flag. The log lines take a peer's name from it if the
+  // peer has not yet published its name to the cluster.
   PeerReporter(const Clock& clock, const server::Server& server, server::UrlsByName flags, UrlCaller call_url);
 
   bool RunOnce() override;

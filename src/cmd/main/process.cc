@@ -66,12 +66,13 @@
 namespace mainstay::main {
 namespace {
 
-// Reads that clients wait for have their own thread pool, so that they never queue behind
-// maintenance (hashes, snapshots, defragmentation), which takes time proportional to the store's
-// size.
-constexpr int kReadThreads = 3;  // One thread may be busy preparing the next WAL segment.
-// Large responses use a small low-priority pool. Otherwise clients that repeatedly list all keys
-// could take all cores of a small machine.
+// Number of threads in the pool for client reads. Reads have their own pool so that they never
+// queue behind slow maintenance work (hashes, snapshots, defragmentation).
+// The pool also prepares WAL segments, which may occupy one thread.
+constexpr int kReadThreads = 3;
+// Thread count and nice value of the pool that reads large responses. The pool is small and has a
+// low priority, so that clients that repeatedly list all keys cannot take all cores of a small
+// machine.
 constexpr int kLongResponseThreads = 2;
 constexpr int kLongResponseNice = 10;
 constexpr int kMaintenanceThreads = 4;
@@ -81,20 +82,21 @@ constexpr int kMaintenanceNice = 5;
 constexpr uint64_t kCheckedAtStartBytesMax = 128 << 20;
 // How long startup keeps retrying while it fails with possibly transient disk errors.
 constexpr std::chrono::minutes kStartupDiskErrorsMax(1);
-// After disk errors, a member restarts itself at most this many times in a row. Running for
-// kStableRun resets the count.
+// Maximum number of consecutive times that the member restarts itself after a disk error.
 constexpr int kRestartsMax = 30;
+// If the member has run for this long, its count of consecutive restarts is reset.
 constexpr std::chrono::minutes kStableRun(5);
 constexpr std::chrono::seconds kRestartPause(1);
 constexpr size_t kPoolPendingMax = 10000;
 constexpr size_t kMigrationMemoryBytes = 64 << 20;
-// While the cluster waits for a migration, client connections are held for this long and then
-// closed. It must be well below the 20 seconds after which gRPC gives up on a connection and backs
-// off.
+// While the cluster waits for a migration, a client connection is left unanswered for this long and
+// then closed. The period must be well below 20 seconds. After that time, a gRPC client gives up on
+// the connection attempt and backs off, which would delay its switch to the new cluster.
 constexpr std::chrono::seconds kClientHoldPeriod(5);
-// While a member has no quorum, it accepts waiting client connections only this often. A client
-// that balances over several members then sends it at most one request per period. The value is
-// well below the second that gRPC C++ allows for connecting.
+// While a starting member has no quorum, it accepts pending client connections only once per this
+// period. A client that balances its requests over several members then sends at most one request
+// per period to this member. The period must be well below one second, which is the time that gRPC
+// C++ allows for connecting.
 constexpr std::chrono::milliseconds kClientTricklePeriod(250);
 
 constexpr StartStep kClaimOpenFiles{"failed to start", "raise the limit on open files (ulimit -n)"};
@@ -115,8 +117,9 @@ constexpr StartStep kBootstrap{"failed to bootstrap the member",
                                "--initial-cluster-state"};
 constexpr StartStep kDiscover{"discovery failed", "check the --discovery-* flags"};
 
-// The stop signal that was received, or 0, and the eventfd that wakes the main thread.
+// The stop signal (SIGTERM or SIGINT) that was received, or 0.
 std::atomic<int> g_signal{0};
+// The eventfd that wakes the main thread.
 int g_event = -1;
 
 void WakeMainThread() {
@@ -129,9 +132,10 @@ void OnSignal(int signal) {
   WakeMainThread();
 }
 
-// Returns a factory that opens every store on one dedicated thread of normal priority. RocksDB's
-// threads inherit the priority of the thread that opens the store and cannot raise it, and the
-// store for a received snapshot is requested by a low-priority maintenance thread.
+// Returns a factory that opens every store on one dedicated thread of normal priority. This keeps
+// RocksDB's background threads at normal priority: they inherit the priority of the thread that
+// opens the store, and cannot raise it. Without the dedicated thread, a low-priority maintenance
+// thread would open the store for a received snapshot.
 server::BackendFactory StoreOpener(const backend::RocksOptions& options) {
   const std::shared_ptr<WorkPool> thread = NewThreadPool("open", 1, kPoolPendingMax);
   return [thread, options](const std::string& dir) {
@@ -144,7 +148,8 @@ server::BackendFactory StoreOpener(const backend::RocksOptions& options) {
 
 // Returns a function that calls transport::CallUrl() with the TLS options `tls`.
 UrlCaller UrlCallerWith(net::ClientTlsOptions tls) {
-  tls.watch = {};  // Each call reloads the files, so they need no monitoring.
+  // CallUrl() reads the TLS files anew each time, so they need not be watched for changes.
+  tls.watch = {};
   return [tls = std::move(tls)](const std::string& url, const transport::Call& call,
                                 std::chrono::nanoseconds timeout) {
     return transport::CallUrl(url, call, tls, timeout);
@@ -179,9 +184,11 @@ class Process {
   Process& operator=(const Process&) = delete;
   ~Process() { Shutdown(); }
 
-  // Creates the components. Everything that can fail because of the configuration comes before
-  // OpenServer(), which is the first step that creates a member on disk or takes over etcd's data.
-  // After an error, step() returns the step that failed.
+  // Creates the components. After an error, step() returns the step that failed.
+  //
+  // All steps that can fail because of a wrong configuration run before OpenServer(). That is the
+  // first step that creates a member on disk or takes over etcd's data, so a wrong configuration
+  // does neither.
   Status Build() {
     MS_ASSIGN_OR_RETURN(open_files_, ClaimOpenFiles());
     connections_ = std::make_unique<net::ConnectionLimit>(open_files_.connections);
@@ -273,8 +280,9 @@ class Process {
     }
   }
 
-  // Warns once about flags that contradict an existing data directory. It does nothing until the
-  // store contains this member, which may not happen before the WAL has been replayed.
+  // Logs a warning for each flag that contradicts the existing data directory. The check needs the
+  // stored membership, which may not contain this member until the WAL has been replayed. This
+  // method is therefore called twice during startup, and checks at most once.
   void CompareFlagsWithDirectory() {
     const std::shared_ptr<const membership::View> cluster = server_->Members();
     const MemberId self = server_->Header().member_id;
@@ -287,9 +295,10 @@ class Process {
   const Status& fatal() const { return fatal_; }
   bool ready() const { return ready_.load(); }
 
-  // If the member is not ready and clearly has no quorum, starts serving status and health requests
-  // so that an operator can see why. Before that, connections wait in the kernel's accept queue, so
-  // an ordinary restart rejects no request.
+  // If the member is not ready and has found that it has no quorum, starts accepting client
+  // connections for status and health requests only, so that an operator can diagnose the problem.
+  // During an ordinary restart this does not happen. Connections then wait in the kernel's accept
+  // queue until the member is ready, and no request is rejected.
   void ServeStatusIfStuck() {
     if (cannot_serve_.load() && !services_->starting() && migration_ == nullptr && !migrating()) {
       services_->set_starting(true);
@@ -300,7 +309,8 @@ class Process {
 
   Status OpenMigrationPort() { return migration_ != nullptr ? migration_->Open() : Status(); }
   bool migrating() const { return server_->Members()->migrating; }
-  // Keeps clients out until a live migration has finished.
+  // Keeps clients from being served until a live migration has finished. Their connections wait for
+  // kClientHoldPeriod and are then closed.
   void HoldClients() {
     net_->Hold(kClientHoldPeriod);
     MS_LOG(kInfo, "serving no client until mainstayctl migrate hands over");
@@ -351,7 +361,7 @@ class Process {
     if (metrics_net_ != nullptr) {
       metrics_net_->Shutdown(std::chrono::nanoseconds(0));
     }
-    // The member has stopped, so the peer transport is no longer in use.
+    // The member has stopped, so its peer transport and thread pools can now be destroyed.
     peers_.reset();
     read_pool_.reset();
     long_response_pool_.reset();
@@ -372,8 +382,8 @@ class Process {
 
  private:
   // Checks that the data and WAL directories are accessible, and waits while another process has
-  // locked the data directory. This must happen before the ports are bound, because a previous
-  // process of this member holds the ports too.
+  // locked the data directory. That process is usually this member's previous run, which also still
+  // holds the ports, so call this before binding them.
   Status AwaitDataDir(const server::Options& options) {
     step_ = kOpenDataDir;
     FileSystem& files = DataFileSystem();
@@ -388,7 +398,8 @@ class Process {
         .status();
   }
 
-  // Loads the TLS, token and backup key files. BindPeerPort() loads the peer TLS files.
+  // Loads the client TLS files and the auth token keys, and checks the files that the backup flags
+  // name. The peer TLS files are loaded later, by BindPeerPort().
   Status LoadFiles(server::Options* options) {
     step_ = kLoadTls;
     MS_ASSIGN_OR_RETURN(tls_, ClientTls(config_, *tls_monitor_));
@@ -428,8 +439,9 @@ class Process {
     return problem;
   }
 
-  // If the data directory belongs to etcd, checks that the member could serve with these settings.
-  // The takeover is refused otherwise, before it changes anything.
+  // If the data directory was created by etcd and is about to be taken over (converted to
+  // Mainstay's format), checks that the member could then serve clients with the current settings.
+  // If it could not, returns an error while the directory is still unchanged.
   Status CheckTakeover(const server::Options& options) {
     step_ = kOpenDataDir;
     MS_ASSIGN_OR_RETURN(const server::DataDir dir,
@@ -491,8 +503,8 @@ class Process {
     MS_ASSIGN_OR_RETURN(transport::NetworkOptions network, PeerNetworkOptions(config_));
     network.connections = connections_.get();
     network.memory_bytes_max = MemoryBudgetBytes(config_, network.memory_bytes_max);
-    // Monitor the validity of the peer certificates only if peers verify them. They do not with
-    // --peer-auto-tls, or if all peer URLs are plaintext.
+    // Report an expired or invalid peer certificate only if the other members verify it. They do
+    // not verify it with --peer-auto-tls, or if all peer URLs are plaintext.
     const bool verified = network.server_tls && !network.client_tls.skip_verify;
     network.client_tls.watch = {tls_monitor_.get(), kPeerDialRole, verified};
     if (network.server_tls) {
@@ -524,7 +536,8 @@ class Process {
              "discovery token is ignored since cluster already initialized; valid logs are found")
           .Str("data-dir", config_.data_dir);
     }
-    // An existing member uses the initial cluster only to finish a first boot that was interrupted.
+    // The member already exists on disk. Pass the initial cluster anyway, because the member needs
+    // it if its very first start was interrupted. In all other cases it is ignored.
     if (const auto cluster = membership::ParseInitialCluster(config_.initial_cluster);
         cluster.ok()) {
       options->initial_cluster = server::InitialMembers(*cluster);
@@ -569,9 +582,10 @@ class Process {
     return RetryWhileLocked([&] { return TryOpenServer(options); });
   }
 
-  // Calls `attempt` until its result is not Unavailable, which means that another process has
-  // locked the data directory. etcd waits too, because a restart may begin before the old process
-  // has exited. A transient disk error is also retried, for up to kStartupDiskErrorsMax.
+  // Calls `attempt` and returns its result, but retries in two cases. If the result is Unavailable,
+  // another process has locked the data directory, and `attempt` is retried indefinitely. (etcd
+  // waits too, because a restart may begin before the old process has exited.) If the result is a
+  // transient disk error, `attempt` is retried for up to kStartupDiskErrorsMax.
   template <class Attempt>
   std::invoke_result_t<Attempt> RetryWhileLocked(const Attempt& attempt) {
     constexpr std::chrono::milliseconds kRetry(100);
@@ -629,8 +643,8 @@ void Wait() {
   [[maybe_unused]] const ssize_t n = ::read(g_event, &count, sizeof count);
 }
 
-// Serves clients, after any live migration has finished. Returns after a stop signal or a fatal
-// error of the member.
+// Serves clients until a stop signal arrives or the member fails. If the cluster is waiting for a
+// live migration, clients are served only after the migration has finished.
 Status ServeUntilStopped(Process& process) {
   process.CompareFlagsWithDirectory();
   MS_RETURN_IF_ERROR(process.OpenMigrationPort());
@@ -662,8 +676,9 @@ void EnableProfiles() {
   }
 }
 
-// Starts the member and runs it until it stops. Returns the exit code of the process, or nullopt if
-// the member should be restarted after a disk error, which requires `may_restart`.
+// Starts the member and runs it until it stops. Returns the exit code of the process. If
+// `may_restart` is true and the member stopped because of a disk error that a restart may fix,
+// returns nullopt instead, and the caller should run the member again.
 std::optional<int> RunMember(const Config& config,
                              const std::vector<std::string>& command_line,
                              bool may_restart) {
@@ -676,8 +691,9 @@ std::optional<int> RunMember(const Config& config,
     return LogStartFailure(config, step, built);
   }
   process->Start();
-  // No signal handler is installed until the member is ready, so a signal kills the process
-  // immediately. That is safe, because the member has not acknowledged any request yet.
+  // Wait until the member is ready. The signal handlers are installed only after this loop, so
+  // SIGTERM kills the process immediately here. That is safe, because the member has not
+  // acknowledged any request yet.
   while (!process->ready() && !process->failed()) {
     process->ServeStatusIfStuck();
     Wait();

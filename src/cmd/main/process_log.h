@@ -16,8 +16,9 @@ void LogStart(const Config& config);
 
 // Logs a fatal error and returns 1.
 int LogFatalError(std::string_view message, const Status& status);
-// Logs, in etcd's wording, that the member was removed from the cluster. Returns 0 if the member
-// has `served` clients in this run, and 1 if it was started again after its removal.
+// Logs, in etcd's wording, that the member was removed from the cluster. Returns the exit code: 0
+// if `served` is true, which means that the member was removed while it was serving clients, and 1
+// if an already removed member was started again.
 int LogRemoval(const Status& status, bool served);
 // Logs that startup failed in `step`, with advice for the operator, and returns 1.
 int LogStartFailure(const Config& config, const StartStep& step, const Status& status);

@@ -170,7 +170,9 @@ bool IsCompatible(const std::vector<membership::Member>& others,
       versions.emplace_back(member.id, *version);
     }
   }
-  // During a downgrade, the cluster version must be exactly one minor version above this member's.
+  // Normally this member can join any cluster version from kLowest up to its own. A cluster that is
+  // being downgraded to this member's version still has the next higher minor version, so in that
+  // case accept only that version.
   const bool downgrading = IsDowngrading(others, call_url, timeout);
   const Version highest = downgrading ? Version{kOwn.major, kOwn.minor + 1} : kOwn;
   const Version lowest = downgrading ? highest : kLowest;
@@ -243,8 +245,9 @@ Status CheckMayBootstrap(MemberId id,
         return FailedPrecondition(
             fmt::format("member {:x} has already been bootstrapped", id.value()));
       }
-      // An initial member has a name from the start, so a member without a name was added with
-      // `member add`.
+      // Detect that this member was added with `member add`. The cluster then lists its peer URLs
+      // under a different ID, and without a name because it has not started yet. (An initial member
+      // always has a name.)
       if (member.id != id && !member.IsStarted() &&
           std::ranges::is_permutation(member.peer_urls, cluster.at(name))) {
         return FailedPrecondition(fmt::format(

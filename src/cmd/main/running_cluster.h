@@ -37,10 +37,12 @@ StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
                                                    const UrlCaller& call_url,
                                                    NameService& names);
 
-// Checks with the other members of `cluster` that the member `name` may bootstrap a new cluster, in
-// which its ID would be `id`. Returns FailedPrecondition if it must join instead, because it has
-// run before and lost its data directory, or because `member add` has added its peer URLs. Returns
-// OK if no other member responds.
+// Checks whether this member may bootstrap a new cluster, by asking the other members in `cluster`.
+// `name` is this member's name, and `id` is the ID that it would have in the new cluster.
+//
+// Returns FailedPrecondition if the member must join the running cluster instead: either it has run
+// before and lost its data directory, or it was added with `member add`. Returns OK if no other
+// member responds.
 Status CheckMayBootstrap(MemberId id,
                          const std::string& name,
                          const server::UrlsByName& cluster,

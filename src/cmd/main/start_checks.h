@@ -1,5 +1,6 @@
-// Helpers that keep a startup with a wrong configuration from leaving anything behind, and that
-// explain the failure to the operator.
+// Helpers for a startup that fails because of a wrong configuration. They detect such a
+// configuration early, remove the files that the failed startup created, and explain the failure to
+// the operator.
 //
 // Threads     These functions run on the main thread and may block on the disk.
 #pragma once
@@ -23,17 +24,20 @@ Status CheckDirectoryAccess(std::string_view flag, const std::string& path);
 // removes a member's data.
 class StartCleanup {
  public:
-  // Records which of those paths do not exist yet. Construct it before startup begins.
+  // Records which of the files and directories that startup may create do not exist yet. Construct
+  // this object before startup begins.
   explicit StartCleanup(const Config& config);
-  // Removes the recorded paths. Does nothing while any process, including this one, holds the lock
-  // on the data directory.
+  // Removes the files and directories that did not exist when this object was constructed. Does
+  // nothing while any process, including this one, holds the lock on the data directory.
   void Run() const;
 
  private:
   void RecordIfAbsent(const std::string& path);
 
   const std::string member_dir_;
-  std::vector<std::string> absent_;  // The recorded paths. Each comes before its parent directory.
+  // The paths that did not exist before startup. Each comes before its parent directory, so that
+  // they can be removed in this order.
+  std::vector<std::string> absent_;
 };
 
 // A step of startup, with the message and the advice to log if that step fails.

@@ -21,7 +21,7 @@ constexpr std::chrono::nanoseconds kPoll = seconds(1);
 
 struct Registered {
   std::string key;
-  std::string urls;  // The member's "name=url" items.
+  std::string urls;  // The member's peer URLs, in the form "name=url,name=url".
   int64_t create_revision = 0;
 };
 
@@ -100,7 +100,8 @@ class Discovery {
   Status ReadMembers() {
     etcdserverpb::RangeRequest request;
     request.set_key(prefix_ + "/members/");
-    // '0' follows '/' in ASCII, so this ends the prefix.
+    // Read all keys with the prefix ".../members/". The range ends at ".../members0", because '0'
+    // follows '/' in ASCII.
     request.set_range_end(prefix_ + "/members0");
     etcdserverpb::RangeResponse response;
     MS_RETURN_IF_ERROR(Call("/v3/kv/range", request, &response));
@@ -129,8 +130,8 @@ class Discovery {
     return Call("/v3/kv/put", request, &response);
   }
 
-  // Logs in if a user is configured. Every call logs in again, so that an expired token never needs
-  // handling.
+  // Logs in to the discovery cluster if a user is configured, and stores the auth token in `token`.
+  // Call() does this before every request, so it never has to handle an expired token.
   Status Login(std::string* token) {
     if (params_.user.empty()) {
       return absl::OkStatus();

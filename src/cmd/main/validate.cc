@@ -103,8 +103,9 @@ std::string CheckTls(Config* c) {
     }
     return {};
   };
-  // Like etcd, check only the TLS files that are used. Peer files that are set are always used, for
-  // outgoing connections.
+  // Like etcd, report errors only for TLS settings that are in use. The client settings are in use
+  // if a listen URL uses TLS. The peer settings are in use whenever a certificate or key is set,
+  // because outgoing peer connections need them.
   for (const TlsConfig* tls : {&c->client_tls, &c->peer_tls}) {
     const bool used = tls == &c->peer_tls ? !tls->empty() : c->serves_client_tls();
     if (std::string error = pair(*tls); used && !error.empty()) {
@@ -217,8 +218,9 @@ std::string SetAutoCompaction(Config* c) {
     return fmt::format("unknown auto-compaction-mode \"{}\"; expected periodic or revision",
                        c->auto_compaction_mode);
   }
-  // A plain number means hours in periodic mode and revisions in revision mode. As in etcd, a
-  // duration in revision mode is taken as its number of nanoseconds.
+  // Parse the retention as a duration in both modes, as etcd does. In periodic mode, a number
+  // without a unit means hours. In revision mode it means revisions, so it is parsed as
+  // nanoseconds, and the count of nanoseconds is used as the number of revisions.
   const bool periodic = c->auto_compaction_mode == "periodic";
   std::string text = c->auto_compaction_retention.empty() ? "0" : c->auto_compaction_retention;
   if (const Parsed<int64_t> number = GoParseInt(text, 10); number.ok() && number.value >= 0) {
@@ -240,8 +242,8 @@ std::string SetAutoCompaction(Config* c) {
   return {};
 }
 
-// If the member listens on 0.0.0.0 and the advertise URL is still the localhost default, advertises
-// this machine's IP address instead.
+// If the member listens on 0.0.0.0 but its advertise URL is still the localhost default, replaces
+// that URL with one that has this machine's IP address.
 void AdvertiseThisHost(Config* c, Notes* notes) {
   const auto is_default = [](const std::vector<std::string>& advertised,
                              const std::vector<std::string>& listened, std::string_view url) {
