@@ -173,7 +173,8 @@ std::optional<std::string> GoUnquote(std::string_view quoted) {
       out.push_back(s[i++]);
       continue;
     }
-    if (++i == s.size() || !UnquoteEscape(s, i, out)) {
+    ++i;
+    if (i == s.size() || !UnquoteEscape(s, i, out)) {
       return std::nullopt;
     }
   }

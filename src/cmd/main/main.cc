@@ -14,7 +14,6 @@
 #include "cmd/main/log_output.h"
 #include "cmd/main/process.h"
 
-extern char** environ;
 
 namespace mainstay::main {
 namespace {
@@ -51,6 +50,7 @@ int Main(int argc, char** argv) {
   for (char** entry = environ; *entry != nullptr; ++entry) {
     environment.emplace_back(*entry);
   }
+  // NOLINTNEXTLINE(concurrency-mt-unsafe): No other thread has been started yet.
   ::unsetenv("ETCD_VERSION");
   if (!args.empty() && (args[0] == "gateway" || args[0] == "grpc-proxy")) {
     return ExecProxy(argv);
@@ -95,11 +95,14 @@ int Main(int argc, char** argv) {
 }  // namespace
 }  // namespace mainstay::main
 
-// jemalloc's options, which it reads before main(). MALLOC_CONF in the environment overrides them.
-// They reduce the memory that unused pages keep resident: there is one arena per CPU instead of
-// four, unused pages are returned after one second instead of ten, and thread caches keep no large
-// blocks. The background thread returns pages even while the server is idle. Heap profiling can be
-// enabled only here, but stays inactive without --enable-pprof.
+// Options for jemalloc, which reads this variable before main() runs. MALLOC_CONF in the
+// environment overrides them. Most of them reduce the resident memory:
+//  - There is one arena per CPU instead of four.
+//  - Unused pages go back to the kernel after one second instead of ten. A background thread
+//    returns them even while the server is idle.
+//  - Thread caches keep no blocks larger than 4 KiB.
+// The "prof" options prepare heap profiling, which jemalloc cannot turn on later. It stays inactive
+// without --enable-pprof.
 extern "C" {
 extern const char* malloc_conf;
 const char* malloc_conf =

@@ -160,8 +160,7 @@ class Parser {
       out_.notes.push_back({true, "flag is no longer supported - ignoring", {{"flag", name}}});
       return true;
     }
-    std::string flag = name;
-    const FlagRow* row = FindFlag(flag);
+    const FlagRow* row = FindFlag(name);
     const bool replaced = row == nullptr && !ReplaceExperimental(name, "").flag.empty();
     const std::string target = replaced ? ReplaceExperimental(name, "").flag : name;
     row = FindFlag(target);
@@ -252,8 +251,9 @@ class Parser {
     return ParseOtherVariables(known);
   }
 
-  // Handles the ETCD_* variables that match no current flag. A removed ETCD_EXPERIMENTAL_* variable
-  // sets its replacement, and any other variable causes a warning.
+  // Handles the ETCD_* variables that match no current flag. If an ETCD_EXPERIMENTAL_* variable
+  // belongs to a flag that etcd 3.7 replaced, its value is applied to the new flag. Any other
+  // variable is ignored with a warning.
   std::string ParseOtherVariables(const std::set<std::string>& known) {
     for (const std::string& entry : environment_) {
       const size_t equals = entry.find('=');

@@ -30,7 +30,8 @@ Status RemoveIfPresent(const std::string& path) {
                                                            : ErrnoStatus("remove " + path, errno);
 }
 
-// Replaces the file with a compressed `path`.gz. If this is interrupted, the next call starts over.
+// Compresses the file `path` to "<path>.gz" and deletes the original. The original is deleted last,
+// so an interrupted compression is simply repeated by the next call.
 Status GzipIfPresent(const std::string& path) {
   std::ifstream in(path, std::ios::binary);
   if (!in) {
@@ -82,7 +83,7 @@ StatusOr<Rotation> ParseRotation(const std::string& json) {
 
 Status RotatingLog::Open() {
   std::error_code error;
-  // A failure here is reported when the file is opened below.
+  // Ignore an error here. If the directory cannot be created, opening the file below fails.
   std::filesystem::create_directories(path_.parent_path(), error);
   const bool is_new = !std::filesystem::exists(path_, error);
   file_ = std::ofstream(path_, std::ios::app);
@@ -110,7 +111,7 @@ Status RotatingLog::Append(std::string_view line) {
   if (bytes_ > 0 && bytes_ + line.size() + 1 > rotation_.bytes_max) {
     MS_RETURN_IF_ERROR(Rotate());
   }
-  if (!(file_ << line << std::endl)) {
+  if (!(file_ << line << '\n' << std::flush)) {
     const Status failure = ErrnoStatus("write " + path_.string(), errno);
     file_.close();
     return failure;
@@ -139,8 +140,9 @@ std::string RotatingLog::BackupPath(WallTime time) const {
 }
 
 Status RotatingLog::CleanUp(WallTime now) const {
-  // The names of rotated files differ only in their timestamp digits, so sorting by name sorts by
-  // time.
+  // Compute `oldest`, the name that a file would have if it had been rotated exactly at the age
+  // limit. The names differ only in their timestamps, so a file whose name sorts before `oldest` is
+  // too old.
   const bool by_age =
       rotation_.age_days_max > 0 && rotation_.age_days_max < now / std::chrono::days(1);
   const std::string oldest =

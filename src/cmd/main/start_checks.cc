@@ -114,7 +114,10 @@ void StartCleanup::Run() const {
   FileSystem& files = PosixFileSystem();
   const std::string lock_file = member_dir_ + server::kLockFile;
   StatusOr<std::unique_ptr<FileLock>> lock = std::unique_ptr<FileLock>();
-  if (files.Exists(lock_file) && !(lock = files.Lock(lock_file)).ok()) {
+  if (files.Exists(lock_file)) {
+    lock = files.Lock(lock_file);
+  }
+  if (!lock.ok()) {
     return;
   }
   // Errors are ignored on purpose: remove() fails for a non-empty directory, which must be kept.
@@ -130,8 +133,8 @@ void StartCleanup::Run() const {
 
 StartStep ExplainFailure(StartStep step, const Status& error) {
   const std::string text = absl::AsciiStrToLower(error.message());
-  // The peer port loads its TLS files and binds its address in one step, so recognize a bind
-  // failure by its text.
+  // Opening the peer port loads the TLS files and binds the address in one step, so `step` would
+  // blame TLS for a failed bind. Recognize a failed bind by its error text instead.
   if (text.starts_with("listen ")) {
     step = {"failed to listen", "check the --listen-*-urls flags"};
   }
@@ -185,8 +188,9 @@ void WarnOfContradictingFlags(const Config& config,
                       "this member should belong to the cluster that the flag names, stop it and "
                       "empty its data directory, which deletes its data");
   }
-  // The token is not stored. Check it through the member ID, which for an initial member is a hash
-  // of its peer URLs and the token.
+  // Check --initial-cluster-token. The token itself is not stored, but an initial member's ID is a
+  // hash of its peer URLs and the token. If that hash differs from the stored ID, the token has
+  // probably changed.
   if (config.was_set("initial-cluster-token") && config.initial_cluster_state == "new" &&
       membership::ComputeMemberId(own->peer_urls, config.initial_cluster_token) != self) {
     WarnOfIgnoredFlag(

@@ -124,7 +124,11 @@ bool IsRequest(const raft::Entry& entry) {
 
 LogPoint Advance(LogPoint point, std::span<const raft::Entry> entries) {
   size_t from = entries.size();
-  while (from > 0 && !IsRequest(entries[--from])) {
+  while (from > 0) {
+    --from;
+    if (IsRequest(entries[from])) {
+      break;
+    }
   }
   for (const raft::Entry& entry : entries.subspan(from)) {
     point.index = entry.index.value();

@@ -406,8 +406,8 @@ Status HistoryGuard::Admit(MemberId peer, std::string_view claim) {
 }
 
 Status HistoryGuard::AdmitLocked(MemberId id, std::string_view claim) {
-  std::optional<HistoryClaim> decoded;
-  if (!claim.empty() && !(decoded = DecodeClaim(claim))) {
+  std::optional<HistoryClaim> decoded = claim.empty() ? std::nullopt : DecodeClaim(claim);
+  if (!claim.empty() && !decoded) {
     return FailedPrecondition(fmt::format("{}: the claim of member {:x} is malformed",
                                           transport::kHistoryMismatch, id.value()));
   }
@@ -533,7 +533,7 @@ void HistoryGuard::OnMemberLists(const std::vector<MemberResponse>& responses) {
   }
 }
 
-Status HistoryGuard::AdmitSnapshot(MemberId id, Index index, int64_t revision) {
+Status HistoryGuard::AdmitSnapshot(MemberId sender, Index index, int64_t revision) {
   // Accept the snapshot unless it would lower the revision of a healthy store. A snapshot at or
   // below the commit index cannot do that, because Raft ignores it.
   if (!p_.shared.repair.store_ok() || revision >= p_.shared.revision.load() ||
@@ -541,7 +541,7 @@ Status HistoryGuard::AdmitSnapshot(MemberId id, Index index, int64_t revision) {
     return absl::OkStatus();
   }
   MutexLock lock(mu_);
-  Peer& peer = Remember(id);
+  Peer& peer = Remember(sender);
   if (peer.sends_claims && peer.claim->history.id != 0 &&
       peer.claim->history.id == stored_.history.id) {
     // The sender has the same history ID, a later index and a lower revision. So this member's
@@ -549,7 +549,7 @@ Status HistoryGuard::AdmitSnapshot(MemberId id, Index index, int64_t revision) {
     return absl::OkStatus();
   }
   peer.sent_older_store = true;
-  SetVerdict(id, peer, Refusal(id, peer, kOlderStore));
+  SetVerdict(sender, peer, Refusal(sender, peer, kOlderStore));
   return peer.verdict;
 }
 

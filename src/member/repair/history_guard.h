@@ -92,11 +92,11 @@ class HistoryGuard {
   // Returns true if `peer` was rejected when it was last checked. This method takes no lock while
   // no peer is rejected.
   bool Refuses(MemberId peer) const;
-  // Decides whether a snapshot from `peer`, taken at `index` and `revision`, may replace the store.
+  // Decides whether a snapshot from `sender`, taken at `index` and `revision`, may replace the store.
   // A snapshot that would lower the revision of a healthy store is accepted only if the peer has
   // the same history ID as this member. Otherwise the method returns FailedPrecondition, and the
   // peer stays rejected until it reports the same history ID.
-  Status AdmitSnapshot(MemberId peer, Index index, int64_t revision);
+  Status AdmitSnapshot(MemberId sender, Index index, int64_t revision);
   // Handles a request from `peer` for kHistoryPath. Returns this member's encoded HistoryClaim.
   std::string Respond(MemberId peer);
 

@@ -10,6 +10,7 @@ namespace mainstay::server {
 void LeaderTransfers::Submit(MemberId to, std::chrono::nanoseconds timeout, Responder responder) {
   Transfer transfer{to, std::move(responder), c_.clock.Now() + timeout};
   if (!inbox_.TryPost(std::move(transfer))) {
+    // NOLINTNEXTLINE(bugprone-use-after-move): TryPost() does not move its argument when it fails.
     transfer.responder.Send(Error::kTooManyRequests);
   }
 }

@@ -19,6 +19,7 @@ void PendingReads::Submit(Responder responder) {
   if (c_.shared.reads_pending.fetch_add(1) >= kReadsPendingMax ||
       !inbox_.TryPost(std::move(read))) {
     c_.shared.reads_pending.fetch_sub(1);
+    // NOLINTNEXTLINE(bugprone-use-after-move): TryPost() does not move its argument when it fails.
     read.responder.Send(Error::kTooManyRequests);
   }
 }

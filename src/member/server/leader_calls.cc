@@ -37,6 +37,7 @@ void LeaderCalls::SendCall(Request request, Responder responder) {
     }
   }
   if (due.id == 0) {
+    // NOLINTNEXTLINE(bugprone-use-after-move): `responder` was moved only if due.id is not 0.
     responder.Send(Error::kTooManyRequests);
   } else if (due.request != nullptr) {
     Send(due, leader);
