@@ -50,16 +50,18 @@ class FileSystem;
 
 namespace mainstay::backend {
 
-// Size of the header that precedes each record in the value log: its length and its checksum.
+// Size of the header that precedes each record in the value log. The header holds the record's
+// length and checksum.
 inline constexpr size_t kRecordHeaderBytes = 8;
 
 // Locates a record in the value log.
 struct RecordRef {
   uint64_t address = 0;
   uint32_t bytes = 0;  // Size of the record, without its header.
-  // The expected CRC-32C of the record. Only the bits set in `crc_mask` are compared, and a read
-  // fails if they differ. This detects an intact record that a diverged copy of the store wrote at
-  // the same address.
+  // The CRC-32C that the reader expects the record to have. A read compares only the bits that are
+  // set in `crc_mask`, and fails if they differ. The checksum in the record's own header is not
+  // enough: a value log file from another copy of the data directory can hold a different, intact
+  // record at the same address.
   uint32_t crc = 0;
   uint32_t crc_mask = 0;
   // Returns the address of the record that follows this one.
@@ -78,8 +80,10 @@ struct NewRecord {
 // references. `record` is valid only during the call.
 using RecordVisitor = absl::FunctionRef<void(size_t position, std::string_view record)>;
 
-// Identifies the content of a Raft entry. Two copies of a data directory that have diverged can have
-// different entries with the same index and term.
+// The index of a Raft entry and a checksum of its data. At startup, the member compares this
+// checksum with the entry in the WAL, to detect a store and a WAL that come from different copies
+// of a data directory. Index and term are not enough for that, because two copies that both kept
+// running can have different entries with the same index and term.
 struct EntryChecksum {
   Index index;
   uint32_t crc = 0;  // CRC-32C of the entry's data
@@ -93,20 +97,23 @@ class WriteBatch {
   void Put(std::string_view key, std::string_view value);
   // Adds a change that deletes the entry `key`, if it exists.
   void Delete(std::string_view key);
-  // Adds a record for the value log. Records must be added in address order (I5).
+  // Adds a record to be appended to the value log. The record's address must be the end address of
+  // the previous record (invariant I5 above).
   void AddRecord(NewRecord record);
-  // Marks the batch as invalid, because a read failed while it was being built. Backend::Write()
-  // then fails with `why`. Does nothing if `why` is OK.
+  // Marks the batch as invalid, so that Backend::Write() rejects it with the error `why`. The
+  // caller does this if a read failed while it was building the batch. Does nothing if `why` is OK.
   void Invalidate(const Status& why) { status_.Update(why); }
-  // Sets the checksum of the newest Raft entry in this batch that holds a request. See
-  // Backend::LastEntry().
+  // Sets the index and checksum of the last Raft entry with a request that was applied in this
+  // batch. Backend::Write() stores them, and Backend::LastEntry() returns them.
   void set_last_entry(EntryChecksum entry) { last_entry_ = entry; }
   const std::optional<EntryChecksum>& last_entry() const { return last_entry_; }
   // Empties the batch, and resets its status and its last Raft entry.
   void Clear();
-  // Returns the number of puts and deletes. Records are not counted.
+  // Returns the number of puts and deletes of entries. Value log records are not counted.
   size_t count() const { return changes_.size(); }
+  // Returns the total size of the batch's keys, values and value log records.
   size_t bytes() const { return entry_bytes() + record_bytes_; }
+  // Returns the total size of the batch's keys and values, without the value log records.
   size_t entry_bytes() const { return data_.size(); }
   bool empty() const { return changes_.empty() && records_.empty(); }
   std::span<const NewRecord> records() const { return records_; }
@@ -151,10 +158,12 @@ void PutBucketEntry(WriteBatch& batch,
 // Adds a delete of `key` in `bucket` to the batch.
 void DeleteBucketEntry(WriteBatch& batch, std::string_view bucket, std::string_view key);
 
-// Five opaque 64-bit values that are stored atomically with the applied index. The applier keeps
-// its state hash in them. They are all zero if the store has none.
+// Five 64-bit values that the backend stores atomically with the applied index, without
+// interpreting them. server::Applier keeps its hash of the member's state in them. They are all
+// zero if no such hash is stored.
 using AppliedMetadata = std::array<uint64_t, 5>;
-// The last Raft entry that was applied to the store. It corresponds to etcd's consistent index.
+// Identifies the last Raft entry that was applied to the store. `index` corresponds to etcd's
+// consistent index.
 struct AppliedPosition {
   Index index;
   Term term;
@@ -178,8 +187,9 @@ class Iterator {
   virtual void Seek(std::string_view key) = 0;
   // Moves to the next entry. REQUIRES: Valid().
   virtual void Next() = 0;
-  // Return the current entry's key and value, which are valid until the iterator moves.
+  // Returns the current entry's key. The view is valid until the iterator moves.
   virtual std::string_view key() const = 0;
+  // Returns the current entry's value. The view is valid until the iterator moves.
   virtual std::string_view value() const = 0;
   // Returns the read error that ended the iteration, or OK.
   virtual Status status() const = 0;
@@ -187,8 +197,9 @@ class Iterator {
 
 // Arguments of Backend::CollectGarbage().
 struct GarbageCollectionJob {
-  // The key range [lower, upper) of the entries that refer to records. Each entry in the range
-  // refers to exactly one record, and the addresses of the records ascend with the keys.
+  // The key range [lower, upper) of the backend entries that refer to value log records. Each entry
+  // in the range refers to exactly one record. An entry with a greater key must refer to a greater
+  // address.
   std::string_view lower, upper;
   // Extracts the record reference from an entry's value. Returns nullopt if the value is malformed.
   std::optional<RecordRef> (*decode)(std::string_view value) = nullptr;
@@ -201,13 +212,16 @@ struct GarbageCollectionJob {
 
 // Arguments of Backend::CheckFiles().
 struct CheckJob {
-  // The key range [lower, upper) of the entries that refer to records, as in GarbageCollectionJob.
-  // Only those records are checked. The bounds must stay valid as long as the backend exists.
+  // The key range [lower, upper) of the backend entries that refer to value log records. Only the
+  // records that these entries refer to are checked. The bytes of both strings must stay valid as
+  // long as the backend exists.
   std::string_view lower, upper;
+  // Extracts the record reference from an entry's value. Returns nullopt if the value is malformed.
   std::optional<RecordRef> (*decode)(std::string_view value) = nullptr;
-  // Returns true while an MVCC compaction is requested but not finished. That compaction may make a
-  // corrupt record obsolete, so the store is not declared damaged until then. Any thread may call
-  // this function until the backend is destroyed.
+  // Returns true while an MVCC compaction has been requested but has not finished. During that
+  // time, the check does not declare the store damaged because of a corrupt record, since the
+  // compaction may still delete that record. Any thread may call this function until the backend is
+  // destroyed.
   std::function<bool()> compaction_pending;
   // If true, CheckFiles() finishes the whole check before it returns, even for a large store.
   bool synchronous = false;
@@ -232,46 +246,53 @@ class Backend {
   virtual Status Flush() = 0;
   // Returns the total size of the batches that have not been flushed yet.
   virtual uint64_t unflushed_bytes() const = 0;
-  // Returns DataLoss once repeated reads have shown that a file is damaged. Otherwise returns the
-  // first error of a background write, or OK.
+  // Returns the backend's first fatal error, or OK if there was none. DataLoss means that repeated
+  // reads have confirmed that a file is damaged. Any other error comes from a failed write or flush
+  // in the background.
   virtual Status failure() const { return absl::OkStatus(); }
-  // The backend retries failed reads in the background. Returns the error while such a retry keeps
-  // failing, and OK otherwise.
+  // Reports whether the store's files are currently unreadable. After a read has failed, the
+  // backend retries it in the background. This method returns the I/O error for as long as the
+  // retries fail, and OK otherwise.
   virtual Status read_error() const { return absl::OkStatus(); }
 
   // Returns the random ID that the store received at its creation, or 0 for an in-memory store.
   virtual uint64_t id() const { return 0; }
-  // Verifies the checksums of RocksDB's table files and of all live records. Returns DataLoss for a
-  // mismatch, or the error of a failed read. A large store is checked in the background instead,
-  // and failure() and read_error() then report the result.
+  // Verifies the checksums of RocksDB's table files and of all live value log records. Returns
+  // DataLoss for a mismatch, or the error of a failed read. For a large store, the call returns OK
+  // at once and the check runs in the background. failure() and read_error() then report any
+  // problem.
   virtual Status CheckFiles(const CheckJob& /*job*/) { return absl::OkStatus(); }
-  // Returns the most recent WriteBatch::last_entry() that was written, or nullopt if none is
-  // stored.
+  // Returns the index and checksum of the last applied Raft entry that held a request, as set with
+  // WriteBatch::set_last_entry(). Returns nullopt if no batch has stored one.
   virtual StatusOr<std::optional<EntryChecksum>> LastEntry() const { return std::nullopt; }
-  // Writes an entry that belongs to this member only and is not part of the replicated state. The
-  // entry is durable after the next flush. Thread-safe. REQUIRES: id() != 0.
+  // Writes a backend entry that belongs to this member only and is not part of the replicated
+  // state. The entry is durable after the next flush. Thread-safe.
+  // REQUIRES: the store is on disk (id() != 0).
   virtual Status PutLocalEntry(std::string_view /*key*/, std::string_view /*value*/) {
     return FailedPrecondition("store: an in-memory store cannot hold local entries");
   }
 
-  // Returns a snapshot of the current entries and of the records that they refer to.
+  // Returns a point-in-time snapshot of the entries. The value log records that these entries refer
+  // to stay readable through the snapshot, even after garbage collection.
   virtual std::shared_ptr<const Snapshot> NewSnapshot() const = 0;
   // Reads the entry `key` into `*value`, and returns false if it does not exist. Reads from
   // `snapshot`, or the latest state if `snapshot` is null.
   virtual StatusOr<bool> Get(const Snapshot* snapshot,
                              std::string_view key,
                              std::string* value) const = 0;
-  // Returns an iterator over the keys in [lower, upper), positioned at the first of them.
-  // `snapshot` must outlive the iterator. If it is null, the iterator sees the state at the time of
-  // the call.
+  // Returns an iterator over the keys in [lower, upper), positioned at the first of them. The
+  // iterator reads from `snapshot`, which must outlive the iterator. If `snapshot` is null, the
+  // iterator sees the state at the time of the call.
   virtual std::unique_ptr<Iterator> NewIterator(const Snapshot* snapshot,
                                                 std::string_view lower,
                                                 std::string_view upper) const = 0;
 
-  // Returns the address that the next appended record must have.
+  // Returns the end address of the value log, which is the address of the next record to be
+  // appended.
   virtual uint64_t records_end() const = 0;
-  // Reads the records in `refs` and calls `visit` for each, in order. Returns NotFound if a record
-  // was garbage collected. That cannot happen to a record that an entry of `snapshot` refers to.
+  // Reads the value log records in `refs` and calls `visit` for each, in order. Returns NotFound if
+  // one of them was garbage collected. If `snapshot` is not null, all records that its entries
+  // refer to are still readable.
   // REQUIRES: `refs` is sorted by address.
   virtual Status ReadRecords(const Snapshot* snapshot,
                              std::span<const RecordRef> refs,
@@ -299,13 +320,15 @@ Status ForEachBucketEntry(const Backend& backend,
 // Options for OpenRocks().
 struct RocksOptions {
   size_t block_cache_bytes = 4 << 20;
-  // A flush starts when the unflushed entries reach this size, or when the unflushed entries and
-  // records together reach twice this size.
+  // The size of RocksDB's memtable. A flush starts when the unflushed RocksDB entries reach this
+  // size. A flush also starts when those entries and their value log records together reach twice
+  // this size.
   size_t memtable_bytes = 8 << 20;
-  // The smallest size at which a value log segment counts as full. Large stores use larger
-  // segments.
+  // A new value log segment is started when the current one reaches this size. In a large store the
+  // limit is higher: a sixteenth of the value log, up to 1 GiB.
   uint64_t segment_bytes_min = 64 << 20;
-  // CheckFiles() checks a store that is larger than this in the background.
+  // If the store is larger than this, CheckFiles() returns at once and verifies the files in the
+  // background.
   uint64_t synchronous_check_bytes_max = 512 << 20;
   int open_files_max = 512;
   bool unsafe_no_fsync = false;
@@ -314,15 +337,15 @@ struct RocksOptions {
 };
 // Opens the RocksDB-based store in `dir`, or creates it. The parent directory must exist.
 StatusOr<std::unique_ptr<Backend>> OpenRocks(const std::string& dir, RocksOptions options);
-// Returns a lower bound for the flushed index of the store in `dir`, without opening the store.
-// Returns 0 if the index is unknown.
+// Returns a Raft index up to which the store in `dir` is known to be flushed, without opening the
+// store. The real flushed index may be higher. Returns 0 if no index is recorded.
 Index KnownFlushedIndex(FileSystem& files, const std::string& dir);
 
 // An in-memory backend for tests and the simulator. It can simulate a crash.
 class MemoryBackend : public Backend {
  public:
-  // Returns a new backend with the state of the last flush, as a restart after a crash would find
-  // it.
+  // Returns a new backend that holds only the data that this backend has flushed. That is the state
+  // in which a member would find its store after a crash.
   virtual std::unique_ptr<MemoryBackend> AfterCrash() const = 0;
 };
 // Returns an empty in-memory backend.

@@ -28,7 +28,8 @@ class Checksum : public rocksdb::FileChecksumGenerator {
 
 class ChecksumFactory : public rocksdb::FileChecksumGenFactory {
  public:
-  // Returns null if RocksDB requests a different checksum function, as the interface requires.
+  // Returns a new CRC-32C generator. If RocksDB requests some other checksum function by name,
+  // returns null, as RocksDB's interface requires.
   std::unique_ptr<rocksdb::FileChecksumGenerator> CreateFileChecksumGenerator(
       const rocksdb::FileChecksumGenContext& context) override {
     auto out = std::make_unique<Checksum>();

@@ -1,5 +1,6 @@
 // Computes the whole-file checksums of RocksDB's table files, which Backend::CheckFiles() verifies.
-// RocksDB has its own CRC-32C generator, but Debian builds it without hardware acceleration.
+// It replaces RocksDB's own CRC-32C generator, which is slow in Debian's build because that build
+// has no hardware acceleration.
 #pragma once
 
 #include <memory>

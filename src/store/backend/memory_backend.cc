@@ -12,8 +12,8 @@ namespace {
 
 using Entries = std::map<std::string, std::string, std::less<>>;
 
-// This backend keeps records in the same map as entries, under the key 'v' + address. The key 'w'
-// holds the address of the next record.
+// The in-memory backend has no value log. It stores each record in the same map as the entries,
+// under the key 'v' + address. The map key kRecordsEndKey holds the address of the next record.
 constexpr char kRecordsEndKey[] = "w";
 std::string RecordKey(uint64_t address) {
   std::string out = "v";
@@ -51,8 +51,9 @@ class MemoryIterator : public Iterator {
   Entries::const_iterator at_;
 };
 
-// Keeps all data in a std::map. A write copies the whole map if a snapshot or an iterator still
-// uses it. That is slow for a large store, but simple enough for tests.
+// The implementation of MemoryBackend, which keeps all data in a std::map. A write first copies the
+// whole map if a snapshot or an iterator is still using the map. That would be slow for a large
+// store, but is good enough for tests.
 class Memory : public MemoryBackend {
  public:
   Memory(std::shared_ptr<const Entries> entries, AppliedPosition position)
@@ -64,7 +65,8 @@ class Memory : public MemoryBackend {
   Status Write(const WriteBatch& batch, AppliedPosition position) override {
     MS_RETURN_IF_ERROR(batch.status());
     MutexLock lock(mu_);
-    MS_CHECK_GE(position.index, applied_.index);  // Invariant I4 in backend.h.
+    // The applied index never decreases (I4 in backend.h).
+    MS_CHECK_GE(position.index, applied_.index);
     if (entries_.use_count() > 1) {
       entries_ = std::make_shared<Entries>(*entries_);
     }
@@ -79,7 +81,8 @@ class Memory : public MemoryBackend {
       }
     }
     for (const NewRecord& record : batch.records()) {
-      MS_CHECK_EQ(record.address, RecordsEnd(*entries_));  // Invariant I5 in backend.h.
+      // Record addresses must be consecutive (I5 in backend.h).
+      MS_CHECK_EQ(record.address, RecordsEnd(*entries_));
       entries_->emplace(RecordKey(record.address), record.bytes.view());
       (*entries_)[kRecordsEndKey] = RecordKey(record.ref().end()).substr(1);
     }

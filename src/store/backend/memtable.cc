@@ -31,9 +31,10 @@ std::string_view UserKey(const char* entry) {
   return {key.data(), key.size() - kTrailerBytes};
 }
 
-// Sorts memtable entries. It copies eight bytes of each key into an array and sorts by those, then
-// repeats that for groups that are still tied. This avoids most of the cache misses that comparing
-// the scattered keys would cause.
+// Sorts memtable entries by key. Comparing the keys directly would cause many CPU cache misses,
+// because they are scattered in memory. So the sorter copies eight bytes of each key into an array
+// and sorts that array. It then sorts each group of tied entries in the same way, using later bytes
+// of their keys.
 class Sorter {
  public:
   explicit Sorter(const Comparator& compare) : compare_(compare) {}
@@ -60,8 +61,8 @@ class Sorter {
   };
   // A group of at most this many entries is sorted by comparing the full keys.
   static constexpr ptrdiff_t kFew = 12;
-  // The recursion limit. Keys that are still tied at this depth are sorted by comparing them in
-  // full.
+  // The recursion limit of SortItems(). At this depth, the remaining ties are resolved by comparing
+  // the full keys.
   static constexpr int kDepthMax = 8;
 
   // Sorts [begin, end). All keys in that range are known to have the same first `shared` bytes.
@@ -70,11 +71,12 @@ class Sorter {
       return compare_(a.entry, b.entry) < 0;
     };
     if (std::is_sorted(begin, end, by_key)) {
-      return;  // This is the usual case for revision entries, which arrive in order.
+      return;  // Already sorted. This is common, because MVCC entries are written in key order.
     }
     if (std::is_sorted(std::make_reverse_iterator(end), std::make_reverse_iterator(begin),
                        by_key)) {
-      // Repeated writes of one key arrive in reverse order, because the newest sorts first.
+      // The entries are in descending order, so reversing sorts them. This happens when one key is
+      // written repeatedly, because RocksDB sorts the newest write of a key first.
       std::reverse(begin, end);
       return;
     }
@@ -107,8 +109,8 @@ class Sorter {
     }
     return shared;
   }
-  // Returns the first eight bytes of `key` as a big-endian number, padded with zeros. Different
-  // keys can therefore have the same head.
+  // Returns the first eight bytes of `key` as a big-endian number. A shorter key is padded with
+  // zeros. Equal results do not imply equal keys.
   static uint64_t Head(std::string_view key) {
     uint64_t out = 0;
     for (size_t i = 0; i < sizeof out; ++i) {
@@ -199,10 +201,12 @@ class Partition {
 
 class Table;
 
-// Frees the memory of an iterator that is being destroyed, but not immediately. RocksDB expects
-// iterators to live in its arena and only calls their destructors. The arena type is not public, so
-// our iterators are on the heap. RocksDB may still touch the memory after the destructor, so it is
-// freed when this thread destroys its next iterator.
+// Frees the heap memory of a destroyed iterator, with a delay.
+//
+// RocksDB expects iterators to be allocated in its arena, so it calls their destructors but never
+// frees them. Our iterators are on the heap, because the arena type is not public, so they must
+// free themselves. But RocksDB may still touch the memory just after the destructor. The memory is
+// therefore freed only when the same thread destroys its next iterator.
 void FreeLater(void* memory) {
   struct Last {
     void* memory = nullptr;
@@ -212,13 +216,14 @@ void FreeLater(void* memory) {
   ::operator delete(std::exchange(last.memory, memory));
 }
 
-// Iterates over the partitions in key order. It does not see entries that are added to a partition
-// after it has entered that partition. This is safe, because their sequence numbers are too new for
-// the reader anyway.
+// Iterates over a memtable in key order, one partition at a time. The iterator does not see entries
+// that are added to a partition after it has entered that partition. This is safe, because such
+// entries are newer than the reader's snapshot, so RocksDB would skip them anyway.
 class TableIterator final : public rocksdb::MemTableRep::Iterator {
  public:
-  // `deleted` is true if the owner will delete the iterator, and false if the owner will only call
-  // its destructor.
+  // Pass `deleted` = true if the owner will free the iterator with `delete`. Pass false if the
+  // owner will only call the destructor. The iterator then frees its own memory through
+  // FreeLater().
   TableIterator(Table& table, bool deleted) : table_(table), deleted_(deleted) {}
   TableIterator(const TableIterator&) = delete;
   TableIterator& operator=(const TableIterator&) = delete;
@@ -263,7 +268,8 @@ class TableIterator final : public rocksdb::MemTableRep::Iterator {
   static constexpr size_t kAhead = 4;
 
  private:
-  // The iterator's position in one run: the first entry that is at or after the current entry.
+  // The iterator's position in one sorted run. `at` is the index of the run's first entry that is
+  // at or after the iterator's current entry.
   struct RunCursor {
     const Run* run;
     size_t at;
@@ -289,7 +295,7 @@ class TableIterator final : public rocksdb::MemTableRep::Iterator {
   size_t partition_ = 0;
   std::shared_ptr<const Runs> runs_;  // The sorted runs of the current partition.
   std::vector<RunCursor> cursors_;
-  size_t current_ = 0;  // Index of the cursor that points to entry_.
+  size_t current_ = 0;  // Index in cursors_ of the cursor that points to entry_.
   const char* entry_ = nullptr;
 };
 
@@ -329,8 +335,8 @@ class Table : public rocksdb::MemTableRep {
            });
   }
   size_t ApproximateMemoryUsage() override { return Bytes(); }
-  // Calls RocksDB's default Get(), and then frees the iterator that the default implementation
-  // obtains from GetDynamicPrefixIterator() and never deletes.
+  // Calls RocksDB's default Get(), and then frees the iterator that the call has used. The default
+  // Get() obtains an iterator from GetDynamicPrefixIterator() and would otherwise leak it.
   void Get(const rocksdb::LookupKey& key,
            void* arguments,
            bool (*wants_more)(void*, const char*)) override {
@@ -359,16 +365,20 @@ class Table : public rocksdb::MemTableRep {
   const Comparator& compare() const { return compare_; }
 
  private:
-  // Returns the memory used for bookkeeping. Every operation calls this first, because the acquire
-  // load orders it after the constructor. A memtable can be constructed on another thread, and
-  // ThreadSanitizer does not see the locks with which RocksDB hands it over.
+  // Returns the bytes that this memtable uses for pointers to its entries.
+  //
+  // Every operation calls this method first, to avoid false reports from ThreadSanitizer. RocksDB
+  // may construct a memtable on one thread and use it on another, under locks that ThreadSanitizer
+  // cannot see. The acquire load here pairs with the release store in the constructor, which makes
+  // that ordering visible.
   size_t Bytes() const { return bytes_.load(std::memory_order_acquire); }
 
   static std::unique_ptr<TableIterator>& IteratorOfGet() {
     static thread_local std::unique_ptr<TableIterator> iterator;
     return iterator;
   }
-  // Each entry costs two pointers: one in a Block and one in a Run.
+  // The memory overhead of one memtable entry: a pointer to it in a Partition::Block, and another
+  // in a sorted Run.
   static constexpr size_t kBytesPerEntry = 2 * sizeof(const char*);
 
   const Comparator& compare_;

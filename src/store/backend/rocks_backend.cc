@@ -45,8 +45,9 @@ namespace {
 constexpr std::string_view kLastEntryKey = "e";
 constexpr size_t kLastEntryBytes = 16;
 
-// Repeats a read that has found a checksum mismatch, because a disk or a controller can return wrong
-// bytes for a moment. Returns the first other status, or DataLoss after about 1.5 seconds.
+// Calls `read`, and retries it for about 1.5 seconds while it returns DataLoss (a checksum
+// mismatch). A disk or a controller can return wrong bytes for a moment, so one mismatch does not
+// prove damage. Returns the status of the last attempt.
 Status RereadAfterMismatch(absl::FunctionRef<Status()> read) {
   Status status = read();
   for (const int pause_ms : {10, 100, 400, 1000}) {
@@ -58,15 +59,19 @@ Status RereadAfterMismatch(absl::FunctionRef<Status()> read) {
   return status;
 }
 
-// RocksDB's compactions run at a lower priority than requests. They do not get the lowest priority,
-// because writes stall if compactions fall too far behind.
+// The nice value of the threads that run RocksDB's compactions, so that client requests get the CPU
+// first. It is not the lowest priority (19), because writes stall if compactions fall too far
+// behind.
 constexpr int kCompactionNice = 10;
-// CheckFiles() reads table files and the value log in chunks of these two sizes.
+// CheckFiles() reads RocksDB's table files in chunks of this size.
 constexpr size_t kCheckedBytes = 256 << 10;
+// CheckFiles() verifies value log records in chunks of about this size.
 constexpr size_t kCheckedValueBytes = 2 << 20;
-// Limits for records that are buffered in memory. At kPendingWakeBytes, the "records" thread wakes
-// up to write them. At kPendingBytesMax, Write() writes them itself and so blocks.
+// When this many bytes of value log records are buffered in memory, Write() wakes the background
+// "records" thread, which writes them to the files.
 constexpr uint64_t kPendingWakeBytes = 256 << 10;
+// When this many bytes of value log records are buffered in memory, Write() writes them to the
+// files itself. That blocks the apply thread and so limits the buffer.
 constexpr uint64_t kPendingBytesMax = 16 << 20;
 
 // A RocksDB snapshot together with the value log segments that its entries refer to.
@@ -86,7 +91,8 @@ class RocksSnapshot : public Snapshot {
   const std::shared_ptr<const ValueLog::Segments> segments_;
 };
 
-// Remembers the first fatal error, which is confirmed damage or a failed write. Thread-safe.
+// Remembers the backend's first fatal error and reports it to `on_error`. A fatal error is a failed
+// write or a file that is confirmed to be damaged. Thread-safe.
 class Faults {
  public:
   explicit Faults(std::function<void(const Status&)> on_error) : on_error_(std::move(on_error)) {}
@@ -94,8 +100,8 @@ class Faults {
     {
       MutexLock lock(mu_);
       if (!first_.ok()) {
-        // DataLoss replaces an earlier error of another kind, such as a full disk, so that damage
-        // is always reported.
+        // Keep the first error, with one exception: DataLoss replaces an error of another kind,
+        // such as a full disk, so that failure() always reports a damaged store.
         if (absl::IsDataLoss(status) && !absl::IsDataLoss(first_)) {
           first_ = status;
         }
@@ -176,7 +182,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
       writer_.join();
     }
     if (db_ != nullptr) {
-      // The destructor does not flush. Tests rely on that to simulate a crash.
+      // Close the database without flushing, so unflushed writes are lost. Tests rely on that to
+      // simulate a crash.
       rocksdb::CancelAllBackgroundWork(db_.get(), /*wait=*/true);
       db_.reset();
     }
@@ -190,55 +197,66 @@ class Rocks : public Backend, public rocksdb::EventListener {
     o.write_buffer_size = options_.memtable_bytes;
     o.max_write_buffer_number = 4;
     o.max_background_jobs = 2;
-    o.max_background_flushes = 1;  // flushed_applied_index() requires that flushes finish in order.
+    // Run one flush at a time, because flushed_applied_index() assumes that flushes finish in
+    // order.
+    o.max_background_flushes = 1;
     o.max_background_compactions = 1;
-    // Write table files to disk in small steps, so that a WAL sync never queues behind much data.
+    // Write table files to disk in small steps. Otherwise a sync of the Raft WAL could have to wait
+    // for a large write of table data.
     o.bytes_per_sync = 256 << 10;
     o.strict_bytes_per_sync = true;
-    // Keep these buffers small, because a compaction holds one for each file that it reads or
-    // writes.
+    // Keep the read and write buffers small to save memory. A RocksDB compaction allocates one
+    // buffer for each file that it reads or writes.
     o.compaction_readahead_size = 256 << 10;
     o.writable_file_max_buffer_size = 256 << 10;
-    // Keep table files small, because compacting new entries rewrites the file at the end of their
-    // key range.
+    // Keep table files small. New entries are added at the end of their key range, so each RocksDB
+    // compaction rewrites the last file of that range. A small file makes that rewrite cheap.
     o.target_file_size_base = 8 << 20;
     o.level_compaction_dynamic_level_bytes = true;
     o.level0_file_num_compaction_trigger = 24;
-    // Set these limits high, so that they are rarely reached. While a compaction of level 0 runs,
-    // each flush beyond the slowdown limit throttles writes further, down to a few MB/s.
+    // RocksDB slows down and then stops writes when level 0 has this many files. Set both limits so
+    // high that they are rarely reached, because the slowdown is severe: while level 0 is being
+    // compacted, each further flush lowers the write rate, down to a few MB/s.
     o.level0_slowdown_writes_trigger = 240;
     o.level0_stop_writes_trigger = 320;
     o.memtable_factory = NewMemtables();
     o.allow_concurrent_memtable_write = false;
     o.file_checksum_gen_factory = NewFileChecksums();  // CheckFiles() verifies these checksums.
-    // Compactions stay off until the first Write(), because loading the store needs all cores.
+    // Keep RocksDB's compactions off during startup, when loading the key index needs all cores.
+    // The first Write() turns them on.
     o.disable_auto_compactions = true;
     o.max_open_files = options_.open_files_max;
-    // Use few shards, because each rounds its share of max_open_files up.
+    // Give the cache of open table files only 8 shards. RocksDB divides max_open_files among the
+    // shards and rounds each share up, so many shards would exceed the limit.
     o.table_cache_numshardbits = 3;
-    // Readers leave the deletion of obsolete files to a background thread.
+    // Make RocksDB delete obsolete files on a background thread, and not on a thread that is
+    // serving a read.
     o.avoid_unnecessary_blocking_io = true;
     o.use_fsync = false;
-    // Entries are mostly scanned, so keep the kernel's read-ahead.
+    // Do not tell the kernel that table files are accessed randomly, which would turn off
+    // read-ahead. Most reads are sequential scans.
     o.advise_random_on_open = false;
     o.info_log = NewRocksDbLogger();
-    // Flushed tables are not compressed, because a compaction soon rewrites them.
+    // Do not compress the table files that a flush writes (level 0), because a RocksDB compaction
+    // soon rewrites them. All other levels use LZ4.
     o.compression_per_level = {rocksdb::kNoCompression, rocksdb::kLZ4Compression};
     rocksdb::BlockBasedTableOptions table;
     table.block_cache = rocksdb::NewLRUCache(options_.block_cache_bytes);
-    // Entries are scanned and rarely looked up. Large blocks keep the block index at about a
-    // thousandth of the data, and new tables need no Bloom filters.
+    // Use large blocks, which suit scans and keep the block index at about a thousandth of the
+    // data. Point lookups, which prefer small blocks, are rare.
     table.block_size = 32 << 10;
-    // A policy with 0 bits writes no filters, but still reads those of older stores.
+    // Write no Bloom filters (0 bits per key), because point lookups are rare. Setting a policy at
+    // all lets RocksDB still use the filters in table files from older versions.
     table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(0));
     table.format_version = 5;
     o.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
     o.statistics = nullptr;
-    // RocksDB holds listeners by shared_ptr. The deleter does nothing, because this object owns the
-    // database and outlives it.
+    // Register this object as RocksDB's event listener. RocksDB requires a shared_ptr, so pass one
+    // with a deleter that does nothing. That is safe, because this object outlives the database.
     o.listeners.emplace_back(static_cast<rocksdb::EventListener*>(this),
                              [](rocksdb::EventListener*) {});
-    // Create the directory first. Otherwise RocksDB logs a warning that it cannot read a new store.
+    // Create the directory before RocksDB opens it. Otherwise RocksDB logs a misleading warning for
+    // a new store, saying that it cannot read the directory.
     MS_RETURN_IF_ERROR(Convert(o.env->CreateDirIfMissing(dir), "make " + dir));
     MS_RETURN_IF_ERROR(CheckTablesAreListed(dir));
     MS_RETURN_IF_ERROR(CheckNoFlushIsLost(o, dir));
@@ -280,7 +298,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
     const PositionBytes bytes = EncodePosition({position, end, id_});
     MS_RETURN_IF_ERROR(
         Convert(out.Put(ToSlice(kAppliedPositionKey), rocksdb::Slice(bytes.data(), bytes.size())), "batch"));
-    // The applied position is in the same atomic batch (I1 in backend.h).
+    // The RocksDB batch must hold all changes plus the applied position, so that they are written
+    // atomically (I1 in backend.h).
     MS_CHECK_EQ(out.Count(), batch.count() + 1);
     if (const std::optional<EntryChecksum>& entry = batch.last_entry()) {
       char value[kLastEntryBytes];
@@ -292,12 +311,14 @@ class Rocks : public Backend, public rocksdb::EventListener {
     MS_RETURN_IF_ERROR(WriteEntries(&out));
     records_end_.store(end, std::memory_order_release);
     MutexLock lock(mu_);
-    MS_CHECK_GE(position.index, applied_.index);  // Invariant I4 in backend.h.
+    // The applied index never decreases (I4 in backend.h).
+    MS_CHECK_GE(position.index, applied_.index);
     applied_ = position;
     unflushed_ += batch.bytes();
-    // Remember the batch's sequence number, so that AdvanceFlushed() can map a flush to a Raft
-    // index. The number may belong to a local entry written just after the batch, which only delays
-    // that.
+    // Remember which RocksDB sequence number goes with this Raft index. RocksDB reports a finished
+    // flush by sequence number, and AdvanceFlushed() translates that into a Raft index. A
+    // concurrent PutLocalEntry() can make the number too high. That is harmless: the batch is then
+    // reported as flushed later than necessary.
     unflushed_batches_.push_back({db_->GetLatestSequenceNumber(), position.index, unflushed_});
     if (pending >= kPendingWakeBytes && !std::exchange(write_out_requested_, true)) {
       work_.notify_one();
@@ -311,7 +332,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
   }
   Index flushed_applied_index() const override {
     MutexLock lock(mu_);
-    MS_CHECK_LE(flushed_, applied_.index);  // Invariant I2 in backend.h.
+    // Only applied batches can be flushed (I2 in backend.h).
+    MS_CHECK_LE(flushed_, applied_.index);
     return flushed_;
   }
   uint64_t unflushed_bytes() const override {
@@ -334,7 +356,9 @@ class Rocks : public Backend, public rocksdb::EventListener {
     MS_RETURN_IF_ERROR(ConvertWrite(db_->Flush(flush), "flush"));
     MutexLock lock(mu_);
     if (flushed_ < wanted) {
-      // Either there was nothing to flush, or OnFlushCompleted() has not run yet.
+      // Everything up to `wanted` is durable now, so advance flushed_ here. OnFlushCompleted()
+      // normally does that, but it may not have run yet, and it does not run if there was nothing
+      // to flush.
       flushed_ = wanted;
     }
     return absl::OkStatus();
@@ -464,8 +488,9 @@ class Rocks : public Backend, public rocksdb::EventListener {
     if (reason != rocksdb::BackgroundErrorReason::kCompaction || error->IsNoSpace()) {
       return faults_.Record(ConvertWrite(*error, "background work"));
     }
-    // A failed compaction has not changed the database. Clearing the error lets RocksDB keep
-    // accepting writes and retry the compaction a second later.
+    // A failed RocksDB compaction has not changed the database, so the error is not fatal. Clear
+    // it, so that RocksDB keeps accepting writes and retries the compaction a second later. Also
+    // start a background check of the files, in case one is damaged.
     *error = rocksdb::Status::OK();
     CheckInBackground();
   }
@@ -477,7 +502,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
     return ConvertWrite(db_->Write(write, entries), "write");
   }
   void CheckInBackground() const { scrubber_.CheckAll(records_end()); }
-  // Records that RocksDB has flushed everything up to `sequence`. Returns the new flushed index.
+  // Marks all batches up to the RocksDB sequence number `sequence` as flushed. Returns the Raft
+  // index up to which the store is now durable.
   Index AdvanceFlushed(rocksdb::SequenceNumber sequence) {
     MutexLock lock(mu_);
     uint64_t bytes = 0;
@@ -491,7 +517,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
     }
     return flushed_;
   }
-  // Reads the applied position, opens the value log at that position, and starts its writer thread.
+  // Reads the stored applied position, which includes the end address of the value log. Then opens
+  // the value log up to that address, and starts the thread that writes to it.
   Status OpenValueLog(const std::string& dir) {
     StoredPosition position;
     std::string bytes;
@@ -516,8 +543,9 @@ class Rocks : public Backend, public rocksdb::EventListener {
     }
     return synced;
   }
-  // The main loop of the "records" thread, which writes buffered records to the value log. It also
-  // requests flushes, because RocksDB's own flush trigger does not count the size of the records.
+  // The main loop of the "records" thread, which writes buffered records to the value log files.
+  // The loop also requests a flush when too much data is unflushed. RocksDB's own flush trigger is
+  // not enough, because it counts only the RocksDB entries and not the value log records.
   void WriteRecords() {
     NameThisThread("records");
     for (Index flush_requested;;) {
@@ -536,7 +564,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
       }
       if (const Status written = value_log_->WriteOut(); !written.ok()) {
         MS_LOG(kError, "failed to write to the value log").Error(Message(written));
-        records_failed_ = true;  // This makes the next Write() return the error.
+        // Makes the next Write() call WriteOut() too, and so return the same error.
+        records_failed_ = true;
         return faults_.Record(written);
       }
       if (flushes) {
@@ -546,9 +575,11 @@ class Rocks : public Backend, public rocksdb::EventListener {
       write_out_requested_ = false;
     }
   }
-  // A record may be deleted only once the deletion of its entry is durable. So this function first
-  // notes the end of the value log, then opens an iterator over the entries, and then flushes.
-  // Every deletion that the iterator reflects is durable after that flush.
+  // Removes the value log records that no entry refers to any more.
+  //
+  // A record may be removed only after the deletion of its entry is durable. Otherwise a crash
+  // could bring back an entry without its record. So the iterator that finds the live records is
+  // created before Flush(): every deletion that the iterator sees is then durable.
   Status CollectValueLogGarbage(const GarbageCollectionJob& job) {
     MutexLock one_at_a_time(garbage_collection_mu_);
     value_log_->Seal(job.everything ? 0 : options_.segment_bytes_min / 8);
@@ -615,7 +646,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
   }
   Status VerifyTable(const rocksdb::LiveFileMetaData& file, const WorkControl& control) const {
     if (file.file_checksum == rocksdb::kUnknownFileChecksum) {
-      return absl::OkStatus();  // Tables from older versions have only per-block checksums.
+      // Older versions stored no whole-file checksum, so there is nothing to compare.
+      return absl::OkStatus();
     }
     const std::string path = file.directory + "/" + file.relative_filename;
     const StatusOr<std::unique_ptr<File>> in = DataFileSystem().Open(path, OpenMode::kRead);
@@ -643,7 +675,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
   static const rocksdb::Snapshot* Unwrap(const Snapshot* snapshot) {
     return snapshot != nullptr ? static_cast<const RocksSnapshot*>(snapshot)->get() : nullptr;
   }
-  // A batch that is written but not flushed. `bytes` is the unflushed size up to and including it.
+  // A batch that has been written to RocksDB but not flushed yet. `bytes` is the total size of this
+  // batch and of all unflushed batches before it.
   struct UnflushedBatch {
     rocksdb::SequenceNumber sequence;
     Index index;
@@ -653,12 +686,15 @@ class Rocks : public Backend, public rocksdb::EventListener {
   const std::unique_ptr<rocksdb::Env> env_ =
       rocksdb::NewCompositeEnv(NewRocksDbFileSystem([this] { return SyncValueLog(); }));
   std::unique_ptr<rocksdb::DB> db_;
-  bool auto_compaction_enabled_ = false;  // Used only by Write().
-  Status write_failure_;  // Used only by Write().
+  // True once the first Write() has turned on RocksDB's compactions.
+  bool auto_compaction_enabled_ = false;
+  Status write_failure_;  // The error of the first failed Write(). Every later Write() returns it.
   std::atomic<bool> records_failed_ = false;
   uint64_t id_ = 0;
   std::optional<ValueLog> value_log_;
-  std::atomic<uint64_t> records_end_ = 0;  // Advances only after a batch's entries are written too.
+  // The end address of the value log. Write() advances it only after the entries that refer to the
+  // new records are in RocksDB.
+  std::atomic<uint64_t> records_end_ = 0;
   std::thread writer_;
   Mutex garbage_collection_mu_;
   mutable Faults faults_;

@@ -19,7 +19,8 @@
 namespace mainstay::backend {
 namespace {
 
-// This file holds the index of the last flush, followed by the CRC-32C of that index.
+// The name of the file that holds the Raft index of the last flush, followed by the CRC-32C of that
+// index.
 constexpr char kFlushedFile[] = "/flushed";
 
 std::string EncodeFlushedIndex(Index index) {
@@ -29,7 +30,8 @@ std::string EncodeFlushedIndex(Index index) {
   return out;
 }
 
-// Returns the index in the content of kFlushedFile, or 0 if the content is empty or corrupt.
+// Parses the content of kFlushedFile and returns the Raft index in it. Returns 0 if the content is
+// empty or corrupt.
 Index ParseFlushedIndex(std::string content) {
   content.resize(16);
   const Index flushed(LoadBE64(content.data()));

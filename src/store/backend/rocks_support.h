@@ -31,24 +31,27 @@ inline std::string_view FromSlice(const rocksdb::Slice& s) {
 // other error Internal. `what` names the operation in the error message.
 Status Convert(const rocksdb::Status& s, std::string_view what);
 
-// Like Convert(), for the status of a write or a flush. Corruption and transient disk errors become
-// RestartNeeded. A flush reads its new table file back, and RocksDB rejects further writes if that
-// fails. The bad file is not yet part of the store, so reopening the store resolves the error.
+// Like Convert(), for the status of a write or a flush. The difference is that corruption and
+// transient disk errors become RestartNeeded, which makes the member reopen its store. Corruption
+// here means that RocksDB could not read back a table file that it had just written. That file is
+// not yet part of the store, so no data is lost, but RocksDB rejects all writes until it is
+// reopened.
 Status ConvertWrite(const rocksdb::Status& s, std::string_view what);
 
-// The key under which the StoredPosition is stored. It sorts before the keys of all buckets.
+// The RocksDB key that holds the StoredPosition. The keys of etcd's buckets also start with 's',
+// but are longer, so they sort after this key.
 inline constexpr std::string_view kAppliedPositionKey = "s";
 
 // The value that is written under kAppliedPositionKey as part of every batch.
 struct StoredPosition {
   AppliedPosition applied;
   uint64_t records_end = 0;  // End address of the value log after this batch.
-  uint64_t store_id = 0;     // See Backend::id().
+  uint64_t store_id = 0;  // The random ID that the store received at its creation.
 };
 
-// An encoded StoredPosition is a sequence of big-endian 64-bit values: the index, the term, the
-// metadata, records_end and store_id. In data formats 1 and 2, it ends after the term or after the
-// metadata.
+// The layout of an encoded StoredPosition. It is a sequence of big-endian 64-bit values: the Raft
+// index, the term, the AppliedMetadata, records_end and store_id. The old data formats 1 and 2
+// stored a shorter value, which ends after the term or after the metadata.
 inline constexpr size_t kMetadataOffset = 16;
 inline constexpr size_t kRecordsEndOffset = kMetadataOffset + 8 * std::tuple_size_v<AppliedMetadata>;
 using PositionBytes = std::array<char, kRecordsEndOffset + 16>;
@@ -59,21 +62,26 @@ PositionBytes EncodePosition(const StoredPosition& position);
 // the value has an unknown length.
 StatusOr<StoredPosition> DecodePosition(std::string_view found);
 
-// Records the index of the last flush in the file "flushed" in `dir`. The file is not synced, so
-// after a crash it may hold an older index. KnownFlushedIndex() reads it.
+// Writes `index`, the Raft index up to which the store is flushed, to the file "flushed" in `dir`.
+// KnownFlushedIndex() reads that file. The file is not synced, so after a crash it may hold an
+// older index.
 Status WriteFlushedIndex(const std::string& dir, Index index);
 
-// Returns DataLoss if `dir` has data files but lacks RocksDB's CURRENT file. RocksDB would create a
-// new database there and delete the table files of the old one.
+// Returns DataLoss if `dir` has data files but lacks RocksDB's CURRENT file. Without this check,
+// RocksDB would create a new, empty database in `dir` and delete the existing table files.
 Status CheckTablesAreListed(const std::string& dir);
 
-// Opens the database read-only, and returns DataLoss if it is behind the index in the "flushed"
-// file. That happens when MANIFEST has lost its tail, which RocksDB mistakes for a crash. Opening
-// such a database for writing would delete the newer table files, and then their records.
+// Checks that RocksDB still has all data that was once flushed. Opens the database read-only, and
+// returns DataLoss if its applied index is below the index in the file "flushed".
+//
+// That happens if RocksDB's MANIFEST file has lost its tail. RocksDB would mistake the loss for a
+// crash. Opening the store for writing would then delete the table files that MANIFEST no longer
+// lists, and the value log records that they refer to.
 Status CheckNoFlushIsLost(const rocksdb::Options& options, const std::string& dir);
 
-// Returns a logger that forwards RocksDB's warnings and errors to the server log. It replaces
-// RocksDB's own log file, which crashes the process with an assertion when the disk is full.
+// Returns a logger that forwards RocksDB's warnings and errors to the server log. RocksDB's default
+// logger is not used, because it writes to its own file and aborts the process when the disk is
+// full.
 std::shared_ptr<rocksdb::Logger> NewRocksDbLogger();
 
 }  // namespace mainstay::backend

@@ -49,9 +49,10 @@ class TableFile : public rocksdb::FSRandomAccessFileOwnerWrapper {
   }
 };
 
-// A sequential file that returns data only after two consecutive reads agree. If one bad read
-// returned zeros or a premature end of MANIFEST, RocksDB would assume a crash and delete the table
-// files that the rest of MANIFEST lists.
+// A sequential file that repeats each read until two consecutive reads return the same bytes. This
+// protects RocksDB's MANIFEST against a single faulty read. If such a read returned zeros or ended
+// early, RocksDB would assume that a crash had cut MANIFEST short. It would then delete the table
+// files that are listed in the rest of MANIFEST.
 class TwiceReadFile : public rocksdb::FSSequentialFile {
  public:
   explicit TwiceReadFile(std::unique_ptr<File> file) : file_(std::move(file)) {}
@@ -97,9 +98,10 @@ class RocksDbFileSystem : public rocksdb::FileSystemWrapper {
       : FileSystemWrapper(rocksdb::FileSystem::Default()), sync_values_(std::move(sync_values)) {}
   const char* Name() const override { return "EngineFiles"; }
 
-  // Syncs the value log before a table file is created. Entries become durable only in table files,
-  // so this ensures that a durable entry never refers to a record that is not durable. If the sync
-  // fails, the flush fails too.
+  // Creates a file for RocksDB. If it is a table file, syncs the value log first. RocksDB entries
+  // become durable only when they are written to a table file. So this order ensures that a value
+  // log record is durable before the entry that refers to it. If the sync fails, the flush fails
+  // too.
   IOStatus NewWritableFile(const std::string& path,
                            const rocksdb::FileOptions& options,
                            std::unique_ptr<rocksdb::FSWritableFile>* out,

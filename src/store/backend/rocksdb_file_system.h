@@ -18,8 +18,9 @@ class FileSystem;
 
 namespace mainstay::backend {
 
-// Returns the file system. RocksDB's threads call `sync_values` to make the value log durable
-// before they create a table file. If it fails, the flush or compaction fails too.
+// Returns the file system for RocksDB to use. Before it creates a table file, the file system calls
+// `sync_values`, which must make the value log durable. The call runs on one of RocksDB's threads.
+// If `sync_values` fails, the flush or compaction that needed the file fails too.
 std::shared_ptr<rocksdb::FileSystem> NewRocksDbFileSystem(std::function<Status()> sync_values);
 
 }  // namespace mainstay::backend

@@ -11,10 +11,12 @@ namespace {
 constexpr int kScrubNice = 10;
 constexpr uint64_t kScrubBytesPerSecond = 64 << 20;
 constexpr std::chrono::milliseconds kPauseAfterFailure{500};
-// A step must find a checksum mismatch this many times in a row before it counts as damage.
+// The store is declared damaged once a check has found a checksum mismatch this many times in a
+// row.
 constexpr int kMismatchesForDamage = 4;
-// CheckAgain() retries only this many bytes of the value log. That covers the system call that
-// failed, because reads are smaller than this unless they read a single large record.
+// CheckAgain() retries only the records that start within this many bytes of the first one. That is
+// enough to repeat the read that failed, because one read system call covers less than this, unless
+// it reads a single large record.
 constexpr uint64_t kFailedReadBytesMax = 512 << 10;
 
 }  // namespace
@@ -113,7 +115,8 @@ Scrubber::Outcome Scrubber::Step() {
   }
   if (!failed_values.empty()) {
     const Status read = p_.read_values(failed_values);
-    // NotFound is not a failure: it means that a record was garbage collected.
+    // NotFound counts as success. It means that a record has been garbage collected since the
+    // failed read, so there is nothing left to retry.
     if (!read.ok() && !absl::IsNotFound(read)) {
       return {read};
     }
@@ -134,7 +137,9 @@ Scrubber::Outcome Scrubber::Step() {
 }
 
 Scrubber::Outcome Scrubber::ScanValues(const CheckJob& job, ValueScan scan, const WorkControl& control) {
-  // Query this before the read, because the compaction may finish while the records are read.
+  // Find out before the read whether an MVCC compaction is pending. If the compaction finished
+  // during the read, a later query would return false, and a corrupt record that it has just
+  // deleted would count as damage.
   const bool compaction_pending = job.compaction_pending();
   if (const Status checked = p_.check_values(job, &scan, control); !checked.ok()) {
     return {checked, compaction_pending};

@@ -29,7 +29,8 @@ namespace mainstay::backend {
 // The progress of a scan that verifies value log records against the entries that refer to them.
 struct ValueScan {
   std::string next_key;  // Key of the first entry that has not been checked yet.
-  // The scan ends here, because later records were written after it began.
+  // The value log address at which the scan stops. Records beyond it were written after the scan
+  // was requested.
   uint64_t end_address = 0;
   bool done = false;
 };
@@ -39,7 +40,8 @@ class Scrubber {
   struct Params {
     // Compares all RocksDB table files with their checksums.
     std::function<Status(const WorkControl&)> check_tables;
-    // Verifies the next chunk of value log records, and advances the scan if they are intact.
+    // Verifies the next chunk of value log records. If they are intact, advances the ValueScan past
+    // them.
     std::function<Status(const CheckJob&, ValueScan*, const WorkControl&)> check_values;
     // Reads the given value log records and returns any error.
     std::function<Status(std::span<const RecordRef>)> read_values;
@@ -57,11 +59,13 @@ class Scrubber {
   // Requests a check of the table files. Also starts a scan of the records before `end_address`,
   // unless a scan is already running.
   void CheckAll(uint64_t end_address);
-  // Requests another read of records whose read has failed, ahead of all other work. Does nothing
-  // while an earlier request of this kind is pending.
+  // Asks the scrubber to read the records `refs` again, because a read of them has just failed. The
+  // retry runs before any other work of the scrubber. Does nothing if an earlier retry is still
+  // pending.
   void CheckAgain(std::span<const RecordRef> refs);
-  // Returns the error of the step that is being retried. Returns OK if no step is failing, or if
-  // the error is a checksum mismatch.
+  // Returns the I/O error with which the scrubber's last read failed, or OK if that read succeeded.
+  // Checksum mismatches are not reported here. They are reported through `on_damage` once they are
+  // confirmed.
   Status read_error() const;
   // Stops the thread and waits for it to exit. Later requests are ignored.
   void Stop();
@@ -69,7 +73,8 @@ class Scrubber {
  private:
   struct Outcome {
     Status status;
-    // True if a pending MVCC compaction may make the failed record obsolete.
+    // True if an MVCC compaction was pending during the step. That compaction may still delete the
+    // corrupt record, so the failure does not count as damage.
     bool may_be_garbage = false;
   };
   void StartThread() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
@@ -87,7 +92,8 @@ class Scrubber {
   CondVar changed_;
   bool stopped_ ABSL_GUARDED_BY(mu_) = false;
   std::optional<CheckJob> job_ ABSL_GUARDED_BY(mu_);
-  // The next three fields are the pending requests, in order of priority.
+  // The next three fields are the pending work, in order of priority: records to read again, a
+  // check of the table files, and a scan of the value log.
   std::vector<RecordRef> failed_values_ ABSL_GUARDED_BY(mu_);
   bool tables_wanted_ ABSL_GUARDED_BY(mu_) = false;
   std::optional<ValueScan> scan_ ABSL_GUARDED_BY(mu_);

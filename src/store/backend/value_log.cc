@@ -80,8 +80,8 @@ class BatchRead {
     size_t records;
     size_t bytes() const { return end - offset; }
   };
-  // Reads run `i` into bytes_. The first time that a run is not in the page cache, all later runs
-  // are prefetched, so that the disk works on them in parallel.
+  // Reads run `i` into bytes_. At the first run that is not in the page cache, it asks the kernel
+  // to prefetch all later runs, so that the disk can read them in parallel.
   Status Load(size_t i) {
     const Run& run = runs_[i];
     bytes_.resize(run.bytes());
@@ -104,7 +104,8 @@ class BatchRead {
   bool prefetched_ = false;
 };
 
-// The size of a segment, and how much of it is live.
+// The size of a value log segment, and how many of its bytes belong to live records. A record is
+// live if a backend entry refers to it.
 struct SegmentUsage {
   Extent addresses;
   uint64_t bytes = 0;
@@ -112,8 +113,9 @@ struct SegmentUsage {
   std::string first_key{};  // Key of the first entry that refers to a record in this segment.
 };
 
-// Computes the live bytes of each segment by scanning all entries. The scan finishes before
-// anything is deleted, so a corrupt or misordered entry cannot cause the loss of a record.
+// Sets `live_bytes` and `first_key` of each segment by scanning all backend entries. Returns
+// DataLoss if an entry is malformed or out of order. Garbage collection runs this scan before it
+// deletes anything, so such an entry cannot make it delete a live record.
 Status CountLiveBytes(const GarbageCollectionJob& job,
                       Iterator& entries,
                       std::span<SegmentUsage> segments,
@@ -170,9 +172,10 @@ bool NeedsRewrite(const GarbageCollectionJob& job, const SegmentUsage& segment) 
   return segment.live_bytes < (job.everything ? segment.bytes : segment.bytes - segment.bytes / 4);
 }
 
-// Returns the longest prefix of `segments` that can be merged into one compacted segment with at
-// most `bytes_max` live bytes. The prefix has at least one segment. Small segments are merged even
-// if they have no garbage, which limits the number of files. REQUIRES: !segments.empty().
+// Chooses the segments that garbage collection handles next, and returns them as a non-empty prefix
+// of `segments`. Neighbors are grouped for merging if each of them needs a rewrite or is small, and
+// if together they have at most `bytes_max` live bytes. Merging small segments limits the number of
+// files. REQUIRES: !segments.empty().
 std::span<const SegmentUsage> NextMergeGroup(const GarbageCollectionJob& job,
                                              std::span<const SegmentUsage> segments,
                                              uint64_t bytes_max) {
@@ -229,8 +232,9 @@ Status ValueLog::Open(uint64_t end, Index applied) {
       leftovers.push_back(dir_.path + "/" + name);
     }
   }
-  // Sort by first address. On a tie, the compacted segment with the widest range comes first, so
-  // that it is opened instead of the segments that it replaced.
+  // Sort the segments by first address. After a crash during garbage collection, a compacted
+  // segment and a segment that it replaced can start at the same address. The compacted segment
+  // with the widest range then sorts first, so that the loop below opens it and skips the others.
   std::sort(found.begin(), found.end(), [](const Extent& a, const Extent& b) {
     return std::tie(a.begin, b.end) < std::tie(b.begin, a.end);
   });
@@ -280,7 +284,8 @@ Status ValueLog::RemoveCoveredSegments() {
   if (covered_paths_.empty()) {
     return absl::OkStatus();
   }
-  // The replacement must be durable before the old segments are removed.
+  // Sync the directory first, so that the compacted segment is durable before the segments that it
+  // replaced are removed.
   MS_RETURN_IF_ERROR(dir_.files.SyncDir(dir_.path));
   for (; !covered_paths_.empty(); covered_paths_.pop_back()) {
     MS_RETURN_IF_ERROR(dir_.files.Remove(covered_paths_.back()));
@@ -300,7 +305,7 @@ void ValueLog::BeginSegment() {
 uint64_t ValueLog::Append(std::span<const NewRecord> records) {
   MutexLock lock(mu_);
   for (const NewRecord& record : records) {
-    MS_CHECK_EQ(record.address, end_);  // Invariant I5 in backend.h.
+    MS_CHECK_EQ(record.address, end_);  // Record addresses must be consecutive (I5 in backend.h).
     pending_.push_back(record);
     end_ = record.ref().end();
     if (end_ - segments_->back()->begin() >= segment_bytes_max_) {
@@ -311,7 +316,8 @@ uint64_t ValueLog::Append(std::span<const NewRecord> records) {
 }
 
 Status ValueLog::WritePending() {
-  // These pointers stay valid, because appending to a deque does not move its elements.
+  // The records to write next. The pointers into pending_ stay valid while mu_ is released, because
+  // Append() only adds to the end of that deque, which moves no elements.
   std::vector<const NewRecord*> chunk;
   for (uint64_t wanted = UINT64_MAX; write_failure_.ok();) {
     std::shared_ptr<ValueLogSegment> segment;
@@ -326,7 +332,8 @@ Status ValueLog::WritePending() {
       if (written_ >= wanted) {
         break;
       }
-      MS_CHECK_EQ(pending_.front().address, written_);  // Invariant I2 in value_log.h.
+      // pending_ begins where the written records end (I2 in value_log.h).
+      MS_CHECK_EQ(pending_.front().address, written_);
       const auto at = SegmentOf(*segments_, written_);
       segment = *at;
       const uint64_t end =
@@ -378,7 +385,8 @@ Status ValueLog::Read(const Segments* pinned,
                        std::span<const RecordRef> refs,
                        RecordVisitor visit) const {
   std::shared_ptr<const Segments> newest;
-  // The requested records that are still in pending_, in reverse order.
+  // The requested records that are still buffered in pending_ and not yet in a file, in reverse
+  // order.
   std::vector<Buffer> unwritten;
   size_t on_disk = refs.size();
   {
@@ -409,7 +417,8 @@ Buffer ValueLog::ReadCached(RecordRef ref) const {
   {
     MutexLock lock(mu_);
     if (ref.address >= written_) {
-      // Copy the record, because the buffer may be a slice that keeps a large block alive.
+      // The record is still buffered in memory. Return a copy, because the buffered record may be a
+      // slice of a large block, which the caller would otherwise keep alive.
       return Buffer::Copy(FindPending(ref).view());
     }
     segment = *SegmentOf(*segments_, ref.address);
@@ -464,14 +473,16 @@ Status ValueLog::Replace(Extent addresses,
     auto next = std::make_shared<Segments>(*segments_);
     const auto first = SegmentOf(*next, addresses.begin);
     const auto after = next->erase(first, first + std::ssize(old));
-    MS_CHECK_EQ((*after)->begin(), addresses.end);  // Invariant I1 in value_log.h.
+    // The segments must have no gaps (I1 in value_log.h).
+    MS_CHECK_EQ((*after)->begin(), addresses.end);
     next->insert(after, compacted);
     segments_ = std::move(next);
   }
   MS_RETURN_IF_ERROR(dir_.files.SyncDir(dir_.path));
   for (const std::shared_ptr<ValueLogSegment>& segment : old) {
     if (segment->path() != compacted->path()) {
-      // Readers that still use the segment keep its file open.
+      // It is safe to remove the file while readers still use the segment, because they keep the
+      // file open.
       MS_RETURN_IF_ERROR(dir_.files.Remove(segment->path()));
     }
   }
@@ -483,12 +494,12 @@ Status ValueLog::CollectGarbage(const GarbageCollectionJob& job,
                                 uint64_t end,
                                 Index flushed,
                                 const WorkControl& control) {
-  // Step 1: Find out how much of each segment is live.
+  // Step 1: Count how many bytes of each segment belong to live records.
   std::vector<SegmentUsage> segments = ListCandidates(*Pin(), end);
   MS_RETURN_IF_ERROR(CountLiveBytes(job, entries, segments, control));
 
-  // Step 2: Empty the segments that hold only garbage. This comes first, because it frees disk
-  // space and needs almost none.
+  // Step 2: Replace each segment that holds only garbage by an empty one. This comes before step 3,
+  // because it frees disk space while writing almost nothing, which matters on a nearly full disk.
   for (SegmentUsage& segment : segments) {
     if (segment.live_bytes == 0 && segment.bytes > 0) {
       MS_RETURN_IF_ERROR(Replace(segment.addresses, {}, flushed, control));

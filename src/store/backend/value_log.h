@@ -3,9 +3,9 @@
 // collection replaces sealed segments by compacted segments that hold only the live records.
 // Reading a record takes one system call.
 //
-// Role        The RocksDB backend owns the value log. It stores the entries that refer to the
-//             records, and the end address of the value log. It calls Sync() before those entries
-//             become durable.
+// Role        The RocksDB backend owns the value log. The backend keeps the entries that refer to
+//             the records, and the value log's end address, in RocksDB. It calls Sync() before
+//             those entries become durable.
 // Invariants  I1 The segments cover the addresses from 0 on, without gaps or overlaps. The last
 //                segment is never a compacted one.
 //             I2 Records before written_ are in the segments. All later records are in pending_.
@@ -40,21 +40,23 @@ class ValueLog {
   // Opens the segments that hold the addresses before `end`, and removes any data that a crash left
   // beyond `end`. `applied` is the store's applied index. Returns DataLoss if records are missing.
   Status Open(uint64_t end, Index applied);
-  // Removes the segments that Open() found to be superseded by a compacted segment. A crash during
-  // garbage collection leaves such segments. But the compacted segment might also come from another
-  // copy of the store, so call this only after the records have been verified. It must not run
-  // concurrently with CollectGarbage().
+  // Deletes the files of old segments that a compacted segment has replaced. Such files remain
+  // after a crash during garbage collection. Open() finds them but does not delete them, because
+  // the compacted segment might have been copied in from another data directory. Call this method
+  // only after all live records have been verified, and never concurrently with CollectGarbage().
   Status RemoveCoveredSegments();
 
-  // Buffers the records in memory. Returns the total number of bytes that now wait for WriteOut().
+  // Appends the records to a buffer in memory. Returns the total size of all buffered records,
+  // which WriteOut() has yet to write to the files.
   uint64_t Append(std::span<const NewRecord> records);
   // Writes all records appended so far to the segment files, without syncing them.
   Status WriteOut();
   // Writes all records appended so far to the segment files, and makes them durable.
   Status Sync();
 
-  // Returns the current segments. Every record that is readable now stays readable through the
-  // result, even after garbage collection.
+  // Returns the current list of segments, for use with Read(). While the caller holds the list, all
+  // records in these segments stay readable, even if garbage collection removes them from the value
+  // log.
   std::shared_ptr<const Segments> Pin() const;
   // Implements Backend::ReadRecords(). `pinned` is a result of Pin(), or null for the current
   // segments.
@@ -67,9 +69,10 @@ class ValueLog {
   // Seals the active segment if it is larger than `bytes_min`, and starts a new one.
   // CollectGarbage() works only on sealed and compacted segments.
   void Seal(uint64_t bytes_min = 0);
-  // Removes garbage from the segments that end at or before the address `end`.
-  // REQUIRES: `entries` iterates over the job's key range and refers to every live record before
-  // `end`. That set of entries is durable as of the Raft index `flushed`.
+  // Removes the garbage from the segments that end at or before the address `end`. A record is
+  // garbage if no entry of `entries` refers to it.
+  // REQUIRES: `entries` iterates over the job's key range. The store is durable up to the Raft
+  // index `flushed`, which includes every deletion that `entries` reflects.
   Status CollectGarbage(
       const GarbageCollectionJob& job, Iterator& entries, uint64_t end, Index flushed, const WorkControl& control);
 
@@ -78,7 +81,8 @@ class ValueLog {
   void BeginSegment() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Buffer FindPending(RecordRef ref) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Status WritePending() ABSL_EXCLUSIVE_LOCKS_REQUIRED(write_mu_);
-  // Replaces the segments that cover `addresses` by one compacted segment with the `live` extents.
+  // Replaces the segments that cover `addresses` by one compacted segment, which holds only the
+  // records in the address ranges `live`.
   Status Replace(Extent addresses, std::span<const Extent> live, Index flushed, const WorkControl& control);
 
   const ValueLogDir dir_;

@@ -13,8 +13,11 @@ namespace mainstay::backend {
 namespace {
 
 constexpr size_t kWindowBytes = 256 << 10;
-constexpr size_t kTableEntryBytes = 12;  // An extent's address (8 bytes) and length (4).
-// Extent count (8 bytes), flushed index (8) and checksum (4).
+// Size of one entry in a compacted segment's table: the address (8 bytes) and the length (4) of a
+// range of records.
+constexpr size_t kTableEntryBytes = 12;
+// Size of the footer that ends a compacted segment's table: the number of table entries (8 bytes),
+// the Raft index at which the segment was written (8), and a checksum (4).
 constexpr size_t kTableEndBytes = 20;
 
 std::string NameOf(Extent named) {
@@ -32,7 +35,8 @@ class ReadWindow {
       offset_ = offset;
       if (length >= kWindowBytes || !file_.file().ReadAt(offset, kWindowBytes, &bytes_).ok() ||
           bytes_.size() < length) {
-        // Read only the requested bytes. This call also produces the precise error, if any.
+        // Read-ahead was not possible or has failed, so read only the requested bytes.
+        // ReadExactly() reports the error if even those cannot be read.
         MS_RETURN_IF_ERROR(file_.ReadExactly(offset, length, &bytes_));
       }
     }
@@ -75,7 +79,7 @@ StatusOr<uint64_t> ValueLogSegment::Open(Index applied) {
   StatusOr<std::unique_ptr<File>> opened =
       dir_.files.Open(path_, compacted() ? OpenMode::kRead : OpenMode::kReadWrite);
   if (!opened.ok()) {
-    // Report this as Internal, like an I/O error on one of RocksDB's files.
+    // Return Internal whatever the cause, as for an I/O error on one of RocksDB's files.
     return Internal("store: " + std::string(Message(opened.status())));
   }
   file_ = *std::move(opened);
@@ -128,7 +132,8 @@ std::string ValueLogSegment::EncodeTable(Index flushed) const {
 Status ValueLogSegment::CutAt(uint64_t address) {
   MS_CHECK(!compacted() && address >= begin());
   MS_RETURN_IF_ERROR(file_->Truncate(address - begin()));
-  // Without a sync, a crash could restore the old tail, which would overlap the next segment.
+  // Sync the truncation. Otherwise a crash could bring back the removed bytes, and their addresses
+  // would overlap those of the next segment.
   return Sync();
 }
 
@@ -147,8 +152,9 @@ Status ValueLogSegment::Append(std::span<const NewRecord* const> records, std::s
   return file_->WriteAt(records.front()->address - begin(), *scratch);
 }
 
-// Copies the `live` extents from `sources` to the file `to`, and builds this segment's table. The
-// record headers are copied too, so that WriteCompacted() can verify the copy.
+// Copies the address ranges `live` from `sources` to the file `to`, and fills in addresses_ and
+// offsets_. The record headers are copied unchanged, so that WriteCompacted() can verify the copy
+// against their checksums.
 Status ValueLogSegment::Copy(std::span<const std::shared_ptr<ValueLogSegment>> sources,
                         std::span<const Extent> live,
                         File& to,
@@ -176,8 +182,9 @@ Status ValueLogSegment::Copy(std::span<const std::shared_ptr<ValueLogSegment>> s
         chunk.clear();
       }
     }
-    // Merge extents that are adjacent across two sources, because OffsetOf() expects a contiguous
-    // address range to be a single extent.
+    // Start a new table entry only if this extent does not directly follow the previous one.
+    // Otherwise extend the last entry, because OffsetOf() expects contiguous addresses to be in one
+    // entry. Two extents are adjacent only where one source ends and the next begins.
     if (addresses_.empty() || extent.begin != (&extent - 1)->end) {
       addresses_.push_back(extent.begin);
       offsets_.push_back(0);
@@ -201,8 +208,8 @@ Status ValueLogSegment::WriteCompacted(std::span<const std::shared_ptr<ValueLogS
     MS_RETURN_IF_ERROR(file_->Truncate(0));
     MS_RETURN_IF_ERROR(Copy(sources, live, *file_, control));
     MS_RETURN_IF_ERROR(file_->WriteAt(offsets_.back(), EncodeTable(flushed)));
-    // Verify the copy, because the sources are deleted next. Otherwise one bad read during the copy
-    // would become permanent damage.
+    // Verify the copy, because the source segments are deleted next. Without this check, one faulty
+    // read during the copy would damage the store permanently.
     MS_RETURN_IF_ERROR(VerifyCompacted(control));
     MS_RETURN_IF_ERROR(Sync());
     return dir_.files.Rename(unfinished, path_);
@@ -268,7 +275,9 @@ Status ValueLogSegment::VerifyCompacted(const WorkControl& control) const {
     offset += stored.size();
     address = ref.end();
     if (offset - paced >= kWindowBytes) {
-      MS_RETURN_IF_ERROR(control.Check());  // Report 0 bytes, because verification writes nothing.
+      // Stop if the job was canceled. No byte count is passed, because Check() counts written
+      // bytes.
+      MS_RETURN_IF_ERROR(control.Check());
       paced = offset;
     }
   }

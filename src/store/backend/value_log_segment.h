@@ -36,14 +36,16 @@ struct Extent {
 struct ValueLogDir {
   FileSystem& files;
   std::string path;
-  // Mixed into every checksum, so that a segment from another store is rejected.
+  // The ID of the store. It is mixed into every checksum, so that a segment from another store
+  // fails verification.
   uint64_t store_id = 0;
 };
 
 class ValueLogSegment {
  public:
-  // Returns the address range in a segment's file name, or nullopt if `name` is not such a name.
-  // The range's `end` is 0 unless the segment is compacted.
+  // Parses a segment's file name and returns the address range in it. Returns nullopt if `name` is
+  // not the name of a segment. Only a compacted segment has its end address in its name. For other
+  // segments, the result's `end` is 0.
   static std::optional<Extent> ParseName(std::string_view name);
   // The temporary file name of a compacted segment while it is being written.
   static constexpr char kUnfinishedName[] = "packing.tmp";
@@ -51,19 +53,22 @@ class ValueLogSegment {
   // Creates the object without accessing the disk. `named` is a range as ParseName() returns it.
   // `dir` must outlive the segment.
   ValueLogSegment(const ValueLogDir& dir, Extent named);
-  // Opens the existing file and returns the segment's end address. Returns DataLoss if the segment
-  // was compacted at a Raft index later than `applied`, which is the store's applied index.
+  // Opens the existing file and returns the segment's end address. `applied` is the store's applied
+  // index. Returns DataLoss if garbage collection wrote the segment at a later Raft index than
+  // `applied`, because the segment may then lack records that the store still needs.
   StatusOr<uint64_t> Open(Index applied);
   // Truncates the segment at `address` and syncs it. REQUIRES: !compacted().
   Status CutAt(uint64_t address);
   // Writes consecutive records without syncing them. The first call creates the file. `scratch` is
   // a reusable buffer. REQUIRES: !compacted().
   Status Append(std::span<const NewRecord* const> records, std::string* scratch);
+  // Makes the appended records durable.
   Status Sync() { return file_->DataSync(); }
-  // Writes this compacted segment by copying the `live` extents from `sources`. Each extent must
-  // lie within one source. The new file replaces any file of the same name, and is durable once the
-  // directory is synced. From the Raft index `flushed` on, the store must not refer to any other
-  // record of the sources.
+  // Creates the file of this compacted segment by copying the address ranges `live` from the
+  // segments `sources`. The new file replaces any file of the same name, and is durable once the
+  // directory is synced. The Raft index `flushed` is stored in the file, for the check in Open().
+  // REQUIRES: each range lies within one source. As of index `flushed`, the store needs no other
+  // records of `sources`.
   Status WriteCompacted(std::span<const std::shared_ptr<ValueLogSegment>> sources,
               std::span<const Extent> live,
               Index flushed,
@@ -72,10 +77,11 @@ class ValueLogSegment {
   uint64_t begin() const { return named_.begin; }
   bool compacted() const { return named_.end != 0; }
   const std::string& path() const { return path_; }
-  // Returns the total size of the records and their headers. `end` is the segment's end address.
+  // Returns the total size of the segment's records, including their headers. The caller passes the
+  // segment's end address as `end`, because only a compacted segment knows its own.
   uint64_t BytesUpTo(uint64_t end) const { return compacted() ? offsets_.back() : end - begin(); }
-  // Returns the file offset of `extent`, or nullopt if garbage collection has removed any part of
-  // it.
+  // Returns the file offset at which the address range `extent` starts. Returns nullopt if garbage
+  // collection has removed any part of that range.
   std::optional<uint64_t> OffsetOf(Extent extent) const;
   const File& file() const { return *file_; }
   // Reads `length` bytes at `offset` into `*out`. Returns DataLoss if the file is too short.
@@ -100,8 +106,9 @@ class ValueLogSegment {
   const Extent named_;
   const std::string path_;
   std::unique_ptr<File> file_;
-  // The table of a compacted segment. Extent i starts at the address addresses_[i] and occupies the
-  // file offsets [offsets_[i], offsets_[i + 1]).
+  // The table of a compacted segment, which maps value log addresses to file offsets. The i-th
+  // range of live records starts at the address addresses_[i], and occupies the file offsets
+  // [offsets_[i], offsets_[i + 1]).
   std::vector<uint64_t> addresses_;
   std::vector<uint32_t> offsets_{0};
 };
