@@ -12,12 +12,14 @@ namespace mainstay::mvcc {
 namespace {
 constexpr std::string_view kMetaBucket = "meta";
 constexpr std::string_view kScheduled = "scheduledCompactRev";
-// The work limit of one compaction step, which blocks other writes while it runs. Examining an
-// entry costs 1 unit, about a microsecond. Deleting an entry costs kRemovalCost units.
+// The work limit of one compaction step, in units of about a microsecond. The limit is low, because
+// the step runs on the apply thread and delays other writes. Examining a backend entry costs 1
+// unit, and deleting one costs kRemovalCost units.
 constexpr size_t kStepCostMax = 400;
 constexpr size_t kRemovalCost = 4;
-// Each step adds one removal entry, and deletes up to this many old removal entries that the index
-// checkpoint no longer needs.
+// Each compaction step writes a removal entry, a list of the versions that it deleted, so that
+// startup can update an older index checkpoint. The step also deletes up to this many old removal
+// entries that the checkpoint no longer needs.
 constexpr int kRemovalEntriesDeletedMax = 16;
 constexpr std::string_view kFinished = "finishedCompactRev";
 }  // namespace
@@ -46,9 +48,9 @@ void Store::Impl::CompactKey(std::string_view key,
                              backend::WriteBatch& batch,
                              std::string* removals) {
   const Position position = tree.Find(key);
-  // Find `first`, the newest version to delete. As in etcd, all versions after revision `at` are
-  // kept. The newest version at or before `at` is kept too if it is a put, or a delete exactly at
-  // `at`.
+  // Set `first` to the newest version that must be deleted. All older versions are deleted with it.
+  // As in etcd, compaction keeps all versions after revision `at`. It also keeps the newest version
+  // at or before `at`, unless that version is a tombstone from before `at`.
   const VersionInfo* first = position.record != nullptr ? position.record->At(at) : nullptr;
   if (first != nullptr && !MS_FAULT(kLoseBoundary) &&
       (!first->tombstone || (first->mod == at && !MS_FAULT(kLoseTombstone)))) {
@@ -66,8 +68,10 @@ void Store::Impl::CompactKey(std::string_view key,
   DropVersions(position, first);
 }
 
-// Adds a removal entry to the batch, and deletes some obsolete ones. The newest removal entry is
-// never deleted, because startup derives the next sequence number from it.
+// Adds a removal entry to the batch. The entry holds `removals`, the list of versions that this
+// compaction step deleted. Also deletes some old removal entries that the index checkpoint no
+// longer needs. The newest removal entry always stays, because startup derives the next sequence
+// number from it.
 void Store::Impl::AddRemovalEntry(std::string_view removals, backend::WriteBatch& batch) {
   const uint64_t needed =
       std::min(shared->removals_needed_from.load(), published.lock()->totals.next_removal);
@@ -77,8 +81,9 @@ void Store::Impl::AddRemovalEntry(std::string_view removals, backend::WriteBatch
   batch.Put(RemovalEntryKey(totals.next_removal++), removals);
 }
 
-// Returns true if no reader needs the versions that `waiting_job` would delete. Revokes held views
-// that have delayed the job for too long.
+// Returns true if no reader needs the versions that the waiting compaction (`waiting_job`) would
+// delete. If the store has grown by more than reader_growth_bytes_max during the wait, first
+// revokes the HeldViews that block the compaction.
 bool Store::Impl::ReadersAllowRemoval() {
   HeldViews& held = shared->held_views;
   held.ReleaseStates();
@@ -92,9 +97,10 @@ bool Store::Impl::ReadersAllowRemoval() {
           .Num("limit-bytes", options.reader_growth_bytes_max);
     }
   }
-  // The order of these three checks matters. A reader goes from a ReadView to a HeldView to
-  // DelayRemoval(), and acquires each before it releases the previous one. Checking in the same
-  // order cannot miss such a reader.
+  // Check the three ways in which a reader can block the compaction: a ReadView (`gate`), a
+  // HeldView, and a DelayRemoval() token. The order matters. A reader on another thread can move
+  // from each of these to the next, and acquires the next before it releases the previous one.
+  // Checking in that same order therefore cannot miss the reader.
   const bool allowed = waiting_job->gate.expired() && !held.AnyBelow(waiting_job->to) &&
                        shared->removal_delays.use_count() == 1;
   shared->compaction_wait_bytes.store(allowed ? 0 : growth, std::memory_order_relaxed);
@@ -117,7 +123,8 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
     s.waiting_job.reset();
   }
   if (s.job == nullptr) {
-    // One iterator serves all steps of the job, because nothing else modifies these entries.
+    // Create one iterator and reuse it for all steps of this compaction. It cannot become stale,
+    // because only this compaction changes the entries in its range.
     s.job = s.backend.NewIterator(nullptr, RevisionEntryLowerBound(s.finished < 0 ? 0 : s.finished),
                                   RevisionEntryLowerBound(s.job_to + 1));
   }
@@ -141,8 +148,9 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
     s.AddRemovalEntry(removals, batch);
   }
   if (!scan.status().ok()) {
-    // The backend's scrubber decides whether the error means damage. Until then, each step restarts
-    // the scan.
+    // Reading the backend failed. Drop the iterator, so that the next step starts the scan again.
+    // The error is not fatal here: the backend checks its files in the background, and stops the
+    // member if they are damaged.
     s.job = nullptr;
     return !removals.empty();
   }

@@ -21,8 +21,9 @@ struct Event {
   int64_t prev_revision = 0;
   // True if this event is a put that created the key.
   bool is_create = false;
-  // The encoded key-value that this event replaced. It may be empty if it was not in memory. In
-  // that case, ReadView::Get(key, revision - 1) reads it.
+  // The encoded key-value that this event replaced. It is also empty if that key-value exists but
+  // was not in the cache. A caller that needs it then reads it with ReadView::Get(key, revision -
+  // 1).
   Buffer prev_kv;
 };
 

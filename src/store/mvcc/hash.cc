@@ -10,12 +10,14 @@
 namespace mainstay::mvcc {
 namespace {
 
-constexpr size_t kEntriesPerStep = 4096;  // Scanning this many entries takes a few milliseconds.
+// A scan offers to yield the CPU after this many entries, which take a few milliseconds.
+constexpr size_t kEntriesPerStep = 4096;
 constexpr uint64_t kJumpBytesMin = 16 << 20;
 
-// Returns the sorted value log addresses of the versions that a scan must skip. These are all
-// versions at or before revision `compacted`, except the one that `keeps` returns for each key.
-// Once a scan has this list, it no longer needs a ReadView.
+// Lists the versions that a scan must skip because they are compacted, although their backend
+// entries may still exist. These are all versions at or before revision `compacted`, except for the
+// one version of each key that `keeps` returns. The result holds their value log addresses, sorted.
+// With this list, a scan does not need the index and can release its ReadView.
 template <class Keeps>
 std::vector<uint64_t> ExcludedAddresses(const Node* root, int64_t compacted, const Keeps& keeps) {
   std::vector<uint64_t> out;
@@ -32,8 +34,9 @@ std::vector<uint64_t> ExcludedAddresses(const Node* root, int64_t compacted, con
   return out;
 }
 
-// Calls visit(revision key, entry) for each remaining entry of the iterator whose address is not in
-// `excluded`. The revision key has the format of etcd's "key" bucket.
+// Calls visit(key, entry) for each remaining revision entry of the iterator. Skips the entries
+// whose value log address is in `excluded`. `key` is the key that the revision has in etcd's "key"
+// bucket.
 template <class Visit>
 Status ForEachKept(backend::Iterator& entries,
                    const std::vector<uint64_t>& excluded,
@@ -88,7 +91,9 @@ StatusOr<ReadView::KvHash> ReadView::HashKvWith(int64_t at,
     out.hash = Crc32c("key");
     return out;
   }
-  // etcd skips superseded versions only if at least one key exists at the requested revision.
+  // Find out whether any key exists at revision `at`, because etcd's hash depends on that. If a key
+  // exists, etcd skips the versions at or below the compaction revision that are not current at
+  // `at`. If none exists, etcd skips nothing.
   bool any_alive =
       !published_->index_is_newer && at == published_->revision && LiveTotal(published_->root) > 0;
   if (!any_alive) {
@@ -97,8 +102,9 @@ StatusOr<ReadView::KvHash> ReadView::HashKvWith(int64_t at,
       any_alive = cursor.record()->LiveAt(at) != nullptr;
     }
   }
-  // If no key exists, etcd hashes whatever its compaction left behind. To match that, skip the
-  // versions that our compaction has yet to delete.
+  // List the versions to skip. If no key exists at `at`, etcd hashes exactly the versions that its
+  // compaction kept. Our compaction may not have finished deleting yet, so in that case skip the
+  // versions that were not current at revision `compacted`.
   const std::vector<uint64_t> excluded =
       ExcludedAddresses(published_->root, compacted,
               [&](const KeyRecord& key) { return key.LiveAt(any_alive ? at : compacted); });
@@ -111,8 +117,9 @@ StatusOr<ReadView::KvHash> ReadView::HashKvWith(int64_t at,
   return out;
 }
 
-// The backend snapshot contains every entry that `version` needs, because compaction deletes none
-// of them while the caller holds that state.
+// Takes a backend snapshot for reading the state `version`. The snapshot may be newer than that
+// state, but it still has every entry that the state needs. Compaction cannot delete those entries
+// while the caller holds the state.
 RevisionSnapshot::RevisionSnapshot(const PublishedState& version)
     : backend_(&version.shared->backend),
       content_(backend_->NewSnapshot()),

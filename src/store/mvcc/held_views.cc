@@ -22,17 +22,21 @@ struct ViewHold {
   ~ViewHold() { shared->held_views.Remove(*this); }
 
   const std::shared_ptr<const Shared> shared;
-  const std::shared_ptr<const void> worker;  // Keeps the store open after Store::Exchange().
+  // Counts in Store::open_views(), so that a store that a snapshot has replaced is not destroyed
+  // while this hold exists.
+  const std::shared_ptr<const void> worker;
   const int64_t revision;
   const int64_t last_sub;
   const int64_t compact_revision;
 
   // The remaining fields are guarded by the mutex of HeldViews.
-  // The original state, or null once it has been released.
+  //
+  // The state that the reader started on. Null once ReleaseStates() has dropped it.
   std::shared_ptr<const PublishedState> state;
-  std::list<ViewHold*>::iterator state_position;  // Valid only while `state` is set.
+  // This hold's place in HeldViews::with_state_. Valid only while `state` is set.
+  std::list<ViewHold*>::iterator state_position;
   std::optional<HeldViews::ByRevision::iterator> revision_position;
-  // The result of the last Resume(). It is alive while a read is in progress.
+  // The state that the last Resume() returned. If it has not expired, a read is in progress.
   std::weak_ptr<const PublishedState> resumed;
   bool revoked = false;
 };
@@ -97,7 +101,8 @@ void HeldViews::SetNewest(const std::shared_ptr<PublishedState>& newest) {
 }
 
 void HeldViews::ReleaseStates() {
-  // Declared before the lock, so that the states are freed after it is released.
+  // `dropped` is declared before `lock`, so that the states are freed only after the mutex is
+  // unlocked.
   std::vector<std::shared_ptr<const PublishedState>> dropped;
   MutexLock lock(mu_);
   for (ViewHold* const hold : with_state_) {

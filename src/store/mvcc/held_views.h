@@ -12,7 +12,8 @@
 //   store grows by Options::reader_growth_bytes_max during that wait, those holds are revoked and
 //   their reads fail.
 //
-// Threads     All methods are thread-safe, but only the apply thread calls the last four.
+// Threads     All methods are thread-safe. Only the apply thread calls SetNewest(),
+//             ReleaseStates(), AnyBelow() and RevokeBelow().
 #pragma once
 
 #include <cstdint>
@@ -28,31 +29,36 @@ namespace mainstay::mvcc {
 struct PublishedState;
 struct ViewHold;
 
-// The set of holds on one store.
+// The registry of all HeldViews of one store. Each HeldView is represented by a ViewHold, called a
+// hold.
 class HeldViews {
  public:
-  // Registers a hold that protects the revisions from `oldest_needed` on against compaction. The
-  // hold keeps `state` itself alive only if `keep_state` is true. The hold ends when the last
-  // reference to it is dropped.
+  // Registers a hold for a reader of `state`. The hold stops compaction from deleting the versions
+  // that reads at revision `oldest_needed` or later need. If `keep_state` is true, the hold also
+  // keeps `state` alive until ReleaseStates(). The hold ends when the last reference to it is
+  // dropped.
   std::shared_ptr<ViewHold> Add(const std::shared_ptr<const PublishedState>& state,
                                 int64_t oldest_needed,
                                 bool keep_state);
-  // Returns a state in which reads give the same results as in the original state. The hold delays
-  // compactions for as long as the returned state exists. Returns Aborted if the hold was revoked.
+  // Returns a state in which the reader of `hold` can continue. Reads in it give the same results
+  // as in the state that was passed to Add(). While the returned state exists, the hold blocks
+  // compaction even if it is revoked. Returns Aborted if the hold was already revoked.
   StatusOr<std::shared_ptr<const PublishedState>> Resume(const std::shared_ptr<ViewHold>& hold);
-  // Returns the number of holds that currently protect revisions against compaction.
+  // Returns the number of holds (suspended readers) that currently protect their revisions against
+  // compaction.
   size_t size() const;
 
-  // Sets the state that readers continue on once their own state has been released. It must be
-  // called before any reader can see `newest`.
+  // Registers the store's newest state. Resume() uses the index of that state for holds that have
+  // released their original state. Call this before any reader can see `newest`.
   void SetNewest(const std::shared_ptr<PublishedState>& newest);
-  // Makes all holds release their original states, which frees the replaced index nodes.
+  // Makes all holds drop their references to the states that were passed to Add(). This frees the
+  // old index nodes that only those states kept alive.
   void ReleaseStates();
-  // Returns true if any hold needs a revision below `revision`.
+  // Returns true if any hold (a suspended reader) still needs to read a revision below `revision`.
   bool AnyBelow(int64_t revision) const;
-  // Revokes the holds that need a revision below `revision`, and returns how many were newly
-  // revoked. If a hold's reader is in the middle of a read, that read may finish. Such a hold still
-  // counts for AnyBelow() until a later call finds it idle.
+  // Revokes the holds that need a revision below `revision`, so that their next Resume() fails.
+  // Returns how many holds were newly revoked. A read that is in progress may finish. Its hold
+  // keeps counting for AnyBelow() until RevokeBelow() is called again after that read.
   size_t RevokeBelow(int64_t revision);
 
  private:
@@ -61,7 +67,8 @@ class HeldViews {
   void Remove(ViewHold& hold);
 
   mutable Mutex mu_;
-  std::weak_ptr<PublishedState> newest_ ABSL_GUARDED_BY(mu_);  // The Store keeps this state alive.
+  // The state from the last SetNewest(). The Store keeps it alive.
+  std::weak_ptr<PublishedState> newest_ ABSL_GUARDED_BY(mu_);
   ByRevision by_oldest_needed_ ABSL_GUARDED_BY(mu_);
   std::list<ViewHold*> with_state_ ABSL_GUARDED_BY(mu_);
 };

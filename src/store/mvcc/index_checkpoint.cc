@@ -16,10 +16,12 @@
 namespace mainstay::mvcc {
 namespace {
 
-// The first byte of a block's payload gives its type.
+// A checkpoint file is a sequence of blocks. The first byte of a block's payload is one of these
+// types.
 constexpr char kName = 'n';  // The first block, with the ID of the checkpoint.
 constexpr char kKeys = 'k';  // Keys in ascending order, with their versions.
-constexpr char kTotals = 't';  // The last block, with totals and the CheckpointPosition.
+// The last block, with the key count, the sizes and the CheckpointPosition.
+constexpr char kTotals = 't';
 // A block header holds the payload's length and checksum, 4 bytes each.
 constexpr size_t kBlockHeaderBytes = 8;
 constexpr size_t kBlockBytes = 128 << 10;
@@ -57,8 +59,9 @@ size_t SharedBytes(std::string_view a, std::string_view b) {
   return shared;
 }
 
-// Encodes a key and its versions, and updates `sums`. The prefix that the key shares with the
-// previous key, `before`, is omitted.
+// Appends a key and its versions, from `newest` on, to the block `*out`, and adds them to the
+// totals in `*sums`. To save space, the prefix that `key` shares with the previous key, `before`,
+// is stored only as a length.
 void AppendKey(std::string_view key,
                const VersionInfo* newest,
                std::string_view before,
@@ -110,7 +113,7 @@ class BlockReader {
  private:
   bool ReadVersion(bool* more) {
     uint64_t numbers[kNumbers];
-    const char* at = at_;  // The compiler can keep a local copy in a register.
+    const char* at = at_;  // Use a local copy of at_, which the compiler can keep in a register.
 #pragma GCC unroll 8
     for (uint64_t& number : numbers) {
       if (!ConsumeVarint(&at, end_, &number)) {
@@ -133,7 +136,7 @@ class BlockReader {
   }
   const char* at_;
   const char* const end_;
-  std::string key_;  // Buffer for the current key, which is its first key_bytes_ bytes.
+  std::string key_;  // Holds the current key in its first key_bytes_ bytes.
   size_t key_bytes_ = 0;
   std::vector<KeyVersion> versions_;  // Versions of the current key.
 };
@@ -199,8 +202,8 @@ class IndexCheckpointLoader {
   }
 
  private:
-  // Reads the next block of keys into `*block`, and returns the LeafRun that its keys belong in.
-  // Returns null at the end of the file or after an error.
+  // Reads the next block of keys into `*block`. Returns a new, empty LeafRun, to which the caller
+  // adds the keys of that block. Returns null at the end of the file or after an error.
   LeafRun* NextBlock(std::string* block) {
     MutexLock lock(mu_);
     if (done_ || !status_.ok()) {
@@ -273,10 +276,12 @@ class IndexCheckpointLoader {
   uint64_t offset_ ABSL_GUARDED_BY(mu_) = 0;
   bool done_ ABSL_GUARDED_BY(mu_) = false;
   Status status_ ABSL_GUARDED_BY(mu_);
-  // One run per block. Each is filled, without the lock, by the thread that read the block.
+  // The decoded keys, as one LeafRun for each block in file order. The thread that read a block
+  // fills that block's LeafRun without holding mu_.
   std::deque<LeafRun> runs_ ABSL_GUARDED_BY(mu_);
   uint64_t keys_expected_ ABSL_GUARDED_BY(mu_) = 0;
-  LoadedIndex totals_ ABSL_GUARDED_BY(mu_);  // Its `keys` field stays empty.
+  // The totals from the file's last block. The keys are in runs_, not here.
+  LoadedIndex totals_ ABSL_GUARDED_BY(mu_);
 };
 
 }  // namespace
@@ -315,7 +320,8 @@ Status WriteIndex(File& file, uint64_t checkpoint_id, const StateSource& newest)
       }
     }
     next = cursor.Valid() ? std::optional<std::string>(cursor.record()->key()) : std::nullopt;
-    state = nullptr;  // Release the state before blocking on the disk.
+    // Drop the state before the slow disk write, so that it does not keep old index nodes alive.
+    state = nullptr;
     if (!block.empty()) {
       MS_RETURN_IF_ERROR(out.Write(kKeys, block));
     }

@@ -22,13 +22,16 @@
 
 namespace mainstay::mvcc {
 
-// Describes which changes a checkpoint includes. It includes the versions whose value log address
-// is below `records_end`. Compaction continues while a checkpoint is written. So the removal
-// entries below `removals_from` are fully applied to it, and those from there to `removals_to` may
-// be partly applied.
+// Describes which changes an index checkpoint includes, so that startup knows what to replay on top
+// of it.
 struct CheckpointPosition {
   int64_t revision = 0;  // The newest revision in the checkpoint.
+  // The checkpoint includes the versions whose value log address is below this address.
   uint64_t records_end = 0;
+  // Sequence numbers of removal entries, which list the versions that compaction deleted. The
+  // checkpoint reflects all removal entries below `removals_from`. Those in [removals_from,
+  // removals_to) were written while the checkpoint was being written, so it may reflect them only
+  // in part.
   uint64_t removals_from = 0, removals_to = 0;
 };
 
@@ -37,16 +40,18 @@ struct LoadedIndex {
   std::vector<LeafRun> keys;  // Leaves of the index, in key order.
   CheckpointPosition position;
   int64_t logical_bytes = 0;
-  int64_t size = 0;  // See IndexTotals::size.
+  int64_t size = 0;  // The sum of IndexWeight() over all versions in the checkpoint.
 };
-// Frees a loaded index that will not be installed in a tree.
+// Frees the memory of a loaded index. Call it only if the index is not passed to
+// TreeEditor::BulkLoad().
 void Free(const LoadedIndex& index);
 
-// Returns the newest published state, or an error that aborts the checkpoint. WriteIndex() calls it
-// again for each block, because holding one state for long would keep all index nodes alive that
-// later writes replace.
+// A callback that returns the store's newest published state, or an error that aborts the
+// checkpoint. WriteIndex() calls it again for each block that it writes. Holding one state for the
+// whole time would use too much memory, because a state keeps alive all index nodes that later
+// writes replace.
 using StateSource = std::function<StatusOr<std::shared_ptr<const PublishedState>>()>;
-// Writes a checkpoint with the given ID into an empty file. Does not sync it.
+// Writes an index checkpoint with the given ID to the empty file `file`. Does not sync the file.
 Status WriteIndex(File& file, uint64_t checkpoint_id, const StateSource& newest);
 // Loads the checkpoint at `path`. Returns NotFound if there is no such file, DataLoss if it is
 // corrupt, and FailedPrecondition if its ID is not `checkpoint_id`.

@@ -11,8 +11,8 @@ namespace {
 
 constexpr uint64_t kAddressMax = (uint64_t{1} << 56) - 1;
 
-// Returns the skip link for a new version that directly follows `older`. The new version's depth
-// must be a multiple of kJumpEvery.
+// Computes the skip link (VersionInfo::Jump) for a new version whose predecessor is `older`.
+// REQUIRES: the number of versions older than the new one is a multiple of kJumpEvery.
 VersionInfo::Jump JumpAfter(const VersionInfo* older) {
   while (older->steps_to_jump() != 0) {
     older = older->older();

@@ -28,8 +28,8 @@ struct KeyVersion {
   uint32_t sub = 0;  // Sub-revision within the transaction.
   uint32_t bytes = 0;  // Size of the encoded key-value.
   bool tombstone = false;
-  // The low 16 bits of the key-value's CRC-32C, which every read verifies. The revision entry in
-  // the backend holds the full checksum.
+  // The low 16 bits of the encoded key-value's CRC-32C. Each read from the value log is checked
+  // against them. The full checksum is stored only in the backend, to save memory.
   uint16_t short_crc = 0;
   Revision revision() const { return {mod, sub}; }
   backend::RecordRef ref() const { return {address, bytes, short_crc, UINT16_MAX}; }
@@ -55,11 +55,14 @@ struct VersionInfo {
   bool tombstone : 1;
   bool has_older : 1;
   uint32_t bytes;
-  uint32_t key_bytes;  // Length of the key that follows the tail. It is 0 except in a KeyRecord.
+  // Length of the key, which is stored after the tail. Only a key's newest version stores the key.
+  // In older versions this is 0.
+  uint32_t key_bytes;
 
   static constexpr uint8_t kJumpEvery = 16;
-  // A skip link to a much older version. `depth` is the number of versions that are older than the
-  // link's source. The target's depth is `depth` with its lowest set bit cleared.
+  // A skip link from one version of a key to a much older one, which speeds up searching a long
+  // history. `depth` is the number of versions that are older than the version with the link. `to`
+  // points to the version whose depth is `depth` with its lowest set bit cleared.
   struct Jump {
     const VersionInfo* to;
     uint64_t depth;
@@ -78,7 +81,8 @@ struct VersionInfo {
     }
     return out;
   }
-  // Returns the start of the varints in the tail.
+  // Returns a pointer to the varints (sub, mod - create, version and lease) at the end of the
+  // variable-length tail that follows this struct.
   const char* numbers() const {
     return tail() + (has_older ? sizeof(void*) + 1 : 0) + (has_jump() ? sizeof(Jump) : 0) +
            sizeof(uint16_t);
@@ -101,12 +105,13 @@ struct VersionInfo {
     return {mod, first < 0x80 ? first : Unpack().sub};
   }
   backend::RecordRef ref() const { return {address, bytes, short_crc(), UINT16_MAX}; }
-  // Returns true if the lease is not 0. The lease is the last varint of the tail, and only the
-  // varint for 0 ends in a zero byte.
+  // Returns true if this version has a lease. It tests only the last byte of the tail: the lease ID
+  // is the last varint there, and a varint ends in a zero byte only if its value is 0.
   bool has_lease() const { return tail()[tail_bytes - 1] != 0; }
   // Returns this version with all fields decoded.
   KeyVersion Unpack() const;
-  // Returns the size of this version's allocation, including the key if it is a KeyRecord.
+  // Returns the size of the malloc() block that holds this version. For a key's newest version,
+  // that block also holds the key.
   size_t block_bytes() const { return sizeof(VersionInfo) + tail_bytes + key_bytes; }
 };
 static_assert(sizeof(VersionInfo) == 24);
@@ -121,20 +126,23 @@ struct KeyRecord {
   const VersionInfo* At(int64_t revision) const {
     return newest.mod <= revision ? &newest : UpTo({revision, INT64_MAX});
   }
-  // Like At(), but also compares the sub-revision.
+  // Returns the newest version at or before `revision`, comparing both the main revision and the
+  // sub-revision. The result may be a tombstone. Returns null if there is no such version.
   const VersionInfo* UpTo(Revision revision) const;
   // Returns the version that a read at `revision` sees, or null if the key did not exist then.
   const VersionInfo* LiveAt(int64_t revision) const {
     const VersionInfo* v = At(revision);
     return v != nullptr && !v->tombstone ? v : nullptr;
   }
-  // Like LiveAt(), for a reader that sees the changes up to and including the sub-revision `last`.
+  // Returns the version that a reader sees after all changes up to and including `last`, which is a
+  // main revision and a sub-revision. Returns null if the key did not exist at that point.
   const VersionInfo* LiveUpTo(Revision last) const {
     const VersionInfo* v = newest.mod < last.main ? &newest : UpTo(last);
     return v != nullptr && !v->tombstone ? v : nullptr;
   }
-  // Allocates a KeyRecord whose versions are `newest`, followed by those of `before` if that is not
-  // null. The newest version of `before` is copied, and its older versions are shared.
+  // Allocates a KeyRecord for `key` with `newest` as its newest version. If `before`, the key's
+  // previous KeyRecord, is not null, its versions become the older versions. The newest version of
+  // `before` is copied, and the rest are shared between the two KeyRecords.
   static KeyRecord* Make(std::string_view key,
                          const KeyVersion& newest,
                          const KeyRecord* before = nullptr);
@@ -142,13 +150,14 @@ struct KeyRecord {
   static KeyRecord* MakeWithHistory(std::string_view key, std::span<const KeyVersion> versions);
 };
 
-// Returns the bytes that a version would occupy in a bbolt leaf page of etcd: the element header,
-// the revision key and the key-value. The store's logical size is the sum of these.
+// Returns the bytes that a version would occupy in a leaf page of etcd's bbolt database: the
+// element header, the revision key and the key-value. The store's logical size is the sum of this
+// over all versions.
 inline int64_t LogicalBytes(const KeyVersion& v) {
   return 16 + (v.tombstone ? 18 : 17) + int64_t{v.bytes};
 }
-// Returns the relative cost of writing or loading one version of `key` in an index checkpoint. A
-// key shorter than 256 bytes costs 1.
+// Returns an estimate of the work to write or load one version of `key` in an index checkpoint. The
+// weight is 1, plus 1 for every 256 bytes of the key.
 inline int64_t IndexWeight(std::string_view key) {
   return 1 + static_cast<int64_t>(key.size() / 256);
 }

@@ -29,10 +29,10 @@ StatusOr<int64_t> ReadCompactionRevision(const backend::Backend& backend, std::s
   return id->revision.main;
 }
 
-// The backend key that holds the IDs of the last two index checkpoints. Each checkpoint gets a
-// random ID, which is stored here before the file is renamed into place. This lets startup reject a
-// checkpoint from another copy of the store. The previous ID is kept too, because a crash can
-// prevent the rename.
+// The backend key that holds the IDs of the last two index checkpoints. Each checkpoint file has a
+// random ID, and startup accepts the file only if that ID is stored under this key. This rejects a
+// checkpoint from another copy of the store. A new ID is stored before the new file is renamed into
+// place. If a crash prevents the rename, the old file remains, so the previous ID is kept too.
 constexpr std::string_view kCheckpointIdsKey = "i";
 
 // Returns the IDs of the last two checkpoints, newest first, as 8 bytes each.
@@ -65,15 +65,16 @@ bool CompactionPending(const backend::Backend& backend, Index last_compaction_en
   if (backend.applied().index < last_compaction_entry) {
     return true;
   }
-  // If the compaction revisions cannot be read, return false. The file check then continues and
-  // finds the cause.
+  // If these reads fail, report that no compaction is pending. The caller, the check of the
+  // backend's files, then does not wait for a compaction and reports any damage that it finds.
   const StatusOr<int64_t> scheduled = ReadCompactionRevision(backend, "scheduledCompactRev");
   const StatusOr<int64_t> finished = ReadCompactionRevision(backend, "finishedCompactRev");
   return scheduled.ok() && finished.ok() && *finished < *scheduled;
 }
 
 // Writes a new index checkpoint to a temporary file and renames it into place. The backend is
-// flushed before the rename, so that the checkpoint is never ahead of the durable entries.
+// flushed before the rename. Otherwise, after a crash, the checkpoint could list versions that the
+// backend has lost.
 Status ReplaceIndexFile(const Shared& shared, const StateSource& newest) {
   FileSystem& files = *shared.index_file.files;
   const std::string& path = shared.index_file.path;
@@ -90,8 +91,9 @@ Status ReplaceIndexFile(const Shared& shared, const StateSource& newest) {
     MS_RETURN_IF_ERROR(file->DataSync());
     MS_RETURN_IF_ERROR(AddCheckpointId(shared.backend, id));
     MS_RETURN_IF_ERROR(shared.backend.Flush());
-    // Keep the old checkpoint open across the rename. Closing it then frees its disk blocks
-    // gradually, whereas the rename alone would free them all at once.
+    // Keep the old checkpoint file open during the rename. The rename would otherwise free all its
+    // disk blocks at once. This way they are freed when `last` is closed, which File does
+    // gradually.
     const StatusOr<std::unique_ptr<File>> last = files.Open(path, OpenMode::kRead);
     return files.Rename(unfinished, path);
   }();
@@ -106,7 +108,8 @@ struct RevisionEntryBatch {
   static constexpr size_t kEntriesMax = 16 << 10;
   static constexpr size_t kKeyBytesMax = 4 << 20;
 
-  // Replaces the content with the next entries of `from`. The batch is empty if none are left.
+  // Clears this batch and refills it with the next revision entries from the iterator `from`. The
+  // batch stays empty if the iterator is at its end.
   Status Read(backend::Iterator& from) {
     entries.clear();
     keys.clear();
@@ -118,7 +121,8 @@ struct RevisionEntryBatch {
     return from.status();
   }
 
-  std::vector<std::pair<KeyVersion, size_t>> entries;  // Each version with the length of its key.
+  // Each decoded version, with the length of its key in `keys`.
+  std::vector<std::pair<KeyVersion, size_t>> entries;
   std::string keys;  // The keys of all entries, concatenated.
 };
 
@@ -145,8 +149,10 @@ Status Store::WriteIndexCheckpoint(const WorkControl& control) const {
         saved = saved.value_or(state->totals);
         return state;
       });
-  // After a failure, let compaction delete all old removal entries, so that they cannot pile up on
-  // a full disk. This makes the previous checkpoint unusable.
+  // Tell compaction which removal entries (its lists of deleted versions) it must keep, so that
+  // startup can update the checkpoint. If writing the checkpoint failed, none are kept, because
+  // they could otherwise pile up on a full disk. The previous checkpoint then becomes unusable, and
+  // startup rebuilds the index without it.
   shared->removals_needed_from = status.ok() ? saved->next_removal : UINT64_MAX;
   if (status.ok()) {
     shared->saved_changes = saved->changes;
@@ -191,8 +197,9 @@ Status Store::Impl::ReplayRemovals(uint64_t from) {
   return entries->status();
 }
 
-// Adds the revision entries after the checkpoint to the index. Reading the entries costs about as
-// much as inserting them, so a second thread reads the next batch meanwhile.
+// Adds all versions that are newer than the checkpoint position `from` to the index. Reading their
+// entries from the backend takes about as long as inserting them. So a second thread reads the next
+// batch while this thread inserts the current one.
 Status Store::Impl::ReplayRevisions(const CheckpointPosition& from) {
   const auto entries = backend.NewIterator(nullptr, RevisionEntryLowerBound(from.revision), kRevisionEntriesEnd);
   RevisionEntryBatch batch, next;
@@ -248,7 +255,8 @@ Status Store::Impl::LoadIndex() {
 }
 
 Status CheckStoreFormat(const backend::Backend& backend) {
-  // Formats 1 and 2 kept each key-value in a backend entry with the prefix "k".
+  // Data formats 1 and 2 stored each key-value in a backend entry whose key starts with "k". The
+  // current format has no such entries.
   const auto old_entries = backend.NewIterator(nullptr, "k", "l");
   MS_RETURN_IF_ERROR(old_entries->status());
   return old_entries->Valid() ? UnreleasedFormatError() : absl::OkStatus();
@@ -267,8 +275,9 @@ StatusOr<std::unique_ptr<Store>> Store::Open(backend::Backend& backend, Options 
   MS_ASSIGN_OR_RETURN(impl->compact_revision, ReadCompactionRevision(backend, "scheduledCompactRev"));
   MS_ASSIGN_OR_RETURN(impl->finished, ReadCompactionRevision(backend, "finishedCompactRev"));
   impl->compact_revision = std::max(impl->compact_revision, impl->finished);
-  // Start at the compaction revision. Compaction may have removed the newest entries if they were
-  // tombstones, and the store's revision must never decrease.
+  // The store's revision is at least the compaction revision. LoadIndex() raises it to that of the
+  // newest entry, but that alone is not enough: if the newest entries were tombstones, compaction
+  // may have deleted them.
   impl->revision = std::max(int64_t{1}, impl->compact_revision);
   Status checked;
   std::thread checks;

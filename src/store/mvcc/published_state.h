@@ -26,8 +26,9 @@ struct Shared {
         cache(options.record_cache_bytes),
         sort_bytes_max(options.sort_bytes_max),
         index_file(options.index_checkpoint) {}
-  // Decides at random whether a read adds its key-values to the cache, with a chance of 1 in 8.
-  // Frequently read values get cached soon, and values that are read only once rarely evict them.
+  // Returns true if a read that missed the cache should add its key-values to the cache. The choice
+  // is random, with a chance of 1 in 8. Frequently read values are still cached soon, while values
+  // that are read only once rarely take up cache space.
   bool Admits() const {
     return SeededRandom(misses.fetch_add(1, std::memory_order_relaxed)).Below(8) == 0;
   }
@@ -37,31 +38,41 @@ struct Shared {
   mutable std::atomic<uint64_t> misses = 0;
   const size_t sort_bytes_max;
   mutable std::atomic<size_t> sort_bytes = 0;
-  // Two reference counts. A long-running job holds a copy of `workers` instead of a view, to keep
-  // the store open. A copy of `removal_delays` stops compaction from starting to delete entries.
+  // Used only for its reference count. A long-running job, such as a hash, holds a copy instead of
+  // a ReadView. Store::open_views() counts the copies, so that the store is not destroyed under the
+  // job.
   const std::shared_ptr<const void> workers = std::make_shared<char>();
+  // Used only for its reference count. While a copy from ReadView::DelayRemoval() exists, no
+  // compaction starts to delete entries.
   const std::shared_ptr<const void> removal_delays = std::make_shared<char>();
   mutable HeldViews held_views;
-  // Total size of PublishedState::replaced over all states that are alive.
+  // Total size of the old index nodes that writes have replaced but that readers still keep alive.
+  // It is the sum of PublishedState::replaced over all existing states.
   mutable std::atomic<size_t> replaced_bytes = 0;
-  mutable std::atomic<int64_t> compaction_wait_bytes = 0;  // See Store::ReaderCosts.
+  // How much the store's logical size has grown since a compaction began to wait for readers, or 0
+  // if none is waiting.
+  mutable std::atomic<int64_t> compaction_wait_bytes = 0;
 
   const IndexFile index_file;
   mutable Mutex saving_index;
   // The value of IndexTotals::changes when the index checkpoint was written.
   mutable std::atomic<int64_t> saved_changes = 0;
-  // Sequence number of the oldest removal entry that the index checkpoint needs.
+  // Sequence number of the oldest removal entry that startup would replay on top of the index
+  // checkpoint. Compaction may delete the removal entries before it.
   mutable std::atomic<uint64_t> removals_needed_from = UINT64_MAX;
 };
 
 // Running totals that are updated with every change to the index.
 struct IndexTotals {
   int64_t logical_bytes = 0;
-  int64_t size = 0;  // Sum of IndexWeight() over all versions.
-  // Sum of IndexWeight() over the additions and removals since the index was loaded.
+  int64_t size = 0;  // The size of the index, as the sum of IndexWeight() over all versions.
+  // How much the index has changed since the checkpoint that was loaded at startup. Each added
+  // version and each compacted key adds its IndexWeight().
   int64_t changes = 0;
   uint64_t next_address = 0;  // Value log address of the next key-value.
-  uint64_t next_removal = 0;  // Sequence number of the next removal entry.
+  // Sequence number of the next removal entry, in which a compaction step lists the versions that
+  // it deleted.
+  uint64_t next_removal = 0;
 };
 
 struct PublishedState {
@@ -71,32 +82,40 @@ struct PublishedState {
   int64_t compact_revision = -1;
   bool compacting = false;
   IndexTotals totals;
-  // A state inside a transaction shows the changes of `revision` only up to this sub-revision.
+  // The last sub-revision of `revision` that this state shows. It is set only for a range inside a
+  // write transaction, which must not see the transaction's later changes.
   int64_t last_sub = INT64_MAX;
-  // Set only in a state that HeldViews::Resume() created. Such a state borrows `root` from `next`.
+  // The hold of the suspended reader for which HeldViews::Resume() created this state, or null in
+  // any other state. A resumed state has no index of its own: `root` is the root of the state
+  // `next`.
   std::shared_ptr<ViewHold> hold;
-  // True if `root` also contains changes after `revision`. The tree's counts of live keys then do
-  // not apply to this state.
+  // True if the index at `root` also contains changes that are newer than `revision`. The key
+  // counts in the tree's nodes then describe that newer revision, and must not be used for this
+  // state.
   bool index_is_newer = false;
 
-  // Returns the last change that a read at revision `requested` sees. A `requested` of 0 or less
-  // means this state's revision.
+  // Returns the main revision and sub-revision of the last change that is visible to a read at
+  // revision `requested`. If `requested` is 0 or less, the read is at this state's revision.
   Revision ReadPoint(int64_t requested) const {
     return requested > 0 && requested < revision ? Revision{requested, INT64_MAX}
                                                  : Revision{revision, last_sub};
   }
-  // Returns true if the tree's counts of live keys are correct for a read at revision `requested`.
+  // Returns true if a read at revision `requested` can count keys with the counters in the tree's
+  // inner nodes. Those counters are correct only for the newest revision in the tree.
   bool CountsApply(int64_t requested) const {
     return !index_is_newer && (requested <= 0 || requested >= revision);
   }
 
-  // The successor of this state, and the index memory that the successor replaced. The apply thread
-  // sets both once, when it publishes the successor.
+  // The state that was published after this one, or null if this is the newest. The apply thread
+  // sets it once, when it publishes that state.
   std::shared_ptr<PublishedState> next;
+  // The index nodes that the next batch replaced. They are freed when this state is destroyed,
+  // because no later state refers to them.
   Garbage replaced;
 
-  // Destroys a long chain of states iteratively, because recursion could overflow the stack. A
-  // nested destructor call hands its successor to the loop in the outermost call.
+  // Destroying a state can destroy its successor `next`, and so on along a long chain. Doing that
+  // recursively could overflow the stack. So only the outermost destructor call releases
+  // successors, in a loop. A nested call just passes its `next` to that loop through `following`.
   ~PublishedState() {
     if (replaced.bytes() > 0) {
       shared->replaced_bytes.fetch_sub(replaced.bytes(), std::memory_order_relaxed);
@@ -115,8 +134,8 @@ struct PublishedState {
   }
 };
 
-// Returns the encoded key-value of `version`, from the cache or the backend. Returns NotFound if it
-// was garbage collected.
+// Returns the encoded key-value of `version`, from the cache or the backend. Returns NotFound if
+// garbage collection has removed it from the value log.
 StatusOr<Buffer> FetchRecord(const Shared& shared, const VersionInfo& version);
 
 }  // namespace mainstay::mvcc

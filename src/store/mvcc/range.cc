@@ -23,12 +23,14 @@ using Item = Selection::Item;
 class RecordSource {
  public:
   explicit RecordSource(const Shared& shared) : shared_(shared) {}
-  // Sets the total size of the range, which decides whether it may be cached. Call it before
-  // Read().
+  // Tells the source the total size of the range. The key-values of a range above
+  // kCacheableBytesMax are not added to the cache. Call this before Read().
   void set_bytes(uint64_t bytes) { cacheable_ = bytes <= kCacheableBytesMax; }
 
-  // Calls take(position, record, owner) for each item, in any order. `position` is the item's
-  // index. If the buffer `owner` is not empty, it holds `record` and may be kept after the call.
+  // Fetches the encoded key-value of each item and calls take(position, record, owner), in any
+  // order. `position` is the item's index in `items`, and `record` is its key-value. `record` is
+  // valid only during the call. If `owner` is not empty, it is a Buffer with the same bytes, which
+  // the callback may keep.
   template <class Take>
   Status Read(std::span<const Item> items, const Take& take) {
     missed_.clear();
@@ -70,7 +72,8 @@ class RecordSource {
   }
 
  private:
-  // Larger ranges are not added to the cache, because they would evict everything else.
+  // A range that is larger than this does not add its key-values to the cache, because it would
+  // evict everything else.
   static constexpr uint64_t kCacheableBytesMax = 16 << 20;
 
   void LookUp(std::span<const Item> items) {
@@ -120,7 +123,8 @@ class LiveWalk {
       }
     }
   }
-  // Returns the key at which a new LiveWalk can continue. REQUIRES: there is another live key.
+  // Returns the key at the current position. A new LiveWalk that starts from that key continues
+  // where this one stopped. REQUIRES: there is another live key.
   std::string_view position() const { return cursor_.record()->key(); }
 
  private:
@@ -128,8 +132,8 @@ class LiveWalk {
   Revision at_;
 };
 
-// Charges one range's memory to the shared budget Options::sort_bytes_max. The destructor releases
-// the charge.
+// Counts the memory that one range request uses against Options::sort_bytes_max, the budget that
+// all ranges share. The destructor returns that memory to the budget.
 class SortCharge {
  public:
   explicit SortCharge(const Shared& shared) : shared_(shared) {}
@@ -155,8 +159,9 @@ class SortCharge {
   }
 
  private:
-  // Memory up to this size is not charged. Point reads and lock lookups therefore always succeed,
-  // and do not contend on the shared counter.
+  // A request that uses at most this much memory is not counted against the budget. So small reads,
+  // such as point reads and lock lookups, never fail for lack of budget and do not contend on the
+  // shared counter.
   static constexpr size_t kFreeBytes = 1 << 10;
   const Shared& shared_;
   size_t held_ = 0;
@@ -172,7 +177,8 @@ struct RangeCursor::State {
         read_point(version->ReadPoint(requested.revision)),
         source(*version->shared),
         charge(*version->shared) {
-    // Clear these views, because the request's bytes may be freed before the cursor is.
+    // Clear the key and range_end in our copy of the request. They point into the caller's message,
+    // which may be freed before this cursor is.
     request.key = {};
     request.range_end = {};
   }
@@ -183,7 +189,8 @@ struct RangeCursor::State {
   size_t SizeOf(const Item& item) const {
     return request.keys_only ? EncodedSize(KeyFields(item)) : item.version->bytes;
   }
-  // Returns true if item `i` exists. If `i` is the next unfetched item, fetches it from the index.
+  // Returns true if items[i] exists. If `i` is just past the end of `items` and the range has more
+  // keys, first fetches the next key from the index and appends it.
   bool Has(size_t i) {
     if (i == items.size() && unwalked > 0) {
       --unwalked;
@@ -199,8 +206,9 @@ struct RangeCursor::State {
     MS_CHECK_MSG(live != nullptr, "a compaction has removed what a reader holds");
     return {key, live};
   }
-  // Copies the keys of the unread items, so that they can be looked up again after Detach(). The
-  // items themselves point into the index and cannot be kept.
+  // Copies the keys of the unread items into `saved_keys`, so that the cursor can look them up
+  // again after Detach(). The items themselves cannot be kept, because they point to index memory
+  // that may be freed after Detach().
   Status SaveSelection() {
     const std::span<const Item> rest = std::span<const Item>(items).subspan(at);
     size_t bytes = 0;
@@ -218,7 +226,8 @@ struct RangeCursor::State {
     unwalked = rest.size();
     return absl::OkStatus();
   }
-  // Releases the published state and all pointers into its index.
+  // Drops the cursor's reference to the store's state, and all its pointers into the index.
+  // Resume() restores them for the next read.
   Status Suspend() {
     items = std::vector<Item>();
     at = 0;
@@ -244,30 +253,36 @@ struct RangeCursor::State {
     }
     return absl::OkStatus();
   }
-  // Drops the items that were already read, once they make up half of the list. Waiting for that
-  // keeps the total cost of shifting the list linear.
+  // Removes the items that were already read from the front of `items`. It does so only once they
+  // make up half of the vector, so that the total cost of shifting the remaining items stays
+  // linear.
   void Forget() {
     if (2 * at >= items.size()) {
       items.erase(items.begin(), items.begin() + static_cast<ptrdiff_t>(at));
       at = 0;
     }
   }
-  std::shared_ptr<const Shared> shared;  // Set by Detach() to keep `source` and `charge` valid.
-  std::shared_ptr<const PublishedState> version;  // After Detach(), this is set only during Read().
+  // Set by Detach(). It keeps alive the Shared object that `source` and `charge` refer to.
+  std::shared_ptr<const Shared> shared;
+  // The state of the store that the cursor reads. After Detach(), it is null except during Read().
+  std::shared_ptr<const PublishedState> version;
   RangeRequest request;
   const Revision read_point;
-  std::vector<Item> items;  // The items from index `at` on are selected but not read yet.
+  std::vector<Item> items;  // Keys of the range. Those from items[at] on have not been read yet.
   size_t at = 0;
-  // Set for a range in key order without filters. Such a range takes its items from the index as it
-  // is read, so it holds only one chunk of items however long it is.
+  // An iterator over the index, set only for a range in key order without filters. The cursor then
+  // fetches keys from the index as they are read, so `items` holds only one chunk, however long the
+  // range is.
   std::optional<LiveWalk> walk;
   size_t unwalked = 0;
   RecordSource source;
-  // Covers `items` if they were all selected up front, or the saved keys after Detach().
+  // Counts this cursor's memory against the budget sort_bytes_max. That memory is `items` for a
+  // sorted or filtered range, or the saved keys after Detach().
   SortCharge charge;
 
-  // After Detach(), these fields let the cursor resume. It continues at `walk_from` if it was
-  // walking the index, and otherwise looks up the concatenated `saved_keys`.
+  // The remaining fields let the cursor resume after Detach(). A cursor that was iterating over the
+  // index continues at the key `walk_from`. Any other cursor looks up its remaining keys, which are
+  // concatenated in `saved_keys`.
   HeldView held;
   std::optional<std::string> walk_from;
   std::string saved_keys;
@@ -326,8 +341,9 @@ Status RangeCursor::Read(size_t bytes_max, BufferChain* out) {
 
 Status RangeCursor::ReadChunk(size_t bytes_max, BufferChain* out) {
   State& s = *state_;
-  // All sizes are known in advance, so one block can hold the field headers and the small
-  // key-values. Large key-values are appended by reference instead of being copied.
+  // The output is built in one buffer, `block`, whose size is computed in advance from the index.
+  // The buffer holds all protobuf field headers, and the key-values for which copied() is true.
+  // Larger key-values are appended to `out` by reference, which saves copying them.
   const auto copied = [&s](size_t size) {
     return s.request.keys_only || size < kReferenceBytesMin;
   };
@@ -344,7 +360,7 @@ Status RangeCursor::ReadChunk(size_t bytes_max, BufferChain* out) {
   MutableBuffer block(block_bytes);
   const std::span<const Item> items(s.items.data() + s.at, end - s.at);
   s.at = end;
-  std::vector<size_t> places;  // Offset in the block at which each key-value belongs.
+  std::vector<size_t> places;  // For each item, the offset in `block` where its key-value belongs.
   places.reserve(items.size());
   char* to = block.data();
   for (const Item& item : items) {
@@ -353,7 +369,8 @@ Status RangeCursor::ReadChunk(size_t bytes_max, BufferChain* out) {
     places.push_back(static_cast<size_t>(to - block.data()));
     to = s.request.keys_only ? EncodeRecord(KeyFields(item), to) : to + (copied(size) ? size : 0);
   }
-  std::map<size_t, Buffer> references;  // The large key-values, by their offset in the block.
+  // The key-values that are too large to copy, by the offset in `block` where each belongs.
+  std::map<size_t, Buffer> references;
   const auto take = [&](size_t i, std::string_view record, const Buffer& owner) {
     if (copied(record.size())) {
       std::memcpy(block.data() + places[i], record.data(), record.size());
@@ -387,7 +404,8 @@ StatusOr<ErrorOr<RangeCursor>> ReadView::OpenRange(const RangeRequest& request) 
   if (!range.single() && !request.count_only && !request.has_filters() && !request.sorts()) {
     cursor.Measure(range, request);
   } else {
-    // Charges the values that a sort by value loads temporarily.
+    // Sorting by value loads all values of the range. Count them against the budget sort_bytes_max
+    // until the sort is done.
     SortCharge values(*published_->shared);
     const RecordReader read = [this, &values](const VersionInfo& v) -> StatusOr<Buffer> {
       MS_RETURN_IF_ERROR(values.Add(v.bytes));
@@ -407,15 +425,16 @@ StatusOr<ErrorOr<RangeCursor>> ReadView::OpenRange(const RangeRequest& request) 
   return ErrorOr<RangeCursor>(std::move(cursor));
 }
 
-// Computes the count, the `more` flag and the encoded size of a range in key order. It walks the
-// index and reads no values.
+// Computes count_, more_ and encoded_bytes_ for a range in key order without filters. It needs only
+// the index and reads no values.
 void RangeCursor::Measure(KeyRange range, const RangeRequest& request) {
   State& s = *state_;
   const int64_t limit = request.limit > 0 ? request.limit : INT64_MAX;
   LiveWalk walk(*s.version, range.key, s.read_point);
   s.walk = walk;
   int64_t kvs = 0;
-  if (s.version->CountsApply(request.revision)) {  // The index can count the range without a walk.
+  // The tree's counters give the count, so only the returned keys are visited.
+  if (s.version->CountsApply(request.revision)) {
     count_ = CountLive(*s.version, range);
     for (; kvs < std::min(count_, limit); ++kvs) {
       encoded_bytes_ += s.EncodedBytes(walk.Next());

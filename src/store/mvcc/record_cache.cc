@@ -10,7 +10,8 @@ void RecentRecords::Add(std::span<WrittenRecord> records) {
   MutexLock lock(mu_);
   for (WrittenRecord& r : records) {
     if (Cost(r) > bytes_max_ / 4) {
-      // Keep only a placeholder, so that one huge record does not evict all the others.
+      // Drop the data of a huge record, so that it does not evict all the others. An empty element
+      // stays in the queue, because Get() computes positions from revisions.
       r.record = Buffer();
     }
     bytes_ += Cost(r);
@@ -32,8 +33,9 @@ Buffer RecentRecords::Get(Revision revision) const {
   if (records_.empty() || revision < records_.front().revision) {
     return {};
   }
-  // If each revision wrote one record, the record is exactly at this index. Transactions with
-  // several writes shift it further back, and the binary search below finds it.
+  // Guess the record's position. If every revision in the queue wrote one record, the record is
+  // exactly at index `first`. Transactions with several writes move it to a higher index, and the
+  // binary search below then finds it.
   const auto first = static_cast<size_t>(revision.main - records_.front().revision.main);
   if (first >= records_.size()) {
     return {};
@@ -70,7 +72,8 @@ Buffer RecordCache::Get(Revision revision) {
 
 void RecordCache::GetAll(std::span<const Revision> revisions, Buffer* records, Recent recent) {
   MS_DCHECK(revisions.size() <= kBatchMax);
-  // For each shard, the indexes of its revisions in `revisions`.
+  // Group the lookups by shard. wanted[s] lists the positions in `revisions` that belong to shard
+  // s.
   std::array<std::array<uint8_t, kBatchMax>, kShards> wanted;
   std::array<size_t, kShards> counts{};
   for (size_t i = 0; i < revisions.size(); ++i) {
@@ -83,7 +86,8 @@ void RecordCache::GetAll(std::span<const Revision> revisions, Buffer* records, R
     if (places.empty()) {
       continue;
     }
-    // The lookups run in stages. Each loop prefetches the memory that the next loop reads.
+    // Look up this shard's revisions in four passes. Each pass prefetches the memory that the next
+    // pass reads, so that the CPU cache misses of different lookups overlap.
     Shard& shard = shards_[s];
     MutexLock lock(shard.mu);
     for (const uint8_t i : places) {
@@ -103,7 +107,8 @@ void RecordCache::GetAll(std::span<const Revision> revisions, Buffer* records, R
     }
     for (const uint8_t i : places) {
       if (slots[i] != nullptr) {
-        // The buffer's reference count is next to its data.
+        // Prefetch the buffer's reference count, which the next pass increments. The count is
+        // stored next to the buffer's data.
         __builtin_prefetch(slots[i]->record.data(), 1);
       }
     }
@@ -137,15 +142,16 @@ void RecordCache::Put(Revision revision, Buffer record) {
   Shard& shard = ShardOf(revision);
   const size_t cost = Cost(record);
   if (record.empty() || cost > shard_bytes_max_ / 4) {
-    return;  // One huge record must not evict all the others.
+    return;  // Do not cache an empty record, or a huge one that would evict many others.
   }
   MutexLock lock(shard.mu);
   const auto [entry, is_new] = shard.index.try_emplace(revision);
   if (!is_new) {
     return;
   }
-  // Evict with the CLOCK algorithm. The hand clears each `used` flag that it passes, so it finds a
-  // victim within two rounds.
+  // Evict records until the new one fits, with the CLOCK algorithm. `hand` cycles through the
+  // slots. A record that was read since the last visit only loses its `used` flag. Any other record
+  // is evicted.
   while (shard.bytes + cost > shard_bytes_max_ && shard.bytes > 0) {
     shard.hand = (shard.hand + 1) % shard.slots.size();
     Slot& slot = shard.slots[shard.hand];
@@ -160,7 +166,8 @@ void RecordCache::Put(Revision revision, Buffer record) {
     shard.index.erase(slot.revision);
     shard.free.push_back(static_cast<uint32_t>(shard.hand));
     slot.record = Buffer();
-    // Prefetch the next candidate for eviction, to avoid a cache miss when it is freed.
+    // Prefetch the record in the next slot, which is likely to be evicted next. Freeing it then
+    // causes no CPU cache miss.
     __builtin_prefetch(shard.slots[(shard.hand + 1) % shard.slots.size()].record.data(), 1);
   }
   uint32_t place;

@@ -32,18 +32,21 @@ struct WrittenRecord {
 class RecentRecords {
  public:
   explicit RecentRecords(size_t bytes_max) : bytes_max_(bytes_max) {}
-  // Moves the records into the queue, and evicts the oldest ones if it is full. Get() may miss
-  // records that follow a gap in the main revisions. REQUIRES: revisions are added in ascending
-  // order.
+  // Moves the records into the queue, and evicts the oldest ones if the queue is full. Main
+  // revisions are expected to be consecutive. If some are skipped, Get() may fail to find the
+  // records after the gap.
+  // REQUIRES: records are added in ascending revision order.
   void Add(std::span<WrittenRecord> records);
-  // Returns the record, or an empty buffer if it is not in the queue. The result may be a slice
-  // that keeps a large block alive, so copy it before keeping it for long.
+  // Returns the record written at `revision`, or an empty buffer if it is not in the queue. The
+  // result may be a slice of a large block of memory and keeps that whole block alive. A caller
+  // that keeps the record for long should copy it.
   Buffer Get(Revision revision) const;
 
  private:
   static size_t Cost(const WrittenRecord& r) { return r.record.size() + sizeof(WrittenRecord); }
   const size_t bytes_max_;
-  // The oldest main revision in the queue. It lets most readers skip the lock.
+  // The oldest main revision in the queue. Get() uses it to reject older revisions without taking
+  // the lock.
   std::atomic<int64_t> oldest_ = INT64_MAX;
   mutable Mutex mu_;
   std::deque<WrittenRecord> records_ ABSL_GUARDED_BY(mu_);
@@ -59,13 +62,14 @@ class RecordCache {
   Buffer Get(Revision revision);
   // The largest number of revisions that one GetAll() call accepts.
   static constexpr size_t kBatchMax = 256;
-  // Selects how GetAll() treats a record that it finds in the queue of recent writes. kPromote
-  // copies the record into the main cache. kLeave returns a slice, which should not be kept for
-  // long.
+  // Selects what GetAll() does with a record that it finds only in the queue of recent writes.
+  // kPromote copies the record into the main cache. kLeave returns the record without a copy. That
+  // buffer may keep a large block of memory alive, so the caller should release it soon.
   enum class Recent { kPromote, kLeave };
-  // Looks up each revision and stores the result at the same index of `records`, which must hold
-  // empty buffers. This is much faster than repeated Get() calls, because it locks each shard once
-  // and overlaps the memory accesses.
+  // Looks up many records at once. Sets records[i] to the record written at revisions[i], and
+  // leaves it empty if that record is not cached. This is much faster than repeated Get() calls,
+  // because it locks each shard once and prefetches memory.
+  // REQUIRES: `records` points to revisions.size() empty buffers.
   void GetAll(std::span<const Revision> revisions, Buffer* records, Recent recent);
   // Returns true if the record is cached. Does not mark it as recently used.
   bool Contains(Revision revision);
@@ -78,21 +82,24 @@ class RecordCache {
   struct Slot {
     Revision revision;
     Buffer record;
-    bool used = false;  // True if the record was read since the CLOCK hand last passed this slot.
+    // True if the record was read since the eviction scan (CLOCK) last visited this slot.
+    bool used = false;
   };
-  // Maps a revision to a number. The sub-revisions of a transaction are mapped far apart, so that
-  // they do not collide with the following main revisions.
+  // Combines a main revision and a sub-revision into one number, for choosing a shard and for
+  // hashing. The sub-revision is multiplied by a large constant, so that revision {n, 1} does not
+  // collide with {n + 1, 0}.
   static uint64_t Spread(Revision revision) {
     return static_cast<uint64_t>(revision.main) + static_cast<uint64_t>(revision.sub) * 0x9E3779B1;
   }
-  // A hash function that puts sixteen consecutive revisions of a shard next to each other in the
-  // hash table. Such records tend to be inserted and evicted together, so this saves CPU cache
-  // misses.
+  // The hash function for a shard's hash table. It places each group of sixteen consecutive
+  // revisions of the shard in adjacent slots. Those records tend to be inserted and evicted
+  // together, so this saves CPU cache misses.
   struct SlotHash {
     size_t operator()(Revision revision) const {
       const uint64_t n = Spread(revision) / kShards;
       const uint64_t group = (n >> 4) * 0x9E3779B97F4A7C15ULL >> 20;
-      // absl::flat_hash_map uses the low seven bits as a tag, and the other bits as the position.
+      // absl::flat_hash_map chooses the slot from the hash without its low seven bits, which it
+      // uses as a tag. So shift the wanted slot number left by seven bits.
       return (group << 4 | (n & 15)) << 7 | n % 128;
     }
   };

@@ -17,7 +17,8 @@ namespace {
 bool DecodeOps(std::string_view wire, int depth, std::vector<Op>* out);
 
 bool DecodeCompare(std::string_view wire, Compare* out) {
-  // The member of the `target_union` oneof that was decoded last.
+  // Which field of the oneof `target_union` the message has set. If it sets several, the last one
+  // wins.
   CompareTarget held = CompareTarget::kVersion;
   int64_t number = 0;
   std::string_view value;
@@ -60,7 +61,8 @@ bool DecodeCompare(std::string_view wire, Compare* out) {
         break;
     }
   }
-  // As in etcd, an operand that does not match the target counts as zero, like a missing one.
+  // Use the operand only if it is of the kind that `target` names. Otherwise, as in etcd, the
+  // comparison uses 0 or an empty value, as if the operand were missing.
   if (held == out->target) {
     out->number = held == CompareTarget::kValue ? 0 : number;
     out->value = held == CompareTarget::kValue ? value : std::string_view();
@@ -90,8 +92,9 @@ bool DecodeTxnAt(std::string_view wire, int depth, TxnRequest* out) {
   return r.ok();
 }
 
-// Returns the `T` member of the operation's oneof, for decoding into. As protobuf specifies, a
-// repeated occurrence of the same member is merged, and a different member replaces the old one.
+// Returns the request of type T in `op`, so that the caller can decode into it. If `op` holds
+// another type, it is replaced by a new, empty T. This follows protobuf's rule for a oneof: a field
+// that occurs twice is merged, and a different field replaces the earlier one.
 template <class T>
 T& Alternative(Op* op) {
   T* const held = std::get_if<T>(&op->request);
@@ -309,11 +312,13 @@ Error CheckOps(const TxnRequest& request, size_t ops_max) {
   return Error::kOk;
 }
 
-// The keys that a list of operations puts and deletes, for detecting duplicate writes. As in etcd
-// 3.7.1, a range_end of "\0" is taken literally here, so an open-ended delete covers no keys.
+// The set of keys that a list of operations puts or deletes. CheckTxn() uses it to detect a key
+// that is written twice. As in etcd 3.7.1, a range_end of "\0" has no special meaning in this
+// check, so an open-ended delete covers no keys.
 //
-// A 1.5 MiB request can hold 100,000 deeply nested operations, and it is validated on an event
-// loop. So lookups take logarithmic time, and merging two sets iterates over the smaller one.
+// The check must be fast, because it runs on an event loop and a 1.5 MiB request can hold 100,000
+// deeply nested operations. So lookups take logarithmic time, and merging two sets iterates only
+// over the smaller one.
 class Touched {
  public:
   void AddDelete(const DeleteRangeRequest& remove) {
@@ -321,9 +326,9 @@ class Touched {
       AddDelete(DeletedRange{remove.key, remove.range_end, remove.range_end.empty()});
     }
   }
-  // Adds a put of `key`. Returns false if the key is already put or deleted.
+  // Adds a put of `key`. Returns false if this set already has a put or a delete of that key.
   bool AddPut(std::string_view key) { return !Deletes(key) && puts_.insert(key).second; }
-  // Returns true if `other` puts a key that this set puts or deletes.
+  // Returns true if `other` has a put of a key for which this set has a put or a delete.
   bool CollidesWithPutsOf(const Touched& other) const {
     const bool few = other.puts_.size() <= puts_.size();
     for (const std::string_view key : few ? other.puts_ : puts_) {
@@ -369,8 +374,9 @@ class Touched {
     auto after = deletes_.upper_bound(key);
     return after != deletes_.begin() && std::prev(after)->second.Holds(key);
   }
-  // Adds a deleted range, and drops every range that another one contains. Deletes() then needs to
-  // check only the last range that starts at or before a key, because that range extends farthest.
+  // Adds a deleted range to deletes_, and keeps only the ranges that no other range contains. A
+  // range that starts later then also ends later. So Deletes() needs to check only the last range
+  // that starts at or before a key.
   void AddDelete(const DeletedRange& deleted) {
     auto at = deletes_.upper_bound(deleted.key);
     if (at != deletes_.begin() && std::prev(at)->second.Covers(deleted)) {
@@ -386,7 +392,7 @@ class Touched {
   }
 
   std::set<std::string_view> puts_;
-  // Keyed by start key. No range contains another.
+  // The deleted ranges, by their start key. No range contains another.
   std::map<std::string_view, DeletedRange> deletes_;
 };
 
@@ -396,8 +402,8 @@ Error CheckDuplicates(const std::vector<Op>& ops, Touched* touched) {
       touched->AddDelete(*remove);
     }
   }
-  // As in etcd, a nested transaction is checked against all direct deletes of this list, and
-  // against the writes of the nested transactions before it.
+  // Check the puts of each nested transaction. As in etcd, they must not conflict with any delete
+  // in `ops`, or with the writes of an earlier nested transaction.
   for (const Op& op : ops) {
     const auto* txn = std::get_if<std::unique_ptr<TxnRequest>>(&op.request);
     if (txn == nullptr) {
@@ -428,8 +434,10 @@ Error CheckDuplicates(const std::vector<Op>& ops, Touched* touched) {
   return Error::kOk;
 }
 
-// Returns true if a put with ignore_value or ignore_lease may follow an open-ended delete of its
-// key. `*deleted_from` is the lowest start key of the open-ended deletes so far, and is updated.
+// Returns true if `txn` can execute an open-ended delete (range_end "\0") and then a put with
+// ignore_value or ignore_lease of a key that the delete removed. `*deleted_from` is the lowest
+// start key of all open-ended deletes seen so far. The function updates it with the deletes in
+// `txn`.
 bool ReusesDeletedKey(const TxnRequest& txn, std::optional<std::string_view>* deleted_from) {
   const auto lower = [](std::optional<std::string_view>* bound, std::string_view key) {
     *bound = std::min(bound->value_or(key), key);

@@ -26,7 +26,8 @@ struct RangeRequest {
   std::string_view key = {}, range_end = {};
   int64_t limit = 0;
   int64_t revision = 0;
-  // Decoding accepts any number for these two enums. CheckRange() rejects unknown values.
+  // DecodeRange() stores any number in sort_order and sort_target, even one that is not a value of
+  // the enum. CheckRange() rejects such a request.
   SortOrder sort_order = SortOrder::kNone;
   SortTarget sort_target = SortTarget::kKey;
   bool serializable = false, keys_only = false, count_only = false;
@@ -36,8 +37,9 @@ struct RangeRequest {
     return min_mod_revision != 0 || max_mod_revision != 0 || min_create_revision != 0 ||
            max_create_revision != 0;
   }
-  // Returns true if the response is not in ascending key order, so that the whole range must be
-  // sorted before the limit applies. A sort target without an order means ascending order.
+  // Returns true if the request asks for an order other than ascending by key. The whole range must
+  // then be sorted before the limit is applied. If a sort target is set without a sort order, the
+  // order is ascending.
   bool sorts() const {
     return sort_order == SortOrder::kDescend || sort_target != SortTarget::kKey;
   }
@@ -61,8 +63,10 @@ struct Compare {
   CompareResult result = CompareResult::kEqual;
   CompareTarget target = CompareTarget::kVersion;
   std::string_view key = {}, range_end = {};
-  int64_t number = 0;  // The operand for a numeric target, or 0 if the request has none.
-  std::string_view value = {};  // The operand for the target kValue. Otherwise it is empty.
+  // The number to compare a version, revision or lease with. It is 0 if the request has none.
+  int64_t number = 0;
+  // The value to compare with if `target` is kValue. Otherwise it is empty.
+  std::string_view value = {};
 };
 
 struct TxnRequest;
@@ -78,12 +82,14 @@ struct Op {
 struct TxnRequest {
   std::vector<Compare> compare;
   std::vector<Op> success, failure;
-  // True if decoding stopped here, because the nesting exceeds kTxnDepthMax.
+  // True if this transaction is nested more than kTxnDepthMax levels deep. Its content is then not
+  // decoded, and CheckTxn() rejects the request.
   bool too_deep = false;
 };
 
-// The maximum nesting depth of transactions, which bounds the stack size. Each level counts as an
-// operation, so a valid transaction can reach this depth only if --max-txn-ops is larger than it.
+// The maximum nesting depth of transactions. It keeps the recursive decoding from overflowing the
+// stack. Each level also counts as one operation, so --max-txn-ops is the stricter limit unless
+// that flag is set above this value.
 inline constexpr int kTxnDepthMax = 1024;
 // These functions decode a protobuf message and merge it into `*out`. They accept the same input as
 // Go's protobuf library, and return false if the message is malformed.
@@ -97,10 +103,13 @@ bool DecodeTxn(std::string_view wire, TxnRequest* out);
 Error CheckRange(const RangeRequest& request);
 Error CheckPut(const PutRequest& request);
 Error CheckDeleteRange(const DeleteRangeRequest& request);
-// Validates a transaction. It checks the operation limit and the depth, then each operation, and
-// then that no key is written twice. As in etcd, an open-ended delete does not conflict with a put.
-// The exception is a put with ignore_value or ignore_lease whose key such a delete has removed.
-// etcd panics when it applies that, so it is rejected here with kDuplicateKey.
+// Validates a transaction. It checks the number of operations and the nesting depth, then each
+// operation, and finally that no key is written twice.
+//
+// As in etcd, a put does not count as a second write of a key that an open-ended delete (range_end
+// "\0") covers. But if such a put follows the delete and sets ignore_value or ignore_lease, the
+// request is rejected with kDuplicateKey. etcd accepts that request and then panics when it applies
+// it.
 Error CheckTxn(const TxnRequest& request, size_t ops_max);
 
 // Returns true if every operation in both branches is a range.
@@ -124,10 +133,12 @@ struct RangeResult {
   bool more = false;
   int64_t count = 0;
   int64_t revision = 0;  // The store's revision, for the response header.
-  // Set if this range is part of a transaction and was too large to read on the apply thread. Only
-  // `revision` is valid then. The RPC layer reads the range when it sends the response.
+  // Set if this range is part of a write transaction and was too large to read on the apply thread.
+  // The RPC layer then reads the range when it sends the response. Of the other fields, only
+  // `revision` is valid in that case.
   std::shared_ptr<const DeferredRange> deferred = {};
-  // For a streamed response, a cursor over the key-values that follow `kvs`.
+  // Set if the response is streamed in chunks. The cursor yields the remaining key-values, which
+  // come after those in `kvs`.
   std::shared_ptr<RangeCursor> rest = {};
 };
 struct PutResult {
@@ -150,24 +161,27 @@ struct TxnResult {
   int64_t revision = 0;  // Set only for the outermost transaction. It is 0 in nested results.
   bool succeeded = false;
   std::vector<OpResult> responses;
-  // Total size of the key-values that the ranges and deletes returned, including nested ones.
-  // Deferred ranges are not counted.
+  // Total size of the key-values that this transaction's ranges and deletes returned, including
+  // those of nested transactions. Ranges that are read later (RangeResult::deferred) are not
+  // counted.
   uint64_t record_bytes = 0;
 };
 
 // ---- Key-values
-// The decoded fields of an mvccpb.KeyValue. Its encoding is what a value log record holds.
+// The decoded fields of an mvccpb.KeyValue. Each record in the value log holds one such message in
+// encoded form.
 struct Record {
   std::string_view key = {}, value = {};
   int64_t create_revision = 0, mod_revision = 0, version = 0;
   LeaseId lease = {};
 };
-// Decodes an mvccpb.KeyValue. The key and value point into `wire`. Returns false if it is
-// malformed.
+// Decodes the mvccpb.KeyValue in `wire`. The resulting key and value point into `wire`. Returns
+// false if the message is malformed.
 bool DecodeRecord(std::string_view wire, Record* out);
 // Returns the number of bytes that EncodeRecord() writes.
 size_t EncodedSize(const Record& record);
-// Encodes the key-value at `to`, byte for byte as etcd stores it. Returns the end of the output.
+// Writes `record` as an mvccpb.KeyValue to the memory at `to`, with exactly the bytes that etcd
+// would store. Returns a pointer past the last byte written.
 char* EncodeRecord(const Record& record, char* to);
 
 }  // namespace mainstay::mvcc

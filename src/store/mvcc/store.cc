@@ -28,8 +28,9 @@ void Store::Impl::AddVersion(const Position& position,
   tree.Set(position, KeyRecord::Make(key, version, position.record), &garbage);
 }
 
-// Older views may still read the existing version list. So the kept versions are copied into a new
-// list, and the old list is added to `garbage`, to be freed when those views are gone.
+// The key's version list cannot be shortened in place, because existing ReadViews may still read
+// it. So the remaining versions are copied into a new list. The old list is added to `garbage`, and
+// is freed when those views are gone.
 void Store::Impl::DropVersions(const Position& position, const VersionInfo* first) {
   const KeyRecord& record = *position.record;
   std::vector<KeyVersion> kept;
@@ -76,7 +77,8 @@ void Store::Impl::Finish(Txn* txn, WriteContext& context) {
     context.batch.Invalidate(read_failure);
   }
   if (txn->main != 0) {
-    MS_CHECK(txn->main == revision + 1);  // Invariant I1 in store.h.
+    // A write advances the revision by exactly one (I1 in store.h).
+    MS_CHECK(txn->main == revision + 1);
     revision = txn->main;
   }
 }
@@ -131,9 +133,10 @@ Buffer Store::Impl::Record(const VersionInfo& version) {
   }
   StatusOr<Buffer> record = FetchRecord(*shared, version);
   if (!record.ok()) {
-    // The entry cannot be applied without this value. Continuing would make this member diverge
-    // from members that can read it. The index already holds part of the batch, so the entry can
-    // only be retried after a restart.
+    // Record the failure, which will stop the member. The Raft entry cannot be applied without this
+    // value, and skipping the entry would make this member diverge from the others. Retrying in
+    // place is impossible too, because the index already holds part of the batch. So even a
+    // transient error requires a restart.
     const Status& why = record.status();
     read_failure.Update(absl::IsDataLoss(why) || absl::IsNotFound(why)
                             ? DataLoss(Message(why))
@@ -187,7 +190,7 @@ void Store::Impl::PutKey(Txn* txn,
 }
 
 void Store::Impl::DeleteKey(Txn* txn, const KeyRecord* record, WriteContext& context) {
-  MS_CHECK(record->live());  // Invariant I3 in store.h.
+  MS_CHECK(record->live());  // Only an existing key can be deleted.
   const Revision at = NextRevision(txn);
   KeyVersion next;
   next.mod = at.main;
@@ -247,8 +250,9 @@ PutResult Store::Impl::PutIn(Txn* txn,
       out.prev_kv = held;
     }
   }
-  // Validation ensured that the key existed before the transaction. `lives` is checked again,
-  // because an open-ended delete earlier in the same transaction may have removed the key.
+  // With ignore_value or ignore_lease, keep the key's current value or lease. Validation only
+  // ensured that the key existed before the transaction. An open-ended delete earlier in the same
+  // transaction may have removed it since, so check `lives` again.
   if (request.ignore_value && lives) {
     mvcc::Record fields;
     MS_CHECK(DecodeRecord(held.view(), &fields));
@@ -282,8 +286,8 @@ DeleteResult Store::Impl::DeleteRangeIn(Txn* txn,
 
 namespace {
 
-// Performs the checks of a put that depend on the store's state: the lease must exist, and so must
-// the key if ignore_value or ignore_lease is set.
+// Performs the checks of a put that depend on the store's state. The lease, if any, must exist. If
+// ignore_value or ignore_lease is set, the key must exist.
 Error ValidatePut(const PutRequest& request, const KeyRecord* old, const WriteContext& context) {
   if (request.lease.value() != 0 && !context.leases.Exists(request.lease)) {
     return Error::kLeaseNotFound;
@@ -363,8 +367,9 @@ void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before
   Impl& s = *impl_;
   s.shared->cache.recent().Add(s.batch_records.all());
   s.batch_records.clear();
-  // The arena deliberately keeps its current block for the next batch. The watch hub retains slices
-  // of that block, so starting a new block for each small batch would waste much memory.
+  // s.arena, the allocator of the encoded key-values, is deliberately not reset here. The watch hub
+  // keeps references into the arena's blocks, and each reference keeps a whole block alive.
+  // Starting a new block for every small batch would therefore waste much memory.
   std::shared_ptr<PublishedState> next = s.State();
   s.tree.NextVersion();
   s.FillPredecessors();
@@ -374,13 +379,16 @@ void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before
   }
   s.shared->held_views.SetNewest(next);
   s.shared->replaced_bytes.fetch_add(s.garbage.bytes(), std::memory_order_relaxed);
-  // Count the PublishedState too, because even a batch that changes no key replaces one.
+  // Track how much memory suspended readers may be keeping alive. Include the PublishedState object
+  // itself, because even a batch that changes no key leaves an old one behind.
   s.replaced_since_drop += s.garbage.bytes() + sizeof(PublishedState);
   std::shared_ptr<PublishedState> before;
   {
     MutexLock lock(mu_);
-    MS_CHECK_GE(next->revision, current_->revision);  // Invariant I1 in store.h.
-    MS_CHECK_GE(next->compact_revision, current_->compact_revision);  // Invariant I2 in store.h.
+    // The revision never decreases (I1 in store.h).
+    MS_CHECK_GE(next->revision, current_->revision);
+    // The compaction revision never decreases (I2 in store.h).
+    MS_CHECK_GE(next->compact_revision, current_->compact_revision);
     before = std::move(current_);
     before->next = next;
     before->replaced = std::move(s.garbage);
@@ -448,7 +456,8 @@ void Store::CheckInvariants() const {
     MS_CHECK_LE(record->newest.mod, s.revision);
     for (const VersionInfo* packed = &record->newest; packed != nullptr; packed = packed->older()) {
       const KeyVersion v = packed->Unpack();
-      // A restore with --bump-revision writes one key-value with an empty key and version 0.
+      // A put must have a valid version and create revision. The empty key is exempt, because a
+      // restore with --bump-revision writes a placeholder with an empty key and version 0.
       MS_CHECK(v.tombstone || record->key().empty() || (v.version >= 1 && v.create <= v.mod));
       MS_CHECK(packed->older() == nullptr || packed->older()->revision() < v.revision());
       MS_CHECK_LE(v.ref().end(), s.totals.next_address);
@@ -482,7 +491,9 @@ int64_t Store::published_logical_bytes() const {
 
 int64_t Store::open_views() const {
   MutexLock lock(mu_);
-  // Count views before workers, because a job starts with a view and then becomes a worker.
+  // Read the number of views before the number of `workers` references. A background job takes a
+  // `workers` reference and then drops its view. Reading in the other order could miss the job in
+  // both counts.
   const int64_t views = current_.use_count();
   return views + current_->shared->workers.use_count() - 1;
 }

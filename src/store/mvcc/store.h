@@ -50,17 +50,19 @@ class ReadView;
 struct PublishedState;
 struct ViewHold;
 
-// A suspended ReadView, for a reader that is waiting for a client or in a queue. Unlike a ReadView,
-// it keeps only a limited amount of memory alive (see held_views.h). Use it wherever a client can
-// influence the length of the wait. Not thread-safe.
+// A suspended ReadView, for a reader that has to wait, for example for a slow client or in a queue.
+// It keeps the view's revision readable, but unlike a ReadView it keeps only a limited amount of
+// memory alive (see held_views.h). Use it wherever a client can influence the length of the wait.
+// Not thread-safe.
 class HeldView {
  public:
   HeldView() = default;  // Creates an empty object that can only be assigned to.
   HeldView(HeldView&&) = default;
   HeldView& operator=(HeldView&&) = default;
-  // Returns a view with the revision and content of the original. It supports Range(), OpenRange(),
-  // HashKvWith() and DelayRemoval() only. REQUIRES: no view from an earlier call is still in use.
-  // Errors: Aborted if the hold was revoked because it delayed a compaction for too long.
+  // Returns a ReadView with the same revision and content as the view on which Hold() was called.
+  // The result supports only Range(), OpenRange(), HashKvWith() and DelayRemoval(). Returns Aborted
+  // if the store has revoked this HeldView, because it delayed a compaction for too long.
+  // REQUIRES: the ReadView from the previous Resume() has been destroyed.
   StatusOr<ReadView> Resume() const;
 
  private:
@@ -78,29 +80,37 @@ class RangeCursor {
   ~RangeCursor();
   RangeCursor(RangeCursor&&) noexcept;
   RangeCursor& operator=(RangeCursor&&) noexcept;
-  // Return the `count`, `more` and header revision of the RangeResponse.
+  // Returns RangeResponse.count, the number of keys in the range regardless of the limit.
   int64_t count() const { return count_; }
+  // Returns RangeResponse.more, which is true if the limit has cut off some keys.
   bool more() const { return more_; }
+  // Returns the store's revision, for the response header.
   int64_t revision() const { return revision_; }
-  // Returns the revision at which the cursor reads. Compacting past it waits for this cursor.
+  // Returns the revision at which the cursor reads. A compaction to a later revision does not
+  // delete anything until this cursor is done or revoked.
   int64_t read_revision() const;
-  // Returns true if the cursor holds memory that is charged to Store::Options::sort_bytes_max.
+  // Returns true if the cursor holds memory that counts against the budget
+  // Store::Options::sort_bytes_max.
   bool uses_sort_budget() const;
   // Returns the number of key-values that have not been read yet.
   size_t kv_count() const;
   // Returns the total size of all key-values when encoded as the `kvs` field of a RangeResponse.
   uint64_t encoded_bytes() const { return encoded_bytes_; }
+  // Returns true if all key-values have been read.
   bool done() const;
-  // Appends key-values to `out`, encoded as the `kvs` field of a RangeResponse. Stops once
-  // `bytes_max` is reached, but appends at least one key-value unless done(). Returns the backend's
-  // read errors, and after Detach() also the errors of Detach() and HeldView::Resume().
+  // Appends the next key-values to `out`, encoded as the `kvs` field of a RangeResponse. Stops once
+  // `bytes_max` is reached, but appends at least one key-value unless done(). Returns an error if
+  // reading the backend fails. After Detach(), it can also fail with Aborted, as HeldView::Resume()
+  // does, or with ResourceExhausted, as Detach() does.
   Status Read(size_t bytes_max, BufferChain* out);
-  // Returns the next encoded mvccpb.KeyValue, without a field header.
+  // Returns the next key-value as an encoded mvccpb.KeyValue. Unlike Read(), it adds no protobuf
+  // tag or length.
   // REQUIRES: !done(), and Detach() was not called.
   StatusOr<Buffer> ReadOne();
-  // Releases the view. From now on the cursor keeps only a HeldView between two calls of Read().
-  // Call it before waiting for a client. Errors: ResourceExhausted if the keys that the cursor must
-  // remember do not fit into Store::Options::sort_bytes_max.
+  // Replaces the cursor's ReadView by a HeldView, so that the cursor keeps little memory alive
+  // between calls of Read(). Call this before waiting for a client. A sorted or filtered range has
+  // to copy its remaining keys. Returns ResourceExhausted if they do not fit into the budget
+  // Store::Options::sort_bytes_max.
   Status Detach();
 
  private:
@@ -116,9 +126,10 @@ class RangeCursor {
   uint64_t encoded_bytes_ = 0;
 };
 
-// An immutable, consistent view of the store that is cheap to create and to copy. Keep it only
-// while reading: it keeps alive all index nodes that later writes replace, and it stops compaction
-// from deleting old versions. A reader that has to wait should call Hold() and drop the view.
+// An immutable, consistent view of the store that is cheap to create and to copy. Keep a view only
+// while reading. As long as it exists, the index nodes that later writes replace cannot be freed,
+// and compaction cannot delete old versions. A reader that has to wait should call Hold() and drop
+// the view.
 class ReadView {
  public:
   ReadView() = default;  // Creates an empty object that can only be assigned to.
@@ -127,11 +138,13 @@ class ReadView {
   // Returns the oldest revision that can be read, or -1 if the store was never compacted.
   int64_t compact_revision() const;
 
-  // Returns a HeldView for later reads at `oldest_needed` or above. By default that is every
-  // revision that this view can read. REQUIRES: this view did not come from HeldView::Resume().
+  // Returns a HeldView, with which a waiting reader can later read at revision `oldest_needed` or
+  // above. Without an argument, all revisions that this view can read stay readable.
+  // REQUIRES: this view did not come from HeldView::Resume().
   HeldView Hold(int64_t oldest_needed) const;
   HeldView Hold() const { return Hold(compact_revision()); }
-  // Returns true if the ranges in progress use more than half of Store::Options::sort_bytes_max.
+  // Returns true if the range requests in progress use more than half of their shared memory
+  // budget, Store::Options::sort_bytes_max.
   bool sort_budget_half_used() const;
 
   // Returns kOk if revision `at` can be read, and otherwise kFutureRev or kCompacted. An `at` of 0
@@ -161,10 +174,13 @@ class ReadView {
     std::vector<EventBatch> batches;
     int64_t last_revision = 0;  // The batches hold all events up to and including this revision.
   };
-  // Returns the events of the revisions `from` to `to`, inclusive. It stops early, at the end of a
-  // revision, once it has `bytes_max` bytes or `revisions_max` revisions. If `prev_kv` is true,
-  // each event that replaced a key-value carries that key-value. Returns kCompacted if `from` is
-  // below compact_revision(), or if the previous key-value of an event after that revision is gone.
+  // Returns the watch events of the revisions `from` to `to`, inclusive. Stops early, at the end of
+  // a revision, once the result has `bytes_max` bytes or `revisions_max` revisions. If `prev_kv` is
+  // true, each event also carries the key-value that it replaced.
+  //
+  // Returns kCompacted if `from` is below compact_revision(). Also returns kCompacted if a
+  // requested previous key-value is no longer available, except for events at the compaction
+  // revision itself.
   StatusOr<ErrorOr<History>> ReadHistory(
       int64_t from, int64_t to, size_t bytes_max, size_t revisions_max, bool prev_kv) const;
 
@@ -174,15 +190,16 @@ class ReadView {
     int64_t compact_revision = 0;
     int64_t hash_revision = 0;
   };
-  // Computes etcd's HashKV at revision `at`. An `at` of 0 hashes the current revision, and a
-  // negative value hashes no keys. This scans all revisions, so call it on a background thread. If
-  // the view is moved into the call, it is released early, before the scan of the backend starts.
-  // `control` can cancel the scan.
+  // Computes etcd's HashKV at revision `at`. If `at` is 0, it uses the current revision. If `at` is
+  // negative, it hashes no keys. The call scans all revisions, so make it on a background thread.
+  // `control` can cancel the scan. Call it as std::move(view).HashKv(...) to release the view
+  // before the long scan starts.
   StatusOr<ErrorOr<KvHash>> HashKv(int64_t at, const WorkControl& control = {}) &&;
   StatusOr<ErrorOr<KvHash>> HashKv(int64_t at) const& { return ReadView(*this).HashKv(at); }
-  // Returns the result that HashKv(at) would have had with `compacted` as the compaction revision.
-  // REQUIRES: CheckRevision(at) == kOk, and no later compaction has started to delete entries.
-  // Calling DelayRemoval() on an earlier view ensures that.
+  // Like HashKv(at), but computes the hash as if the store's compaction revision were `compacted`.
+  // REQUIRES: CheckRevision(at) == kOk, and no compaction beyond `compacted` has started to delete
+  // entries. A caller ensures the latter by holding a DelayRemoval() token from before that
+  // compaction.
   StatusOr<KvHash> HashKvWith(int64_t at,
                               int64_t compacted,
                               const WorkControl& control = {}) &&;
@@ -190,13 +207,13 @@ class ReadView {
   // Threading and cancellation are the same as for HashKv().
   StatusOr<uint32_t> HashAll(const WorkControl& control = {}) &&;
   StatusOr<uint32_t> HashAll() const& { return ReadView(*this).HashAll(); }
-  // Returns a token that prevents compactions from starting to delete entries while it exists.
-  // Unlike a view, it keeps no index memory alive.
+  // Returns a token. While the token exists, no compaction starts to delete entries. Unlike a
+  // ReadView, the token keeps no index memory alive.
   std::shared_ptr<const void> DelayRemoval() const;
 
-  // Calls `visit` in order for each entry that the "key" bucket of an etcd snapshot would have. It
-  // passes the revision key and the encoded key-value. Compacted versions are skipped, even if they
-  // have not been deleted yet.
+  // Calls `visit` for each stored version, in revision order. It passes the key and value that the
+  // version would have in the "key" bucket of an etcd snapshot. Compacted versions are skipped,
+  // even if they have not been deleted yet.
   Status ForEachRevision(
       const std::function<Status(std::string_view rev_key, std::string_view record)>& visit) const;
 
@@ -209,18 +226,20 @@ class ReadView {
   std::shared_ptr<const PublishedState> published_;
 };
 
-// Streams the same data as ReadView::ForEachRevision() in chunks, while the store keeps changing.
-// It uses a backend snapshot instead of a ReadView, so a slow reader does not delay compaction. It
-// pins the backend's files, and takes 8 bytes for each compacted version that was not yet deleted.
-// It must not outlive the backend.
+// Reads all stored versions in revision order, like ReadView::ForEachRevision(), but in chunks. It
+// holds a backend snapshot instead of a ReadView, so a slow reader does not delay compaction. While
+// it exists, the disk space of the backend's current files cannot be freed. It also uses 8 bytes of
+// memory for each version that is compacted but not yet deleted. It must not outlive the backend.
 class RevisionSnapshot {
  public:
-  // Takes a snapshot of `view` and releases the view. Then calls `visit` with the revision key and
-  // the size of each key-value, without reading any values.
+  // Creates a RevisionSnapshot with the content of `view`, and releases the view. Before it
+  // returns, it calls `visit` for each version with the version's key in etcd's "key" bucket and
+  // the size of its key-value. It reads no values.
   static StatusOr<RevisionSnapshot> Open(ReadView view,
                                          const std::function<Status(std::string_view, size_t)>& visit);
-  // Calls `visit` with the next revision keys and key-values, until at least `bytes_min` bytes were
-  // passed or none are left. Returns false once the end is reached.
+  // Calls `visit` for the next versions, with the key and value that each has in etcd's "key"
+  // bucket. Stops once it has passed at least `bytes_min` bytes of values. Returns true if more
+  // versions may follow, and false at the end.
   StatusOr<bool> Read(size_t bytes_min,
                       const std::function<Status(std::string_view, std::string_view)>& visit);
 
@@ -233,22 +252,26 @@ class RevisionSnapshot {
   std::shared_ptr<const backend::Snapshot> content_;
   int64_t revision_;
   std::unique_ptr<backend::Iterator> entries_;  // Positioned at the next entry for Read().
-  // Lets Read() seek past long runs of deleted entries, because the snapshot's receiver would time
-  // out during a scan of millions of them. It maps the value log address where such a run starts to
-  // the key of the first entry after the run.
+  // Shortcuts that let Read() seek past long runs of deleted entries. Stepping over millions of
+  // them would take so long that the receiver of the snapshot would time out. Each element maps the
+  // value log address at which a run starts to the backend key of the first entry after that run.
   std::map<uint64_t, std::string> jumps_;
-  std::vector<uint64_t> excluded_;  // Sorted addresses of the compacted versions to skip.
+  // Sorted value log addresses of the compacted versions that Read() must skip.
+  std::vector<uint64_t> excluded_;
 };
 
-// A range inside a write transaction that is read later, outside the apply thread. It sees the
-// transaction's earlier operations but not its later ones.
+// A range inside a write transaction that is too large to read on the apply thread. Another thread
+// reads it later with Open(). The range sees the changes of the transaction's earlier operations,
+// but not those of its later ones.
 struct DeferredRange {
   HeldView view;
-  RangeRequest request;  // Its key and range_end may dangle. Use the copies below.
+  // request.key and request.range_end may point to freed memory. Use the copies below instead.
+  RangeRequest request;
   std::string key, range_end;
-  // Returns a cursor over the range, or an error of HeldView::Resume() or ReadView::OpenRange().
-  // REQUIRES: the transaction's batch has been written to the backend. That is the case by the time
-  // the caller receives the transaction's result.
+  // Returns a cursor over the range. Fails with the errors of HeldView::Resume() and
+  // ReadView::OpenRange().
+  // REQUIRES: the transaction's batch has been written to the backend. That is always true once the
+  // caller has received the transaction's result.
   StatusOr<RangeCursor> Open() const;
 };
 
@@ -274,16 +297,20 @@ struct WriteContext {
   std::vector<LeaseChange>& lease_changes;
 };
 
-// Frees the disk space of compacted versions. See backend::GarbageCollectionJob for the arguments.
+// Frees the value log space of the versions that compaction has deleted. If `everything` is true,
+// all such space is freed. Otherwise only the segments with a lot of garbage are rewritten.
+// `control` can cancel the work.
 Status CollectGarbage(backend::Backend& backend, bool everything, const WorkControl& control = {});
 
-// Returns UnreleasedFormatError() if the backend holds key-values in the layout of data format 1 or
-// 2. This detects such a store even if the files beside the store do not show its format.
+// Returns UnreleasedFormatError() if the backend's entries have the layout of the unsupported data
+// formats 1 and 2. The check looks at the entries themselves, so it works even if no other file in
+// the data directory shows the format.
 Status CheckStoreFormat(const backend::Backend& backend);
-// Returns the FailedPrecondition that tells an operator what to do with data of format 1 or 2.
+// Returns the FailedPrecondition error for a data directory in the unsupported format 1 or 2. Its
+// message tells the operator how to convert the data.
 Status UnreleasedFormatError();
 
-// The location of the index checkpoint.
+// The location of the index checkpoint, a file with a copy of the key index that speeds up startup.
 struct IndexFile {
   FileSystem* files = nullptr;  // If null, the store uses no checkpoint.
   std::string path;
@@ -296,19 +323,24 @@ class Store {
     size_t record_cache_bytes = 64 << 20;
     // The maximum number of entries that one compaction step deletes (--compaction-batch-limit).
     size_t compaction_batch = 1000;
-    // Limits on what the apply thread reads for a write transaction: the number of keys in one
-    // range, and the total bytes of all its ranges. A range that exceeds them becomes a
-    // DeferredRange.
+    // A range in a write transaction is read on the apply thread only if it has at most this many
+    // keys. A larger range becomes a DeferredRange, which another thread reads.
     int64_t txn_read_keys_max = 64;
+    // The most bytes that the apply thread reads for all ranges of one write transaction together.
+    // A range that would exceed this also becomes a DeferredRange.
     uint64_t txn_read_bytes_max = 1 << 20;
-    // The memory budget that all sorted or filtered ranges in progress share.
+    // The total memory that all sorted or filtered range requests in progress may use.
     size_t sort_bytes_max = 512 << 20;
-    // The replaced index memory that all HeldViews together may keep alive.
+    // How much memory suspended readers (HeldViews) may keep alive in old index nodes that writes
+    // have replaced. Beyond this limit, they switch to the newest index.
     size_t held_view_bytes_max = 4 << 20;
-    // How much the logical size may grow while a compaction waits for HeldViews.
+    // How much the store's logical size may grow while a compaction waits for suspended readers
+    // (HeldViews). Beyond this limit, those readers are canceled.
     int64_t reader_growth_bytes_max = 256 << 20;
     IndexFile index_checkpoint{};
-    // The index of the last compaction request that the WAL will replay; 0 if there is none.
+    // The Raft index of the last compaction request among the WAL entries that are replayed at
+    // startup, or 0 if there is none. Until that request is applied, a corrupt value does not count
+    // as damage, because the compaction may delete it.
     Index last_compaction_entry{};
     // If true, Open() verifies all files before it returns, even for a large store.
     bool check_files_synchronously = false;
@@ -319,9 +351,9 @@ class Store {
   static StatusOr<std::unique_ptr<Store>> Open(backend::Backend& backend, Options options);
   ~Store();
 
-  // ---- Writes. These run on the apply thread. Each call sees the earlier calls of the same batch,
-  // but readers see nothing until Publish(). If a call fails to read a value, it invalidates
-  // `context.batch`, and its result must be ignored.
+  // ---- Writes. These methods run on the apply thread. Each call sees the changes of earlier calls
+  // in the same batch, but readers see nothing until Publish(). If a call cannot read a value that
+  // it needs, it marks `context.batch` as invalid, and the caller must ignore the call's result.
 
   // Writes request.key at the next revision and queues a PUT event. Returns kLeaseNotFound if the
   // lease is unknown, and kKeyNotFound if ignore_value or ignore_lease is set for a missing key.
@@ -332,34 +364,39 @@ class Store {
   // Executes a transaction. All its writes share one revision, and nothing changes if it returns an
   // error. Large ranges are returned as a DeferredRange, so that they do not delay other writes.
   ErrorOr<TxnResult> Txn(const TxnRequest& request, WriteContext& context);
-  // Deletes the keys of a revoked lease in one revision, and returns the store's revision. If none
-  // of the keys exists, the revision does not advance. REQUIRES: `keys` is sorted.
+  // Deletes `keys`, the keys of a revoked lease, all in one revision. Returns the store's revision
+  // afterwards. If none of the keys exists, the revision does not advance.
+  // REQUIRES: `keys` is sorted.
   int64_t DeleteKeys(const std::vector<std::string>& keys, WriteContext& context);
-  // Appends one version from another cluster's history during a migration, without producing an
-  // event. As an exception to I1, revisions may have gaps, and one revision may span batches. For a
-  // tombstone, `fields` has only the key.
+  // Adds one put or delete from another cluster's history at its original revision `at`, during a
+  // migration. It produces no watch event. For a tombstone, `fields` has only the key. Unlike other
+  // writes, imports may skip revisions, and the changes of one revision may be spread over several
+  // batches.
   // REQUIRES: `at` is later than all existing versions and than compact_revision(), and the batch
-  // has no other writes.
+  // has no other kinds of writes.
   void Import(Revision at, bool tombstone, const Record& fields, WriteContext& context);
-  // During a migration, raises revision() to the source cluster's compaction revision.
-  // REQUIRES: the caller calls Compact(revision) next.
+  // Raises the store's revision to `revision` if it is lower, without writing anything. A migration
+  // uses this to reach the source cluster's compaction revision.
+  // REQUIRES: the caller calls Compact(revision) next, which makes the change durable.
   void SkipTo(int64_t revision);
   // Sets the compaction revision. Earlier revisions become unreadable, and CompactSome() later
   // deletes their entries. Returns kCompacted or kFutureRev if `revision` is out of range.
   Error Compact(int64_t revision, backend::WriteBatch& batch);
   // Returns true while a compaction still has entries to delete.
   bool compacting() const;
-  // Performs one compaction step, which adds about Options::compaction_batch deletes to the batch
-  // at most. Returns false if it made no progress: there is no work, a reader still needs the old
-  // versions, or the entries cannot be read. HeldViews that block the compaction are revoked once
-  // the store has grown by Options::reader_growth_bytes_max.
+  // Performs one step of a pending compaction, by adding up to about Options::compaction_batch
+  // deletes to the batch. Returns false if it made no progress, because there is no work, a reader
+  // still needs the old versions, or the backend cannot be read. If the store grows by
+  // Options::reader_growth_bytes_max while HeldViews block the compaction, this method revokes
+  // them.
   bool CompactSome(backend::WriteBatch& batch);
-  // Makes the batch visible to readers. Call it after the batch was written to the backend. It
-  // first passes the batch's events to `before_visible`, so that the watch hub learns of a revision
-  // before any reader does.
+  // Makes the changes of the current batch visible to readers. Call it after the batch has been
+  // written to the backend. It first passes the batch's watch events to `before_visible`, so that
+  // the watch hub knows of a revision before any reader can see that revision.
   void Publish(const std::function<void(std::vector<EventBatch>&&)>& before_visible);
-  // Turns the creation of events on or off. It is on initially. Turning it off saves work while
-  // there are no watchers. REQUIRES: no batch is in progress.
+  // Sets whether writes produce watch events. Initially they do. Turning events off saves work
+  // while there are no watchers.
+  // REQUIRES: no batch is in progress.
   void KeepEvents(bool keep);
 
   // Operation counts for metrics. They include the operations inside transactions.
@@ -368,26 +405,32 @@ class Store {
     int64_t put_bytes = 0;  // Total size of the keys and values that were put.
     int64_t total() const { return ranges + puts + deletes; }
   };
-  // Returns the counts since the last call and resets them. Apply thread only.
+  // Returns the operation counts since the last call, and resets them. Only the apply thread may
+  // call this.
   Counts DrainCounts();
-  // Returns the number of entries that compaction has deleted since Open(). Apply thread only.
+  // Returns the number of versions that compaction has deleted since Open(). Only the apply thread
+  // may call this.
   int64_t entries_removed() const;
 
-  // Return the revisions including the batch in progress. Apply thread only.
+  // Returns the store's current revision. Writes that are not published yet are included. Only the
+  // apply thread may call this.
   int64_t revision() const;
+  // Returns the revision of the last Compact() call, even if it is not published yet, or -1 if the
+  // store was never compacted. Only the apply thread may call this.
   int64_t compact_revision() const;
-  // Returns the logical size, which is the space that all retained versions would occupy in etcd's
-  // bbolt pages. Apply thread only.
+  // Returns the store's logical size, which is the space that all retained versions would occupy in
+  // etcd's bbolt pages. Only the apply thread may call this.
   int64_t logical_bytes() const;
-  // Returns the number of live keys. Apply thread only.
+  // Returns the number of keys that currently exist. Only the apply thread may call this.
   int64_t key_count() const;
-  // Walks the whole index and aborts the process if it is inconsistent. For tests, on the apply
-  // thread.
+  // Walks the whole index and aborts the process if the index is inconsistent. This method is for
+  // tests, which must call it on the apply thread.
   void CheckInvariants() const;
 
-  // Replaces this store's content with that of `next`, for installing a snapshot. Returns a store
-  // with the old content, which earlier views still use. Destroy that store once its open_views()
-  // is 1. `before_visible` receives the new revision before any reader sees it.
+  // Replaces this store's content with that of `next`, to install a snapshot. Calls
+  // `before_visible` with the new revision before any reader can see the new content. Returns a
+  // Store that holds the old content. Existing views keep reading that old content, so destroy the
+  // returned Store only when its open_views() has dropped to 1.
   // REQUIRES: the caller is the apply thread, and no batch is in progress.
   std::unique_ptr<Store> Exchange(std::unique_ptr<Store> next,
                                   const std::function<void(int64_t revision)>& before_visible);
@@ -396,24 +439,29 @@ class Store {
 
   // Returns a view of the state as of the last Publish().
   ReadView View() const;
-  // Returns logical_bytes() as of the last Publish().
+  // Returns the store's logical size as of the last Publish(). Unlike logical_bytes(), any thread
+  // may call this.
   int64_t published_logical_bytes() const;
-  // Returns compacting() as of the last Publish().
+  // Returns true if a compaction still had entries to delete at the last Publish(). Unlike
+  // compacting(), any thread may call this.
   bool published_compacting() const;
-  // Describes how stale the index checkpoint is. `changes` is the work that startup would have to
-  // replay on top of it, and `size` is the size of the whole index. Both are in IndexWeight()
-  // units.
+  // Describes how stale the index checkpoint is. `changes` measures the changes since the
+  // checkpoint, which startup would have to replay. `size` measures the whole index, for
+  // comparison. Both count versions, with extra weight for long keys (see IndexWeight()).
   struct IndexLag {
     int64_t changes = 0, size = 0;
   };
+  // Returns how stale the index checkpoint is, as of the last Publish().
   IndexLag index_lag() const;
-  // Writes the index to Options::index_checkpoint while the store keeps changing, and flushes the
-  // backend. Does nothing if no file is configured or the backend is in memory. `control` can
-  // cancel the work. After any error, the previous file is unchanged.
+  // Writes a checkpoint of the key index to the file Options::index_checkpoint, and flushes the
+  // backend. Writes to the store can continue meanwhile. Does nothing if no file is configured or
+  // the backend is in memory. `control` can cancel the work. After any error, the previous
+  // checkpoint file is unchanged.
   Status WriteIndexCheckpoint(const WorkControl& control = {}) const;
 
-  // Returns the number of references to the newest state, plus the number of held views and
-  // long-running jobs on this content. The store's own reference counts as one.
+  // Returns a count of the users of this store: ReadViews, HeldViews and long-running jobs such as
+  // hashes, plus 1 for the store itself. A result of 1 means that the store has no other user and
+  // can be destroyed.
   int64_t open_views() const;
 
   // The resources that readers of this store currently tie up, for metrics.
@@ -427,8 +475,8 @@ class Store {
   };
   ReaderCosts reader_costs() const;
 
-  // Calls `visit` for each live key that has a lease. The lessor uses this to rebuild its state. It
-  // must not run concurrently with writes.
+  // Calls `visit` for each existing key that has a lease. The lessor uses this to rebuild its
+  // state. The call must not run concurrently with writes to the store.
   void ForEachLeasedKey(
       const std::function<void(std::string_view key, LeaseId lease)>& visit) const;
 

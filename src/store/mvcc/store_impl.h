@@ -48,9 +48,11 @@ struct Store::Impl {
 
   // Makes `version` the newest version of `key`, and inserts the key if it is new.
   void AddVersion(const Position& position, std::string_view key, const KeyVersion& version);
-  // Drops `first` and all older versions of the key at `position`.
+  // Removes the version `first` and all older versions of the key at `position` from the index. If
+  // no version remains, removes the key.
   void DropVersions(const Position& position, const VersionInfo* first);
-  // Returns a new PublishedState that includes the batch in progress.
+  // Returns a new PublishedState for the store's current content, including the writes that are not
+  // published yet.
   std::shared_ptr<PublishedState> State() const;
 
   // These functions build the index at startup. They are defined in open.cc.
@@ -64,19 +66,20 @@ struct Store::Impl {
   struct Txn {
     int64_t main = 0;  // 0 until the transaction makes its first change.
     int64_t sub = 0;
-    // Total size of the key-values that its ranges and deletes returned.
+    // Total size of the key-values that the transaction's ranges and deletes have returned so far.
     uint64_t record_bytes = 0;
   };
-  // Returns the revision that the transaction's next operation sees.
+  // Returns the revision at which the transaction's next operation reads. That is the transaction's
+  // own revision once it has written something, and the store's revision before that.
   int64_t Seen(const Txn& txn) const { return txn.main != 0 ? txn.main : revision; }
   // Returns the revision for the transaction's next change.
   Revision NextRevision(Txn* txn);
-  // Advances the store's revision if the transaction changed anything. Invalidates the batch if a
-  // read has failed.
+  // Ends a transaction. Advances the store's revision if the transaction changed anything. If
+  // reading a value has failed, marks context.batch as invalid, so that it is never written.
   void Finish(Txn* txn, WriteContext& context);
 
-  // Looks up `key` in the index. A transaction usually compares a key and then writes it, so the
-  // last result is cached to save the second search.
+  // Looks up `key` in the index. The last result is cached, because a transaction usually compares
+  // a key and then writes the same key.
   Position Find(std::string_view key) { return last_found = tree.Find(key, last_found); }
   void PutKey(Txn* txn,
               const Position& position,
@@ -85,8 +88,8 @@ struct Store::Impl {
               LeaseId lease,
               WriteContext& context);
   void DeleteKey(Txn* txn, const KeyRecord* record, WriteContext& context);
-  // Adds `version` as the newest version of `key` to the index. Also adds `record` and its revision
-  // entry to the batch.
+  // Stores a new version of `key`. Adds `version` to the index, and adds the encoded key-value
+  // `record` and its backend entry to context.batch.
   void Push(const Position& position,
             std::string_view key,
             KeyVersion version,
@@ -113,10 +116,11 @@ struct Store::Impl {
   // Queues a watch event with the encoded key-value `kv`. `old` is the key's state before the
   // change, or null for a new key.
   void RecordEvent(Event::Type type, Buffer kv, const KeyRecord* old);
-  // Sets prev_kv in the queued events, wherever the previous key-value is in the cache.
+  // Sets prev_kv in each queued watch event whose previous key-value is in the cache. It never
+  // reads from the disk.
   void FillPredecessors();
-  // Returns the encoded key-value of `version`. If the read fails, returns an empty buffer, and
-  // Finish() then invalidates the batch.
+  // Returns the encoded key-value of `version`. If the read fails, sets `read_failure` and returns
+  // an empty buffer. Finish() then marks the batch as invalid.
   Buffer Record(const VersionInfo& version);
   std::vector<const KeyRecord*> LiveRecords(KeyRange range);
 
@@ -139,36 +143,43 @@ struct Store::Impl {
   int64_t revision = 1;
   int64_t compact_revision = -1;
   IndexTotals totals;
-  uint64_t first_removal = 0;  // Sequence number of the oldest removal entry in the backend.
+  // Sequence number of the oldest removal entry (see entries.h) that is still in the backend.
+  uint64_t first_removal = 0;
   Status read_failure;
   BufferArena arena;
   BatchRecords batch_records;
   bool keeps_events = true;
   std::vector<EventBatch> events;
-  // For each queued event, the revision that it replaced, or {0, 0} if none.
+  // For each event in `events`, the revision of the key-value that the event replaced, or {0, 0} if
+  // there was none.
   std::vector<Revision> predecessors;
   Counts counts;
   int64_t entries_removed = 0;
 
-  // Compaction has finished deleting up to revision `finished`. The running job deletes up to
-  // revision `job_to`, and the iterator `job` is its position. `job_to` is -1 if no job is running.
+  // The revision of the last compaction that has finished deleting its entries.
   int64_t finished = -1;
+  // The revision of the compaction that is now deleting entries, or -1 if there is none.
   int64_t job_to = -1;
+  // That compaction's position in the backend's revision entries.
   std::unique_ptr<backend::Iterator> job;
-  // The state that readers currently get. The Store keeps it alive.
+  // The most recently published state, which Store::View() returns. Store::current_ keeps it alive.
   std::weak_ptr<PublishedState> published;
-  // The last state published before the newest Compact(). It expires once all views from before
-  // that compaction are gone.
+  // The state that was current when Compact() was last called. Older states keep newer ones alive,
+  // so this pointer expires only when all ReadViews from before that call are gone. The compaction
+  // waits for that before it deletes entries.
   std::weak_ptr<const PublishedState> gate;
-  // The next compaction job, while it waits for readers. Later Compact() calls do not change its
-  // target. Otherwise, a stream of overlapping readers could postpone the job forever.
+  // A compaction that is waiting for readers before it can delete entries. `to` and `gate` are
+  // fixed when the wait begins, and later Compact() calls do not change them. Otherwise each new
+  // compaction would add new readers to wait for, and the wait might never end.
   struct WaitingJob {
     int64_t to = 0;
     std::weak_ptr<const PublishedState> gate;
     int64_t logical_bytes = 0;  // The store's logical size when the wait began.
   };
   std::optional<WaitingJob> waiting_job;
-  // Bytes of index memory replaced since the last HeldViews::ReleaseStates().
+  // Bytes of index memory that writes have replaced since Publish() last called
+  // HeldViews::ReleaseStates(). Publish() calls it again when this exceeds
+  // Options::held_view_bytes_max.
   size_t replaced_since_drop = 0;
 };
 
@@ -186,15 +197,16 @@ struct Selection {
   int64_t count = 0;
   bool more = false;
 };
-// Reads the encoded key-value of a version. Select() needs it only to sort by value.
+// A callback that reads the encoded key-value of a version. Select() calls it only to sort by
+// value.
 using RecordReader = std::function<StatusOr<Buffer>(const VersionInfo&)>;
 // Selects the keys of `request` from the given state. Defined in select.cc.
 // REQUIRES: request.revision has passed ReadView::CheckRevision().
 StatusOr<Selection> Select(const PublishedState& version,
                            const RangeRequest& request,
                            const RecordReader& read);
-// Returns the fields of a keys_only response, which are all except the value. etcd 3.7 also omits
-// the lease. etcd 3.6 included it, and lock clients depend on it, so it is included here.
+// Returns the key-value for a keys_only response: all fields except the value. The lease is
+// included, as in etcd 3.6, because lock clients depend on it. etcd 3.7 omits the lease.
 Record KeyFields(const Selection::Item& item);
 // Returns KeyFields(item) as an encoded mvccpb.KeyValue.
 Buffer WithoutValue(const Selection::Item& item);

@@ -13,7 +13,8 @@
 namespace mainstay::mvcc {
 
 // A separator is a key in an inner node that divides two children. Each separator is a
-// length-prefixed string in its own allocation, which copies of the node share.
+// length-prefixed string in its own allocation. When a node is copied, the copy shares the
+// separators of the original.
 namespace {
 
 const char* MakeSeparator(std::string_view key) {
@@ -44,8 +45,9 @@ struct Node {
 
 namespace {
 
-// A leaf stores a one-byte hash, or tag, of each key. A lookup compares the tags first, which
-// avoids a cache miss for each key that does not match.
+// A leaf node. Beside each KeyRecord pointer it stores a tag, which is a one-byte hash of the key.
+// A lookup compares the tags first and follows only the pointers whose tag matches, which avoids
+// most CPU cache misses.
 struct Leaf : Node {
   char tags[kFanout];  // tags[i] is TagOf(records[i]->key()).
   const KeyRecord* records[kFanout];
@@ -76,8 +78,8 @@ T* NewNode(uint64_t birth) {
   return node;
 }
 
-// Returns a one-byte hash of `key`. It covers the whole key, because the keys of a leaf may differ
-// in any byte.
+// Returns a one-byte hash of `key`. The hash uses all bytes of the key, because the keys in one
+// leaf are similar and may differ in only one byte at any position.
 uint8_t TagOf(std::string_view key) {
   uint64_t hash = key.size();
   for (; key.size() >= 8; key.remove_prefix(8)) {
@@ -96,8 +98,9 @@ int SlotOf(const Leaf& leaf, std::string_view key) {
   const uint64_t wanted = TagOf(key) * kOnes;
   for (int first = 0; first < leaf.count; first += 8) {
     const uint64_t differs = LoadLE<uint64_t>(leaf.tags + first) ^ wanted;
-    // Compare eight tags at once. This sets the top bit of each byte whose tag matches. The key
-    // comparison below filters out the few false positives.
+    // Compare eight tags at once. A byte of `differs` is zero where the tag matches, and this
+    // expression sets the top bit of each such byte. It can also flag a few other bytes, which the
+    // key comparison below rejects.
     uint64_t found = (differs - kOnes) & ~differs & kOnes << 7;
     for (; found != 0; found &= found - 1) {
       const int at = first + std::countr_zero(found) / 8;
@@ -120,8 +123,8 @@ int LowerBound(const Leaf& leaf, std::string_view key) {
 // Returns the index of the child whose subtree `key` belongs in.
 int ChildOf(const Inner& inner, std::string_view key) {
   const char* const* end = inner.separators + inner.count - 1;
-  // Each separator is a separate allocation. Prefetching them all lets the five cache misses of the
-  // binary search overlap.
+  // Prefetch all separators. Each is a separate allocation, so the binary search below would
+  // otherwise wait for up to five CPU cache misses, one after another.
   for (const char* const* at = inner.separators; at != end; ++at) {
     __builtin_prefetch(*at);
   }
@@ -131,7 +134,8 @@ int ChildOf(const Inner& inner, std::string_view key) {
       inner.separators);
 }
 
-// Prefetches as many bytes of `node` as a leaf has, so that the cache misses of a search overlap.
+// Prefetches the start of `node`, enough to cover a whole leaf, and returns `node`. The CPU then
+// loads those cache lines in parallel instead of one by one during the search.
 const Node* Prefetched(const Node* node) {
   for (size_t at = 0; at < sizeof(Leaf); at += 64) {
     __builtin_prefetch(reinterpret_cast<const char*>(node) + at);
@@ -188,7 +192,8 @@ void Garbage::Free() {
 
 Node* TreeEditor::Own(const Node* node, Garbage* garbage) {
   if (node->birth == birth_) {
-    // The current tree version created this node, so no reader has seen it.
+    // This node was created after the last NextVersion(), so no reader can see it, and it can be
+    // modified in place.
     return const_cast<Node*>(node);
   }
   Node* copy;
@@ -290,8 +295,9 @@ Node* TreeEditor::InsertIn(const Node* node,
     int place = at;
     if (leaf->count == kFanout) {
       Leaf* right = NewNode<Leaf>(birth_);
-      // When appending, split at the end instead of the middle, so that keys inserted in ascending
-      // order leave nearly full leaves.
+      // Split the full leaf. If the new key goes at the end, keep almost all keys in the left leaf
+      // instead of half. Keys that are inserted in ascending order then leave nearly full leaves
+      // behind.
       const int keep = at == kFanout ? kFanout - 1 : kFanout / 2;
       right->count = static_cast<uint16_t>(kFanout - keep);
       std::memcpy(right->records, leaf->records + keep, right->count * sizeof(leaf->records[0]));
@@ -396,13 +402,15 @@ Node* TreeEditor::RemoveIn(const Node* node,
 
 namespace {
 
-constexpr int kFill = kFanout - 2;  // Bulk loading leaves two slots free for later inserts.
+// The number of slots that bulk loading fills in each node. Two stay free for later inserts.
+constexpr int kFill = kFanout - 2;
 
 }  // namespace
 
 void LeafRun::Add(const KeyRecord* record) {
   if (leaves_.empty() || leaves_.back().node->count == kFill) {
-    // A birth of 0 is older than any tree version, so the first edit copies this leaf.
+    // Create the leaf with tree version 0, which is older than any version of a TreeEditor. The
+    // first edit will therefore copy the leaf instead of changing it in place.
     leaves_.push_back({NewNode<Leaf>(0), record->key(), 0});
   }
   Child& last = leaves_.back();
@@ -556,7 +564,8 @@ void TreeCursor::Next() {
     Climb();
     return;
   }
-  // Prefetch a later KeyRecord, because a long scan spends most of its time on cache misses.
+  // Prefetch a KeyRecord that the cursor will reach soon, because a long scan spends most of its
+  // time on CPU cache misses.
   const Leaf& leaf = AsLeaf(step.node);
   __builtin_prefetch(leaf.records[std::min(step.index + kPrefetch, leaf.count - 1)]);
 }

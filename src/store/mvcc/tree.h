@@ -23,7 +23,8 @@ namespace mainstay::mvcc {
 
 struct Node;
 
-// A list of memory blocks that edits have replaced. Free() or the destructor frees them.
+// A list of index memory blocks that edits of the tree have replaced, but that readers may still
+// use. Free() or the destructor frees the blocks.
 class Garbage {
  public:
   Garbage() = default;
@@ -32,8 +33,8 @@ class Garbage {
   Garbage(Garbage&&) = default;
   Garbage& operator=(Garbage&&) = default;
   ~Garbage() { Free(); }
-  // Takes ownership of one malloc() block: a node, a separator, a version or a KeyRecord. Blocks
-  // that it points to are not included.
+  // Takes ownership of one malloc() block, which holds a node, a separator, a version or a
+  // KeyRecord. Only that block will be freed, and not the blocks that it points to.
   void Add(const void* block, size_t bytes) {
     blocks_.push_back(block);
     bytes_ += bytes + sizeof block;
@@ -47,8 +48,8 @@ class Garbage {
   size_t bytes_ = 0;
 };
 
-// Builds the leaves for a consecutive run of keys, as input for TreeEditor::BulkLoad(). Different
-// threads can fill different runs in parallel.
+// Builds the tree's leaves for a sorted sequence of keys, as input for TreeEditor::BulkLoad().
+// Several threads can load an index in parallel by each filling their own LeafRun.
 class LeafRun {
  public:
   // Appends `record`. REQUIRES: its key is greater than all keys added before.
@@ -66,25 +67,33 @@ class LeafRun {
 
 constexpr int kTreeDepthMax = 16;
 
-// The result of a search: the key's KeyRecord, and the path from the root to it.
+// The result of searching the tree for a key: the key's KeyRecord, and the path from the root to
+// the key's slot in a leaf.
 struct Position {
   const KeyRecord* record = nullptr;  // Null if the key is not in the tree.
   std::array<uint8_t, kTreeDepthMax> path{};  // The child or slot index at each level.
-  uint64_t edits = 0;  // The editor's edit count, to detect a stale Position.
+  // The tree's number of edits at the time of the search. The Position is stale if that number has
+  // changed.
+  uint64_t edits = 0;
 };
 
-// Modifies the tree. Each node stores in `birth` the number of the tree version that created it.
-// Nodes of the current version are edited in place, and older nodes are copied first.
+// Modifies the tree by copy-on-write. The tree has a version number, which NextVersion()
+// increments, and each node remembers the version that created it in Node::birth. A node of the
+// current version is edited in place. An older node may be in use by readers, so it is copied
+// first.
 class TreeEditor {
  public:
   explicit TreeEditor(const Node* root) : root_(root) {}
   const Node* root() const { return root_; }
   // Starts a new tree version. All existing nodes become immutable, so readers can share them.
   void NextVersion() { ++birth_; }
-  // Returns the position of `key`. Skips the search if `hint` is a valid position of the same key.
+  // Returns the position of `key`. If `hint` is the result of an earlier search for the same key
+  // and the tree has not changed since, returns `hint` without searching.
   Position Find(std::string_view key, const Position& hint = {}) const;
-  // Inserts `record`, or replaces at.record with it. A replaced KeyRecord is added to `garbage`,
-  // but its older versions are not. REQUIRES: `at` is the result of Find() for the record's key.
+  // Stores `record` at the position `at`. If the key already has a KeyRecord (at.record), that
+  // KeyRecord is replaced and added to `garbage`. Its older versions are not added, because
+  // `record` may share them.
+  // REQUIRES: `at` is the result of Find() for the record's key.
   void Set(const Position& at, const KeyRecord* record, Garbage* garbage);
   // Removes `key` from the tree. REQUIRES: the key is in the tree.
   void Remove(std::string_view key, Garbage* garbage);
@@ -96,8 +105,8 @@ class TreeEditor {
     const Node* right = nullptr;
     const char* separator = nullptr;
   };
-  // Returns a modifiable node: `node` itself if the current tree version created it, or else a
-  // copy.
+  // Returns a version of `node` that may be modified. If the current tree version created `node`,
+  // that is `node` itself. Otherwise it is a new copy, and `node` is added to `garbage`.
   Node* Own(const Node* node, Garbage* garbage);
   void Replace(const Position& old, const KeyRecord* record, Garbage* garbage);
   Node* InsertIn(const Node* node,
@@ -112,7 +121,8 @@ class TreeEditor {
   uint64_t edits_ = 0;
 };
 
-// Returns the KeyRecord of `key`, or null if the key is not in the tree. The key may be deleted.
+// Returns the KeyRecord of `key`, or null if the key is not in the tree. A deleted key stays in the
+// tree until it is compacted, so the result's newest version may be a tombstone.
 const KeyRecord* FindKey(const Node* root, std::string_view key);
 // Returns the number of live keys that sort before `key`.
 int64_t LiveBefore(const Node* root, std::string_view key);

@@ -9,8 +9,8 @@
 
 namespace mainstay::mvcc {
 
-// The branch that a transaction takes, followed by the branches of the transactions nested in that
-// branch, in order.
+// The outcome of a transaction's compares. `succeeded` tells which branch runs. `nested` has one
+// Path for each transaction that is nested in that branch, in order.
 struct Store::Impl::Path {
   bool succeeded = false;
   std::vector<std::unique_ptr<Path>> nested;
@@ -33,8 +33,8 @@ bool Satisfies(CompareResult wanted, const T& a, const T& b) {
   return true;  // As in etcd, a compare with an unknown operator succeeds.
 }
 
-// Returns true if the range is cheap enough to read on the apply thread, which means that it needs
-// at most about `keys_max` keys.
+// Returns true if the range is cheap enough to read on the apply thread. That is the case if the
+// read visits at most about `keys_max` keys.
 bool IsShort(const PublishedState& seen, const RangeRequest& request, int64_t keys_max) {
   const KeyRange range{request.key, request.range_end};
   if (range.single()) {
@@ -74,7 +74,7 @@ bool Store::Impl::HoldsFor(const Compare& compare, const KeyRecord* record) {
       return Satisfies(compare.result, fields.value, compare.value);
     }
   }
-  // As in etcd, an unknown target compares as equal.
+  // The compare has an unknown target. As in etcd, treat its two sides as equal.
   return Satisfies<int64_t>(compare.result, 0, 0);
 }
 
@@ -137,15 +137,18 @@ Error Store::Impl::Validate(const TxnRequest& request,
   return Error::kOk;
 }
 
-// Returns a result whose range will be read later from the state `seen`. By then the current batch
-// has been written, so its key-values can be read from the backend.
+// Returns a RangeResult that holds a DeferredRange instead of key-values. Another thread later
+// reads the range from the state `seen`. That happens after the current batch has been written, so
+// the batch's own key-values are in the backend by then.
 RangeResult Store::Impl::DeferRange(std::shared_ptr<PublishedState> seen,
                                     const RangeRequest& request) {
   RangeResult out;
   out.revision = seen->revision;
-  // Freeze the tree, so that `seen` does not show the transaction's later changes.
+  // Start a new tree version, so that later writes copy the nodes of `seen` instead of changing
+  // them. The deferred range must not see the transaction's later changes.
   tree.NextVersion();
-  // Keep the last published state alive, because it will own the nodes that this batch replaces.
+  // Make `seen` keep the last published state alive. The index nodes that this batch replaces are
+  // freed together with that state, and `seen` may still need them.
   seen->next = published.lock();
   const int64_t needed = seen->ReadPoint(request.revision).main;
   out.deferred = std::make_shared<DeferredRange>(
@@ -158,7 +161,8 @@ RangeResult Store::Impl::DeferRange(std::shared_ptr<PublishedState> seen,
 // deferred, so that it does not block the apply thread.
 RangeResult Store::Impl::RangeIn(Txn* txn, const RangeRequest& request) {
   ++counts.ranges;
-  std::shared_ptr<PublishedState> seen = State();  // This state includes the batch in progress.
+  // Unlike a ReadView, this state includes the writes that are not published yet.
+  std::shared_ptr<PublishedState> seen = State();
   seen->revision = Seen(*txn);
   seen->last_sub = txn->main != 0 ? txn->sub - 1 : INT64_MAX;
   if (!IsShort(*seen, request, options.txn_read_keys_max)) {
@@ -191,7 +195,8 @@ StatusOr<RangeCursor> DeferredRange::Open() const {
   range.range_end = range_end;
   MS_ASSIGN_OR_RETURN(const ReadView resumed, view.Resume());
   MS_ASSIGN_OR_RETURN(ErrorOr<RangeCursor> opened, resumed.OpenRange(range));
-  // The revision was validated with the transaction, and the held view keeps it readable.
+  // The errors kFutureRev and kCompacted are impossible here. The revision was checked when the
+  // transaction was applied, and the HeldView has kept it readable since.
   MS_CHECK(opened.ok());
   return *std::move(opened);
 }
@@ -221,7 +226,9 @@ void Store::Impl::Execute(
 ErrorOr<TxnResult> Store::Txn(const TxnRequest& request, WriteContext& context) {
   Impl::Path path;
   impl_->Evaluate(request, &path);
-  // If a compare could not read its value, Validate() may be checking the wrong branch.
+  // If a compare failed to read a value, mark the batch as invalid now. The compare may have chosen
+  // the wrong branch, and Validate() could then return a wrong error without reaching Finish(),
+  // which normally does this.
   context.batch.Invalidate(impl_->read_failure);
   if (const Error error = impl_->Validate(request, path, context); error != Error::kOk) {
     return error;

@@ -5,7 +5,8 @@
 namespace mainstay::mvcc {
 namespace {
 
-// Limits on the work that a read may do directly on an event loop.
+// Limits for reads that run directly on an event loop, where a slow read would delay other
+// connections. A read that exceeds one of them has to run on another thread.
 constexpr int64_t kInlineRecordsMax = 64;
 constexpr int64_t kInlineTombstonesMax = 256;
 constexpr size_t kInlineKeyBytesMax = 256 << 10;
@@ -53,7 +54,8 @@ bool ReadView::CanServeFromMemory(const RangeRequest& request) const {
   }
   int64_t seen = 0;
   int64_t tombstones = 0;
-  size_t key_bytes = 0;  // Limited too, because a keys_only response copies its keys.
+  // The total key size is limited too, because a keys_only response copies every key.
+  size_t key_bytes = 0;
   TreeCursor cursor(published_->root);
   for (cursor.Seek(range.key); cursor.Valid(); cursor.Next()) {
     const KeyRecord* record = cursor.record();
@@ -199,8 +201,8 @@ StatusOr<ErrorOr<ReadView::History>> ReadView::ReadHistory(
       const VersionInfo* before = v->older();
       event.prev_revision = before != nullptr ? before->mod : 0;
       if (prev_kv && before != nullptr && !before->tombstone) {
-        // For an event at the compaction revision, a running compaction may have removed the
-        // previous key-value. That is not an error.
+        // Read the previous key-value. Ignore NotFound if the event is at the compaction revision,
+        // because that compaction may already have deleted the previous key-value.
         StatusOr<Buffer> fetched = FetchRecord(shared, *before);
         if (!absl::IsNotFound(fetched.status()) || v->mod > published_->compact_revision) {
           MS_ASSIGN_OR_RETURN(event.prev_kv, std::move(fetched));
