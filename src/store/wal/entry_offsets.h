@@ -36,15 +36,17 @@ class EntryOffsets {
 
   // Starts a new segment. Later calls of Record() refer to this segment.
   void BeginSegment(uint64_t sequence, std::string name);
-  // Records that the frame of entry `index` starts at `offset`, where the running checksum is
-  // `crc`. If `index` is already known, it replaces that entry and all later ones. If `index`
-  // leaves a gap, all earlier entries are forgotten.
+  // Notes that Raft entry `index` starts at `offset` in the current segment. `crc` is the WAL's
+  // running checksum just before that entry. If `index` is already known, the old entry at `index`
+  // and all later ones are forgotten. If `index` is beyond the next expected index, all earlier
+  // entries are forgotten.
   void Record(Index index, uint64_t offset, uint32_t crc);
   // Forgets all segments whose sequence number is below `sequence`.
   void Release(uint64_t sequence);
   // Forgets all segments and entries.
   void Clear();
-  // Returns the run that contains entry `index`, or nullopt if the entry is not known.
+  // Returns the Run (a range of consecutive entries) that contains Raft entry `index`, or nullopt
+  // if that entry is not known.
   std::optional<Run> Find(Index index) const;
 
  private:

@@ -30,7 +30,8 @@ StatusOr<FrameResult> FrameReader::Next(FrameView* frame) {
       if (result != FrameResult::kTorn || at_end_) {
         return result;
       }
-      // The frame may look torn only because the buffer ends inside it, so read more.
+      // The frame looks torn, but that may only be because the buffer ends in the middle of it.
+      // Fall through to load more of the file and try again.
     } else if (at_end_) {
       return FrameResult::kEnd;
     }
@@ -39,8 +40,9 @@ StatusOr<FrameResult> FrameReader::Next(FrameView* frame) {
   }
 }
 
-// Refills the buffer with `wanted` bytes. The buffer starts at the sector boundary before the next
-// frame, because ReadFrame() relies on sector alignment to detect torn writes.
+// Refills the buffer with `wanted` bytes of the file, starting at the sector that contains the next
+// frame. The buffer must start on a sector boundary, because ReadFrame() detects a torn write by
+// looking for sectors that are all zeros.
 Status FrameReader::Load(size_t wanted) {
   base_ += at_ / kSectorBytes * kSectorBytes;
   at_ %= kSectorBytes;
@@ -55,8 +57,8 @@ StatusOr<uint64_t> EndOfData(const File& file, uint64_t offset) {
   std::string chunk;
   do {
     MS_RETURN_IF_ERROR(file.ReadAt(offset, kChunkBytes, &chunk));
-    // Comparing the chunk with itself shifted by one byte is a fast test of whether all its bytes
-    // are equal to the first one.
+    // Look for the last nonzero byte only if the chunk is not all zeros. A chunk is all zeros if
+    // its first byte is zero and every byte equals the next one, which memcmp() tests quickly.
     if (!chunk.empty() &&
         (chunk[0] != '\0' || std::memcmp(chunk.data(), chunk.data() + 1, chunk.size() - 1) != 0)) {
       end = offset + chunk.find_last_not_of('\0') + 1;

@@ -20,9 +20,11 @@ class FrameReader {
   // updates it with each frame. `file` and `crc` must outlive the reader.
   FrameReader(const File& file, uint64_t offset, uint32_t* crc);
 
-  // Reads the frame at offset(), and returns the result of ReadFrame(), or kEnd at the end of the
-  // file. On kFrame, offset() advances to the next frame. `*frame` is valid until the next call.
+  // Decodes the frame at offset() into `*frame`, and returns the same result as ReadFrame().
+  // Returns kEnd at the end of the file. If the result is kFrame, offset() advances to the next
+  // frame. `*frame` is valid until the next call.
   StatusOr<FrameResult> Next(FrameView* frame);
+  // Returns the file offset of the frame that Next() will read.
   uint64_t offset() const { return base_ + at_; }
 
  private:

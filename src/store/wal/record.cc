@@ -19,17 +19,18 @@ constexpr uint32_t kMemberField = 1, kClusterField = 2, kInstanceField = 20000;
 // Field numbers of walpb.Snapshot.
 constexpr uint32_t kIndexField = 1, kTermField = 2, kConfStateField = 3;
 
-// Segments are zeroed in small writes. The page cache stores the data of one write as one large
-// folio, and each later write and sync has to walk that whole folio. With writes of 1 MB, every WAL
-// sync took 20 microseconds longer (LogSync in tests/bench/micro).
+// The size of each write with which Zero() fills a segment. It is small, because the kernel caches
+// the data of one write as a single group of pages (a folio). Every later WAL write and sync has to
+// process the whole folio that it touches, so large folios make syncs slower.
 constexpr size_t kZeroChunk = 32 << 10;
 
 bool AllZero(std::string_view bytes) {
   return std::all_of(bytes.begin(), bytes.end(), [](char c) { return c == '\0'; });
 }
 
-// Returns true if the part of [from, to) in some sector is all zeros. Segments read as zeros before
-// they are written, so this indicates a sector of the record that never reached the disk.
+// Returns true if the byte range [from, to) is all zeros within at least one sector. Unwritten
+// parts of a segment read as zeros, so this indicates that a sector of the record never reached the
+// disk.
 bool HasLostSector(std::string_view segment, uint64_t from, uint64_t to) {
   for (uint64_t at = from; at < to;) {
     const uint64_t sector_end = std::min(to, (at / kSectorBytes + 1) * kSectorBytes);
@@ -51,8 +52,9 @@ bool SectorHasDataAfter(std::string_view segment, uint64_t at) {
 // and the length of the data.
 constexpr uint64_t kHeadBytesMax = 1 + 10 + 1 + 10 + 1 + 10;
 
-// Computes a record's length from the record's own header, without using the frame's length word.
-// Returns nullopt if `bytes` does not start like a record.
+// Computes the length of the encoded walpb.Record at the start of `bytes` from its protobuf fields.
+// ReadFrame() compares the result with the length field of the frame. Returns nullopt if `bytes`
+// does not start like a walpb.Record.
 std::optional<uint64_t> LengthByContent(std::string_view bytes) {
   size_t at = 0;
   const auto field = [&](char tag, uint64_t* value) {
@@ -91,8 +93,8 @@ FrameResult ReadFrame(std::string_view segment, uint64_t offset, uint32_t* crc, 
   }
   const auto word = LoadLE<uint64_t>(segment.data() + offset);
   if (word == 0) {
-    // Sectors are written atomically. So a zero length word that is followed by data in the same
-    // sector is corruption, and not the end of the WAL.
+    // A length of zero normally marks the end of the WAL. But if data follows in the same sector,
+    // the frame is corrupt. A torn write cannot cause that, because sectors are written atomically.
     return SectorHasDataAfter(segment, offset) ? FrameResult::kBad : FrameResult::kEnd;
   }
   const uint64_t length = word & 0x00FF'FFFF'FFFF'FFFF;
@@ -101,8 +103,9 @@ FrameResult ReadFrame(std::string_view segment, uint64_t offset, uint32_t* crc, 
   if ((length + padding) % 8 != 0 || length > kRecordBytesMax) {
     return FrameResult::kBad;
   }
-  // A corrupt length word could point past the end of the file or into zeros, and the frame would
-  // then be mistaken for a torn write. So check the length against the record's own header.
+  // Compare the frame's length field with the length that the record's protobuf fields imply.
+  // Without this check, a corrupt length could point past the end of the file or into zeros, and
+  // the corruption would be mistaken for a harmless torn write.
   const uint64_t head_end =
       std::min<uint64_t>(begin + std::min(length, kHeadBytesMax), segment.size());
   const bool head_is_there = begin + std::min(length, kHeadBytesMax) <= segment.size() &&

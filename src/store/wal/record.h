@@ -21,7 +21,8 @@ enum RecordType : int64_t { kMetadata = 1, kEntry = 2, kState = 3, kCrc = 4, kSn
 // The unit that a disk is assumed to write atomically.
 inline constexpr size_t kSectorBytes = 512;
 
-// A decoded frame. `data` points into the bytes that were passed to ReadFrame().
+// A decoded WAL frame, with the fields of the walpb.Record in it. `data` points into the bytes that
+// were passed to ReadFrame().
 struct FrameView {
   int64_t type = 0;
   uint32_t crc = 0;
@@ -31,33 +32,37 @@ struct FrameView {
 
 enum class FrameResult {
   kFrame,  // A valid frame.
-  kEnd,  // The length word is zero, so nothing was written here.
-  // An incomplete write: the file ends inside the frame, or the frame has an all-zero sector.
+  kEnd,  // The frame's 8-byte length field is zero, so the written data ends here.
+  // The frame was only partly written: the file ends inside it, or one of its sectors is all zeros.
   kTorn,
   kBad,  // The frame was written completely, but is corrupt.
 };
-// Decodes the frame at `offset` in `segment` into `*out`. Verifies the frame against the running
-// checksum `*crc`, and updates `*crc` if the frame is valid. A kCrc record is not verified here.
-// The caller must compare it with the checksum at the end of the previous segment.
+// Decodes the frame at `offset` in `segment` into `*out`. `*crc` is the WAL's running checksum
+// before the frame. The frame is verified against `*crc`, and `*crc` is updated if the frame is
+// valid. The exception is a kCrc record, which starts a segment: the caller must compare its
+// checksum with the one at the end of the previous segment.
 FrameResult ReadFrame(std::string_view segment, uint64_t offset, uint32_t* crc, FrameView* out);
 
 // Appends one frame to `out`. If `with_data` is false, the record has no data field.
 void AppendFrame(
     std::string* out, int64_t type, uint32_t crc, std::string_view data, bool with_data);
 
-// Writes zeros to the byte range [from, to). This is better than only allocating the blocks,
-// because the first sync of an allocated but unwritten block must also update file system metadata.
+// Writes zeros to the byte range [from, to). Later WAL writes to that range sync faster than they
+// would if the blocks were only preallocated. The first sync of a preallocated block must also
+// update file system metadata.
 Status Zero(File& file, uint64_t from, uint64_t to);
 
-// Preallocates a segment to `size` bytes. Does nothing on a nearly full disk, where the store needs
-// the space more. The file then grows as it is written.
+// Preallocates a WAL segment to `size` bytes. On a nearly full disk it does nothing, which leaves
+// the free space to the store. The segment file then grows as it is written.
 Status PreallocateIfSpace(FileSystem& fs, File& file, uint64_t size);
 
-// Encode and decode the payloads of kMetadata records (etcdserverpb.Metadata) and kSnapshot records
-// (walpb.Snapshot). The decoders fail if the bytes are malformed.
+// Returns the payload of a kMetadata record, which is an encoded etcdserverpb.Metadata.
 std::string EncodeMetadata(const Metadata& metadata);
+// Decodes the payload of a kMetadata record. Returns nullopt if it is malformed.
 std::optional<Metadata> DecodeMetadata(std::string_view bytes);
+// Returns the payload of a kSnapshot record, which is an encoded walpb.Snapshot.
 std::string EncodeSnapshot(const raft::SnapshotMeta& meta);
+// Decodes the payload of a kSnapshot record. Returns an error if it is malformed.
 StatusOr<raft::SnapshotMeta> DecodeSnapshotRecord(std::string_view bytes);
 
 // Returns the file name of a segment, "<sequence>-<first index>.wal", in hexadecimal as in etcd.

@@ -12,9 +12,10 @@
 namespace mainstay::wal {
 namespace {
 
-// Finds a point from which reading can continue after corruption at `offset`. Returns the offset of
-// the first frame whose checksum correctly continues the checksum stored in the frame before it.
-// Sets `*crc` to that stored checksum.
+// Searches for a frame from which reading can resume after corruption at `offset`. The running
+// checksum is unknown at that point, so it looks for two consecutive frames where the second
+// verifies against the checksum stored in the first. Returns the offset of the second frame, and
+// sets `*crc` to the checksum stored in the first. Returns nullopt if there is no such pair.
 std::optional<uint64_t> NextIntactFrame(std::string_view segment, uint64_t offset, uint32_t* crc) {
   for (; offset + 8 <= segment.size(); offset += 8) {
     FrameView frame, next;
@@ -22,7 +23,8 @@ std::optional<uint64_t> NextIntactFrame(std::string_view segment, uint64_t offse
       continue;
     }
     uint32_t running = 0;
-    // The running checksum is unknown, so this call fails verification. It still fills in `frame`.
+    // Decode a candidate for the first frame. The result is ignored, because verification fails
+    // without the running checksum. ReadFrame() fills in `frame` anyway.
     ReadFrame(segment, offset, &running, &frame);
     running = frame.crc;
     if (frame.end > offset &&
@@ -52,12 +54,14 @@ class Replay {
     segment_first_ = first;
     segment_has_entries_ = false;
     if (first_ == Index(0) && last_ == Index(0) && first > Index(0)) {
-      last_ = first.Prev();  // The earlier entries are in segments that are not read.
+      // Replay starts at this segment, so treat the entries before `first` as already read.
+      last_ = first.Prev();
       before_.index = last_;
     }
   }
 
-  // Allows a gap before the next entry. Call this after skipping corrupt records.
+  // Lets the next entry have any index, instead of reporting a gap. Call this after skipping
+  // corrupt records.
   void AllowGap() { first_ = Index(0); }
 
   Status Add(const FrameView& frame, const RecordLocation& where) {
@@ -108,7 +112,8 @@ class Replay {
     }
     out.before = before_;
     if (entries_.empty() && before_.index < out.snapshot.index && first_ == Index(0)) {
-      // The WAL has no entries, so it continues after the snapshot.
+      // The WAL holds a snapshot record but no entries, so the next entry will follow that
+      // snapshot.
       out.before = out.snapshot.id();
     }
     out.entries = std::move(entries_);
@@ -116,9 +121,10 @@ class Replay {
   }
 
  private:
-  // Handles a snapshot record. Usually the record only notes a local snapshot, and the entries
-  // stay. But if it records a snapshot from the leader, all earlier entries are discarded (I4 in
-  // wal.h).
+  // Handles a snapshot record. Most such records only state that the store is durable up to `id`,
+  // and change nothing here. But a snapshot that was received from the leader replaces the Raft
+  // log, so all entries read so far are discarded. Such a record is beyond the last entry, or
+  // starts a segment that is named after its index (I4 in wal.h).
   void AddSnapshot(raft::EntryId id) {
     const bool heads_segment = id.index == segment_first_ && !segment_has_entries_;
     if (id.index == Index(0) || (id.index <= last_ && !heads_segment)) {
@@ -131,7 +137,8 @@ class Replay {
   }
 
   Status AddEntry(std::string_view bytes, const RecordLocation& where) {
-    // Decode without copying the payload. Most entries are already in the store and are dropped.
+    // Decode the entry without copying its payload. Most entries have already been applied to the
+    // store and are dropped below, so a copy would be wasted.
     StatusOr<raft::Entry> decoded = raft::DecodeEntry(Buffer::Static(bytes));
     if (!decoded.ok()) {
       return DataLoss("wal: " + where.Text() + ": an entry does not decode");
@@ -141,8 +148,9 @@ class Replay {
       return DataLoss(fmt::format("wal: {}: gap: index {} follows {}", where.Text(),
                                   entry.index.value(), last_.value()));
     }
-    // Track the first entry of the WAL. It can move backwards, because a new leader's entry may
-    // overwrite entries in a segment that has since been deleted.
+    // Remember the lowest entry index seen so far, and the ID of the entry before it. A later
+    // record can have a lower index than the first record: a new leader may have overwritten
+    // entries starting at an index whose original segment has since been deleted.
     if (first_ == Index(0) || (entry.index < first_ && before_.term == Term(0))) {
       first_ = entry.index;
       before_ = {Term(0), entry.index.Prev()};
@@ -155,7 +163,8 @@ class Replay {
     last_ = entry.index;
     segment_has_entries_ = true;
     if (entry.index <= after_) {
-      // The store already has this entry. It still overwrites all later entries read so far.
+      // The store has already applied this entry, so do not keep it. As in Raft, it still replaces
+      // all entries with a higher index, so discard those that were collected.
       entries_.clear();
       before_ = entry.id();
       return absl::OkStatus();
@@ -183,7 +192,8 @@ class Replay {
 
 }  // namespace
 
-// Reads the segments of a WAL and checks them against the sync mark.
+// Reads the segments of a WAL, and implements Recover(), Salvage() and Shrink(). It uses the sync
+// mark, which records how far the WAL was synced, to detect missing records.
 class Recovery {
  public:
   Recovery(FileSystem& fs, const std::string& dir, Index after, LogOptions options)
@@ -197,8 +207,8 @@ class Recovery {
     std::unique_ptr<Writer> writer(new Writer(fs_, dir_, replay_.metadata(), options_));
     MS_ASSIGN_OR_RETURN(writer->file_, fs_.Open(path_, OpenMode::kReadWrite));
     MS_RETURN_IF_ERROR(CutTail(*writer->file_));
-    // Sync what was read. A killed process may have left data only in the page cache, and Raft
-    // treats all recovered entries as durable.
+    // Sync the last segment and the directory. After a process crash, some recovered entries may
+    // exist only in the page cache, but Raft will treat all of them as durable.
     MS_RETURN_IF_ERROR(writer->file_->DataSync());
     MS_RETURN_IF_ERROR(fs_.SyncDir(dir_));
     writer->segments_ = std::move(segments_);
@@ -226,8 +236,9 @@ class Recovery {
     const size_t unneeded = options_.segments_kept == 0 ? 0 : FirstNeededSegment();
     for (const Segment& segment : std::span(segments_).first(unneeded)) {
       const std::string path = dir_ + "/" + segment.name;
-      // Remove() frees the blocks of a large file in the background. The space is needed now, so
-      // the open file is also truncated.
+      // Open the file before removing it, so that it can be truncated afterwards. Remove() alone
+      // frees the blocks of a large file only gradually in the background, and the space is needed
+      // now.
       MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, fs_.Open(path, OpenMode::kReadWrite));
       MS_RETURN_IF_ERROR(fs_.Remove(path));
       MS_RETURN_IF_ERROR(fs_.SyncDir(dir_));
@@ -249,15 +260,15 @@ class Recovery {
     return first;
   }
 
-  // Reads the WAL. Returns an error if the directory cannot be listed or belongs to another member.
-  // Any other problem is recorded in `damage_`.
+  // Reads the WAL's segments into `replay_`. Returns an error only if the directory cannot be
+  // listed, or if the WAL belongs to another member. Any other problem is recorded in `damage_`.
   Status Scan() {
     MS_ASSIGN_OR_RETURN(segments_, ListSegments(fs_, dir_));
     Status mark_error;
     mark_ = ReadSyncMark(fs_, options_.marks_dir, &mark_error);
     RecordDamage(ReadSegments());
-    // An unreadable sync mark counts as damage. Without the mark, missing synced records would be
-    // mistaken for a torn write and cut off.
+    // Also fail if a disk error prevented reading the sync mark, which records how far the WAL was
+    // synced. Without the mark, the loss of synced records would look like a harmless torn write.
     RecordDamage(mark_error);
     if (mark_ && replay_.has_metadata() && replay_.metadata() != mark_->metadata) {
       return FailedPrecondition(fmt::format(
@@ -353,7 +364,8 @@ class Recovery {
 
   Status CheckChain(uint32_t stated) {
     if (end_ == 0 && previous_end_.empty()) {
-      crc_ = stated;  // The first segment that is read provides the initial checksum.
+      // No earlier segment was read, so take this record's checksum as the starting value.
+      crc_ = stated;
     }
     if (stated == crc_) {
       return absl::OkStatus();
@@ -362,8 +374,10 @@ class Recovery {
                          : "the checksum does not continue from the end of " + previous_end_);
   }
 
-  // Returns OK if `end_` is a legitimate end of the segment. A power failure can tear only unsynced
-  // data, so a torn frame is acceptable only in the last segment and at or after offset `synced`.
+  // Checks that the segment's records may end at `end_`, where reading stopped with `result`.
+  // Returns DataLoss if records are corrupt or missing. A torn frame is accepted only in the last
+  // segment and at or after the offset `synced`, because a power failure can tear only data that
+  // was not synced.
   Status CheckEnd(const File& file, FrameResult result, uint64_t synced, bool is_last) const {
     if (result == FrameResult::kBad) {
       return Corruption("walpb: crc mismatch");
@@ -386,8 +400,9 @@ class Recovery {
     return DataLoss("wal: " + RecordLocation{path_, end_}.Text() + ": " + what);
   }
 
-  // Reads the end of the WAL from the disk a second time before it is cut off. A faulty read that
-  // returned zeros must not cause valid records to be erased.
+  // Reads the frame at `end_` from the disk again, before CutTail() erases it as torn. Returns
+  // DataLoss if the frame is valid this time. This prevents one faulty read from causing valid
+  // records to be erased.
   Status ConfirmEnd(const File& file) const {
     fs_.Evict(path_);
     uint32_t crc = crc_;
@@ -397,8 +412,9 @@ class Recovery {
                                         : absl::OkStatus();
   }
 
-  // Removes a torn write by zeroing everything after `end_`. Leftover bytes after new records would
-  // later look like corruption. Zeroing needs no free space, so this works on a full disk.
+  // Removes a torn write by overwriting everything after `end_` with zeros. Otherwise new records
+  // could overwrite only part of the torn bytes, and the next recovery would take the rest for
+  // corruption. Overwriting needs no free space, so this also works on a full disk.
   Status CutTail(File& file) {
     MS_ASSIGN_OR_RETURN(const uint64_t data_end, EndOfData(file, end_));
     if (data_end > end_) {
@@ -441,7 +457,8 @@ StatusOr<std::vector<Segment>> ListSegments(FileSystem& fs, const std::string& d
     return out;
   }
   MS_RETURN_IF_ERROR(names.status());
-  // The names are sorted, which puts them in sequence order.
+  // List() returns the names sorted. Each name starts with a fixed-width sequence number, so the
+  // segments come out oldest first.
   for (const std::string& name : *names) {
     if (const auto id = ParseSegmentName(name)) {
       out.push_back({id->sequence, id->first, name});

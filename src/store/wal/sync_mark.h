@@ -7,7 +7,8 @@
 //   not synced itself. It survives a process crash, but may be stale after a power failure.
 //
 // Threads     Only the thread that writes the WAL updates the marks.
-// Errors      A mark that is unreadable or corrupt is logged and ignored.
+// Errors      A corrupt mark is logged and ignored. A transient disk error is returned to the
+//             caller.
 // Sources     docs/internals/on-disk-format.md describes the encoding.
 #pragma once
 
@@ -27,8 +28,9 @@ inline constexpr char kSyncedMarkFile[] = "/log.synced";
 struct Metadata {
   MemberId member;
   ClusterId cluster;
-  // A random number chosen when the data directory is created. It is needed because the same flags
-  // always produce the same member and cluster IDs. It is 0 in a WAL created by etcd.
+  // A random number that is chosen when the data directory is created. It tells apart two data
+  // directories that were created with the same flags and so have the same member and cluster IDs.
+  // It is 0 in a WAL created by etcd.
   uint64_t instance = 0;
   std::string ToString() const;
   friend bool operator==(const Metadata&, const Metadata&) = default;
@@ -40,18 +42,19 @@ struct SyncMark {
   uint64_t sequence = 0;  // Sequence number of the segment.
   Index first;  // The Raft index in the segment's file name.
   uint64_t offset = 0;  // Offset in the segment. Everything before it is durable.
-  // The running checksum, last entry index and current term that replay must find at `offset`.
+  // The WAL's state at `offset`: its running checksum, the index of its last entry, and the term of
+  // its hard state. Recovery reports corruption if it finds other values there.
   uint32_t crc = 0;
   Index last;
   Term term;
 };
 
-// Returns the encoding of `mark`. It has a fixed length below one sector, so it is written
-// atomically.
+// Returns the encoding of `mark`. The encoding has a fixed length and fits in one disk sector, so
+// overwriting a mark is atomic.
 std::string EncodeSyncMark(const SyncMark& mark);
-// Reads both mark files in `dir` and returns the more advanced mark. Returns nullopt if there is no
-// valid mark, or if `dir` is the empty string. If a read fails with a transient disk error, that
-// mark is skipped and the error is stored in `*error`.
+// Reads the two sync mark files in `dir`, and returns the mark with the later WAL position. Returns
+// nullopt if there is no valid mark, or if `dir` is the empty string. If reading a file fails with
+// a transient disk error, that file is skipped and the error is stored in `*error`.
 std::optional<SyncMark> ReadSyncMark(FileSystem& fs,
                                      const std::string& dir,
                                      Status* error = nullptr);

@@ -5,11 +5,12 @@
 //             Writer::Read() serves entries to slow followers and to a store that is behind.
 // Invariants  I1 After any crash, Recover() finds everything that was appended before a successful
 //                Sync().
-//             I2 Entry indexes are contiguous, except as in I4. An entry whose index is already in
-//                the WAL replaces that entry and all later ones.
+//             I2 Entry indexes are contiguous, except after a snapshot as in I4. An entry whose
+//                index is already in the WAL replaces that entry and all later ones.
 //             I3 One running checksum continues across all segments.
-//             I4 The WAL restarts after index S if a segment named for S begins with a snapshot
-//                record for S. It also restarts at a snapshot record that is beyond the last entry.
+//             I4 A snapshot record for index S discards all earlier entries in two cases: if S is
+//                beyond the last entry, or if the record begins a segment that is named after S.
+//                The next entry then has index S + 1.
 //             I5 The sync marks (sync_mark.h) never point beyond the durable data.
 //             I6 Segment sequence numbers ascend, and a segment is fully synced before the next one
 //                begins.
@@ -52,7 +53,8 @@ struct LogOptions {
   // The number of newest segments to keep even after Release(). On a nearly full disk, only one is
   // kept. If 0, segments are never deleted.
   uint64_t segments_kept = 1;
-  // The directory of the sync marks. Empty for a WAL that has none, such as one written by etcd.
+  // The directory of the sync marks, two small files that record how far the WAL has been synced
+  // (sync_mark.h). Empty for a WAL without such files, such as one written by etcd.
   std::string marks_dir{};
   // Optional metrics that the Writer updates.
   Histogram* sync_seconds = nullptr;
@@ -60,7 +62,8 @@ struct LogOptions {
   Gauge* bytes_written = nullptr;
 };
 
-// One segment file. `sequence` and `first`, its first Raft index, come from the file name.
+// One file of the WAL. The file name encodes `sequence`, the segment's number, and `first`, the
+// Raft index at which the segment starts.
 struct Segment {
   uint64_t sequence;
   Index first;
@@ -73,60 +76,68 @@ struct Contents {
   raft::HardState hard_state;
   // The newest snapshot record at or below the commit index, or zero if there is none.
   raft::SnapshotMeta snapshot;
-  raft::EntryId before;  // The entry that precedes `entries`. Its term is 0 if unknown.
+  // Index and term of the entry just before `entries`. The term is 0 if unknown.
+  raft::EntryId before;
   std::vector<raft::Entry> entries;  // Entries with consecutive indexes.
 };
 
 // Appends to a WAL. Use Create() for a new WAL, and Recover() for an existing one.
 class Writer {
  public:
-  // Creates a new WAL in the existing directory `dir`. Returns FailedPrecondition if it has a WAL.
+  // Creates a new WAL in the existing directory `dir`. Returns FailedPrecondition if the directory
+  // already holds a WAL.
   static StatusOr<std::unique_ptr<Writer>> Create(FileSystem& fs,
                                                   std::string dir,
                                                   Metadata metadata,
                                                   LogOptions options);
-  // Replaces the WAL in `dir` by a new one with `contents`, whose entries must follow its snapshot.
-  // The old segments are renamed to *.damaged. A crash leaves either the old WAL or the new one.
+  // Replaces the WAL in `dir` by a new WAL that holds `contents`. The old segments are renamed to
+  // *.damaged. A crash leaves either the old WAL or the new one.
+  // REQUIRES: contents.entries start directly after contents.snapshot.
   static Status Rebuild(FileSystem& fs,
                         std::string dir,
                         const Contents& contents,
                         LogOptions options);
   ~Writer();
 
-  // Appends entries and, if given, a new hard state. They are durable only after Sync(). A large
-  // batch may be partly written and synced already during this call.
+  // Appends entries and, if given, a new hard state. They are guaranteed to be durable only after
+  // Sync(), although this call may already write and sync part of a large batch.
   Status Append(std::span<const raft::Entry> entries, const std::optional<raft::HardState>& state);
   // Appends a snapshot record, which states that the store holds all entries up to `meta`. The
   // record is durable after the next Sync().
   Status SaveSnapshot(const raft::SnapshotMeta& meta);
-  // Discards all entries and restarts the WAL after the snapshot `meta`. The change is durable on
-  // return, and a crash leaves either the old WAL or the new one.
+  // Discards all entries, so that the next entry in the WAL is the one after the snapshot `meta`.
+  // The change is durable on return, and a crash leaves either the old WAL or the new one.
   // REQUIRES: the store durably holds everything up to `meta`.
   Status Restart(const raft::SnapshotMeta& meta, const raft::HardState& state);
   // Writes the appended records to the file without syncing. They then survive a process crash, but
   // not a power failure.
   Status Write();
   // Writes all appended records and makes them durable. Then starts a new segment if the current
-  // one is full, or if the current one was not zeroed in advance and a zeroed one is ready.
+  // one is full. It also switches early if PrepareNext() has a zero-filled segment ready and the
+  // current segment is not zero-filled, because syncs are faster in a zero-filled file.
   Status Sync();
-  // Returns true if the caller should now run PrepareNext() in the background. It returns false
-  // during the first writes after startup, which should not compete with zeroing for the disk. It
-  // also returns false while a zeroed segment is still mostly empty, and while syncs are so large
-  // that zeroing would cost more than it saves.
+  // Returns true if the caller should now run PrepareNext() on a background thread, to fill the
+  // next segment with zeros. Returns false if that is already done or under way, and in these
+  // cases:
+  //
+  // - The member has just started, and its first writes should not compete for the disk.
+  // - The current segment is zero-filled and less than a quarter full.
+  // - The average sync is so large that filling with zeros would cost more than it saves.
   bool wants_next() const;
-  // Creates the next segment file and fills it with zeros, so that syncing it later needs no file
-  // system metadata updates. A failure is harmless: the Writer then creates the file when it needs
-  // it.
+  // Creates the next segment file and fills it with zeros. Syncs in that segment are then faster,
+  // because they need no file system metadata updates. A failure is harmless: the Writer then
+  // creates the segment when the current one is full.
   void PrepareNext();
-  // Returns the path of a segment that has just become old enough that it is unlikely to be read,
-  // or an empty string. Each path is returned once. The caller can evict that file from the page
-  // cache.
+  // Returns the path of an older segment that is unlikely to be read again, so that the caller can
+  // evict it from the page cache. Each path is returned only once. Returns an empty string if there
+  // is no new such segment.
   std::string TakeColdSegment() { return std::exchange(cold_segment_, {}); }
   // Deletes the segments that hold only entries below `index`, except for those that
   // LogOptions::segments_kept retains.
   Status Release(Index index);
-  // Reads the entries in [from, to), up to a total of `bytes_max` but at least one. Returns
-  // NotFound if `from` is not in the WAL. The cost is linear in the bytes returned.
+  // Returns the entries with indexes in [from, to). Stops before the total size exceeds
+  // `bytes_max`, but always returns at least one entry. Returns NotFound if `from` is not in the
+  // WAL. The cost is linear in the bytes returned.
   // REQUIRES: the requested entries have been synced.
   StatusOr<std::vector<raft::Entry>> Read(Index from, Index to, size_t bytes_max) const;
   const std::string& dir() const { return dir_; }
@@ -156,7 +167,8 @@ class Writer {
 
   std::vector<Segment> segments_;  // Oldest first. New records go to the last segment.
   std::unique_ptr<File> file_;
-  std::unique_ptr<File> mark_file_;  // Null if LogOptions::marks_dir is empty.
+  // The open sync mark file, log.synced. Null if LogOptions::marks_dir is empty.
+  std::unique_ptr<File> mark_file_;
   bool zeroed_ = false;  // True if PrepareNext() zeroed the current segment.
   uint64_t offset_ = 0;  // End of the data written to the current segment.
   uint64_t synced_to_ = 0;  // End of the durable data in the current segment.
@@ -172,9 +184,10 @@ class Writer {
   std::unique_ptr<EntryOffsets> entry_offsets_;
 
   mutable Mutex mu_;
-  // The state of next.tmp, the file that PrepareNext() zeroes. PrepareNext() runs only in state
-  // kNone. kBlocked means that the file is being renamed or that preparing it failed, and lasts
-  // until the next segment starts.
+  // The state of next.tmp, the file that PrepareNext() fills with zeros to become the next segment.
+  // PrepareNext() starts work only in state kNone. The state is kBlocked while the file is being
+  // renamed to a segment, and after preparing it has failed. It returns to kNone when the next
+  // segment starts.
   enum class Spare : uint8_t { kNone, kPreparing, kReady, kBlocked };
   Spare spare_ ABSL_GUARDED_BY(mu_) = Spare::kNone;
   std::unique_ptr<File> prepared_ ABSL_GUARDED_BY(mu_);
@@ -195,22 +208,26 @@ struct Salvaged : Contents {
 // Returns the segments in `dir`, oldest first. Returns an empty list if `dir` does not exist, and
 // an error if it cannot be listed.
 StatusOr<std::vector<Segment>> ListSegments(FileSystem& fs, const std::string& dir);
-// Reads the entries after index `after`, and returns them with a Writer for further appends. If the
-// WAL begins later than that, returns all its entries. Segments that end before `after` are not
-// read.
+// Opens the existing WAL in `dir`. Returns its entries with an index above `after`, together with a
+// Writer for further appends. If the WAL's first entry is later than that, returns all entries.
+// Segments that end before `after` are not read.
 StatusOr<Recovered> Recover(FileSystem& fs,
                             const std::string& dir,
                             Index after,
                             LogOptions options);
-// Frees disk space without writing any data, so that a member on a full disk can open its store. It
-// deletes the segments that Recover() would not read for `after`, unless `segments_kept` is 0, and
-// truncates the unused end of the newest segment. It changes nothing if the remaining WAL is
-// damaged, ends before `after`, or has no sync marks that prove which member owns it.
+// Frees disk space in the WAL directory without writing any data, so that a member on a full disk
+// can open its store. It deletes the segments that end before index `after`, unless `segments_kept`
+// is 0. It also truncates the unused, preallocated end of the newest segment.
+//
+// It changes nothing if the remaining WAL is damaged or ends before `after`. It also changes
+// nothing if there is no sync mark, because only the mark proves that the WAL belongs to this
+// member.
 // REQUIRES: the store durably holds the entries up to `after`, and no Writer is open.
 Status Shrink(FileSystem& fs, const std::string& dir, Index after, LogOptions options);
-// Reads as much of a damaged WAL as possible, without changing any file. It returns the same
-// entries as Recover(), up to the first corrupt one. Corruption among the entries up to `after` is
-// reported but skipped, because the store already has those entries.
+// Reads as much of a damaged WAL as possible, without changing any file. Returns the entries with
+// an index above `after`, up to the first corrupt one. Corrupt entries at or below `after` do not
+// stop the read, because the store has already applied them. They are still reported in
+// Salvaged::damage.
 StatusOr<Salvaged> Salvage(FileSystem& fs, const std::string& dir, Index after, LogOptions options);
 
 }  // namespace mainstay::wal

@@ -15,14 +15,16 @@ namespace mainstay::wal {
 namespace {
 
 constexpr std::chrono::milliseconds kSlowSync{1000};
-// If the average sync is larger than this, segments are not zeroed in advance. Writing every block
-// twice would cost more than the faster syncs save.
+// If the average sync writes more bytes than this, segments are not filled with zeros in advance.
+// Zero-filling makes each sync faster but writes every block twice, which does not pay off for
+// large syncs.
 constexpr uint64_t kLargeSync = 64 << 10;
 // A large batch is written in chunks of this size, so that the disk can work on one chunk while the
 // next is being encoded.
 constexpr size_t kWriteChunkBytes = 512 << 10;
-// The number of newest segments worth keeping in the page cache. Startup replays from the last two,
-// and followers and backups rarely lag further behind.
+// The number of newest segments that should stay in the page cache. TakeColdSegment() reports older
+// ones for eviction. Two are enough, because startup replays from the last two segments, and
+// followers and backups rarely lag further behind.
 constexpr size_t kCachedSegments = 2;
 
 std::string TempName(const std::string& dir, uint64_t sequence) {
@@ -56,8 +58,10 @@ StatusOr<std::unique_ptr<Writer>> Writer::Create(FileSystem& fs,
   return out;
 }
 
-// The switch to the new WAL is atomic. Recovery starts at the newest segment that reaches back far
-// enough, so it ignores the old segments as soon as the new one is renamed into place.
+// The new WAL is a single segment, and renaming that segment into place switches to it atomically.
+// Recovery reads from the newest segment that starts at or before the store's applied index. Once
+// the new segment exists, recovery therefore ignores the old segments, even if a crash leaves them
+// in place.
 Status Writer::Rebuild(FileSystem& fs,
                        std::string dir,
                        const Contents& contents,
@@ -104,7 +108,8 @@ void Writer::FrameState() {
 }
 
 SyncMark Writer::Mark() const {
-  MS_CHECK(pending_.empty() && synced_to_ == offset_);  // Invariant I5 in wal.h.
+  // A sync mark may cover only durable data (I5 in wal.h).
+  MS_CHECK(pending_.empty() && synced_to_ == offset_);
   const Segment& newest = segments_.back();
   return {metadata_, newest.sequence, newest.first, offset_, crc_, last_, state_.term};
 }
@@ -128,7 +133,8 @@ StatusOr<std::unique_ptr<File>> Writer::NextFile(uint64_t sequence) {
     MutexLock lock(mu_);
     zeroed_ = spare_ == Spare::kReady;
     if (zeroed_) {
-      // PrepareNext() must not reuse next.tmp until Start() has renamed it.
+      // Hand out the zero-filled file next.tmp. Block PrepareNext() until Start() has renamed that
+      // file, because PrepareNext() would otherwise overwrite it.
       spare_ = Spare::kBlocked;
       return std::move(prepared_);
     }
@@ -140,12 +146,12 @@ StatusOr<std::unique_ptr<File>> Writer::NextFile(uint64_t sequence) {
   return file;
 }
 
-// Creates a new segment that begins with the pending frames, and makes it the current segment. The
-// file is synced under a temporary name and then renamed.
+// Creates a new segment that begins with the frames buffered in pending_, and makes it the current
+// segment. The file is written and synced under a temporary name, and then renamed.
 Status Writer::Start(uint64_t sequence, Index first) {
-  // Invariant I6 in wal.h.
+  // Segments are numbered consecutively (I6 in wal.h).
   MS_CHECK(segments_.empty() || sequence == segments_.back().sequence + 1);
-  MS_CHECK_EQ(synced_to_, offset_);  // Invariant I6 in wal.h.
+  MS_CHECK_EQ(synced_to_, offset_);  // The previous segment must be fully synced (I6 in wal.h).
   MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, NextFile(sequence));
   MS_RETURN_IF_ERROR(file->WriteAt(0, pending_));
   MS_RETURN_IF_ERROR(file->DataSync());
@@ -177,9 +183,11 @@ Status Writer::Append(std::span<const raft::Entry> entries,
                       const std::optional<raft::HardState>& state) {
   MS_RETURN_IF_ERROR(failed_);
   for (const raft::Entry& entry : entries) {
-    MS_CHECK(entry.index <= last_.Next() || last_ == Index(0));  // Invariant I2 in wal.h.
-    // Start a new segment in the middle of a batch if needed. A batch can be several times as large
-    // as a segment, and retention assumes that segments have a bounded size.
+    // Entry indexes must not have gaps (I2 in wal.h).
+    MS_CHECK(entry.index <= last_.Next() || last_ == Index(0));
+    // If the segment is full, call Sync(), which starts a new segment, even in the middle of a
+    // batch. A batch can be several times as large as a segment, and the limit on the number of
+    // kept segments bounds disk usage only if their size is bounded.
     if (file_ != nullptr && offset_ + pending_.size() >= options_.segment_bytes) {
       MS_RETURN_IF_ERROR(Sync());
     }
@@ -188,7 +196,8 @@ Status Writer::Append(std::span<const raft::Entry> entries,
     raft::PutEntry(scratch_.data(), entry);
     Frame(kEntry, scratch_, true);
     last_ = entry.index;
-    // During Rebuild(), no segment file is open yet.
+    // Write a large batch in chunks. Skip this during Rebuild(), which has no open file yet and
+    // writes all frames at the end.
     if (pending_.size() >= kWriteChunkBytes && file_ != nullptr) {
       MS_RETURN_IF_ERROR(Write());
     }
@@ -208,19 +217,22 @@ Status Writer::SaveSnapshot(const raft::SnapshotMeta& meta) {
 }
 
 Status Writer::Restart(const raft::SnapshotMeta& meta, const raft::HardState& state) {
-  MS_CHECK_GT(meta.index, Index(0));  // Required for invariant I4 in wal.h.
-  // First write any pending frames to the old segment, because the running checksum includes them.
+  // Recovery ignores a snapshot record for index 0, so it would not discard the old entries.
+  MS_CHECK_GT(meta.index, Index(0));
+  // First write and sync any buffered frames to the old segment. The running checksum already
+  // includes them, and the new segment starts with that checksum.
   MS_RETURN_IF_ERROR(Sync());
   FrameHead();
-  // Record the snapshot's index as the commit index. Later entries may be committed, but the new
-  // WAL does not hold them yet.
+  // Store the snapshot's index as the commit index, instead of state.commit. The new WAL has no
+  // entries after the snapshot yet, and the commit index must not point beyond its end.
   state_ = {state.term, state.vote, meta.index};
   FrameState();
   Frame(kSnapshot, EncodeSnapshot(meta), true);
   last_ = meta.index;
   entry_offsets_->Clear();
-  // Name the segment after the snapshot's index instead of the next index, so that etcd's tools
-  // find it when they open the WAL at that snapshot.
+  // A segment is normally named after the index of its first entry. Name this one after the
+  // snapshot's index, which is one lower, so that etcd's tools find the segment when they open the
+  // WAL at that snapshot.
   if (Status s = Start(segments_.back().sequence + 1, meta.index); !s.ok()) {
     return Fail(std::move(s));
   }
@@ -280,8 +292,9 @@ Status Writer::Sync() {
   return ShouldSwitchToZeroedSegment() ? CutEarly() : absl::OkStatus();
 }
 
-// Returns true if the current segment was not zeroed in advance and a zeroed one is ready.
-// Switching is then worthwhile, because syncs are cheaper in a zeroed segment.
+// Returns true if the Writer should switch to the next segment before the current one is full. That
+// is the case if PrepareNext() has a zero-filled segment ready and the current segment is not
+// zero-filled, because syncs are faster in a zero-filled file.
 bool Writer::ShouldSwitchToZeroedSegment() const {
   if (zeroed_) {
     return false;
@@ -290,13 +303,14 @@ bool Writer::ShouldSwitchToZeroedSegment() const {
   return spare_ == Spare::kReady;
 }
 
-// Switches to the next segment before the current one is full, and frees its unused space.
+// Switches to the next segment although the current one is not full. Then truncates the old
+// segment, to free its unused preallocated space.
 Status Writer::CutEarly() {
   const std::unique_ptr<File> left = std::move(file_);
   const uint64_t end = offset_;
   MS_RETURN_IF_ERROR(Cut());
   if (const Status s = left->Truncate(end); !s.ok()) {
-    // The only consequence is wasted disk space.
+    // Only log the failure, because an untruncated segment merely wastes disk space.
     MS_LOG(kWarn, "failed to truncate a WAL segment").Error(s.ToString());
   }
   return absl::OkStatus();
@@ -344,7 +358,8 @@ void Writer::PrepareNext() {
   };
   StatusOr<std::unique_ptr<File>> file = prepare();
   if (!file.ok()) {
-    // Delete the partial file. If the disk is full, the store needs that space.
+    // Delete the partly written file. The likely cause is a full disk, and the store then needs
+    // that space.
     const bool removed = fs_.Remove(path).ok();
     MS_LOG(kWarn, "failed to prepare the next WAL segment")
         .Bool("removed", removed)
@@ -359,14 +374,15 @@ void Writer::PrepareNext() {
 
 Status Writer::Release(Index index) {
   MS_RETURN_IF_ERROR(failed_);
-  // A segment can be deleted if the following segment starts at or before `index`. The later
-  // segments then hold all entries from `index` on.
+  // Count the oldest segments that can be deleted. A segment qualifies if the next segment starts
+  // at or before `index`, because it then holds no entry that is still needed.
   size_t count = 0;
   while (count + 1 < segments_.size() && segments_[count + 1].first <= index) {
     ++count;
   }
-  // Keep the retained segments readable even though they are released. A lagging backup can then
-  // read them without having to block Release().
+  // Drop the entry positions of released segments, so that Read() no longer finds them. Keep the
+  // positions of those that stay on disk because of `segments_kept`, up to kReadableMax segments. A
+  // backup that lags behind can then still read their entries.
   constexpr uint64_t kReadableMax = 1024;
   const uint64_t kept = SegmentsKept();
   const size_t readable =
