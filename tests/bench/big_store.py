@@ -44,7 +44,8 @@ def directory_bytes(directory):
     total = 0
     for parent, _, names in os.walk(directory):
         for name in names:
-            with contextlib.suppress(FileNotFoundError):  # The server deletes files concurrently.
+            # Skip a file that the running server has deleted since os.walk() listed it.
+            with contextlib.suppress(FileNotFoundError):
                 total += os.stat(os.path.join(parent, name)).st_blocks * 512
     return total
 
@@ -150,7 +151,8 @@ class Store(Server):
                    if line.startswith((name + '{', name + ' ')))
 
     def start_load(self, **options):
-        # With a fixed seed, each load would find the keys of the previous load in the caches.
+        # Give each run of the load generator a new random seed. With a fixed seed, every run would
+        # read the same keys and find them in the server's caches.
         return super().start_load(**{'prefix': PREFIX, 'keys': self.keys, 'value_bytes': VALUE_BYTES, 'noise': 1, 'fill': 0,
                                      'seed': random.getrandbits(48), **options})
 
@@ -160,8 +162,8 @@ class Store(Server):
             raise RuntimeError(f'{size / 1e9:.1f} GB are needed, and {free / 1e9:.1f} are free')
 
     def grow(self, keys, batch, singles):
-        """Grows the store to `keys` keys in transactions of `batch` puts, except for the last `singles`. Returns
-        their report.
+        """Grows the store to `keys` keys. The last `singles` keys are written with one put each, and the others in
+        transactions of `batch` puts. Returns the load generator's report for the single puts.
         """
         self.require_free_space(1.1 * (keys - self.keys) * (KEY_BYTES + VALUE_BYTES))
         if self.keys == 0:
@@ -202,8 +204,10 @@ class Store(Server):
 
     @contextlib.contextmanager
     def paced_puts(self, rate):
-        """Runs puts at a fixed rate during the `with` block. Yields a dict that gets their report."""
-        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])  # The load inherits the mask until its handler is ready.
+        """Runs puts at a fixed rate during the `with` block. Yields a dict that receives the load report when the block ends."""
+        # SIGUSR1 tells the load generator to stop. Start the generator with that signal blocked, so
+        # that an early SIGUSR1 cannot kill it before it has installed its handler.
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
         out, puts = {}, self.start_load(work='put', rate=rate, seconds=2 * WAIT_SECONDS_MAX, **SMALL)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGUSR1])
         try:

@@ -11,6 +11,7 @@ namespace mainstay::bench {
 
 class LatencyHistogram {
  public:
+  // Adds one latency to the histogram.
   void Record(uint64_t microseconds) {
     ++buckets_[Bucket(microseconds)];
     ++count_;

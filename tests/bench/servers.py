@@ -47,9 +47,11 @@ class Bench:
         self.counts_syscalls = self._perf_counts()
 
     def __enter__(self):
-        # Turn SIGTERM into an exception, so that the servers are stopped too.
+        # Turn SIGTERM into an exception, so that the enclosing `with` blocks stop their servers
+        # before this script exits.
         signal.signal(signal.SIGTERM, lambda *_: sys.exit('ended by SIGTERM'))
-        # A thousand connections exceed the usual soft limit on open files.
+        # Raise the soft limit on open files to the hard limit, because a load with a thousand
+        # connections exceeds the usual soft limit.
         most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
         return self

@@ -23,7 +23,8 @@ WORKLOADS = {
 def check_loads(bench, binary):
     with bench.start(binary) as server:
         for work, flags in WORKLOADS.items():
-            # Each compaction needs a new revision, so run only one.
+            # With seconds=0, the compact workload does not repeat its request. Repeated compactions
+            # would fail, because nothing writes new revisions in between.
             seconds = 0 if work == 'compact' else 0.1
             result = server.load(**{'work': work, 'seconds': seconds, 'keys': 500, 'connections': 2, 'streams': 5, **flags})
             assert result['requests'] > 0 and result['server_cpu_us'] >= 0, result
@@ -47,7 +48,8 @@ def check_table(directory, binaries):
     text = page.read_text()
     assert text.startswith('before\n<!-- compare -->\n') and '<!-- end of compare -->\nafter\n' in text, text
     assert 'put 256 B, 1 client' in text and 'old' not in text and 'gone' not in text, text
-    # The row has two figures in the first table and one line in the second.
+    # The name of the measured workload must appear three times: twice in the first table, which has
+    # a row for each of two figures, and once in the second table.
     assert text.count('point read, serializable, 10 × 100') == 3, text
 
 

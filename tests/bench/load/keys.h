@@ -25,6 +25,7 @@ class KeyOrder {
           (1 - std::pow(2.0 / static_cast<double>(keys_), 1 - kSkew)) / (1 - first_two / sum_);
     }
   }
+  // Returns the number of the key for the next request.
   int64_t Next() {
     return static_cast<int64_t>(sequential_ ? next_++
                                 : zipf_     ? Scatter(ZipfRank())

@@ -138,8 +138,9 @@ class Load {
     });
   }
 
-  // Runs the open loop. All requests of one millisecond start together, because waking up for each
-  // request would take a large share of a CPU core from the server.
+  // Starts requests at the fixed rate that --rate sets, without waiting for responses. All requests
+  // that are due in the same millisecond start together. Waking up for each request would use so
+  // much CPU time that it would slow down the server on the same machine.
   void FixedRate() {
     const auto due = [this](int64_t i) {
       return begin_ + std::chrono::milliseconds(
@@ -200,7 +201,8 @@ class Load {
 }  // namespace mainstay::bench
 
 int main(int argc, char** argv) {
-  // The parent may start this process with SIGUSR1 blocked. Unblock it once the handler is set.
+  // SIGUSR1 ends the run. The parent may have blocked that signal, so that it cannot kill this
+  // process during startup. Install the handler first, and then unblock all signals.
   std::signal(SIGUSR1, [](int) { mainstay::bench::stop_requested = 1; });
   sigset_t none;
   sigemptyset(&none);
@@ -210,7 +212,8 @@ int main(int argc, char** argv) {
     std::fputs(mainstay::bench::kUsage, stderr);
     return 2;
   }
-  // Get scheduled promptly, so that latencies do not include this process's wait for a CPU.
+  // Ask the kernel for a short time slice, so that this process gets a CPU soon after it wakes up.
+  // Otherwise its own wait for a CPU would inflate the measured latencies.
   mainstay::UseShortTimeSlice();
   return mainstay::bench::Load(options).Run();
 }

@@ -47,7 +47,8 @@ std::vector<int> Numbers(const std::string& text) {
 bool IsValid(const Options& o) {
   const bool order =
       o.order.empty() || o.order == "random" || o.order == "sequential" || o.order == "zipf";
-  // With --watch-each, all keys must have the same number of watchers.
+  // --watch-each spreads the watchers evenly over the keys, so the number of watchers must be a
+  // multiple of the number of keys.
   const bool each = !o.watch_each || o.watchers % o.keys == 0;
   return order && each && o.connections > 0 && o.streams > 0 && o.keys > 0 && o.value_bytes >= 0 &&
          !o.prefix.empty() && o.watch_streams > 0 && o.watchers > 0 && o.rate >= 0 &&

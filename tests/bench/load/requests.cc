@@ -77,8 +77,8 @@ Requests::Requests(const Options& options)
     : o_(options),
       next_(Find(o_.work)),
       random_(7 + o_.seed),
-      // Sequential order gives each key one writer at a time, which is typical for a
-      // kube-apiserver.
+      // The txn and fill workloads visit the keys sequentially by default. Each key then has one
+      // writer at a time, as is typical under a kube-apiserver.
       order_(!o_.order.empty()                       ? o_.order
              : o_.work == "txn" || o_.work == "fill" ? "sequential"
                                                      : "random",
@@ -89,7 +89,8 @@ Requests::Requests(const Options& options)
     c = static_cast<char>('a' + random_.Below(26));
   }
   if (o_.work == "txn" || o_.work == "mixed" || o_.work == "compact") {
-    // Add enough spare keys that no spare key has two requests in flight.
+    // Track some spare keys beyond o_.keys, which the mixed workload creates and deletes. There are
+    // many more spare keys than workers, so no spare key has two requests in flight.
     revisions_.resize(static_cast<size_t>(o_.keys + 1000 + 4 * o_.workers()));
   }
 }
@@ -98,8 +99,9 @@ std::string Requests::Key(int64_t i) const {
   return fmt::format("{}{:012}", o_.prefix, i);
 }
 
-// Returns the next value. Without --noise, each value is a slice of one fixed string of random
-// letters. That is cheap, but a store with entropy coding or a 1 MB window can compress it.
+// Returns the value for the next put. With --noise, the value is a timestamp followed by new random
+// bytes. Otherwise it is a slice of one fixed string of random letters, which is cheaper to produce
+// but which some stores can compress.
 std::string_view Requests::Value() {
   const auto bytes = static_cast<size_t>(o_.value_bytes);
   if (!o_.noise) {
@@ -170,8 +172,8 @@ std::vector<Request> Requests::ListRevisions() const {
 void Requests::LearnAll(std::string_view response) {
   for (WireReader r(response); r.Next();) {
     if (r.field() == 1) {
-      // Subtract one, so that the second compaction uses a new revision even if nothing was written
-      // before the first.
+      // The first compaction uses store_revision_, and the second uses the revision in the first
+      // one's response. Subtract one, so that the two differ even if nothing is written.
       store_revision_ = HeaderRevision(r.bytes()) - 1;
     } else if (r.field() == 2) {
       std::string_view key;
@@ -182,14 +184,16 @@ void Requests::LearnAll(std::string_view response) {
   }
 }
 
-// Builds a transaction as a kube-apiserver does: a create, update or delete that is guarded by the
-// mod_revision, with a read if the comparison fails. An existing spare key is deleted.
+// Builds a write transaction for key number `slot`, as a kube-apiserver does. If the key's
+// mod_revision equals the last known one, the transaction writes the key. Otherwise it reads the
+// key. The write is a put, except that a spare key (slot >= o_.keys) is deleted if it exists.
 Request Requests::GuardedWrite(int64_t slot) {
   const int64_t revision = revisions_[static_cast<size_t>(slot)];
   std::string compare;
   AppendVarintField(&compare, 2, 2);  // Compare.target = MOD
   AppendBytesField(&compare, 3, Key(slot));
-  // A oneof field is written even if it is 0.
+  // Encode Compare.mod_revision by hand. AppendVarintField() would omit a value of 0, but this
+  // field is part of a oneof and must be present.
   AppendVarint(&compare, WireTag(6, WireType::kVarint));
   AppendVarint(&compare, static_cast<uint64_t>(revision));
   std::string key;

@@ -19,7 +19,8 @@ struct Request {
   std::string_view path;
   std::string message;
   Kind kind = Kind::kRead;
-  int64_t slot = -1;  // For a guarded write, the number of its key. Otherwise -1.
+  // For a transaction that compares a key's mod_revision, the number of that key. Otherwise -1.
+  int64_t slot = -1;
   bool compaction = false;  // True for a compaction, whose response reports the store's revision.
 };
 
@@ -32,13 +33,16 @@ class Requests {
   // Returns true if `work` names a unary workload.
   static bool Knows(const std::string& work);
 
+  // Returns the next request of the workload that the options select.
   Request Next() { return (this->*next_)(); }
+  // Returns a put of the key with the number `key`.
   Request Put(int64_t key);
   // Returns a request that writes the next --batch keys, starting at `*next`, and advances `*next`.
   Request PutBatch(int64_t* next);
   // Returns range requests that list the revisions of all keys, one page each. Pass each response
   // to LearnAll().
   std::vector<Request> ListRevisions() const;
+  // Records the mod_revision of each key in a response to one of the ListRevisions() requests.
   void LearnAll(std::string_view response);
   // Updates the known revisions from the response to `request`.
   void Learn(const Request& request, std::string_view response);

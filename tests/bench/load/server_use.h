@@ -25,6 +25,7 @@ struct ServerUse {
 class ServerProbe {
  public:
   ServerProbe(std::vector<int> pids, const std::string& events);
+  // Ends the measurement and returns the resources that the processes have used.
   ServerUse Stop();
 
  private:

@@ -77,7 +77,9 @@ class KeepAliveCaller : public Caller {
   struct Stream {
     Call* call = nullptr;
     std::string renewal;
-    std::deque<Done> waiting;  // Responses arrive in request order.
+    // The callbacks of the renewals in flight, oldest first. Each response completes the oldest
+    // one.
+    std::deque<Done> waiting;
   };
   const Options o_;
   Client& client_;
@@ -121,7 +123,9 @@ class CatchUpCaller : public Caller {
     Call* call = nullptr;
     uint64_t watch_id = 0;
     uint64_t events = 0;
-    std::deque<Done> waiting;  // The first request is in progress, and the others wait for it.
+    // The callbacks of this worker's requests, oldest first. Only the first request has an open
+    // watch. The others start when their turn comes.
+    std::deque<Done> waiting;
   };
 
   static int64_t ModRevision(std::string_view key_value) {
@@ -180,7 +184,9 @@ class CatchUpCaller : public Caller {
     if (created) {
       stream.watch_id = id;
     }
-    if (compacted != 0) {  // Retry from the compacted revision.
+    // The server canceled the watch because its start revision has been compacted. Watch again from
+    // the compact revision.
+    if (compacted != 0) {
       first_ = compacted;
       Watch(worker);
       return;

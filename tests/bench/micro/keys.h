@@ -10,10 +10,12 @@
 
 namespace mainstay::bench {
 
+// Returns key number `i`, which looks like the key of a Kubernetes pod.
 inline std::string ObjectKey(uint64_t i) {
   return fmt::format("/registry/pods/namespace-{:03}/pod-{:08}", i % 100, i);
 }
 
+// Returns `bytes` pseudorandom lowercase letters. The result is the same on every call.
 inline std::string RandomText(size_t bytes) {
   SeededRandom random(7);
   std::string out(bytes, ' ');

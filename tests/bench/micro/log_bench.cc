@@ -64,7 +64,8 @@ void LogSync(benchmark::State& state) {
     MS_CHECK(writer->Sync().ok());
   };
   writer->PrepareNext();
-  // Fill the first segment, which was not prepared in advance.
+  // Fill the first segment with one huge entry. The measured writes then go to the second segment,
+  // which PrepareNext() has prepared in advance.
   write(EntryOf(LogOptions().segment_bytes));
   const raft::Entry small = EntryOf(300);
   for (auto _ : state) {

@@ -37,7 +37,8 @@ void EncodeRangeResponse(benchmark::State& state) {
 }
 BENCHMARK(EncodeRangeResponse)->ArgName("records")->Arg(1)->Arg(64);
 
-// Measures a plain copy of 10,000 key-values, which is the lower bound for the cost of a long list.
+// Measures how long it takes just to copy the bytes of 10,000 key-values. Encoding a range response
+// of that size cannot be faster.
 void CopyRecords(benchmark::State& state) {
   constexpr uint64_t kRecords = 10'000;
   std::vector<Buffer> records;

@@ -118,8 +118,8 @@ BENCHMARK(StoreOpen)
     ->UseRealTime()
     ->Iterations(5);
 
-// Measures the key-values per second of a list. With 100,000 keys, the data exceeds the record
-// cache.
+// Measures how many key-values per second a range over all keys returns. With 100,000 keys, the
+// values do not all fit into the store's cache.
 void StoreList(benchmark::State& state) {
   Bench bench;
   bench.Fill(state.range(0));
