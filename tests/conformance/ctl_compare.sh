@@ -29,7 +29,8 @@ t() {
     grep -v -e '^{"level":' -e '^Hint: ' "$work/e" | usage_cut | norm
   } >>"$out"
 }
-# Mainstay's usage texts are its own, so only the output before them is compared.
+# usage_cut: removes the usage text from error output. mainstayctl words its usage texts differently
+# from etcdctl, so they are not compared.
 usage_cut() { awk '/^Usage:/ { skip = 1 } /^Error:/ { skip = 0 } !skip'; }
 norm() {
   sed -E -e "s/(took[= \":]*)[0-9.]+(ns|µs|ms|s|m[0-9.]+s)/\1T/g" -e 's/("Took" : )[0-9.]+(µs|ms|s)/\1T/' \
@@ -184,7 +185,8 @@ leases() {
     t lease list --hex -w "$w"
     t lease keep-alive --once "$lease" -w "$w"
     t lease keep-alive --once "$lease" --hex -w "$w"
-    # etcdctl's error for the protobuf format contains a pointer value.
+    # With -w protobuf, revoke the lease without recording the output. etcdctl prints an error that
+    # contains a memory address, which differs in every run.
     if [ "$w" = protobuf ]; then "$client" lease revoke "$lease" >/dev/null; else t lease revoke "$lease" -w "$w"; fi
     t lease list -w "$w"
     t lease timetolive "$lease" -w "$w"
@@ -307,7 +309,8 @@ watches() {
   IN=$'watch w --rev '$((from - 3))$'\n' t_watch inter watch -i
   IN=$'foo\n\nwatch\nwatch a b --prefix\n' t watch -i
 }
-# Like t, but for a watch, which never exits by itself. The first argument is a label for the reader.
+# t_watch LABEL ARGUMENT...: like t, but stops the command after 0.7 seconds, because a watch never
+# exits by itself. LABEL only documents the call and is ignored.
 t_watch() {
   shift
   { printf '%s' "${IN-}"; sleep 1; } | timeout 0.7 "$client" "$@" >"$work/o" 2>"$work/e"
@@ -383,7 +386,9 @@ run() {
   local part
   server=$3 client=$work/bin.$1/etcdctl out=$work/$1
   mkdir "$work/bin.$1"
-  ln -s "$(readlink -f "$2")" "$client"  # Both clients must print the same command name.
+  # Run both clients through a link named etcdctl, so that their output contains the same command
+  # name.
+  ln -s "$(readlink -f "$2")" "$client"
   rm -rf "$work/m1"
   start_member 1
   export ETCDCTL_ENDPOINTS=127.0.0.1:$port

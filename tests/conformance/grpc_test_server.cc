@@ -154,7 +154,8 @@ class TestService : public GrpcRouter {
   }
 };
 
-// Responds to every plain HTTP request with a small page, which h2spec needs.
+// Responds to every HTTP request that is not gRPC with a small page. The HTTP/2 conformance tool
+// h2spec needs a page that it can fetch.
 class Page : public Handler {
  public:
   class Sink : public StreamSink {

@@ -11,10 +11,12 @@ mainstay=${1:-} etcd=${2:-}/etcd etcdctl=${2:-}/etcdctl
 require "$mainstay" "$etcd" "$etcdctl"
 declare -A id
 
-# ctl_on ENDPOINTS ARGUMENT...
+# ctl_on ENDPOINTS ARGUMENT...: runs etcdctl against these endpoints, for at most 15 seconds.
 ctl_on() { timeout 15 "$etcdctl" --endpoints "$@"; }
 
-# Succeeds unless the cluster rejects a membership change because its members have not been connected for five seconds yet.
+# change_membership ENDPOINTS ARGUMENT...: runs etcdctl, and fails only on the "unhealthy cluster"
+# error so that wait_until retries. The cluster returns that error until its members have been
+# connected for five seconds.
 # shellcheck disable=SC2317  # This function is called through wait_until.
 change_membership() {
   ctl_on "$@" 2>&1 | tee "$work/change"
@@ -37,7 +39,9 @@ start() {
   done
 }
 
-# Normalizes ports, IDs, times and the order of lines. L is the leader, N the next member, and Z the last one.
+# normalize: replaces the ports, IDs and times in its input with placeholders and sorts the lines,
+# so that the output of two clusters can be compared. In the placeholders, L stands for the leader,
+# and N and Z for the two followers.
 normalize() {
   grep -v '^{"level' | sed -E "s/${id[$lead]}/LEADER/g; s/${id[$next]}/NEXT/g; s/${id[$last]}/LAST/g; s/${new:-none}/NEW/g
     s/\bm$lead\b/mL/g; s/\bm$next\b/mN/g; s/\bm$last\b/mZ/g
@@ -83,7 +87,8 @@ operations() {
   wait_until 60 ctl_on "$four" get x --consistency=s >/dev/null
   record "$four" get a; record "$four" get a --consistency=s; record "$four" put a b; record "$four" member list
   record "$L" move-leader "$new"
-  wait_until 60 ctl_on "$N" member promote "$new" | normalize  # Fails until the learner has caught up.
+  # Retry the promotion, because it fails until the learner has caught up.
+  wait_until 60 ctl_on "$N" member promote "$new" | normalize
   for at in "$N" "$L"; do record "$at" member promote "$new"; done
   record "$L" move-leader 1234
   record "$N" move-leader "${id[$next]}"
@@ -99,7 +104,8 @@ operations() {
   record "$N" member remove "${id[$last]}"
   wait_for_exit "m$last"; echo "the removed member exits with $?"
   record "$N" member list
-  # This output is not compared, because an etcd member that removes itself sometimes exits before it responds.
+  # Make the leader remove itself. Keep the output out of the compared transcript, because etcd
+  # sometimes exits before it responds.
   wait_until 60 change_membership "$L" member remove "${id[$lead]}" >"$work/removed_itself"
   record "$N" member list
   record "$N" put a c

@@ -15,8 +15,9 @@ import (
 	"time"
 )
 
-// certificates is a CA and one certificate that all members and clients share. renew replaces the certificate while
-// the members run, and they must pick it up without a restart.
+// certificates holds a CA and one certificate that all members and clients share. The renew method
+// replaces that certificate while the members run, and the members must load the new one without a
+// restart.
 type certificates struct {
 	dir    string
 	hosts  []string
@@ -63,7 +64,8 @@ func writePem(path, kind string, der []byte) error {
 	return os.Rename(path+".new", path)
 }
 
-// renew signs a new certificate for the same key, so the certificate file and the key file always match.
+// renew issues a new certificate and writes it to disk. It keeps the private key, so a member that
+// reloads its files at any moment finds a certificate and a key that match.
 func (c *certificates) renew() error {
 	c.serial++
 	path := filepath.Join(c.dir, "key.pem")

@@ -10,17 +10,17 @@ import (
 // operation is a write request and, if the client received one, its response.
 type operation struct {
 	id    int64
-	kind  string            // put, delete, txn, revoke
-	puts  map[string]string // key -> value
+	kind  string            // One of "put", "delete", "txn" and "revoke".
+	puts  map[string]string // The keys to put, with their values.
 	lease int64             // The lease that the puts attach, or the lease to revoke.
 	gone  []string          // The keys to delete.
 
 	after    int64 // The newest known revision when the request was sent. The write must have a higher revision.
 	acked    bool
 	revision int64 // The revision in the response header.
-	changed  bool  // The response says that something was written.
+	changed  bool  // True if the response reports that the request changed a key.
 	guard    string
-	guardMod int64 // The txn succeeds only if this is the mod revision of the key `guard`.
+	guardMod int64 // For a txn, the mod revision that the key `guard` must have for the comparison to succeed.
 }
 
 // pair is a watch event or a key-value from a range response.
@@ -58,7 +58,7 @@ type sighting struct {
 // checker replays the store's history one revision at a time, and checks every response against it.
 type checker struct {
 	sync.Mutex
-	verified  int64 // every revision up to here has been replayed
+	verified  int64 // The newest revision that the checker has replayed.
 	state     map[string]pair
 	open      map[int64]*operation // Operations that were sent but have not appeared in the history yet.
 	acked     map[int64]*operation // Acknowledged writes, by the revision in their response.
@@ -68,8 +68,9 @@ type checker struct {
 	revoked   map[int64]bool   // Leases whose revocation was acknowledged.
 	history   map[int64]string // Recently replayed revisions, to compare with what the live watchers saw.
 	failures  []string
-	// In a cluster, a request without a response may still be applied later, from the Raft log or queue of a member that
-	// was unreachable.
+	// stragglers is true if a request that got no response may still be applied at any later time.
+	// This happens in a cluster, where the request can wait in the Raft log or in a queue of a member
+	// that was unreachable.
 	stragglers bool
 	checked    int64 // The number of replayed revisions.
 }
@@ -90,8 +91,8 @@ func (c *checker) begin(o *operation) {
 	c.open[o.id] = o
 }
 
-// saw records the revision of a response. It must not be older than `sent`, the newest revision that any client knew
-// when the request was sent.
+// saw records the revision of a response, and reports a failure if that revision is older than
+// `sent`. `sent` is the newest revision that any client had seen when the request was sent.
 func (c *checker) saw(revision, sent int64, who string) {
 	if revision < sent {
 		c.fail("%s responded at revision %d, after %d was known", who, revision, sent)
@@ -183,8 +184,9 @@ func (c *checker) checkFields(p pair) {
 	}
 }
 
-// explain returns the operation that wrote exactly this group of events, or nil if a lease expired or nothing
-// matches.
+// explain returns the client operation that wrote `group`, the events of one revision. It returns
+// nil if the events come from an expired lease. If nothing explains them, it reports a failure and
+// returns nil.
 func (c *checker) explain(revision int64, group []pair) *operation {
 	if o := c.acked[revision]; o != nil {
 		delete(c.acked, revision)
@@ -193,9 +195,11 @@ func (c *checker) explain(revision int64, group []pair) *operation {
 		}
 		return o
 	}
-	// If the end of a lease explains the group, do not attribute it to an unacknowledged delete of the same key, because
-	// that delete may still be applied later. The opposite mistake is harmless: a revoked lease gets no new keys, so its
-	// revocation cannot appear a second time.
+	// If the events delete exactly the keys of one lease, attribute them to the revocation or expiry
+	// of that lease, even if an unacknowledged delete request matches too. That request must stay
+	// open, because it may still be applied later. If the delete request was the real cause, no harm
+	// is done: a revoked lease gets no new keys, so its revocation produces no later events that would
+	// need an explanation.
 	if lease := c.leaseOf(group); lease != 0 {
 		for _, o := range c.open {
 			if o.kind == "revoke" && o.lease == lease && revision > o.after && (!o.acked || o.revision == revision) {
@@ -215,7 +219,8 @@ func (c *checker) explain(revision int64, group []pair) *operation {
 	return nil
 }
 
-// leaseOf returns the lease if the group deletes exactly all keys of one lease. Otherwise it returns 0.
+// leaseOf returns the ID of a lease if the events in `group` delete all keys of that lease and do
+// nothing else. Otherwise it returns 0.
 func (c *checker) leaseOf(group []pair) int64 {
 	lease := c.state[group[0].key].lease
 	n := 0
@@ -299,7 +304,8 @@ func (c *checker) settle(revision int64, all []pair) {
 	}
 	c.acked, c.sightings = map[int64]*operation{}, map[int64][]sighting{}
 	if !c.stragglers {
-		// With a single member, an unacknowledged request that is not in the history is lost with the killed process.
+		// Forget the requests that got no response and do not appear in the history. The only member was
+		// killed, so they can no longer be applied.
 		c.open = map[int64]*operation{}
 	}
 }
@@ -311,7 +317,9 @@ func (c *checker) settleLeases(there map[int64]bool) {
 		if kind == "long" && !there[id] {
 			c.fail("lease %x is lost", id)
 		}
-		// Keep a missing short lease, because it may have expired after the last replayed revision.
+		// Forget a lease that no longer exists, unless it has a short TTL. A short lease may have expired
+		// after the last replayed revision, and the next replay needs the lease to explain the deletion
+		// of its keys.
 		if !there[id] && kind != "short" {
 			delete(c.leases, id)
 		} else if kind == "revoking" && !c.stragglers {

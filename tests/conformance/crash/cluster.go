@@ -22,8 +22,8 @@ import (
 type member struct {
 	*harness.Member
 	namespace  string // The member's network namespace. Empty if it uses the machine's network.
-	cut        bool   // An nftables filter is installed.
-	supervised bool   // agree restarts the member if it exits by itself.
+	cut        bool   // True while an nftables filter disturbs the member's peer traffic.
+	supervised bool   // If true, cluster.agree restarts the member when it finds that the member has exited.
 }
 
 // cluster is a set of members and the facilities that inject faults into them.
@@ -218,7 +218,8 @@ func (c *cluster) replace(m *member) error {
 		return fmt.Errorf("member list: %w", err)
 	}
 	again := func(what string, do func() error) error {
-		// The cluster rejects a membership change until its members have been connected for a while.
+		// Retry until the deadline, because the cluster rejects membership changes until its members have
+		// been connected for a while.
 		deadline, _ := ctx.Deadline()
 		return wrap(what, harness.Eventually(time.Until(deadline), do))
 	}
@@ -323,7 +324,8 @@ func (c *cluster) hashAt(m *member, revision int64) (int64, uint32, error) {
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
-	// After a linearizable read, the member has applied every acknowledged write.
+	// Make a linearizable read first, so that the member has applied every acknowledged write before
+	// it computes the hash.
 	g, err := cl.Get(ctx, "ready")
 	if err != nil {
 		return 0, 0, err

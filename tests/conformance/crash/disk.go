@@ -35,7 +35,8 @@ func (m *member) setDisk(syncDelay time.Duration, full bool) error {
 	if full {
 		state[4] = 1
 	}
-	// Write in place, because the member has the file mapped.
+	// Overwrite the control file in place instead of replacing it. The preloaded library in the member
+	// has mapped this file into memory and would not see a new file.
 	f, err := os.OpenFile(m.diskFaults(), os.O_CREATE|os.O_WRONLY, 0600)
 	if err != nil {
 		return err
@@ -50,8 +51,9 @@ func slowDisk(_ *cluster, victim *member, rng *rand.Rand) (func() error, error) 
 	return repair, victim.setDisk(time.Duration(20+rng.Intn(1500))*time.Millisecond, false)
 }
 
-// fullDisk makes the victim's disk full. The victim may exit, so agree restarts it as a supervisor would. The victim
-// has some preallocated space, so fullDisk also requests a defragmentation, which needs new space.
+// fullDisk makes the victim's disk full. Ordinary writes may still fit into preallocated space, so
+// fullDisk also requests a defragmentation, which needs new space. The victim may exit because of
+// the full disk. It is therefore marked as supervised, which makes cluster.agree restart it.
 func fullDisk(c *cluster, victim *member, _ *rand.Rand) (func() error, error) {
 	victim.supervised = true
 	if err := victim.setDisk(0, true); err != nil {
@@ -64,6 +66,7 @@ func fullDisk(c *cluster, victim *member, _ *rand.Rand) (func() error, error) {
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	_, _ = cl.Defragment(ctx, victim.ClientURL()) // The defragmentation is allowed to fail.
+	// Ignore the result, because the defragmentation may well fail on the full disk.
+	_, _ = cl.Defragment(ctx, victim.ClientURL())
 	return func() error { return victim.setDisk(0, false) }, nil
 }

@@ -19,12 +19,13 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// A fault is injected, lasts for a while under load, and is then repaired.
+// fault describes one kind of failure. The test injects it under load, lets it last for a while,
+// and then repairs it.
 type fault struct {
 	name       string
-	namespaces bool // Requires -namespaces.
-	secure     bool // Requires -tls.
-	disk       bool // Requires the disk shim.
+	namespaces bool // True if the fault needs network namespaces (the -namespaces flag).
+	secure     bool // True if the fault needs TLS (the -tls flag).
+	disk       bool // True if the fault needs the preloaded library that simulates slow and full disks.
 	// inject starts the fault and returns the function that repairs it.
 	inject func(c *cluster, victim *member, rng *rand.Rand) (repair func() error, err error)
 }
@@ -49,7 +50,9 @@ func cut(oneWay bool) func(*cluster, *member, *rand.Rand) (func() error, error) 
 	return func(c *cluster, victim *member, rng *rand.Rand) (func() error, error) {
 		others := c.others(victim)
 		if rng.Intn(3) == 0 {
-			others = others[:1] // Cut only one link, so that both of its ends still reach the other members.
+			// Sometimes cut the victim off from only one peer. The victim and that peer can then still reach
+			// all other members.
+			others = others[:1]
 		}
 		return victim.heal, victim.drop(others, oneWay)
 	}
@@ -97,9 +100,9 @@ type clusterProgram struct {
 	rng      *rand.Rand
 	ids      atomic.Int64
 	acked    atomic.Int64
-	liveLow  atomic.Int64 // The position of the slowest live watcher. Compaction stays below it.
+	liveLow  atomic.Int64 // The next revision that the slowest watcher expects. The load compacts only below it.
 	roundMs  int
-	recovery map[string][]time.Duration // By fault: the time from the repair to the first successful write.
+	recovery map[string][]time.Duration // For each fault name, the times from a repair to the first successful write.
 }
 
 // worker sends requests through a random member, and picks another one after an error, until ctx is done.
@@ -326,8 +329,10 @@ func runHold(c *cluster, file string, span, every time.Duration, seed int64) err
 	return nil
 }
 
-// runGap signals the leader `kills` times while a client writes every millisecond through another member. It prints
-// the distribution of the longest gap between successful writes.
+// runGap measures how long writes stop when the leader fails. It sends `signal` to the current
+// leader `kills` times, while a client writes every millisecond through another member. For each
+// signal it records the longest gap between successful writes, and it prints the distribution of
+// these gaps.
 func runGap(c *cluster, kills int, signal syscall.Signal) error {
 	if err := c.startAll(); err != nil {
 		return err

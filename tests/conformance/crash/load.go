@@ -190,7 +190,9 @@ func (l *load) revoke(ctx context.Context, lease int64) error {
 	}
 	l.check.Lock()
 	defer l.check.Unlock()
-	// The operation stays open, because only the history shows whether the lease had keys and so took a revision.
+	// Do not call acknowledge, which would expect this request to have written the response's
+	// revision. A revocation writes a revision only if the lease had keys, so the replay of the
+	// history has to decide that.
 	l.check.saw(r.Header.Revision, sent, "revoke")
 	o.acked, o.revision = true, r.Header.Revision
 	l.check.revoked[lease] = true
@@ -198,7 +200,8 @@ func (l *load) revoke(ctx context.Context, lease int64) error {
 	return nil
 }
 
-// compact never passes the replayed revision or the live watcher, because both still need to read the history.
+// compact compacts the store, but only to a revision that the checker has already replayed and the
+// live watcher has already received. Both still need to read the later revisions.
 func (l *load) compact(ctx context.Context, rng *rand.Rand) error {
 	l.check.Lock()
 	at := min(l.check.verified, l.liveNext.Load()-1) - int64(rng.Intn(3))

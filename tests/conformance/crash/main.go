@@ -62,7 +62,8 @@ func history(ctx context.Context, c *clientv3.Client, from int64, take func(grou
 			}
 			group = append(group, p)
 		}
-		// Without fragmentation, a watch response never splits a revision.
+		// The last revision in this response is complete too, so pass it on now. A watch without
+		// fragmentation never splits a revision across responses.
 		if len(group) > 0 {
 			if !take(group) {
 				return nil
@@ -94,7 +95,8 @@ func verify(c *clientv3.Client, check *checker) error {
 			return fmt.Errorf("history from %d to %d stands at %d: %w", check.verified, end, check.verified, err)
 		}
 	}
-	// Leases may expire meanwhile, so read at exactly the last replayed revision.
+	// Read the store's content at exactly the last replayed revision. The current revision may already
+	// be newer, because expiring leases delete keys.
 	g, err = c.Get(ctx, "k/", clientv3.WithPrefix(), clientv3.WithRev(check.verified))
 	if err != nil {
 		return err
@@ -125,7 +127,7 @@ type watcher struct {
 }
 
 func (w *watcher) follow(ctx context.Context, c *clientv3.Client, check *checker) {
-	// An error only means that the server was killed.
+	// Ignore the error, because the watch is expected to fail when the test kills the server.
 	_ = history(ctx, c, w.next.Load(), func(group []pair) bool {
 		w.mu.Lock()
 		defer w.mu.Unlock()

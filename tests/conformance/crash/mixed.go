@@ -215,8 +215,8 @@ func (p *mixture) serves(m *member) error {
 	return nil
 }
 
-// install keeps m down until the others have discarded the Raft entries that it needs, so `leader` must send a
-// snapshot.
+// install makes `leader` send a snapshot to m. To force that, it keeps m stopped until the other
+// members have discarded the Raft entries that m needs.
 func (p *mixture) install(m, leader *member) error {
 	if err := p.lead(leader); err != nil {
 		return err
@@ -229,7 +229,8 @@ func (p *mixture) install(m, leader *member) error {
 	if err := p.load.more(int64(4 * p.logKept)); err != nil {
 		return err
 	}
-	// Mainstay discards only Raft entries that its store has flushed. A defragmentation flushes the store.
+	// Defragment the leader, which makes Mainstay flush its store. Mainstay discards old Raft entries
+	// only after a flush has made their effects durable.
 	err := eventually(time.Minute, func(ctx context.Context) error {
 		return p.through(leader, func(cl *clientv3.Client) error {
 			_, err := cl.Defragment(ctx, leader.ClientURL())
@@ -272,7 +273,8 @@ type memberState struct {
 // memberState reads the state of m, with its hashes at the revisions `at`.
 func (p *mixture) memberState(ctx context.Context, m *member, at []int64) (h memberState, err error) {
 	err = p.through(m, func(cl *clientv3.Client) error {
-		// After a linearizable read, the member has applied every acknowledged write.
+		// Make a linearizable read first, so that the member has applied every acknowledged write before
+		// its state is read.
 		g, err := cl.Get(ctx, "ready")
 		if err != nil {
 			return err
@@ -323,7 +325,8 @@ func (p *mixture) equal() error {
 	defer p.load.resume()
 	first := p.c.members[0]
 	err := eventually(time.Minute, func(ctx context.Context) error {
-		// Read the compacted and the current revision.
+		// Get the current revision and the compact revision from the first member. All members are then
+		// hashed at the current revision and at three random revisions between the two.
 		h, err := p.memberState(ctx, first, []int64{0})
 		if err != nil {
 			return fmt.Errorf("%s: %w", first.Name, err)
@@ -364,7 +367,8 @@ func (p *mixture) leases(follower, leader *member) error {
 	return p.through(follower, func(cl *clientv3.Client) error {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		// The TTL is long enough for a busy machine, and far above the minimum that the election timeout implies.
+		// Use a TTL of 8 seconds. That is long enough to renew the lease in time on a busy machine. It is
+		// also above the server's minimum TTL, so the server grants it unchanged.
 		const ttl = 8
 		l, err := cl.Grant(ctx, ttl)
 		if err != nil {
@@ -404,8 +408,9 @@ func (p *mixture) leases(follower, leader *member) error {
 	})
 }
 
-// alarm raises an alarm through one member and clears it through another while clients write. All members must reject
-// the same Raft entries, or their hashes differ afterwards.
+// alarm raises an alarm through the member `by` and clears it through the member `back`, while
+// clients write. It then compares the members' hashes, which are equal only if all members rejected
+// the same writes during the alarm.
 func (p *mixture) alarm(which pb.AlarmType, by, back *member) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -422,7 +427,7 @@ func (p *mixture) alarm(which pb.AlarmType, by, back *member) error {
 	if err := set(by, pb.AlarmRequest_ACTIVATE); err != nil {
 		return err
 	}
-	time.Sleep(time.Second) // Lets the load run against the alarm.
+	time.Sleep(time.Second) // Give the background load time to send writes while the alarm is active.
 	for _, m := range p.c.members {
 		err := p.through(m, func(cl *clientv3.Client) error { _, err := cl.Put(ctx, "x/alarm", "v"); return err })
 		if err == nil {
@@ -436,7 +441,8 @@ func (p *mixture) alarm(which pb.AlarmType, by, back *member) error {
 	return p.equal()
 }
 
-// auth sends the read-only auth requests that etcd passes through the Raft log. Mainstay must apply those entries.
+// auth sends read-only auth requests. etcd puts such requests into the Raft log, so this checks
+// that the Mainstay members can apply those entries.
 func (p *mixture) auth() error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -471,8 +477,9 @@ func (p *mixture) oneOf(binary string) *member {
 	return nil
 }
 
-// together runs the load until it has completed `operations`, while leadership moves between etcd and Mainstay and
-// members of both kinds restart.
+// together tests a cluster that has both etcd and Mainstay members. Until the load has completed
+// `operations` requests, it moves the leadership between the two kinds of member and restarts
+// members of both kinds.
 func (p *mixture) together(operations int64) error {
 	for _, way := range [][2]string{{p.etcd, p.mainstay}, {p.mainstay, p.etcd}} {
 		follower, leader := p.oneOf(way[0]), p.oneOf(way[1])
@@ -511,8 +518,9 @@ func (p *mixture) together(operations int64) error {
 	return p.equal()
 }
 
-// replace replaces all members, one at a time, with members that run the binary `by`. It calls `half` when both kinds
-// have two members. The last old member leaves before its successor joins and reuses its ports.
+// replace replaces all three members, one at a time, with members that run the binary `by`. It
+// calls `half` at the moment when the cluster has two old and two new members. The last old member
+// is removed before its successor joins, so that the successor can reuse its ports.
 func (p *mixture) replace(by string, half func() error) error {
 	old := append([]*member(nil), p.c.members...)
 	for i, m := range old {

@@ -19,8 +19,8 @@ const (
 	mixedKeys    = 300
 )
 
-// expectedErrors lists the expected errors: the state forbids the request, or a member is down or has no leader. Any
-// other error fails the test.
+// expectedErrors lists the error texts that the load tolerates. They occur when the store's state
+// forbids a request, or when a member is down or has no leader. Any other error fails the test.
 var expectedErrors = []string{
 	"requested lease not found", "lease already exists", "required revision has been compacted", "key not found",
 	"database space exceeded", "corrupt cluster",
@@ -29,11 +29,12 @@ var expectedErrors = []string{
 	"the connection is draining", "received prior goaway", "client connection is closing", "too many requests", "not ready", "is stopped",
 }
 
-// mixedLoad sends requests of every kind through every member. Their effects are compared between members by hash.
+// mixedLoad sends requests of every kind through every member. The test checks their effects by
+// comparing the members' hashes.
 type mixedLoad struct {
 	c      *cluster
-	done   atomic.Int64 // requests that succeeded
-	gate   sync.RWMutex // Each request holds the read lock. pause takes the write lock.
+	done   atomic.Int64 // The number of requests that have succeeded.
+	gate   sync.RWMutex // Each request holds the read lock, so pause can stop the load by taking the write lock.
 	cancel context.CancelFunc
 	group  sync.WaitGroup
 
@@ -168,7 +169,8 @@ func (l *mixedLoad) count(kind string, err error) {
 
 func mixedKey(rng *rand.Rand) string { return fmt.Sprintf("x/%03d", rng.Intn(mixedKeys)) }
 
-// value returns a random value. Occasionally the value spans one or more pages of etcd's database.
+// value returns a random value, usually of under 100 bytes. One value in 200 has up to 20,000
+// bytes, so that it can span several pages of etcd's database.
 func value(rng *rand.Rand) string {
 	length := rng.Intn(100)
 	if rng.Intn(200) == 0 {
@@ -186,7 +188,8 @@ func (l *mixedLoad) lease(rng *rand.Rand) clientv3.LeaseID {
 	return l.leases[rng.Intn(len(l.leases))]
 }
 
-// writes returns a random operation for a txn. A txn must not write a key twice, so `share` makes the key unique.
+// writes returns a random operation for a txn. It appends the suffix `share` to the key. Callers
+// pass a different suffix for each operation, because a txn must not write the same key twice.
 func (l *mixedLoad) writes(rng *rand.Rand, share string) clientv3.Op {
 	key := mixedKey(rng) + share
 	switch n := rng.Intn(10); {

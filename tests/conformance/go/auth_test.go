@@ -42,14 +42,15 @@ const (
 	oldRevision  = "etcdserver: revision of auth store is old"
 )
 
-// authServer holds a member's clients, and the tokens of the two users that most tests need: root, and u with role r.
+// authServer holds a member, its gRPC clients, and auth tokens for the two users that most tests
+// need. These users are root and "u", who has the role "r".
 type authServer struct {
 	*member
 	kv    pb.KVClient
 	auth  pb.AuthClient
 	conn  *grpc.ClientConn
-	root  string // root and user are tokens.
-	user  string
+	root  string               // The auth token of root.
+	user  string               // The auth token of the user "u".
 	perms []*authpb.Permission // The permissions of role r.
 }
 
@@ -302,7 +303,8 @@ func TestPermissionsAreCheckedInNestedTxns(t *testing.T) {
 		"compare": {Compare: []*pb.Compare{{Key: []byte("foreign")}}},
 		"lease":   nil,
 	}
-	// A user cannot attach a key to a lease that also holds a forbidden key.
+	// Set up the "lease" case. Root attaches the forbidden key to a lease. The user's txn then
+	// attaches the permitted key to the same lease, which must be denied.
 	lease, err := pb.NewLeaseClient(s.conn).LeaseGrant(as(t, s.root), &pb.LeaseGrantRequest{TTL: 60})
 	must(t, err)
 	_, err = s.kv.Put(as(t, s.root), &pb.PutRequest{Key: []byte("foreign"), Lease: lease.ID})
@@ -322,7 +324,8 @@ func TestPermissionsAreCheckedInNestedTxns(t *testing.T) {
 						request = &pb.TxnRequest{Failure: op}
 					}
 				}
-				// A txn with a write goes through the Raft log, while a read-only txn may not. Test both paths.
+				// Send each txn with and without an extra permitted put. A txn that writes goes through the
+				// Raft log, while a read-only txn takes a different path through the server.
 				for _, writes := range []bool{false, true} {
 					whole := &pb.TxnRequest{Compare: request.Compare, Success: request.Success, Failure: request.Failure}
 					if writes && name != "lease" {
@@ -501,7 +504,8 @@ func TestEveryMethodChecksAuthorization(t *testing.T) {
 		for _, who := range []struct{ name, token, expected string }{
 			{"nobody", "", c.nobody}, {"u", s.user, c.user}, {"root", s.root, c.root}} {
 			got := textOf(c.call(as(t, who.token)))
-			if who.expected == "?" { // The call must be authorized, but may fail for another reason.
+			// "?" means that the call must pass authorization but may fail for another reason.
+			if who.expected == "?" {
 				if got == userEmpty || got == denied {
 					t.Errorf("%s by %s: %q", c.name, who.name, got)
 				}
@@ -509,7 +513,7 @@ func TestEveryMethodChecksAuthorization(t *testing.T) {
 				t.Errorf("%s by %s: got %q, want %q", c.name, who.name, got, who.expected)
 			}
 		}
-		// An invalid token is rejected before any other check.
+		// Every method except Watch must reject an invalid token before it checks anything else.
 		if c.name != "Watch" {
 			if got := textOf(c.call(as(t, "abcdefghijklmnop.1"))); got != invalidToken {
 				t.Errorf("%s with a wrong token: %q", c.name, got)
@@ -629,7 +633,7 @@ func (s *authServer) reconnect() {
 	s.kv, s.auth, s.conn = again.kv, again.auth, again.conn
 }
 
-// A user without a password cannot log in with one.
+// A user who was created without a password cannot log in by sending a password.
 func TestUsersWithoutAPassword(t *testing.T) {
 	s := startAuthServer(t, nil)
 	_, err := s.auth.UserAdd(as(t, s.root), &pb.AuthUserAddRequest{Name: "c", Options: &authpb.UserAddOptions{NoPassword: true}})
@@ -729,8 +733,9 @@ func (a *authority) client(name string) []tls.Certificate {
 	return []tls.Certificate{pair}
 }
 
-// With --client-cert-auth, the certificate's common name is the user unless the request has a token. The gateway
-// accepts only tokens.
+// With --client-cert-auth, a gRPC request without a token runs as the user that the client
+// certificate's common name identifies. The JSON gateway does not use the common name and requires
+// a token.
 func TestCertificateNamesAreUsers(t *testing.T) {
 	a := newAuthority(t)
 	a.sign("server", []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth})

@@ -50,8 +50,9 @@ func startCluster(t *testing.T, size int, flags ...string) *cluster {
 	return c
 }
 
-// Leases expire while authentication is enabled. The leader here joined later through a snapshot, and root's password
-// changes before the leases expire.
+// Leases must expire while authentication is enabled. The test makes this harder in two ways: it
+// moves the leadership to a new member that received its state in a snapshot, and it changes root's
+// password before the leases expire.
 func TestLeasesExpireWhileAuthenticationIsEnabled(t *testing.T) {
 	const ttl = 5
 	c := startCluster(t, 3, "--bcrypt-cost", "4", "--snapshot-count", "10", "--snapshot-catchup-entries", "5")
@@ -100,7 +101,7 @@ func TestLeasesExpireWhileAuthenticationIsEnabled(t *testing.T) {
 		for _, m := range c.members {
 			one := newAuthServer(m)
 			if m == c.members[2] {
-				continue // removed
+				continue // This member was removed from the cluster above.
 			}
 			pb.NewMaintenanceClient(one.conn).MoveLeader(as(t, one.login("root", "root-pw")),
 				&pb.MoveLeaderRequest{TargetID: added.Member.ID})
@@ -124,7 +125,8 @@ func TestLeasesExpireWhileAuthenticationIsEnabled(t *testing.T) {
 	})
 	t.Logf("gone %v after the newcomer led", time.Since(led))
 	eventually(t, "no lease is left anywhere", 5*time.Second, func() bool {
-		r, err := leases.LeaseLeases(as(t, n.root), &pb.LeaseLeasesRequest{}) // Another member issued this token.
+		// Ask the first member, with a token that the new member issued.
+		r, err := leases.LeaseLeases(as(t, n.root), &pb.LeaseLeasesRequest{})
 		must(t, err)
 		return len(r.Leases) == 0
 	})
@@ -188,8 +190,9 @@ func authAcrossMembers(t *testing.T, flags ...string) {
 		s.root = s.login("root", "root-pw")
 		s.user = s.login("u", "u-pw")
 		for j, other := range servers {
-			// The token is used immediately, so the other member may have to apply the login first. etcd 3.7.1 waits only for
-			// the entry before the login, and may therefore reject the token.
+			// Log in at one member and use the token at once at another, which may not have applied the
+			// login yet. Mainstay must wait for the login entry and accept the token. etcd 3.7.1 waits only
+			// for the preceding entry and may reject the token, so the put is retried for etcd.
 			token := s.login("u", "u-pw")
 			put := func() string {
 				_, err := other.kv.Put(as(t, token), &pb.PutRequest{Key: []byte("own")})

@@ -185,7 +185,8 @@ func checkHexJSON(t *testing.T, text, name string, asHex bool, term, id uint64) 
 	for _, got := range ids {
 		want(t, "identity", fmt.Sprint(got), wanted)
 	}
-	// Decoding would hide a duplicate field, so search the text.
+	// Check that no field is printed twice. Search the raw text, because the JSON decoder silently
+	// drops duplicate fields.
 	for _, field := range []string{`"raftTerm"`, `"raft_term"`, `"dbSize"`, `"members"`, `"hash"`} {
 		if strings.Count(text, field+":") > 1 {
 			t.Fatalf("%s twice in %q", field, text)
@@ -207,7 +208,9 @@ func checkFields(t *testing.T, text string, term uint64, once bool) {
 		}
 	}
 	for name, n := range seen {
-		if n > 1 && (once || name != `"RaftTerm"`) { // etcdctl 3.7.1 prints the term of a status twice
+		// Unless `once` is set, allow a repeated RaftTerm, because etcdctl 3.7.1 prints it twice for an
+		// endpoint status.
+		if n > 1 && (once || name != `"RaftTerm"`) {
 			t.Fatalf("%s %d times in %q", name, n, text)
 		}
 	}
@@ -269,7 +272,8 @@ func TestTxnCommandParsesItsInput(t *testing.T) {
 		{"\nnope k\n\n\n", "Error: invalid txn request: nope k\n"},
 		{"\nput\n\n\n", "Error: invalid txn compare request: put\n"},
 	}
-	if ctlIsMainstay(t) { // etcdctl 3.7.1 panics on all of these
+	// Run the following cases only with mainstayctl, because they make etcdctl 3.7.1 panic.
+	if ctlIsMainstay(t) {
 		for _, g := range leases {
 			r := m.ctl(g.in, "txn")
 			if r.out != g.out || r.code != 0 || r.err != "" {

@@ -23,13 +23,15 @@ const (
 	future       = "etcdserver: mvcc: required revision is a future revision"
 )
 
-// A txn is rejected if a delete overlaps a put, unless the delete is open-ended. Then both are applied in order, as
-// in etcd.
+// A txn is rejected if it puts a key that it also deletes. As in etcd, the exception is an
+// open-ended delete (range end "\x00"): such a txn is accepted, and its operations are applied in
+// order.
 func TestOverlappingWritesInATxn(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	kv := kvClient(t)
 	a, b := p+"a", p+"b"
-	// The open-ended deletes also remove all later keys on the shared server. No other test needs those keys.
+	// The open-ended deletes below reach beyond this test's prefix and remove keys that other tests
+	// left on the shared server. That is harmless, because no test needs those keys again.
 	forms := []struct {
 		name    string
 		ops     []*pb.RequestOp
@@ -69,7 +71,7 @@ func TestOverlappingWritesInATxn(t *testing.T) {
 			})
 		}
 	}
-	// The same rule applies between a txn and its nested txns.
+	// Overlapping writes are also rejected if one of them is in a nested txn.
 	for name, ops := range map[string][]*pb.RequestOp{
 		"outer put, nested put":    {put(b, "1"), txn(put(b, "2"))},
 		"outer delete, nested put": {del(a, p+"c"), txn(put(b, "2"))},

@@ -150,7 +150,8 @@ func TestNegativeLeaseIDsSurviveARestart(t *testing.T) {
 		if err != nil || g.ID <= 0 {
 			t.Fatalf("TTL %d: %v %v", ttl, g, err)
 		}
-		want(t, "raised to the least TTL", g.TTL, int64(1)) // 1.5 election timeouts of 200 ms, rounded up
+		// The minimum TTL is 1.5 election timeouts (here 1.5 × 200 ms), rounded up to a whole second.
+		want(t, "raised to the least TTL", g.TTL, int64(1))
 	}
 	if _, err = lease.LeaseGrant(ctx(t), &pb.LeaseGrantRequest{TTL: 9000000000}); err != nil {
 		t.Fatal(err)
@@ -264,7 +265,8 @@ func TestWallClockJumpsHaveNoEffect(t *testing.T) {
 			}
 			granted := time.Now()
 			mustPut(t, c, "k", "v", clientv3.WithLease(l.ID))
-			time.Sleep(2 * time.Second) // let every timer of the server see the jump
+			// Wait until the server's periodic timers have run with the shifted clock.
+			time.Sleep(2 * time.Second)
 			want(t, "the key lives", mustGet(t, c, "k").Count, int64(1))
 			shift(0)
 			for mustGet(t, c, "k").Count > 0 {
@@ -285,7 +287,8 @@ func TestWallClockJumpsHaveNoEffect(t *testing.T) {
 			}
 			want(t, "history is not compacted", mustGet(t, c, "history", clientv3.WithRev(old)).Count, int64(1))
 			want(t, "no election", term(), before)
-			// The log shows that the clock did jump.
+			// Finally, make sure that shifting the clock works at all. Shift it again, and check that the
+			// first and last timestamps in the server log differ by the size of the jump.
 			shift(jump)
 			m.stop()
 			stamps := regexp.MustCompile(`"ts":"([^"]+)"`).FindAllStringSubmatch(m.Log(), -1)

@@ -118,7 +118,8 @@ func TestLockIsHeldByTheOldestKey(t *testing.T) {
 	}
 }
 
-// etcd implements locks and elections on an internal client, so errors keep their text but get the code Unknown.
+// Errors of the Lock service have etcd's usual texts but the gRPC code Unknown. etcd loses the
+// original code because it implements locks and elections through an internal client.
 func TestLockErrors(t *testing.T) {
 	locks, p := lpb.NewLockClient(rawConn(t)), prefix(t)
 	_, err := locks.Lock(ctx(t), &lpb.LockRequest{Name: []byte(p), Lease: 12345})
@@ -152,7 +153,8 @@ func TestCanceledLockCallDeletesItsKey(t *testing.T) {
 	canceled, cancel := context.WithCancel(ctx(t))
 	done := lockLater(canceled, locks, p, b)
 	awaitEvent(t, keys, mvccpb.PUT)
-	// etcd's Lock call is still reading just after it has created its key. Canceling it then would leave the key behind.
+	// Wait a moment before canceling. Just after creating its key, etcd's Lock call makes a read, and
+	// it does not delete the key if it is canceled during that read.
 	time.Sleep(200 * time.Millisecond)
 	cancel()
 	want(t, "code", status.Code(outcome(t, done).err), codes.Canceled)

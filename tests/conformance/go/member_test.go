@@ -18,8 +18,9 @@ import (
 	"mainstay/harness"
 )
 
-// member ties a harness member to a test, so that any error fails the test. It serves tests that need a fresh store,
-// special flags, a restart or a kill. CONFORMANCE_SERVER names the binary, which is etcd or Mainstay.
+// member is a server process that belongs to one test. Its methods fail that test on any error.
+// Tests start their own member if they need a fresh store, special flags, a restart or a kill. The
+// environment variable CONFORMANCE_SERVER names the binary, which is etcd or Mainstay.
 type member struct {
 	*harness.Member
 	t     *testing.T

@@ -55,7 +55,9 @@ func TestNegativeRevisions(t *testing.T) {
 	}
 	for _, revision := range []int64{-1, -2, math.MinInt64} {
 		hash(revision, -1)
-		txns(revision, revision < -1) // A store that was never compacted has the compact revision -1.
+		// A range in a txn fails as compacted if its revision is below the compact revision. This store
+		// has never been compacted, so its compact revision is -1.
+		txns(revision, revision < -1)
 		r, err := kv.Range(ctx(t), &pb.RangeRequest{Key: []byte("a"), Revision: revision})
 		if err != nil {
 			t.Fatal(err)
@@ -102,8 +104,9 @@ func TestNegativeLimitsAndFilters(t *testing.T) {
 	}
 }
 
-// A compaction at revision 0 succeeds once. HashKV for revision 0 then returns the hash that this compaction stored,
-// instead of the hash at the current revision.
+// The first compaction at revision 0 succeeds, and a second one fails. Afterward, HashKV for
+// revision 0 returns the hash that the compaction stored, although revision 0 normally selects the
+// current revision.
 func TestCompactAtZero(t *testing.T) {
 	conn := startMember(t).rawConn()
 	kv, maintenance := pb.NewKVClient(conn), pb.NewMaintenanceClient(conn)

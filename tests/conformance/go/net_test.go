@@ -119,8 +119,10 @@ func TestStalledTLSHandshakesAreClosed(t *testing.T) {
 	for round := 0; round < 3; round++ {
 		conns := dialMany(t, 5000, ports...)
 		for i, c := range conns {
-			if i/2%2 == 1 { // half of them on either port
-				c.Write([]byte{0x16}) // the first byte of a TLS record
+			// On each port, half of the connections send only the first byte of a TLS record. The others
+			// send nothing.
+			if i/2%2 == 1 {
+				c.Write([]byte{0x16})
 			}
 		}
 		served := time.Now()
@@ -165,7 +167,9 @@ func TestSlowPlaintextConnectionsAreClosed(t *testing.T) {
 	all := append(append(append(append([]net.Conn{}, silent...), first...), head...), preface...)
 	quit := make(chan struct{})
 	defer close(quit)
-	go func() { // An occasional byte must not keep a connection open.
+	// Every five seconds, send one more byte on the connections whose request headers are incomplete.
+	// The server must close them anyway.
+	go func() {
 		for {
 			select {
 			case <-quit:
@@ -178,7 +182,8 @@ func TestSlowPlaintextConnectionsAreClosed(t *testing.T) {
 		}
 	}()
 	mustPut(t, m.newClient(), "k", "a new client while they wait")
-	// etcd 3.7.1 waits five minutes for request headers, and forever on a silent connection.
+	// Mainstay must close all these connections within 45 seconds. With etcd 3.7.1, only log the count
+	// after one second: it waits five minutes for request headers, and forever on a silent connection.
 	limit := 45 * time.Second
 	if !mainstay {
 		limit = time.Second

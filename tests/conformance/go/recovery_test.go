@@ -15,8 +15,9 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// The last writes before a compaction at the current revision are deletes, and the member is killed during the
-// compaction.
+// The store's revision must not go back when the member is killed during a compaction. The test
+// compacts at the current revision right after some deletes, so the compaction removes entries of
+// the newest revisions.
 func TestRevisionSurvivesAKillDuringCompaction(t *testing.T) {
 	for round := 0; round < 6; round++ {
 		t.Run(fmt.Sprint(round), func(t *testing.T) {
@@ -73,7 +74,9 @@ func TestRevisionSurvivesAKillDuringCompaction(t *testing.T) {
 	})
 }
 
-// An interrupted compaction gives the same hash as an uninterrupted one, both while it resumes and after it finishes.
+// A compaction that is interrupted by a kill must lead to the same HashKV as an uninterrupted
+// compaction. The test checks the hash both while the restarted member resumes the compaction and
+// after it has finished.
 func TestHashIsUnaffectedByAnInterruptedCompaction(t *testing.T) {
 	prepare := func(flags ...string) (*member, int64) {
 		m := startMember(t, flags...)
@@ -99,13 +102,16 @@ func TestHashIsUnaffectedByAnInterruptedCompaction(t *testing.T) {
 		return r
 	}
 	twin, head := prepare()
-	for _, at := range []int64{head - 15, head} { // Compact first among the writes, and then at the current revision.
+	// Test a compaction at an older revision, and then one at the current revision. `twin` has the
+	// same data as the member under test but is never killed, so it supplies the expected hash.
+	for _, at := range []int64{head - 15, head} {
 		if _, err := twin.newClient().Compact(ctx(t), at, clientv3.WithCompactPhysical()); err != nil {
 			t.Fatal(err)
 		}
 		wanted := hash(twin)
 		m, _ := prepare("--compaction-batch-limit", "10", "--compaction-sleep-interval", "30ms")
-		if at == head { // the twin was compacted twice
+		// `twin` was also compacted at head-15 in the first iteration, so do the same to this new member.
+		if at == head {
 			if _, err := m.newClient().Compact(ctx(t), head-15, clientv3.WithCompactPhysical()); err != nil {
 				t.Fatal(err)
 			}
@@ -251,8 +257,9 @@ func checkWatch(t *testing.T, m *member, history []change, rev int64) {
 	}
 }
 
-// The member applies many Raft entries that change no key and is then killed. Its persisted applied index must not be
-// older than its Raft snapshot.
+// A member must restart correctly after it has applied many Raft entries that change no key and was
+// then killed. Such entries must advance the persisted applied index too, or that index would fall
+// behind the member's Raft snapshot.
 func TestRestartAfterEntriesThatChangeNoKey(t *testing.T) {
 	m := startMember(t, "--snapshot-count", "10")
 	c := m.newClient()
@@ -320,7 +327,9 @@ func TestRecoveryFromTheNoSpaceAlarm(t *testing.T) {
 		mustPut(t, c, "d2", "v")
 		n := fill(t, c)
 		most := 170
-		if !isMainstay(t) { // etcd learns its file size only at a commit, which happens every 100 ms.
+		// Allow etcd to overshoot the quota further. It updates its database size only when it commits to
+		// bbolt, which happens every 100 ms.
+		if !isMainstay(t) {
 			most = 340
 		}
 		if n < 80 || n > most {
@@ -391,7 +400,9 @@ func TestRecoveryFromTheNoSpaceAlarm(t *testing.T) {
 	}
 	t.Run("compact and disarm", func(t *testing.T) {
 		m, c := emptied(t)
-		if !isMainstay(t) { // etcd 3.7.1 counts the file size, which only a defragmentation reduces.
+		// etcd 3.7.1 needs a defragmentation first. It compares its file size with the quota, and a
+		// compaction alone does not shrink the file.
+		if !isMainstay(t) {
 			if _, err := c.Defragment(ctx(t), m.ClientAddr()); err != nil {
 				t.Fatal(err)
 			}
@@ -411,7 +422,8 @@ func TestRecoveryFromTheNoSpaceAlarm(t *testing.T) {
 		if !isMainstay(t) {
 			t.Skip("etcd 3.7.1 keeps the alarm until it is disarmed")
 		}
-		// Mainstay clears the alarm only after a minute below 90% of the quota, so an operator's disarm still finds it.
+		// Wait up to 90 seconds, because Mainstay clears the alarm only after the store has stayed below
+		// 90% of the quota for a minute.
 		eventually(t, "the alarm clears after a compaction, without defragmentation and disarm", 90*time.Second, func() bool {
 			a, err := c.AlarmList(ctx(t))
 			if err != nil {
@@ -485,14 +497,14 @@ func TestWatcherGaugesAreNeverNegative(t *testing.T) {
 				cancelIt := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{
 					CancelRequest: &pb.WatchCancelRequest{WatchId: 1}}}
 				switch i % 4 {
-				case 0: // Cancel before the server has responded.
+				case 0: // Cancel the watch before the server has confirmed it.
 					stream.Send(cancelIt)
-				case 1: // cancel after it was created
+				case 1: // Cancel the watch after the server has confirmed it.
 					stream.Recv()
 					stream.Send(cancelIt)
-				case 2: // close after it was created
+				case 2: // Close the stream after the server has confirmed the watch.
 					stream.Recv()
-				case 3: // read to the cancellation, then cancel once more
+				case 3: // Read until the server cancels the watch, and then cancel it again.
 					for {
 						r, err := stream.Recv()
 						if err != nil || r.Canceled {

@@ -132,8 +132,9 @@ func TestProgressNeverOvertakesEventsOfAnyWatch(t *testing.T) {
 		if time.Now().After(deadline) {
 			t.Fatalf("%d responses within 20 s", responses)
 		}
-		// etcd 3.7.1 drops a progress request while any watch of the stream is catching up, so repeat the request. Mainstay
-		// must respond to the burst above before it gets another request.
+		// Send another progress request every 50 ms. etcd 3.7.1 needs the repetition, because it drops a
+		// progress request while any watch of the stream is catching up. Mainstay must respond to the
+		// initial requests, so it gets further ones only after its first response.
 		if time.Since(asked) > 50*time.Millisecond && (responses > 0 || !mainstay) {
 			w.progress()
 			asked = time.Now()
@@ -165,7 +166,9 @@ func TestEarlyProgressRequestOnAnIdleWatch(t *testing.T) {
 			w := openWatchOn(t, m.rawConn())
 			w.create(&pb.WatchCreateRequest{Key: []byte("idle"), StartRevision: start})
 			if !mainstay {
-				want(t, "created", w.recv().Created, true) // etcd 3.7.1 may answer the progress request first
+				// With etcd 3.7.1, wait for the create response before requesting progress. Otherwise etcd may
+				// send the progress response first.
+				want(t, "created", w.recv().Created, true)
 			}
 			w.progress()
 			stop := writeUntil(c, "other")
@@ -187,7 +190,8 @@ func TestEarlyProgressRequestOnAnIdleWatch(t *testing.T) {
 					t.Fatal(err)
 				case <-time.After(100 * time.Millisecond):
 					if !mainstay {
-						w.progress() // etcd 3.7.1 drops a request while the watch catches up
+						// Repeat the request, because etcd 3.7.1 drops it while the watch is catching up.
+						w.progress()
 					}
 				case <-deadline:
 					t.Fatal("no response within 2 s")
@@ -284,7 +288,8 @@ func TestNegativeStartRevisionOnAFreshStore(t *testing.T) {
 	want(t, "and follows", r.Events[0].Kv.ModRevision, next)
 }
 
-// A slow client requests prev_kv, and the previous value is compacted before the event is delivered.
+// A slow client requests prev_kv, and a previous value is compacted before its event is delivered.
+// The server must either still send the previous value or cancel the watch.
 func TestPrevKvIsNotSilentlyLostToCompaction(t *testing.T) {
 	m := startMember(t)
 	mainstay := isMainstay(t)
@@ -337,7 +342,8 @@ func TestPrevKvIsNotSilentlyLostToCompaction(t *testing.T) {
 			break
 		}
 	}
-	// etcd 3.7.1 silently omits prev_kv here. Mainstay must not.
+	// Only Mainstay must pass this check. etcd 3.7.1 sends the event without prev_kv if the previous
+	// value has been compacted.
 	if silent > 0 && mainstay {
 		t.Fatalf("%d events without prev_kv and without a cancellation", silent)
 	}

@@ -74,8 +74,8 @@ func (w *rawWatch) recv() *pb.WatchResponse {
 	return nil
 }
 
-// quiet checks that no response is pending. It creates a watch with the ID `fence`, whose confirmation must come
-// next.
+// quiet checks that the server has sent no unexpected response. It creates an extra watch with the
+// ID `fence`, and requires that the next response is the create response for that watch.
 func (w *rawWatch) quiet(fence int64) {
 	w.t.Helper()
 	w.create(&pb.WatchCreateRequest{Key: []byte("fence"), WatchId: fence})
@@ -137,7 +137,7 @@ func TestWatchIDsAndRejections(t *testing.T) {
 		"etcdserver: mvcc: required revision has been compacted")
 	w.cancel(999)
 	w.quiet(5)
-	w.create(&pb.WatchCreateRequest{}) // an empty key is the first key
+	w.create(&pb.WatchCreateRequest{}) // The server must accept a watch with an empty key.
 	want(t, "empty key", w.recv().Canceled, false)
 }
 

@@ -48,7 +48,9 @@ class Writer(threading.Thread):
                                                   content="application/merge-patch+json")
                 else:
                     status, reply = self.api.call("POST", path, config_map(name, str(n)))
-                    if status == 409:  # An earlier, unacknowledged attempt did succeed.
+                    # The object already exists, because an earlier create succeeded but its
+                    # response was lost. Update the object instead.
+                    if status == 409:
                         status, reply = self.api.call("PATCH", path + "/" + name, {"data": {"value": str(n)}},
                                                       content="application/merge-patch+json")
             except OSError:
@@ -167,10 +169,14 @@ def main():
         c.check("the watch saw every object's changes in order", not behind and not disorder, (behind[:3], disorder[:3]))
     finally:
         if apiserver:
-            os.kill(apiserver, signal.SIGKILL)  # A graceful shutdown would wait for the store.
+            # Kill the API server, because a graceful shutdown could block on requests to the
+            # members.
+            os.kill(apiserver, signal.SIGKILL)
         cluster.stdin.close()
         try:
-            cluster.wait(120)  # The tool repairs its last fault and removes its network namespaces.
+            # Closing stdin tells the fault injector to exit. Give it time to repair its last fault
+            # and remove its network namespaces.
+            cluster.wait(120)
         except subprocess.TimeoutExpired:
             cluster.kill()
     print("%d passed, %d failed" % (c.passed, c.failed))
