@@ -86,7 +86,8 @@ std::string Data(Input& in) {
   out += Be32(kind % 8 == 1 ? in.Number() : static_cast<uint32_t>(payload.size()));
   out += payload;
   if (kind > 240) {
-    out.append(4000, 'z');  // This lets a short fuzzer input produce a large frame.
+    // Pad the data, so that even a short fuzzer input can produce a large frame.
+    out.append(4000, 'z');
   }
   return out;
 }
@@ -111,7 +112,7 @@ class Program {
     session_->OnTick(std::chrono::hours(1));
     session_->OnClosed();
     session_ = nullptr;
-    // Every call must have ended when the session is destroyed.
+    // The session is destroyed now, so a gRPC call that is still registered has leaked.
     if (!router_.live.empty()) {
       std::abort();
     }

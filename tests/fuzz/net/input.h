@@ -12,6 +12,7 @@ class Input {
  public:
   Input(const uint8_t* data, size_t size) : left_(reinterpret_cast<const char*>(data), size) {}
   bool empty() const { return left_.empty(); }
+  // Consumes one byte and returns it. Returns 0 if no input is left.
   uint8_t Byte() {
     if (left_.empty()) {
       return 0;
@@ -20,6 +21,7 @@ class Input {
     left_.remove_prefix(1);
     return byte;
   }
+  // Consumes four bytes and returns them as a big-endian number.
   uint32_t Number() {
     uint32_t value = 0;
     for (int i = 0; i < 4; ++i) {
@@ -27,6 +29,7 @@ class Input {
     }
     return value;
   }
+  // Consumes up to `bytes` bytes and returns them.
   std::string_view Text(size_t bytes) {
     const std::string_view text = left_.substr(0, bytes);
     left_.remove_prefix(text.size());
