@@ -37,7 +37,9 @@ struct Command {
   std::string name;
   std::vector<std::string> words;  // The positional arguments, which contain no '='.
   std::multimap<std::string, std::string> named;
+  // Returns the value of the argument `key`=value as a number, or `otherwise` if it is absent.
   uint64_t Number(const std::string& key, uint64_t otherwise) const;
+  // Returns the value of the argument `key`=value as text, or `otherwise` if it is absent.
   std::string Text(const std::string& key, const std::string& otherwise) const;
 };
 
@@ -48,6 +50,7 @@ Command ParseCommand(const std::string& line);
 // appearance.
 class RoundNames {
  public:
+  // Returns the name of the round whose ID is `context`.
   std::string Of(const Buffer& context);
 
  private:
