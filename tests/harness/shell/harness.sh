@@ -33,14 +33,15 @@ cleanup() {
 }
 trap cleanup EXIT
 
-# Results
+# ---- Functions that report test results
 
 # check DESCRIPTION GOT WANT: reports whether two strings are equal. The script continues after a failure.
 check() {
   if [ "$2" = "$3" ]; then echo "ok: $1"; else echo "FAILED: $1: got '$2', want '$3'"; failed=1; fi
 }
 
-# check_match DESCRIPTION GOT REGEX
+# check_match DESCRIPTION GOT REGEX: like check, but reports whether GOT matches the regular
+# expression.
 check_match() {
   if [[ $2 =~ $3 ]]; then echo "ok: $1"; else echo "FAILED: $1: got '$2', want /$3/"; failed=1; fi
 }
@@ -70,7 +71,7 @@ require() {
   for tool; do command -v "$tool" >/dev/null || skip "no such command: '$tool'"; done
 }
 
-# Waiting
+# ---- Functions that wait
 
 # wait_until SECONDS COMMAND...: repeats the command until it succeeds, and prints the output of the last attempt.
 # Returns 1 after the timeout.
@@ -85,7 +86,7 @@ wait_until() {
   return "$status"
 }
 
-# Ports
+# ---- Functions that choose ports and build URLs
 
 is_listening() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
@@ -101,7 +102,8 @@ choose_ports() {
 }
 choose_ports
 
-# These functions take a member number. A test can use the ports of a member that it never starts for other purposes.
+# These four functions print a port or a URL of the member whose number is the argument. A test that
+# needs an extra port can use the ports of a member that it never starts.
 client_port() { echo $((first_port + 2 * $1 - 2)); }
 peer_port() { echo $((first_port + 2 * $1 - 1)); }
 client_url() { echo "$scheme://127.0.0.1:$(client_port "$1")"; }
@@ -119,7 +121,7 @@ initial_cluster() {
   for n; do echo "m$n=$(peer_url "$n")"; done | paste -sd,
 }
 
-# Processes
+# ---- Functions that control background processes
 
 # spawn NAME COMMAND...: empties the log and starts the command in the background.
 spawn() {
@@ -141,10 +143,12 @@ wait_for_log() {
   has_logged "$1" "$2" || fail "$1 did not log '$2'"
 }
 
-# send_signal NAME SIGNAL
+# send_signal NAME SIGNAL: sends the signal to the background process NAME.
 send_signal() { kill -"$2" "$(pid_of "$1")" 2>/dev/null; }
 
-# wait_for_exit NAME: returns the exit status. The status is 127 for a member that start_three_members started.
+# wait_for_exit NAME: waits until the background process NAME exits, and returns its exit status.
+# For a member that start_three_members started, it returns 127 instead, because that member is not
+# a child of this shell.
 wait_for_exit() {
   local status=0
   wait "$(pid_of "$1")" 2>/dev/null || status=$?
@@ -160,9 +164,10 @@ stop() {
   return "$status"
 }
 
-# Members
+# ---- Functions that start and query members
 
-# launch_member N [FLAG...]: starts a single-member cluster without waiting. The flags override the defaults.
+# launch_member N [FLAG...]: starts member N without waiting until it is ready. By default the
+# member forms a cluster of its own. The flags override the defaults.
 launch_member() {
   spawn "m$1" "$server" --name "m$1" --data-dir "$work/m$1" \
     --listen-client-urls "$(client_url "$1")" --advertise-client-urls "$(client_url "$1")" \

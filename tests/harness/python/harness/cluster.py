@@ -69,7 +69,8 @@ class Member(Process):
     def address(self):
         return f'127.0.0.1:{self.port}'
 
-    # Starting. The methods that stop a member and read its log are inherited from Process.
+    # Methods that start the member. The methods that stop it and read its log are inherited from
+    # Process.
 
     def identity_flags(self):
         """Returns the flags that identify the member. The restore commands of mainstayutl accept them too."""
@@ -105,7 +106,7 @@ class Member(Process):
     def wal_segments(self):
         return sorted(self.wal.glob('*.wal'))
 
-    # The command-line client.
+    # Methods that run the command-line client against the member.
 
     def ctl(self, *arguments, **options):
         """Runs mainstayctl against the member, expects success, and returns its standard output."""
@@ -116,7 +117,8 @@ class Member(Process):
         """Starts mainstayctl against the member in the background and returns its Process."""
         return self.cluster.spawn('mainstayctl', '--endpoints', self.address, f'--dial-timeout={TIMEOUT_S}s', *arguments, **options)
 
-    # HTTP and the JSON gateway. A gateway path such as 'kv/put' is relative to /v3/.
+    # Methods that send HTTP requests. For the JSON gateway, `path` is relative to /v3/, as in
+    # 'kv/put'.
 
     def connect(self, source='127.0.0.1'):
         """Returns an HTTP connection from the address `source`. It is closed with the cluster."""
@@ -136,7 +138,9 @@ class Member(Process):
             status, body = self.post(path, request)
             response = json.loads(body)
             assert status in (200, 503), response
-            return status == 200 and [response]  # The list makes an empty response, as etcd 3.4 sends, count as true.
+            # wait_until() retries until the result is true. Wrap the response in a list, because
+            # etcd 3.4 can send an empty JSON object, which Python treats as false.
+            return status == 200 and [response]
         return wait_until(attempt, self.log)[0]
 
     def begin_call(self, path, request):

@@ -18,8 +18,10 @@ def cluster_version(member):
 
 
 def write_history(member, *flags):
-    """Leaves etcd running with a Raft snapshot, later entries in its database, and the newest entries only in its
-    WAL.
+    """Starts the member and writes keys, a lease, users, a learner and an alarm. Leaves the member running.
+
+    With etcd, the data then lies in three places: a Raft snapshot, later entries in the database, and the newest entries
+    only in the WAL.
     """
     member.start('--snapshot-count=10', '--bcrypt-cost=4', '--strict-reconfig-check=false', *flags)
     wait_until(lambda: member.version().get('storage') != 'unknown' and cluster_version(member) != 'not', member.log)
