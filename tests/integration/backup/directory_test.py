@@ -84,7 +84,9 @@ class OneMemberTest(TestCase):
         m.call('kv/compaction', {'revision': 3})
         m.call('kv/txn', {'compare': [{'key': encode('leased7'), 'target': 'CREATE', 'create_revision': 0}],
                           'success': [{'request_put': {'key': encode(key), 'value': encode('t')}} for key in 'ab']})
-        # Removing a member clears its alarm, so the replay must accept the put that follows.
+        # Raise an alarm for a learner and then remove that learner, which clears the alarm. When a
+        # restore replays the archived WAL, it must clear the alarm at the same point, or it would
+        # lose the put of 'c'.
         learner = m.call('cluster/member/add', {'peerURLs': ['http://127.0.0.1:1'], 'isLearner': True})['member']['ID']
         m.call('maintenance/alarm', {'action': 'ACTIVATE', 'memberID': learner, 'alarm': 'NOSPACE'})
         self.assertNotEqual(m.post('kv/put', {'key': encode('refused')})[0], 200)
@@ -158,7 +160,8 @@ class OneMemberTest(TestCase):
             self.assertIn('permission denied', ctl(name, 'put', 'k', 'v'))
             self.assertIn(admin_error, ctl(name, 'role', 'add', 'r'))
         self.assertEqual(m.call('maintenance/status', {})['raftIndex'], index)
-        self.assertIn('granted', ctl('stranger', 'lease', 'grant', '900'))  # etcd allows this too.
+        # As in etcd, a certificate name that is not a known user may still grant a lease.
+        self.assertIn('granted', ctl('stranger', 'lease', 'grant', '900'))
         self.assertEqual(ctl('root', 'put', 'k', 'v'), 'OK\n')
 
     def test_an_anonymous_write_gets_the_response_that_etcd_gives(self):
@@ -226,7 +229,9 @@ class OneMemberTest(TestCase):
         with replaced(snapshot, flipped(snapshot)):
             done = c.attempt('drill', '--from', c.url)
             self.assertEqual((done.returncode, 'FAILED' in done.stdout), (1, True))
-        # This manifest has a valid checksum, so only the server that the drill starts can reveal that it is wrong.
+        # Forge a manifest with a wrong hash and key count but a valid checksum. The drill command
+        # can detect the forgery only by starting a server on the backup and comparing that server's
+        # state with the manifest.
         content = json.dumps({**json.loads(manifest.read_text())['content'], 'hash': 1, 'keys': 5})
         check = hashlib.sha256(f'document\n{manifest.relative_to(c.target)}\n{content}'.encode()).hexdigest()
         with replaced(manifest, f'{{"key":"","check":"{check}","content":{content}}}\n'.encode()):
@@ -327,7 +332,9 @@ class OneMemberTest(TestCase):
         objects = self.files('*/*')
         shutil.rmtree(m.dir)
         self.start('--backup-every=100ms', '--backup-keep=1s', '--backup-keep-log=1s')
-        new = self.save({'a': '1', 'b': '2'})  # The new cluster has the same cluster ID and reaches a higher revision.
+        # Write to a new cluster that backs up to the same target. It has the old cluster's ID and
+        # reaches a higher revision, but its backups must neither hide nor prune the old ones.
+        new = self.save({'a': '1', 'b': '2'})
         wait_until(lambda: metric(m, 'successes_total') > 3, m.log)
         m.stop()
         first, second = c.histories()
@@ -364,7 +371,9 @@ class OneMemberTest(TestCase):
         foreign = shutil.copy(max(twin.target.glob('*/log/*')), self.files('log')[0])
         self.assertIn('belongs to another history', c.restore_error())
         os.remove(foreign)
-        m.stop()  # Stopping the original must not let the copy take over its backups.
+        # Stop the original member, and let its diverged copy back up to the same target. The copy
+        # must start a separate history there instead of continuing the original's backups.
+        m.stop()
         other.start('--backup-to', c.url)
         theirs = twin.wait_until_archived(other)
         self.assertIn('a diverged copy of history', c.restore_error())
@@ -408,7 +417,9 @@ class OneMemberTest(TestCase):
         m.stop()
         lease, = self.files('duty.json')
         lease.unlink()
-        os.mkfifo(lease)  # Opening a FIFO blocks forever, like a file on a dead NFS server.
+        # Replace the backup lease file with a FIFO. Opening it blocks forever, as on a dead NFS
+        # server. The member must still accept writes and shut down cleanly.
+        os.mkfifo(lease)
         m.start()
         m.put({'while': 'hanging'})
         m.stop()
@@ -546,7 +557,10 @@ class ThreeMembersTest(TestCase):
         c.wait_until_archived(behind)
         behind.stop()
         others[0].put({f'k{i}': 'v' for i in range(20)})
-        for member in others:  # A restart drops the Raft log entries that the store already has, but keeps the WAL segments.
+        # Restart the other members, so that `behind` needs a snapshot to catch up. A restart drops
+        # the applied entries from the Raft log, but the WAL segments that contain them stay on
+        # disk.
+        for member in others:
             member.stop()
         away, (leader, third) = c.target.rename(c.work / 'away'), others
         third.launch(*flags, '--backup-to=')
@@ -570,7 +584,9 @@ class ThreeMembersTest(TestCase):
         before = c.wait_until_archived(saver)
         saver.stop()
         others[0].put({f'k{i}': 'v' for i in range(20)})
-        for member in others:  # A restart drops the Raft log entries that the store already has, so the saver needs a snapshot.
+        # Restart the other members, which drops the applied entries from their Raft logs. `saver`
+        # then has to catch up from a snapshot, which leaves a gap in its archived WAL.
+        for member in others:
             member.stop()
         for member in others:
             member.launch(*flags)

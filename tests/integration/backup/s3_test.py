@@ -86,7 +86,9 @@ class S3Test(TestCase):
         self.s3.set_full(False)
         self.c.wait_for_backup(self.m)
         self.c.wait_until_archived(self.m)
-        self.m.stop()  # A running member might prune the backup that the restore has just chosen.
+        # Stop the member before restoring, because it might otherwise prune the backup that the
+        # restore has just chosen.
+        self.m.stop()
         self.assertEqual(self.c.restored_state('--revision', during[0]), during)
 
     def test_a_multipart_upload_survives_a_disconnect_in_every_request_and_every_response(self):

@@ -135,14 +135,17 @@ class DiskFaultTest(TestCase):
         leader.put({'large': 'v' * 100000})
         held = leader.call('lock/lock', {'name': encode('lock')})
         follower.contents()
-        follower.stop()  # The restart removes the value from all caches.
+        # Restart the follower to empty its caches, so that the read below goes to the damaged file.
+        follower.stop()
         follower.start()
         waiter = follower.begin_call('lock/lock', {'name': encode('lock')})
         wait_until(lambda: len(leader.contents()) == 3, leader.log)
         wait_until(lambda: '\netcd_debugging_mvcc_watcher_total 2\n' in follower.metrics(), follower.log)
         watch = follower.begin_call('watch', {'create_request': {'key': encode('k')}}).getresponse()
         self.assertIn(b'"created":true', watch.readline())
-        for member in leader, other:  # No peer can send a replacement store.
+        # Pause the peers, so that the follower cannot replace its faulty store before the checks
+        # below.
+        for member in leader, other:
             member.pause()
         zero_a_block(next(follower.dir.rglob('*.rec')))
         follower.begin_call('kv/range', {'key': encode('large'), 'serializable': True}).getresponse()
@@ -155,16 +158,23 @@ class DiskFaultTest(TestCase):
 
     def test_a_faulty_store_cancels_snapshot_streams_and_stalled_readers(self):
         leader, follower, other = self.cluster(3).start()
-        leader.put({'first': 'v' * 100000, **pairs('large', 24, 1 << 20)})  # This is more than the socket buffers hold.
+        # Write more data than the socket buffers hold, so that the snapshot and the range below
+        # stall while their clients do not read.
+        leader.put({'first': 'v' * 100000, **pairs('large', 24, 1 << 20)})
         follower.contents()
-        follower.stop()  # The restart removes the values from all caches.
+        # Restart the follower to empty its caches, so that the read below goes to the damaged file.
+        follower.stop()
         follower.start()
         snapshot = follower.begin_call('maintenance/snapshot', {}).getresponse()
         self.assertIn(b'"blob"', snapshot.readline())
         stall_range(follower)
-        for member in leader, other:  # No peer can send a replacement store.
+        # Pause the peers, so that the follower cannot replace its faulty store before the checks
+        # below.
+        for member in leader, other:
             member.pause()
-        zero_a_block(min(follower.dir.rglob('*.rec')))  # Both calls have already read past this block.
+        # Damage the value of 'first'. The snapshot and the stalled range have already read that
+        # value, so only the next request finds the damage.
+        zero_a_block(min(follower.dir.rglob('*.rec')))
         follower.begin_call('kv/range', {'key': encode('first'), 'serializable': True}).getresponse()
         wait_until(lambda: '\nmainstay_store_faulty 1\n' in follower.metrics(), follower.log)
         self.assertIn(b'store is faulty and being replaced', snapshot.readlines()[-1][:200])
@@ -292,8 +302,9 @@ class DiskFaultTest(TestCase):
         self.assertEqual(member.contents(), written)
 
     def test_a_data_directory_from_an_older_copy_is_detected(self):
-        # No election may happen during the test, because a new leader does not know what the follower acknowledged to
-        # the old one.
+        # Use a long election timeout to keep the same leader throughout. Only that leader knows
+        # which entries the follower has acknowledged, which is what reveals that the follower's
+        # directory is outdated.
         leader, follower, third = self.cluster(3, '--election-timeout', '10000').start()
         follower.stop()
         older = shutil.copytree(follower.dir, follower.cluster.work / 'older')
@@ -309,7 +320,9 @@ class DiskFaultTest(TestCase):
     def test_a_member_started_with_force_new_cluster_and_its_former_peers_do_not_disturb_each_other(self):
         leader, forced, third = self.cluster(3).start()
         before = forced.put(pairs('a', 10))
-        forced.put({'a9': before['a9']})  # The WAL sync for this put also persists the commit index of the earlier puts.
+        # --force-new-cluster keeps only entries that the WAL marks as committed. Write once more,
+        # because that WAL sync also persists the commit index that covers the earlier puts.
+        forced.put({'a9': before['a9']})
         forced.kill()
         after = leader.put(pairs('b', 3))
         forced.start('--force-new-cluster')
@@ -354,12 +367,16 @@ class DiskFaultTest(TestCase):
 
     def test_max_wals_limits_the_number_of_wal_segments(self):
         member, = self.cluster(1, '--snapshot-count', '1', '--snapshot-catchup-entries', '1', '--max-wals', '2').start()
-        for _ in range(2):  # Soon after each startup, the WAL continues in a new segment.
+        # Create two more WAL segments. Soon after each startup the member switches to a new
+        # segment, so restart it and write until that happens.
+        for _ in range(2):
             member.kill()
             member.start()
             newest = member.wal_segments()[-1]
             wait_until(lambda: member.put(pairs('k', 1, 10000)) and member.wal_segments()[-1] != newest, member.log)
-        member.put(pairs('k', 1100, 1))  # A startup that replays this many entries flushes the store.
+        # Old WAL segments can be purged only after the store is flushed. Write enough entries that
+        # the next startup flushes the store after replaying them.
+        member.put(pairs('k', 1100, 1))
         member.kill()
         member.start()
         self.assertTrue(member.wait_for_log('purged'))
@@ -370,7 +387,9 @@ class DiskFaultTest(TestCase):
         member, = self.cluster(1).members
         member.start()
         store = member.dir / 'member' / 'store'
-        for i in range(70):  # A long key counts as thousands of index changes.
+        # Trigger an index checkpoint with few puts. A checkpoint is due after a number of index
+        # changes, and each put of this 1 MB key counts as thousands of changes.
+        for i in range(70):
             written = member.put({'k' * 1000000: str(i)})
         wait_until((store / 'key-index').exists, member.log)
         member.call('kv/compaction', {'revision': 71, 'physical': True})
@@ -415,7 +434,8 @@ class DiskFaultTest(TestCase):
 
     def test_a_directory_with_the_layout_of_format_1_is_rejected_and_left_untouched(self):
         member = self.member_with_format_3_directory()
-        for name in 'member.id', 'store/member.id', 'log.newest', 'log.synced', 'snap':  # Later formats added these files.
+        # Imitate a directory of format 1 by deleting the files that later formats added.
+        for name in 'member.id', 'store/member.id', 'log.newest', 'log.synced', 'snap':
             (member.dir / 'member' / name).unlink()
         self.assert_rejected_as_unreleased(member)
 

@@ -24,9 +24,11 @@ from harness import ALL_KEYS, READY, TIMEOUT_S, TestCase, binary, encode, http2,
 from harness.member_state import crc32c_update, disarm, revision  # noqa: E402
 
 WAITING_FOR_MIGRATION = 'serving no client until'
-# These limits keep the command from giving up on a busy machine.
+# These flags keep `mainstayctl migrate` from timing out on a busy test machine.
 GENEROUS_TIMEOUTS = ['--max-pause=1m', '--command-timeout=30s']
-KILL_COMMAND = '--stop-source=kill -9 $PPID'  # Makes the command kill itself in the middle of the handover.
+# With this flag, `mainstayctl migrate` kills itself at the step where it should stop the source
+# cluster.
+KILL_COMMAND = '--stop-source=kill -9 $PPID'
 
 
 def alarms(member):
@@ -39,7 +41,8 @@ def compact(member):
 
 def hash_kv(member, at):
     status, body = member.post('maintenance/hashkv', {'revision': at})
-    if status == 404:  # The gateway of etcd 3.4 lacks this method.
+    # The JSON gateway of etcd 3.4 has no HashKV method, so use the command-line client instead.
+    if status == 404:
         return json.loads(member.ctl('--user=root:secret', 'endpoint', 'hashkv', f'--rev={at}', '-wjson'))[0]['HashKV']
     return json.loads(body)
 

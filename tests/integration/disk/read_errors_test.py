@@ -150,7 +150,9 @@ class ReadErrorTest(Fixture):
     def test_a_flush_waits_until_it_can_read_its_new_sst_file(self):
         member, = self.members_with_values_on_disk(1)
         self.written |= member.put({'b': 'third'})
-        member.call('maintenance/hashkv', {})  # Opens the existing SST files.
+        # Hash the store so that RocksDB opens its existing SST files now. The injected error then
+        # hits the new SST file that the flush writes.
+        member.call('maintenance/hashkv', {})
         fail_reads(member, 'eio', '.sst')
         flush = member.begin_call('maintenance/defragment', {})
         self.assertTrue(member.wait_for_log(RETRIES), member.log())
@@ -164,7 +166,9 @@ class ReadErrorTest(Fixture):
         member.put({'b': 'third'})
         member.stop()
         member.start()
-        member.call('maintenance/hashkv', {})  # Opens all SST files.
+        # Hash the store so that RocksDB opens all SST files now. The injected error then hits the
+        # RocksDB compaction rather than the opening of a file.
+        member.call('maintenance/hashkv', {})
         member.put({'b': 'fourth'})
         oldest = min(store(member).glob('*.sst'))
         fail_reads(member, 'eio', oldest.name)
@@ -183,7 +187,9 @@ class ReadErrorTest(Fixture):
         self.assert_no_data_was_discarded(*members[0].cluster.start())
 
     def test_damage_in_a_compacted_value_does_not_matter(self):
-        for end in 'stop', 'kill':  # After a kill, the compaction is recorded only in the WAL.
+        # Test both a clean stop and a kill. After a kill, the compaction is recorded only in the
+        # WAL, so the store on disk still refers to the damaged value.
+        for end in 'stop', 'kill':
             with self.subTest(end):
                 member, = self.members_with_values_on_disk(1)
                 self.written |= member.put({'a': 'third'})

@@ -70,8 +70,8 @@ ssize_t FaultyPread64(int fd, void* to, size_t bytes, off_t offset) {
   return FaultyPread(fd, to, bytes, offset);
 }
 
-// The server uses preadv2 only to read from the page cache. Reporting a cache miss makes it fall
-// back to pread.
+// Always reports a page cache miss. The server calls preadv2 only to read data that is already
+// cached. After a miss it falls back to pread, where the faults above are injected.
 ssize_t FaultyPreadv2(int, const iovec*, int, off_t, int) {
   errno = EAGAIN;
   return -1;

@@ -97,7 +97,9 @@ class TakeoverTest(TestCase):
         member.start('--enable-v2=false', '--proxy=off', '--experimental-initial-corrupt-check=true')
         member.log_in()
         for learner in member.call('cluster/member/list', {})['members']:
-            if learner.get('isLearner'):  # The learner never ran, so its version is unknown.
+            # Remove the learner. The cluster version can rise only when the version of every member
+            # is known, and this learner has never run.
+            if learner.get('isLearner'):
                 member.call('cluster/member/remove', {'ID': learner['ID']})
         member.stop()
         member.start()
@@ -109,7 +111,9 @@ class TakeoverTest(TestCase):
         member.stop()
         member.start()
         member.log_in()
-        for action, version in (('ENABLE', '3.6'), ('CANCEL', '3.7')):  # A canceled downgrade needs no flag.
+        # Enabling a downgrade lowers the cluster version to 3.6. Canceling it must restore 3.7,
+        # even though the member now runs without --raise-cluster-version.
+        for action, version in (('ENABLE', '3.6'), ('CANCEL', '3.7')):
             member.call('maintenance/downgrade', {'action': action, 'version': '3.6'})
             wait_until(lambda: cluster_version(member) == version, member.log)
 

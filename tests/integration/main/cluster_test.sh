@@ -62,7 +62,8 @@ check "the remaining members accept writes" "$(wait_until 10 ctl_at 1 put k thre
 
 stop cluster; check "tools/three_members exits with status 0 on SIGTERM" $? 0
 
-# Two members are lost permanently.
+# Simulate the permanent loss of members 1 and 3. Only member 2 starts again, with
+# --force-new-cluster.
 for m in 1 2 3; do stop "m$m" KILL; done
 start_from_env 2 ETCD_FORCE_NEW_CLUSTER=true
 check "the forced member is the only member" "$(ctl_at 2 member list | awk -F', ' '{print $3}' | tr '\n' ' ')" "m2 "

@@ -26,7 +26,8 @@ as_root=(--cacert middle.crt --cert root.crt --key root.key)
 
 check "an intermediate CA works as a trust anchor" "$("$bin/mainstayctl" --endpoints "$secure" "${as_root[@]}" put k v 2>&1)" OK
 
-# unreachable CAUSE ENDPOINT [FLAG...]: prints nothing if the request times out with a hint that matches CAUSE.
+# unreachable CAUSE ENDPOINT [FLAG...]: expects a request to ENDPOINT to time out with a hint that
+# matches the regular expression CAUSE. Prints a complaint if it does not, and nothing otherwise.
 unreachable() {
   local output
   output=$("$bin/mainstayctl" --command-timeout 3s --endpoints "${@:2}" get k 2>&1)
@@ -52,7 +53,8 @@ lease=$("${ctl[@]}" lease grant 5 | cut -d' ' -f2)
 timeout 20 "${ctl[@]}" lease keep-alive "$lease" | true
 check "a streaming command exits when its output pipe is closed" "${PIPESTATUS[0]}" 141
 
-# codes ARGUMENT...: prints the exit status without and with --fail-if-missing.
+# codes ARGUMENT...: runs the client twice, first without and then with --fail-if-missing, and
+# prints both exit statuses.
 codes() {
   for flag in false true; do
     "${ctl[@]}" --fail-if-missing=$flag "$@" >/dev/null <<<$'value("k") = "v"\n\n\n'; echo -n $?
@@ -63,7 +65,8 @@ check "--fail-if-missing exits with 0 if the item exists" "$(codes get k; codes 
 check "--fail-if-missing exits with 7 if the item is missing" \
   "$(codes del k; codes get k; codes txn; codes lease timetolive 0bad1d0; codes lease keep-alive 0bad1d0)" 0707070707
 
-# The TLS handshake with the plaintext port always fails. That failure must not be printed if another endpoint works.
+# The first endpoint uses https on the plaintext port, so its TLS handshake always fails.
+# mainstayctl must not print that failure, because the other endpoints work.
 check "a successful command prints no connection warnings" "$(for _ in $(seq 20); do
   "$bin/mainstayctl" --endpoints "${plain/http/https},$secure,$second" "${as_root[@]}" get k 2>&1 || echo "exit $?"
 done)" ""

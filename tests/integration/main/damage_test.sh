@@ -14,7 +14,9 @@ biggest() { find "$work/m$1/member" -name "*.$2" -printf '%s %p\n' | sort -rn | 
 ctl_at 1 put k v >/dev/null
 for i in $(seq 40); do head -c 20000 /dev/urandom | base64 -w 0 | ctl_at 1 put "big$i" >/dev/null; done
 
-stop m2  # A clean shutdown flushes the store to disk.
+# Stop the member cleanly, so that it flushes its store and the values are in the file that is
+# damaged next.
+stop m2
 file=$(biggest 2 rec)
 printf 'damage' | dd of="$file" bs=1 seek=$(($(stat -c %s "$file") / 2)) conv=notrunc 2>/dev/null
 check "the other two members accept writes" "$(ctl_at 1 put k while-away)" OK

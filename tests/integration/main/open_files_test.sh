@@ -10,7 +10,8 @@ set -u
 use_binaries "$1"
 trap '' PIPE
 if [ "$2" = idle_connections ]; then limit=400:400; else limit=300:1000; fi
-# The kernel chooses the ports. Each listener has its own IP address, so the test can find its port in /proc/net/tcp.
+# Listen on port 0, so that the kernel chooses the ports. Each listener gets its own IP address, by
+# which the loop below finds its port in /proc/net/tcp.
 spawn m1 prlimit --nofile=$limit "$server" --data-dir "$work/m1" --advertise-client-urls http://127.0.0.1:0 \
   --listen-client-urls http://127.0.0.1:0 --listen-peer-urls http://127.0.0.2:0 --listen-metrics-urls http://127.0.0.3:0
 wait_ready 1
@@ -22,7 +23,8 @@ connect() { exec {fd}<>"/dev/tcp/127.0.0.$1/${ports[$1]}"; }
 flood() { for _ in $(seq "$2"); do connect "$1"; done; }
 
 if [ "$2" = idle_connections ]; then flood 2 420; flood 3 420; else flood 1 500; fi
-# These puts write enough data to make the store open a new file.
+# Write 10 MB, so that the store has to open a new file while the idle connections hold their
+# descriptors.
 body="{\"key\":\"aw==\",\"value\":\"$(head -c 999999 /dev/zero | base64 -w0)\"}"
 for i in $(seq 10); do
   connect 1

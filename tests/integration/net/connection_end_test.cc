@@ -28,9 +28,12 @@ class ManualClock : public Clock {
   mutable std::atomic<int64_t> nanoseconds{0};
 };
 
-// A handler that responds to "/now" at once and to "/soon" after 100 ms, and never finishes other
-// requests. "/watch" is open-ended, "/paused" pauses its input, and "/flood" sends more data than a
-// socket can buffer.
+// An HTTP handler whose behavior depends on the request path:
+// - "/now" gets a response at once, and "/soon" after 100 ms.
+// - "/watch" is a stream that stays open, like a watch.
+// - "/paused" makes the handler stop reading the request body.
+// - "/flood" gets more data than a socket can buffer.
+// Only the responses to "/now" and "/soon" ever finish.
 class Waits : public Handler {
  public:
   class Sink : public StreamSink {
@@ -72,9 +75,12 @@ struct ConnectionState {
   const char* name;
   const char* path;  // The request path. If it is null, the client sends an incomplete handshake.
   bool whole_body = true;
-  size_t extra_bytes = 0;  // The number of bytes that follow an HTTP/1.1 request.
+  // The number of extra bytes that the client sends after its HTTP/1.1 request.
+  size_t extra_bytes = 0;
   bool half_closed = false;
-  int http1_timeout_s = 0;  // The server closes a silent connection after this time. 0 means never.
+  // The number of seconds after which the server must close an HTTP/1.1 connection in this state if
+  // the client stays silent. 0 means never.
+  int http1_timeout_s = 0;
 };
 constexpr ConnectionState kConnectionStates[] = {
     {.name = "handshake", .path = nullptr, .http1_timeout_s = 10},
@@ -150,8 +156,8 @@ class ConnectionEndTest : public NetTest {
   bool AllReleased() {
     return Eventually([&] { return server->connection_count() == 0 && waits_.open == 0; });
   }
-  // Half-closes the socket, and waits until the server's kernel has the FIN or the connection
-  // closes.
+  // Sends a FIN by shutting down the socket for writing. Waits until the server's kernel has
+  // acknowledged the FIN or the connection has closed.
   static void SendFin(const Socket& socket) {
     ::shutdown(socket.fd(), SHUT_WR);
     ASSERT_TRUE(Eventually([&] {
@@ -176,7 +182,8 @@ class ConnectionEndTest : public NetTest {
       ASSERT_EQ(SSL_connect(ssl.get()), 1);
     }
     const int requests = waits_.requests + (state.path != nullptr ? 1 : 0);
-    // TCP_CORK puts the last bytes and the FIN into one TCP segment.
+    // For kFinWithData, set TCP_CORK so that the request bytes and the FIN arrive in one TCP
+    // segment.
     SetOption(socket->fd(), IPPROTO_TCP, TCP_CORK, end == PeerEnd::kFinWithData ? 1 : 0);
     const std::string bytes = state.path != nullptr ? BytesFor(state, http2)
                               : tls                 ? "\x16\x03"
@@ -217,7 +224,9 @@ class ConnectionEndTest : public NetTest {
     if (pinged) {
       Pass(ServerOptions().keepalive_timeout + seconds(1));
     } else if (state.path != nullptr && state.path == std::string_view("/flood")) {
-      // The kernel's buffers grow for a while, and each successful write restarts the timeout.
+      // Advance the clock by one timeout at a time until the connection closes. One timeout may not
+      // be enough: the kernel's socket buffers grow for a while, and each write that succeeds
+      // restarts the server's timeout.
       ASSERT_TRUE(Eventually([&] {
         Pass(seconds(timeout_s));
         return server->connection_count() == 0;

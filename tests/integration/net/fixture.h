@@ -132,6 +132,7 @@ class Socket {
     }
     return out;
   }
+  // Reads until the connection ends, and returns all bytes read.
   std::string Rest() { return Until({}); }
   bool was_reset() const { return reset_; }
   bool timed_out() const { return timed_out_; }

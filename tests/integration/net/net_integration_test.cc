@@ -93,8 +93,8 @@ TEST_F(NetTest, TheListenerOutlivesAFullDescriptorTable) {
   Serve({.loops = 1});
   rlimit before{};
   ASSERT_EQ(getrlimit(RLIMIT_NOFILE, &before), 0);
-  // Log once now. UBSan needs a pipe the first time it checks an object's type, and that would fail
-  // with a full descriptor table.
+  // Log a line while descriptors are still available. Under UBSan, the first log call opens a pipe
+  // to check an object's type, and that would fail once the descriptor table is full.
   MS_LOG(kInfo, "the descriptor table is about to be full");
   std::vector<int> taken;
   rlimit low = before;
@@ -247,7 +247,8 @@ TEST_F(NetTest, TenThousandStreamsOnOneConnection) {
   Http2Client client(port);
   constexpr int kStreams = 10000;
   int requested = 0;
-  // The nghttp2 client queues all streams beyond 100 until it has received the server's settings.
+  // Keep up to 2,000 requests outstanding. nghttp2 sends only 100 of them at first, and queues the
+  // others until it has received the server's settings.
   while (client.closed_well + client.closed_badly < kStreams) {
     for (; requested < kStreams && requested - client.closed_well < 2000; ++requested) {
       client.Get("/s");
@@ -290,7 +291,8 @@ TEST_F(NetTest, DrainedClientsFinishTheirRequestsAndCanReconnect) {
   }
   EXPECT_EQ(client.bytes, kBytes);
   EXPECT_EQ(client.closed_well, 1);
-  // The client has received GOAWAY.
+  // The server must have sent GOAWAY, after which nghttp2 allows no new requests on this
+  // connection.
   EXPECT_EQ(nghttp2_session_check_request_allowed(client.session), 0);
   Http2Client again(port);
   again.Get("/s");

@@ -187,8 +187,9 @@ TEST_F(TlsTest, EnforcesTheMinimumVersion) {
   EXPECT_EQ(RoundTrip("", TLS1_3_VERSION).version, TLS1_3_VERSION);
 }
 
-// Tests client certificates. A rejected client may see the error during the handshake or only at
-// its first read, depending on the TLS version and the check. So Served() sends a request.
+// The fixture for tests of client certificates. Served() sends a whole request to find out whether
+// the server accepts a client. A handshake alone would not show that, because a rejected client may
+// see the error only at its first read.
 class ClientCertTest : public TlsTest {
  protected:
   ClientCertTest() : authority(dir) {
@@ -374,8 +375,8 @@ class TlsMonitorTest : public ClientCertTest {
     clock.Advance(seconds(1));
     EXPECT_TRUE(Eventually([&] { return !connection.Works(); }));
   }
-  // Waits until the event loop has checked its connections. It detects this by opening a silent
-  // connection and waiting for the loop to close it.
+  // Waits until the event loop has run its periodic check of all connections. To detect the check,
+  // this method opens a connection that sends nothing and waits until the loop closes it.
   void AwaitLoopTick(size_t open_connections) {
     Socket silent(port);
     ASSERT_TRUE(Eventually([&] { return server->connection_count() == open_connections + 1; }));
@@ -462,7 +463,8 @@ TEST_F(TlsMonitorTest, EachUnusableFileFallsBackToItsLastGoodVersion) {
     Poll();
     EXPECT_TRUE(HasMetric("reload_failed", 0)) << path;
   }
-  // A mismatched private key must not prevent the revocation list from being reloaded.
+  // Give the server a private key that does not match its certificate, and revoke bob's certificate
+  // at the same time. The bad key must not prevent the server from loading the new revocation list.
   std::ofstream(dir + "/key") << std::ifstream(dir + "/bob.key").rdbuf();
   authority.Revoke(0x5678);
   EXPECT_TRUE(Served("alice"));
@@ -479,7 +481,8 @@ TEST_F(TlsMonitorTest, TheServersCertificateIsReportedWhileItIsExpiredRevokedOrU
     return text;
   };
   ServeWatched(Bundle({authority.ca_file()}), authority.Revoke(0x1234));
-  // The CA for client certificates need not have issued the server's certificate.
+  // At first the server's certificate is self-signed. That is no problem, because the CA file
+  // applies to client certificates and the server may use a different CA.
   EXPECT_EQ(problem(), "");
   Present("alice");
   EXPECT_THAT(problem(), HasSubstr("revoked"));

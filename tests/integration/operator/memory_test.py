@@ -88,7 +88,9 @@ def peak_resident_bytes(member):
 
 
 class MemoryTest(FastTestCase):
-    VALUES, VALUE_BYTES = 80, 30000  # The server would respond to a range of up to 64 cached keys in one step.
+    # Use more than 64 keys, so that the server streams the response and a client can stall it. The
+    # server builds the response for up to 64 cached keys all at once.
+    VALUES, VALUE_BYTES = 80, 30000
 
     def member_with_large_keys(self, *flags):
         member = self.member(*flags)
@@ -99,8 +101,8 @@ class MemoryTest(FastTestCase):
         check_output(*load(member, 'fill', prefix, keys, value_bytes))
 
     def put_one_at_a_time(self, member, prefix, keys, puts):
-        """Makes at least `puts` puts. Sequential puts are the worst case, because each one copies a whole path of the
-        index.
+        """Makes at least `puts` puts, one after the other. This uses the most memory, because each put is then a batch
+        of its own and copies all index nodes from the root to its key.
         """
         end = revision(member) + puts
         writer = member.cluster.spawn(*load(member, 'put', prefix, keys, 16), '--fill=0', '--order=sequential', '--seconds=100000')
@@ -117,14 +119,15 @@ class MemoryTest(FastTestCase):
         stalled = StalledCall(member, *LARGE_READS['range'])
         before = peak_resident_bytes(member)
         self.put_one_at_a_time(member, 'small/', OPTIONS.puts, OPTIONS.puts)
-        # The documented budget is 150 MB for the process, the key length plus 55 bytes for each key, and 4 MiB for
-        # readers.
+        # Compute the documented memory budget: 150 MB for the process, plus the key length and 55
+        # bytes for each key, plus 4 MiB for slow readers.
         for_keys = OPTIONS.puts * (len('small/000000000000') + 55)
         budget, peak = 150e6 + for_keys + 4 * MIB, peak_resident_bytes(member)
         print(f'\n{OPTIONS.puts} puts: {before / 1e6:.0f} MB before, {peak / 1e6:.0f} MB at the peak, budget {budget / 1e6:.0f} MB')
         if not OPTIONS.no_rss:
             self.assertLessEqual(peak, budget)
-            # A short run does not fill the caches, so the budget alone would hide a leak.
+            # Also limit the growth during the puts. A short run leaves the caches mostly empty, so
+            # a leak could still fit within the total budget.
             self.assertLessEqual(peak - before, 12e6 + 400 * OPTIONS.puts)
         self.assertEqual(metric(member, 'mainstay_readers_waiting'), 1)
         self.assert_complete(stalled)
@@ -132,7 +135,9 @@ class MemoryTest(FastTestCase):
     def test_no_kind_of_stalled_read_keeps_replaced_index_nodes_alive(self):
         member = self.member_with_large_keys()
         calls = [StalledCall(member, *read) for read in LARGE_READS.values()]
-        self.put_one_at_a_time(member, 'k' * 50000, 1, 200)  # Each put replaces an index entry of 50 KB.
+        # Overwrite one 50 KB key 200 times. Each put replaces a 50 KB index entry, and the stalled
+        # readers must not keep all the old entries in memory.
+        self.put_one_at_a_time(member, 'k' * 50000, 1, 200)
         member.call('kv/deleterange', {'key': encode('large'), 'range_end': encode('largf')})
         self.assertEqual(metric(member, 'mainstay_readers_waiting'), len(calls))
         wait_until(lambda: metric(member, 'mainstay_readers_retained_bytes') <= 4 * MIB, member.metrics)
@@ -145,12 +150,14 @@ class MemoryTest(FastTestCase):
         for _ in range(12):
             self.fill(member, 'one', 1, MIB)
             member.call('kv/compaction', {'revision': revision(member)})
-            # Compaction deletes data in the background. It may lag by an eighth of the quota.
+            # Wait until the store has shrunk. Compactions delete data in the background, and
+            # stalled readers may delay them until the store has grown by an eighth of the quota.
             wait_until(lambda: int(member.call('maintenance/status', {})['dbSizeInUse']) < 12 * MIB, member.log)
         self.assertEqual(member.wait_for_entry('canceled reads that delayed a compaction for too long')['reads'], len(calls))
         self.assertEqual([call.read_rest() for call in calls], ['reset', 'reset', 'trailers', 'reset', 'reset'])
         self.assertIn('delayed a compaction', member.wait_for_entry('ended a call because its client reads too slowly')['reason'])
-        # RangeStream fails with the "compacted" error by itself, as in etcd, so the metric does not count it.
+        # The metric counts all calls except RangeStream. The server does not have to end that call,
+        # because it fails with the "compacted" error anyway, as in etcd.
         self.assertEqual(metric(member, 'mainstay_readers_ended_total'), len(calls) - 1)
 
     def test_previous_values_queued_after_an_unread_range_count_toward_the_client_budget(self):

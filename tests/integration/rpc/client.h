@@ -16,6 +16,7 @@ namespace mainstay::testing {
 
 namespace pb = etcdserverpb;
 
+// Returns a gRPC channel to the member's client port.
 inline std::shared_ptr<grpc::Channel> Connect(const TestMember& member) {
   grpc::ChannelArguments arguments;
   arguments.SetMaxReceiveMessageSize(-1);
@@ -139,6 +140,7 @@ class WatchStream {
     context_.TryCancel();
     stream_->Finish();
   }
+  // Sends a request to create a watch on `key` that starts at revision `start`.
   void Create(const std::string& key,
               int64_t start,
               const std::string& range_end = "",
@@ -153,11 +155,13 @@ class WatchStream {
     create->set_prev_kv(prev_kv);
     ASSERT_TRUE(stream_->Write(request));
   }
+  // Sends a request to cancel the watch `id`.
   void Cancel(int64_t id) {
     pb::WatchRequest request;
     request.mutable_cancel_request()->set_watch_id(id);
     ASSERT_TRUE(stream_->Write(request));
   }
+  // Sends a progress request.
   void Progress() {
     pb::WatchRequest request;
     request.mutable_progress_request();

@@ -356,7 +356,8 @@ TEST_F(SocketTest, UnknownRouteIsReportedInATextFrame) {
   EXPECT_EQ(ReadFrame().first, -1);
 }
 
-// Like etcd 3.7.1, the gateway silently ignores further requests on the stream.
+// Like etcd 3.7.1, the gateway sends no error for invalid JSON on a WebSocket. It keeps the socket
+// open and ignores any further requests on it.
 TEST_F(SocketTest, InvalidJsonProducesNoErrorFrame) {
   EXPECT_EQ(Upgrade("/v3/watch").status, 101);
   SendFrame(kText, R"({"create_request":{"key":]}})");
@@ -383,7 +384,8 @@ TEST_F(SocketTest, InvalidHandshakesAreRejectedAsInEtcd) {
   EXPECT_EQ(reply.status, 400);
   EXPECT_EQ(reply.body, "Bad Request\n");
   EXPECT_TRUE(reply.Has("Sec-Websocket-Version: 13")) << reply.head;
-  // Outside the gateway, the server ignores the upgrade request.
+  // For a path that does not belong to the JSON gateway, the server ignores the WebSocket upgrade
+  // and sends a normal response.
   EXPECT_EQ(Upgrade("/version").status, 200);
 }
 
@@ -423,7 +425,8 @@ TEST_F(SocketTest, AFloodOfWatchesIsSlowedDownAndNotRefused) {
               std::string("\0\0\0\0", 4) + json;
   }
   std::thread writer([&] { http_.Write(frames); });
-  // Give the stream's buffers time to fill. The test is valid even if they are not quite full.
+  // Wait half a second before reading, so that the unread responses fill the server's buffers. The
+  // test also passes if they do not fill up in that time.
   ::poll(nullptr, 0, 500);
   int created = 0;
   for (std::string text = ReadText(); text.find("\"created\":true") != std::string::npos;
@@ -445,7 +448,8 @@ class SlowClientTest : public HttpTest {
     config.services.slow_snapshot_period = std::chrono::seconds(2);
     config.services.slow_progress_bytes_min = 1;
     config.services.snapshots_max = 1;
-    // The snapshot is larger than the socket buffers and the flow control windows.
+    // Serve a 32 MiB snapshot. It exceeds the socket buffers and the flow control windows, so a
+    // client that stops reading stalls the transfer.
     config.open_snapshot = [](const auto&, const auto&) {
       return std::make_unique<TextStream>(std::string(32 << 20, 's'));
     };
@@ -485,7 +489,8 @@ class SlowClientTest : public HttpTest {
   }
 };
 
-// Regression test: the view of a stalled reader once blocked all later compactions.
+// Regression test: a client that stopped reading a range response once kept its revision in use
+// forever, which blocked all later compactions.
 TEST_F(SlowClientTest, AReaderThatStopsDoesNotStopCompactions) {
   for (const std::string method : {"Range", "RangeStream"}) {
     Http stalled(member_.port());
@@ -497,7 +502,8 @@ TEST_F(SlowClientTest, AReaderThatStopsDoesNotStopCompactions) {
 
 TEST_F(SlowClientTest, ASlowReaderCannotDelayACompactionForever) {
   member_.Stop();
-  member_.config().services.slow_progress_bytes_min = 0;  // Any rate counts as progress.
+  // Turn off the minimum read rate, so that only the time limit on the next line can end the call.
+  member_.config().services.slow_progress_bytes_min = 0;
   member_.config().services.slow_range_periods_max = 2;
   member_.Start();
   Reconnect();
@@ -507,7 +513,8 @@ TEST_F(SlowClientTest, ASlowReaderCannotDelayACompactionForever) {
   EXPECT_NE(member_.MetricsText().find("\nmainstay_readers_ended_total 1\n"), std::string::npos);
 }
 
-// A snapshot in progress pins the store's state, so the server must abort a stalled one.
+// The server must abort a snapshot download whose client has stopped reading, because an open
+// download keeps an old state of the store alive.
 TEST_F(SlowClientTest, AStalledSnapshotIsAborted) {
   Http stalled(member_.port());
   stalled.SendRequest("POST", "/v3/maintenance/snapshot", "{}", "");
@@ -641,7 +648,8 @@ TEST_F(WhitelistTest, OtherHostsAreMisdirectedAndOtherOriginsGetNoCors) {
 }
 
 TEST_F(HttpTest, TimersEndWithTheirCalls) {
-  // A large response is sent in parts and has its own timer.
+  // Use a large value, because the server sends a large response in parts and starts an additional
+  // timer for it.
   Put("a", std::string(300 << 10, 'v'));
   for (int i = 0; i < 3; ++i) {
     EXPECT_EQ(http_

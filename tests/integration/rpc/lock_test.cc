@@ -167,8 +167,9 @@ TEST_F(LockTest, ObserverSeesEachLeaderAndProclamationOnce) {
   v3electionpb::CampaignResponse won;
   ASSERT_EQ(Call(*elections, &Stub::Campaign, campaign, &won), kOkOutcome);
   EXPECT_EQ(next(), "e/1=0");
-  // This candidate's key is older than the last proclamation, but it must still be reported when it
-  // becomes leader.
+  // Add a second candidate before the leader proclaims 50 new values. When the leader resigns,
+  // Observe must report this candidate, although its key has an older revision than the last value
+  // that Observe reported.
   Put("e/2", "second", 2);
   for (int i = 1; i <= 50; ++i) {
     v3electionpb::ProclaimRequest proclaim;

@@ -133,7 +133,8 @@ class MaintenancePoolTest : public RpcTest {
   }
 };
 
-// Regression test: lists once queued behind hashes, snapshots and defragmentation.
+// Regression test: large range requests once had to wait while hashes, snapshots or
+// defragmentations occupied all threads of a shared pool.
 TEST_F(MaintenancePoolTest, BusyPoolDelaysNeitherReadsNorWatches) {
   std::latch all_busy(TestMember::kMaintenanceThreads);
   std::latch responded(1);
@@ -283,7 +284,9 @@ TEST_F(MaintenanceTest, UnusualAlarmRequestsAreRefusedOrHarmless) {
   EXPECT_EQ(alarm({"\x08\x01\x18\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", 13}), unknown_enum);
   EXPECT_EQ(alarm({"\x08\x01\x18\x01\x53\x54", 6}), kOkOutcome) << "an unknown group";
 
-  // An enum keeps the low 32 bits of 2^32 + 1. Send raw bytes, because a stub would encode 1.
+  // Send 2^32 + 1 as the value of both enum fields. The server must keep only the low 32 bits and
+  // read 1 (ACTIVATE and NOSPACE). The request is sent as raw bytes, because a generated stub
+  // cannot encode such a value.
   EXPECT_EQ(CallWithBytes(channel_, "Maintenance/Alarm", "088180808010188180808010"), kOkOutcome);
 
   pb::AlarmResponse alarms;
@@ -361,7 +364,8 @@ TEST_F(MaintenanceTest, ReflectionFindsSymbolsAndDoesNotSearchForLongNames) {
   };
   EXPECT_TRUE(find("etcdserverpb.KV").has_file_descriptor_response());
   EXPECT_EQ(find("no.such").error_response().error_message(), "not found: no.such");
-  // The server must reject this name without a search, which would take about an hour.
+  // The server must reject a symbol name of a million dots immediately. Looking that name up would
+  // take about an hour.
   EXPECT_EQ(find(std::string(1 << 20, '.')).error_response().error_code(), StatusCode::NOT_FOUND);
 }
 

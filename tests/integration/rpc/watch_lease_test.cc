@@ -109,7 +109,8 @@ TEST_F(WatchTest, IdleWatchRespondsToProgressRequests) {
     WatchStream stream(*watch_);
     stream.Create("quiet", start);
     EXPECT_TRUE(stream.Next().created());
-    // Request progress several times, in case the watch is not synced yet.
+    // Request progress several times, because the watch may still be catching up when the first
+    // request arrives.
     for (int i = 0; i < 5; ++i) {
       stream.Progress();
       Put("other", "x");

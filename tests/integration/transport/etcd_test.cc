@@ -98,7 +98,8 @@ class Follower : public RecordingHost {
   }
   Network* network = nullptr;
   std::atomic<bool> leads_{false};  // If true, the test acts as leader and no replies are sent.
-  // The last log index. The initial log has one entry for each member.
+  // The last index of the fake follower's log. It starts at 2, because a new cluster's log has one
+  // entry for each of its two members.
   std::atomic<uint64_t> last_{2};
 };
 
@@ -276,7 +277,8 @@ TEST_F(EtcdTest, TalksOverMutualTls) {
   EXPECT_EQ(Log().find("rejected connection"), std::string::npos) << Log();
 }
 
-// Here the test acts as leader. etcd must accept entries in both encodings of the msgappv2 stream.
+// The test acts as the leader and sends appends to etcd. etcd must accept both of the encodings
+// that the msgappv2 stream has for an append.
 TEST_F(EtcdTest, EtcdAcceptsAppendsAsAFollower) {
   StartBoth(false);
   host_->leads_ = true;
