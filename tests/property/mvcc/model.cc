@@ -161,7 +161,8 @@ std::string Model::PutIn(const PutRequest& request, Writing* w) {
   entry.main = w->main;
   entry.sub = w->sub++;
   entry.kv = {key,
-            // An earlier delete in the same transaction may have removed the key since the check.
+            // `old` can be empty even with ignore_value, if an earlier operation of the same
+            // transaction deleted the key.
             request.ignore_value ? (old ? old->value : "") : std::string(request.value),
             old ? old->create : entry.main, entry.main, old ? old->version + 1 : 1,
             request.ignore_lease ? (old ? old->lease : 0) : request.lease.value()};
@@ -279,7 +280,8 @@ std::string Model::Run(const TxnRequest& request,
   std::string out = yes ? "yes\n" : "no\n";
   for (const Op& op : yes ? request.success : request.failure) {
     if (const auto* range = std::get_if<RangeRequest>(&op.request)) {
-      // A range without a revision sees the transaction's earlier writes.
+      // Read a range that has no explicit revision at revision_ + 1, so that it sees the earlier
+      // writes of this transaction.
       out += Describe(RangeAt(*range, range->revision > 0 ? range->revision : revision_ + 1));
     } else if (const auto* put = std::get_if<PutRequest>(&op.request)) {
       out += PutIn(*put, w);
@@ -315,8 +317,8 @@ bool Model::Compact(int64_t revision) {
   }
   compacted_ = revision;
   for (auto& [key, entries] : keys_) {
-    // Of the entries up to the compacted revision, only the newest is kept, and only if it is a put
-    // or a tombstone at exactly that revision.
+    // Of a key's entries up to the compacted revision, keep only the newest. If that entry is a
+    // tombstone, keep it only if it lies exactly at the compacted revision.
     size_t newest = entries.size();
     for (size_t i = 0; i < entries.size(); ++i) {
       if (entries[i].main <= revision) {
@@ -372,12 +374,13 @@ uint32_t Model::Hash(int64_t at) const {
       continue;
     }
     if (entry.main <= compacted_ && any_alive) {
-      // Up to the compacted revision, hash only the entries that a compaction at `at` would keep.
+      // This entry is at or below the compacted revision. Hash it only if it is the live version of
+      // its key at revision `at`.
       const auto kv = Get(entry.kv.key, at);
       if (!kv || kv->mod != entry.main || entry.tombstone) {
         continue;
       }
-      // The same key may have been written twice in a revision.
+      // If the key was written twice in this revision, only the last write is the live version.
       const auto& entries = keys_.at(entry.kv.key);
       const auto later = std::find_if(entries.begin(), entries.end(), [&](const ModelEntry& r) {
         return r.main == entry.main && r.sub > entry.sub;

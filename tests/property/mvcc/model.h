@@ -51,16 +51,21 @@ class Model {
 
   int64_t revision() const { return revision_; }
   int64_t compacted() const { return compacted_; }
+  // Returns the result of a range request, or std::nullopt if the store must return an error.
   std::optional<ModelRange> Range(const RangeRequest& request) const;
   // Returns the entries that etcd's `key` bucket would hold after compaction, in revision order.
   std::vector<ModelEntry> Entries() const;
+  // Returns the entries that the revision `main` wrote.
   std::vector<ModelEntry> EntriesAt(int64_t main) const;
+  // Returns the key-value of `key` at revision `at`, or std::nullopt if the key did not exist then.
   std::optional<ModelKv> Get(const std::string& key, int64_t at) const;
   // Returns the key-value that `entry` replaced, or std::nullopt if the key did not exist.
   std::optional<ModelKv> Before(const ModelEntry& entry) const;
   // Returns the hash that HashKV must return for revision `at`.
   uint32_t Hash(int64_t at) const;
+  // Returns the size in bytes that the store must report for the retained entries.
   int64_t LogicalBytes() const;
+  // Returns each existing key that is attached to a lease, together with the lease ID.
   std::vector<std::pair<std::string, int64_t>> LeasedKeys() const;
   bool LeaseExists(int64_t id) const { return id == 7 || id == 8; }
 
@@ -87,7 +92,9 @@ class Model {
 
 std::string Describe(const ModelKv& kv);
 std::string Describe(const ModelRange& range);
+// Returns the bytes that etcd's `key` bucket stores as the value for this put or tombstone.
 std::string EncodeModelKv(const ModelKv& kv, bool tombstone);
+// Returns the bytes that etcd's `key` bucket uses as the key for the revision (main, sub).
 std::string RevisionBytes(int64_t main, int64_t sub, bool tombstone);
 
 }  // namespace mainstay::mvcc

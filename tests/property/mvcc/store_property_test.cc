@@ -254,7 +254,8 @@ class Pair {
   }
 
   void Batch() {
-    // These results are compared after the batch has been written.
+    // Each transaction's result and its expected text. They are compared only after the batch has
+    // been written.
     std::vector<std::pair<TxnResult, std::string>> txns;
     for (uint64_t n = 1 + generator_.Below(4); n > 0; --n) {
       log_.push_back(generator_.Next(model_.revision(), model_.compacted()));
@@ -321,7 +322,8 @@ class Pair {
 
   void Flush() {
     if (generator_.Below(2) == 0) {
-      // The checkpoint will usually be outdated when the store is reopened.
+      // Write an index checkpoint. Further changes usually follow, which tests reopening the store
+      // with an outdated checkpoint.
       WriteIndexCheckpoint();
     } else if (generator_.Below(2) == 0) {
       ASSERT_EQ(CollectGarbage(*backend_, false), absl::OkStatus());
@@ -420,8 +422,9 @@ class Pair {
                                           .compaction_batch = 3,
                                           .txn_read_keys_max = 2,
                                           .txn_read_bytes_max = 100,
-                                          // A small budget makes some deferred ranges read from a
-                                          // newer index.
+                                          // With this small budget, some ranges lose their old
+                                          // version of the key index and must continue on a newer
+                                          // one.
                                           .held_view_bytes_max = 1000,
                                           .index_checkpoint = index_checkpoint_});
     ASSERT_TRUE(opened.ok()) << opened.status().ToString();
@@ -499,7 +502,9 @@ class Pair {
   }
   void CompareBatch(const EventBatch& batch, bool prev_kv) {
     if (batch.revision <= model_.compacted()) {
-      return;  // The model may have compacted this revision already.
+      // The model no longer has the entries of a compacted revision, so there is nothing to
+      // compare.
+      return;
     }
     const std::vector<ModelEntry> entries = model_.EntriesAt(batch.revision);
     ASSERT_EQ(batch.events.size(), entries.size()) << "revision " << batch.revision;
@@ -522,7 +527,8 @@ class Pair {
   }
 
   void CompareHistory(const ReadView& view) {
-    // Start above the compacted revision, because only those events all have a previous value.
+    // Start just above the compacted revision. Events at the compacted revision itself may have
+    // lost their previous value.
     for (const bool prev_kv : {false, true}) {
       int64_t at = std::max<int64_t>(model_.compacted() + 1, 2);
       while (at <= model_.revision()) {

@@ -17,7 +17,8 @@ RandomCluster::RandomCluster(uint64_t seed, const ClusterPlan& plan)
   for (size_t i = 1; i <= plan.member_count; ++i) {
     CoreOptions options = plan.options;
     options.id = MemberId(i);
-    // Every member starts with the initial configuration, which replaces the bootstrap entries.
+    // Give every member the initial configuration directly, instead of through configuration
+    // entries at the start of its log.
     members_.push_back(std::make_unique<TestMember>(options, first));
     Start(*members_.back());
   }
@@ -176,7 +177,8 @@ void RandomCluster::Deliver() {
   if (network_.empty()) {
     return;
   }
-  // Deliver mostly in order, so that the cluster makes progress.
+  // Usually deliver the oldest message, so that the cluster makes progress. Otherwise pick a random
+  // one, which reorders messages.
   const size_t position = Chance(70) ? 0 : random_.Below(network_.size());
   const Message message = network_[position];
   if (!Chance(5)) {

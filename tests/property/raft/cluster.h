@@ -93,7 +93,8 @@ class RandomCluster {
     Term seen_in;  // A term at or after the one in which the entry was committed.
   };
   std::map<std::pair<uint64_t, uint64_t>, KnownEntry> entries_;
-  std::vector<KnownState> states_;  // Indexed by applied index.
+  // states_[i] is the state that a member must have after applying index i.
+  std::vector<KnownState> states_;
   std::map<Term, MemberId> leaders_;
   // Maps a read's token to the highest index that any member had applied when the read began.
   std::map<uint64_t, Index> reads_;

@@ -71,8 +71,9 @@ void TestMember::Start(uint64_t seed, bool omit_applied) {
   store_ = flushed_;
   const Index end = disk_compacted_.index + disk_log_.size();
   if (!HasDurably(store_.applied) || store_.applied.index > end) {
-    // The store is ahead of the log, because a snapshot was installed or entries were applied
-    // before they were persisted. The log then restarts at the store's applied index.
+    // The log on disk lacks the store's last applied entry. That happens if a snapshot was
+    // installed, or if entries were applied before they were persisted. Discard the log and start
+    // an empty one at the store's applied index.
     disk_compacted_ = store_.applied;
     disk_log_.clear();
   }
@@ -95,7 +96,7 @@ void TestMember::Start(uint64_t seed, bool omit_applied) {
     }
     CutFront(cut, &front, &initial.entries);
     if (initial.entries.empty()) {
-      // WAL recovery always returns the last entry, even if it is applied.
+      // Keep the last entry even though it is applied, because real WAL recovery always returns it.
       initial.entries.push_back(disk_log_.back());
       if (initial.term_starts.back().index == disk_log_.back().index) {
         initial.term_starts.pop_back();
@@ -182,7 +183,8 @@ bool TestMember::ApplyOne() {
   if (apply_queue_.empty()) {
     return false;
   }
-  // Entries that follow a snapshot must wait until the snapshot is installed.
+  // If the next entry does not directly follow the applied index, a snapshot has to be installed
+  // first. Leave the entry in the queue until then.
   const Entry entry = apply_queue_.front();
   if (entry.index > store_.applied.index.Next()) {
     return false;
@@ -201,7 +203,8 @@ bool TestMember::ApplyOne() {
       MS_CHECK_EQ(conf.ok(), core_conf.ok());
       MS_CHECK(!conf.ok() || *conf == *core_conf);
     }
-    // Hash whether the change was valid, to check that all members accept or reject it alike.
+    // Mix the outcome into the state hash, so that the test notices if one member accepts a
+    // configuration change that another rejects.
     store_.hash = Mix(store_.hash, conf.ok() ? 1 : 2);
     if (conf.ok()) {
       store_.conf = *conf;

@@ -47,8 +47,8 @@ class TestMember {
 
   // Takes one Output from the core, queues the work in it, and returns its messages.
   std::vector<Message> Pump();
-  // Each of these four methods processes the oldest item in its queue. It returns false if no item
-  // is ready.
+  // Pump() fills four queues: log writes, entries to apply, log reads and snapshot requests. Each
+  // method below processes the oldest item of one queue, and returns false if no item is ready.
   bool PersistOne();
   bool ApplyOne();
   bool ServeLogRequest();

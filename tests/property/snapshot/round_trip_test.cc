@@ -113,8 +113,9 @@ class RoundTrip {
     EXPECT_TRUE(read == whole);
   }
 
-  // Replaces the store with an import of a snapshot in which a compaction at `at` is scheduled but
-  // has removed only some of its entries.
+  // Builds a snapshot that was taken in the middle of a compaction at revision `at`, so that it
+  // still contains some of the entries that the compaction removes. Then replaces the store with an
+  // import of that snapshot.
   void ImportHalfCompactedSnapshot(int64_t at) {
     std::vector<ModelEntry> entries = model_.Entries();
     const int64_t before = model_.compacted();

@@ -254,7 +254,8 @@ void HubProperty::OnResponse(Client& client, const WatchResponse& r) {
     ASSERT_EQ(r.header().revision(), 0);
     ASSERT_FALSE(watch.dead);
     ASSERT_EQ(watch.open_fragment, 0);
-    // The watch must need a compacted revision. With prev_kv, it also needs the one before `next`.
+    // The hub may cancel a watch as compacted only if the watch needs a revision below the compact
+    // revision. A watch needs `next`, and with prev_kv also the revision before `next`.
     ASSERT_LE(r.compact_revision(), store_.compacted_revision());
     ASSERT_LT(watch.next, r.compact_revision() + (watch.request.prev_kv ? 1 : 0));
     watch.dead = true;
@@ -317,7 +318,8 @@ void HubProperty::CheckEvent(const ModelWatch& watch,
                              const mvcc::Event& want) {
   ASSERT_EQ(got.kv().SerializeAsString(), want.kv.view());
   ASSERT_EQ(static_cast<int>(got.type()), static_cast<int>(want.type));
-  // A watch created at the compacted revision gets that one revision without prev_kv.
+  // If a watch starts exactly at the compacted revision, the events of that revision may lack
+  // prev_kv, because the compaction has removed the previous values.
   const bool may_lack_prev = got.kv().mod_revision() == watch.request.start_revision &&
                              got.kv().mod_revision() <= store_.compacted_revision();
   if (got.has_prev_kv() || !may_lack_prev) {

@@ -16,6 +16,7 @@ class RandomInputs {
  public:
   explicit RandomInputs(uint64_t seed) : random_(seed) {}
 
+  // Returns a new random encoding of a message of this type. The encoding may be invalid.
   std::string Next(const google::protobuf::Descriptor& type) {
     odd_ = !OneIn(5);
     std::string bytes = Message(type, 0);

@@ -157,7 +157,8 @@ bool Same(const mvcc::TxnRequest& ours, const pb::TxnRequest& theirs) {
          all(ours.failure, theirs.failure());
 }
 
-// Returns true if a decoder turns `bytes` into `expected`, or rejects them if `expected` is null.
+// A function that checks one decoder. It returns true if the decoder turns `bytes` into `expected`.
+// If `expected` is null, it returns true if the decoder rejects `bytes`.
 using DecoderCheck = bool (*)(const std::string& bytes, const Message* expected);
 
 template <class Ours, class Theirs, auto decode>
@@ -178,7 +179,8 @@ bool CheckRaft(const std::string& bytes, const Message* expected) {
   Theirs read;
   const bool ok = read.ParseFromString(again);
   if constexpr (std::is_same_v<Theirs, raftpb::Message>) {
-    // etcd uses `vote` only inside a process, so the Raft codec drops it.
+    // Copy `vote` from the expected message to exclude it from the comparison. Mainstay's codec
+    // drops this field, because etcd never sends it to a peer.
     read.set_vote(static_cast<const Theirs*>(expected)->vote());
   }
   return ok && MessageDifferencer::Equivalent(read, *expected);
@@ -192,10 +194,13 @@ bool CheckLogEntry(const std::string& bytes, const Message* expected) {
   server::DecodedEntry ours;
   const bool ok = server::DecodeEntry(bytes, &ours) && ours.supported;
   if (ours.header.proposer != 0) {
-    return true;  // An older Mainstay may have written this entry. See OldLogsKeepTheirMeaning.
+    // Skip an entry that Mainstay proposed. For compatibility with old logs, such entries are
+    // decoded by different rules, which the test OldLogsKeepTheirMeaning covers.
+    return true;
   }
   if (expected == nullptr) {
-    // Older versions logged user names that are not UTF-8, so apply does not check them.
+    // The decoder must reject the entry, unless its only flaw is invalid UTF-8. That is tolerated
+    // because older Mainstay versions wrote such user names to the Raft log.
     return !ok || server::EntrySchema().Inspect(bytes) == Form::kInvalidUtf8;
   }
   const auto& theirs = static_cast<const pb::InternalRaftRequest&>(*expected);
