@@ -30,6 +30,7 @@ class Client {
  public:
   Client(ClientContext context, Span pause_max) : c_(context), pause_max_(pause_max) {}
   virtual ~Client() = default;
+  // Schedules the client's first operation.
   void Start() { Pause(); }
   // Stops the client once its current operation has finished.
   void Stop() { stopped_ = true; }

@@ -47,7 +47,6 @@ void ClientNetwork::Begin(int node,
   });
 }
 
-// Requests that arrive during a pause run when the process resumes.
 void ClientNetwork::WhenAwake(int node, Span after, std::function<void()> what) {
   world_.After(after, [this, node, what = std::move(what)]() mutable {
     Node& at = *nodes_[static_cast<size_t>(node)];
@@ -102,7 +101,9 @@ server::Responder ClientNetwork::ResponderOf(uint64_t call, bool barrier) {
   });
 }
 
-// Runs on one of the member's tasks, so any further work is scheduled as a separate event.
+// Handles the server's reply to `call`. If `barrier` is true, a successful reply means that the
+// member is up to date for a linearizable read. The read then runs in a separate event, because
+// this method is called from inside one of the member's tasks.
 void ClientNetwork::OnReply(uint64_t call, server::Reply&& reply, bool barrier) {
   const auto found = calls_.find(call);
   if (found == calls_.end() || Serving(found->second.node, found->second.incarnation) == nullptr) {
@@ -156,7 +157,8 @@ void ClientNetwork::ServeRange(uint64_t call) {
   MS_CHECK(mvcc::DecodeRange(found->second.request, &range));
   StatusOr<ErrorOr<mvcc::RangeResult>> result = server->View().Range(range);
   if (IsTransientDiskError(Message(result.status()))) {
-    return Respond(call, {.error = Error::kStoreFault});  // A real client gets Unavailable too.
+    // Report an injected read error to the client, as the real Range handler does.
+    return Respond(call, {.error = Error::kStoreFault});
   }
   if (!result.ok()) {
     return world_.Violation("a range failed with a store error: " + std::string(Message(result.status())));

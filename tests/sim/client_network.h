@@ -47,12 +47,17 @@ class ClientNetwork {
   void Write(int node, server::RequestKind kind, std::string request, Span timeout, Done done);
   // Reads from the member on `node`. `request` is an encoded RangeRequest.
   void Range(int node, std::string request, Span timeout, Done done);
+  // Renews `lease` through the member on `node`.
   void KeepAlive(int node, LeaseId lease, Span timeout, Done done);
+  // Sends a membership change to the member on `node`.
   void ChangeMembers(int node, server::MemberChange change, Span timeout, Done done);
+  // Asks the member on `node` to transfer its leadership to the member `to`.
   void MoveLeader(int node, MemberId to, Span timeout, Done done);
+  // Requests the HashKV of the member on `node` at `revision`.
   void HashKv(int node, int64_t revision, Span timeout, Done done);
 
-  // Sets the range of one-way delays and the percentage of lost messages, which is 0 by default.
+  // Sets the shortest and longest one-way delay between a client and a member, and the percentage
+  // of messages that are lost. By default no messages are lost.
   void SetDelays(Span min, Span max, double lost_percent) {
     delay_min_ = min;
     delay_max_ = max;
@@ -60,8 +65,8 @@ class ClientNetwork {
   }
   // Returns a random one-way delay between a client and a member.
   Span Delay() { return world_.Between(delay_min_, delay_max_); }
-  // Returns the server on `node`, or null if it is not ready, has lost power or has restarted since
-  // `incarnation`.
+  // Returns the server that runs on `node`. Returns null if that server is not ready, if its
+  // machine has lost power, or if the member has restarted since startup number `incarnation`.
   server::Server* Serving(int node, uint64_t incarnation) const;
   // Runs `what` after the delay `after`. If the member is paused then, `what` waits until it
   // resumes.
@@ -95,8 +100,9 @@ class ClientNetwork {
 
   World& world_;
   std::vector<std::unique_ptr<Node>>& nodes_;
-  // The call that is being passed to the server. A synchronous reply to it means that the server
-  // did not accept the request.
+  // While a request is being submitted to the server, this holds its call number. Otherwise it is
+  // 0. A reply that arrives during the submission means that the server refused the request, so the
+  // request will never be applied.
   uint64_t refusable_ = 0;
   uint64_t next_call_ = 1;
   std::map<uint64_t, Call> calls_;

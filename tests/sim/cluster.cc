@@ -22,8 +22,8 @@ Cluster::Cluster(uint64_t seed, ClusterOptions options)
       nodes(MakeNodes(options)),
       client_network(world, nodes) {}
 
-// A member fails its pending requests when it stops. So the members must stop before the
-// ClientNetwork that receives those responses is destroyed.
+// Stops all members before any field is destroyed. A stopping member fails its pending requests,
+// and those responses go to the ClientNetwork, which must therefore still exist.
 Cluster::~Cluster() {
   for (const std::unique_ptr<Node>& node : nodes) {
     if (node->running()) {
@@ -81,7 +81,9 @@ int Cluster::Leader() const {
 void Cluster::CheckMessage(int from, const raft::Message& message) {
   using enum raft::MessageType;
   if (message.term == Term(0)) {
-    return;  // A snapshot that repairs a lost store has no term, and a follower may send it.
+    // Skip a message without a term. It is a snapshot that repairs a peer's lost store, which even
+    // a follower may send.
+    return;
   }
   if (message.type == kApp || message.type == kHeartbeat || message.type == kSnap) {
     const auto [leader, is_new] = leaders_.emplace(message.term, message.from);

@@ -23,13 +23,14 @@ struct Machine {
 };
 
 struct ClusterOptions {
-  // Small WAL segments are cheap to create and make rotation frequent.
+  // Use small WAL segments. They are cheap to create, and members switch to a new segment often.
   ClusterOptions() { server.wal_segment_bytes = 256 << 10; }
   int members = 3;
   std::vector<Machine> machines;  // Members beyond the end of this list get a default Machine.
   NetworkQuality quality;
-  // Whether the cluster keeps one history throughout. A test that restores a snapshot sets this to
-  // false, which turns off the comparison of stores and the election checks.
+  // If true, the simulator checks that all members have identical stores and that each term has one
+  // leader. A test that restores a snapshot must set this to false, because a restored cluster
+  // reuses revisions and terms.
   bool one_history = true;
   // The options of every member. Cluster fills in the name, the data directory and the URLs.
   server::Options server;

@@ -63,16 +63,18 @@ TEST(Cluster, ThreeMembersElectALeaderAndEachServesRequests) {
   }
 }
 
-// These tests write entries that fill a quarter of a WAL segment each, but far fewer entries than
-// --snapshot-count. The WAL must still stay within --max-wals segments plus the active segment.
+// Tests that the WAL stays within --max-wals segments plus the active segment, even if
+// --snapshot-count is never reached. The tests write few entries, but each entry fills a quarter of
+// a segment.
 class WalSizeTest : public ::testing::Test {
  protected:
   WalSizeTest() {
     cluster_.StartAll();
     cluster_.world.RunFor(seconds(10));
   }
-  // Sends `request` `count` times and returns the leader's highest number of WAL segments. The
-  // writes finish too soon for a periodic flush to help.
+  // Sends `request` `count` times, and returns the highest number of WAL segments that the leader
+  // had meanwhile. The writes finish before the next periodic flush of the store, so the member
+  // cannot rely on that flush to release old segments.
   size_t Write(int count, server::RequestKind kind, const std::string& request) {
     const int leader = cluster_.Leader();
     size_t most = 0;
@@ -125,7 +127,8 @@ TEST_F(WalSizeTest, StaysBoundedWithFrequentRestarts) {
 TEST_F(WalSizeTest, MemberStartsOnACompletelyFullDisk) {
   Node& follower = Follower();
   follower.Stop();
-  // Remove the spare WAL segment, because the member would delete it to free space.
+  // Remove the preallocated next WAL segment before filling the disk. Otherwise the member could
+  // get free space by deleting that file.
   ASSERT_TRUE(follower.disk().RemoveTree(follower.member_dir() + "/wal/next.tmp").ok());
   constexpr uint64_t kLarge = uint64_t{1} << 40;
   follower.disk().SetCapacity(kLarge);

@@ -43,7 +43,8 @@ void DrawSettings(Dice& dice, server::Options* out) {
     out->watch_log_bytes = 1000;
     out->watch_chunk_bytes = 1000;
   }
-  // These budgets are small enough for the stalled readers of a short run to exceed them.
+  // Set the limits on the memory and disk space that slow readers may hold very low, so that a
+  // stalled reader exceeds them even in a short run.
   out->held_view_bytes_max = 8 << 10;
   out->reader_growth_bytes_max = 4 << 10;
   out->lease_checkpoint = dice.Chance(30);

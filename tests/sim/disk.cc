@@ -60,7 +60,8 @@ struct Disk::Inode {
 
   void Resize(uint64_t size) {
     if (size < current.size()) {
-      // Record the truncated range as zeros, which a reader sees if the file grows again.
+      // Record the truncation as a pending write of zeros. If the file grows again, the truncated
+      // range must then read as zeros instead of its old content.
       pending.push_back({size, std::string(current.size() - size, '\0')});
     }
     current.resize(size);

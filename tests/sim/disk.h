@@ -70,6 +70,7 @@ class Disk : public FileSystem {
   // Cuts the power during step `step`. An interrupted write or directory change may or may not
   // reach the disk, and an interrupted sync has no effect. Passing 0 cancels the power cut.
   void PowerOffAt(uint64_t step);
+  // Cuts the power now. File operations fail until PowerOn() is called.
   void PowerOff();
   bool powered() const;
   // Restores the power and discards unsynced data according to `survival`. Files that were open

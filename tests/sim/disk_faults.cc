@@ -24,7 +24,8 @@ void Faults::FailDisk(Span length) {
 }
 
 // Makes reads fail for a while, on one member or on all members, and restarts some of the affected
-// members meanwhile. If the errors outlast DiskRetry, a member may discard its store or its WAL.
+// members meanwhile. If the errors last longer than a member retries (DiskRetry::kRetryTimeout),
+// that member may discard its store or its WAL.
 void Faults::FailReads(Span length) {
   if (DataIsMissing()) {
     return;
@@ -77,8 +78,9 @@ bool Faults::DataIsMissing() {
 // member must then recover without help. Returns null if no member may lose data at the moment.
 Node* Faults::StopVictim(Span length) {
   Node& node = AnyNode();
-  // A damaged member finds its peers through its saved copy of the member list. That copy lags for
-  // a second after a membership change, so skip the fault until the copy is current.
+  // Skip the fault if the member's saved copy of the member list is outdated, as it can be for a
+  // second after a membership change. A member that has lost its store needs that copy to find its
+  // peers.
   membership::Cluster noted(membership::Cluster::Options{});
   if (!node.running() || DataIsMissing() || cluster_.nodes.size() < 3 ||
       !server::LoadMembersCopy(node.disk(), node.member_dir(), &noted).ok() ||

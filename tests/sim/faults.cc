@@ -151,8 +151,8 @@ void Faults::StopGracefully(Span length) {
   }
 }
 
-// Stops a member for longer than the others retain their Raft log, so that it may need a snapshot.
-// Members flush their stores at least once a minute and then release old log entries.
+// Stops a member for more than a minute, so that it may need a snapshot to catch up. In that time
+// the other members flush their stores and then discard old Raft log entries.
 void Faults::StopForLong(Span length) {
   if (Node& node = AnyNode(); node.running()) {
     node.Stop();
@@ -217,7 +217,8 @@ void Faults::StallThreadOf(Node& node, Span length) {
   node.process().Stall(kTasks[world_.random().Below(std::size(kTasks))], world_.now() + length);
 }
 
-// The reader stalls for four times `length`, so that a compaction can pass its revision.
+// Starts a client that requests all keys and then stops reading. The client stalls for four times
+// `length`, so that the store is likely to be compacted beyond the revision of its read.
 void Faults::StallReader(Span length) {
   if (Node& node = AnyNode(); node.ready() && node.server().store_ok()) {
     StartStalledReader(world_, node, 4 * length);

@@ -28,6 +28,7 @@ struct FaultOptions {
 class Faults {
  public:
   Faults(Cluster& cluster, LoadPattern& load, FaultOptions options);
+  // Starts injecting faults at random times.
   void Start() { Schedule(); }
   // Stops injecting faults, heals the network and the disks, and starts all stopped members.
   void End();
@@ -72,18 +73,19 @@ class Faults {
   Node* StopVictim(Span length);
   void DamageOneFile(Node& node, const std::string& dir);
   void DamageStore(Span length);
-  // Returns true while a member has lost data and has not recovered yet. An acknowledged write may
-  // then have only one copy, so no other member may lose data.
+  // Returns true while a member has lost data and has not recovered yet. During that time an
+  // acknowledged write may exist on only one member, so faults must not destroy more data.
   bool DataIsMissing();
   // Removes a random member from the cluster and adds a new member on the same machine.
   void Replace(Span length);
   // Like Replace(), but may pause another member for `length` before each step.
   void ReplaceWhileFreezing(Span length);
   void FreezeThen(absl::AnyInvocable<void()> step);
-  // Sends a membership change to a member. It is a violation if the cluster accepts a change that
-  // leaves it without a quorum of responsive voters.
+  // Sends a membership change to the member on node `via`. Reports a violation if the cluster
+  // accepts the change although the responsive voters no longer form a quorum afterward.
   void ChangeMembers(int via, server::MemberChange change, ClientNetwork::Done done);
-  // The steps of Replace(). Each step retries until it succeeds and then starts the next step.
+  // The next four methods are the steps of Replace(), in order. Each step retries until it succeeds
+  // and then starts the next step.
   void RemoveMember(MemberId id);
   void AddMember();
   void Join(const server::MembersResult& members);
@@ -91,11 +93,13 @@ class Faults {
   // Returns the number of a random node other than `than`.
   int OtherNode(int than);
 
-  // Describes the Raft message that triggers the next partition of the minimal-quorum fault. See
-  // quorum_faults.cc.
+  // The minimal-quorum fault (quorum_faults.cc) changes the network partition at the moment when a
+  // certain Raft message is sent or received. A Trigger describes that message.
   struct Trigger {
     raft::MessageType type;
-    bool arrives;  // True matches a message on arrival, false when it is sent.
+    // If true, the trigger matches messages when they arrive. If false, it matches them when they
+    // are sent.
+    bool arrives;
     Term after;  // Only messages with a higher term match.
     uint64_t count;  // The trigger fires at the `count`-th matching message.
   };
@@ -125,9 +129,12 @@ class Faults {
   uint64_t count_ = 0;
   Node* replaced_ = nullptr;  // The node whose member is being replaced, or null.
   Node* damaged_ = nullptr;  // The node that has lost data and is recovering, or null.
-  bool unreadable_ = false;  // True until all members have recovered from injected read errors.
+  // True from the injection of read errors until all members have recovered from them.
+  bool unreadable_ = false;
   bool as_learner_ = false;  // True if the replacement joins as a learner and is not promoted yet.
-  std::vector<std::unique_ptr<OldMember>> old_members_;  // Only the last one can be running.
+  // The members that were started on a data directory from before a restore. All except the last
+  // one have been stopped.
+  std::vector<std::unique_ptr<OldMember>> old_members_;
   // How long members are paused during the current replacement. Zero means no pauses.
   Span freeze_length_{0};
   std::optional<Trigger> trigger_;

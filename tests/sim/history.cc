@@ -12,8 +12,8 @@
 namespace mainstay::sim {
 namespace {
 
-// Returns the key of the finished compaction revision. Its value may differ between members,
-// because each member compacts at its own pace.
+// Returns the backend key that stores the revision of the last finished compaction. Members may
+// store different values under this key, because each member compacts at its own pace.
 const std::string& FinishedCompaction() {
   static const std::string key = backend::StateKey("meta", "finishedCompactRev");
   return key;
@@ -24,8 +24,10 @@ const std::string& ScheduledCompaction() {
   return key;
 }
 
-// Returns true for backend entries that may differ between members. These are member-local metadata
-// and the auth revision, which an etcd snapshot contains even if it was never written.
+// Returns true for the backend entries that are left out when members are compared. These are the
+// revision of the last finished compaction, Mainstay's per-member metadata, and the auth revision.
+// The auth revision can differ because a snapshot in etcd's format always contains it, while a
+// member that never changed its auth data has no such entry.
 bool IsMemberLocal(std::string_view entry_key) {
   static const std::string local_metadata = backend::StateKey("meta", "mainstay");
   static const std::string auth = backend::StateKey("auth", "authRevision");
@@ -115,7 +117,8 @@ void History::OnWrite(const backend::WriteBatch& batch, backend::AppliedPosition
       TakeCommit(revision, std::move(commit), position.index, replica);
     }
   }
-  // Compaction steps and partial snapshot loads do not advance the applied index.
+  // Compare the member with the others only if this batch advanced its applied index. Batches that
+  // continue a compaction or load part of a snapshot leave the index unchanged.
   if (position.index != replica->position.index) {
     replica->position = position;
     Compare(*replica);
@@ -183,8 +186,9 @@ void History::Compare(const Replica& replica) {
   }
 }
 
-// Lists the backend entries that differ from those of other members. The list is only a hint,
-// because another member may have applied further entries since.
+// Returns a list of the backend entries in which `replica` differs from the other members, for use
+// in a violation message. The list may contain false differences, because another member may be at
+// a different applied index.
 std::string History::Differences(const Replica& replica) const {
   const auto printable = [](std::string_view key) {
     std::string out;

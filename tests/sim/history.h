@@ -49,7 +49,7 @@ class History {
   struct Replica {
     int node = 0;
     bool loads = false;  // True while the store is loading a snapshot.
-    // The newest revision of each key that the snapshot has supplied so far.
+    // For each key that has been loaded from the snapshot so far, its newest revision.
     std::unordered_map<std::string, int64_t> loaded;
     int64_t revision = 1;
     backend::AppliedPosition position;
@@ -109,7 +109,8 @@ class History {
   void Compare(const Replica& replica);
   std::string Differences(const Replica& replica) const;
   void TakeCommit(int64_t revision, Commit&& commit, Index index, Replica* replica);
-  // Checks a revision loaded from a snapshot. Compaction may have removed some of its changes.
+  // Checks a revision that member `node` loaded from a snapshot against the recorded revision. The
+  // loaded one may lack changes that a compaction has removed.
   void CheckLoaded(int64_t revision, const Commit& loaded, int node);
   // Checks that a fully loaded snapshot contains the current version of every live key.
   void FinishLoading(backend::AppliedPosition position, Replica* replica);
@@ -121,7 +122,8 @@ class History {
   std::vector<Commit> commits_;
   int64_t compacted_ = -1;
   std::map<std::string, std::vector<ChangeRef>, std::less<>> keys_;
-  // The state at each applied index at which a batch ended.
+  // Maps an applied index to the state of the first member whose write batch ended at that index.
+  // Other members must have the same state there.
   std::unordered_map<uint64_t, Applied> applied_;
 };
 

@@ -77,7 +77,8 @@ class HistoryRig {
     }
     return revision;
   }
-  // Raises the term and lengthens the log, so that these members would win any election.
+  // Raises the cluster's Raft term and lengthens its log. A member that keeps this data would then
+  // win any election against members that were restored from the earlier snapshot.
   void AdvanceTermAndLog() {
     for (int term = 0; term < 3; ++term) {
       ASSERT_TRUE(Serve({0, 1, 2}));
@@ -113,7 +114,8 @@ class HistoryRig {
                                      .bump_revision = bump_revision}),
               Status());
   }
-  // Removes the history file, so that the directory looks like one of etcd or an older Mainstay.
+  // Removes the file that stores the history ID of member `i`. Its data directory then looks as if
+  // etcd or an older Mainstay had written it.
   void RemoveHistoryFile(int i) {
     ASSERT_EQ(node(i).disk().Remove(node(i).member_dir() + server::kHistoryFile), Status());
   }
@@ -126,8 +128,9 @@ class HistoryRig {
     node(i).Replace(std::move(joined));
   }
 
-  // Starts the restored members 0 and 1, and the old member 2 before, between or after them. Expects
-  // that the restored members keep their writes through elections, and that member 2 never joins.
+  // Starts members 0 and 1, which were restored from a snapshot, and member 2, which still has its
+  // old data. The order is random. Expects that members 0 and 1 keep their new writes through
+  // elections, and that they never admit member 2.
   void ExpectOldMemberIsRefused() {
     if (Chance(50)) {
       Start(2);
@@ -256,8 +259,9 @@ TEST(HistoryIdTest, TwoRestoresOfOneSnapshotGetDifferentIds) {
   });
 }
 
-// Restores all three members. Then puts member 2's data directory from before the restore back, and
-// expects the restored cluster to keep its writes. The old member presents no history ID.
+// Restores all three members from a snapshot, and then gives member 2 its old data directory back.
+// Member 2 sends no history ID, like etcd or an older Mainstay. Expects that the restored cluster
+// keeps its writes.
 void PutOldDirectoryBack(HistoryRig& rig, bool as_etcd) {
   rig.BootstrapAndSave();
   rig.AdvanceTermAndLog();
@@ -308,7 +312,8 @@ TEST(HistoryIdTest, AnEtcdMemberOfTheSameRestoreIsAdmittedHoweverLateItStarts) {
     }
     rig.cluster.network.ActAs(2, Network::Implementation::kEtcd);
     ASSERT_TRUE(rig.Serve({0, 1}));
-    // Member 1 misses the first start of the etcd member, and later has to follow it.
+    // Keep member 1 stopped while member 2, which acts as etcd, joins and becomes leader. When
+    // member 1 returns, it must follow that leader although it has never seen it.
     rig.node(1).Stop();
     ASSERT_TRUE(rig.Serve({0, 2}));
     ASSERT_GT(rig.Write(5), 0);
@@ -371,10 +376,14 @@ TEST(HistoryIdTest, AMemberThatRejoinsEmptyRefusesTheOldEtcdMemberOnceItHasCaugh
     rig.Start(2);
     ASSERT_TRUE(rig.Serve({0, 1}));
     const int64_t acknowledged = rig.Write(5);
-    rig.node(1).options().force_vote = true;  // Member 0 needs the vote of member 1 for a quorum.
+    // Let member 1 vote although it rejoins without data. Member 0 could not form a quorum
+    // otherwise, because member 2 is refused.
+    rig.node(1).options().force_vote = true;
     rig.EmptyAndRejoin(1, /*served_before=*/false);
     rig.Run(std::chrono::seconds(5));
-    // The old member connects while member 1 is still empty, but cannot request its vote yet.
+    // Let the old member 2 connect to member 1 while member 1 is still empty. Then block member 2's
+    // messages until member 1 has caught up. Member 1 must refuse member 2 from then on, although
+    // the connection is already open.
     rig.Start(1);
     ASSERT_TRUE(rig.cluster.network.HaveStream(1, 2));
     rig.cluster.network.Cut(2, 1);

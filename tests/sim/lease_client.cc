@@ -39,7 +39,8 @@ class LeaseClient : public Client {
   }
 
  protected:
-  // Ignores the load pattern, because a lease needs renewals during quiet periods too.
+  // Returns the wait before the next operation. Unlike other clients, this one does not pause
+  // during the run's quiet periods, because its lease would expire.
   Span NextPause() override {
     // Sometimes time the renewal so that it races with the expiry of the lease.
     const Span left = until_ - c_.world.now();
@@ -85,8 +86,9 @@ class LeaseClient : public Client {
                   });
   }
 
-  // Extends the guaranteed lifetime of the lease after a successful grant or renewal that was sent
-  // at `sent`. The TTL is shortened by the largest drift of the members' clocks.
+  // Called after a successful grant or renewal that was sent at time `sent`. Advances until_, the
+  // time before which the lease must not expire. The calculation shortens the TTL slightly, because
+  // a member's clock may run fast.
   void OnRenewed(MonoTime sent) {
     const Span ttl = std::chrono::seconds(ttl_);
     until_ = std::max(until_, sent + ttl - ttl * c_.clock_error_ppm / 1'000'000);
@@ -96,7 +98,8 @@ class LeaseClient : public Client {
     }
   }
 
-  // Handles a response that reports the lease as missing. The lease must be past its TTL.
+  // Handles a "lease not found" response. Reports a violation if the lease's TTL has not run out
+  // yet.
   void OnLeaseNotFound(std::string_view who) {
     if (c_.world.now() < until_) {
       c_.world.Violation(fmt::format("{} does not find lease {:x}, which has {} ms left", who, *id_,

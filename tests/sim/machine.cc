@@ -7,7 +7,8 @@ namespace mainstay::sim {
 namespace {
 
 constexpr Span kWallStart = std::chrono::seconds(1'700'000'000);
-// If a task requests a wake-up time that has already passed, it runs again after this delay.
+// The delay before a task runs again if its NextWake() time is already in the past. Without a
+// delay, such a task would keep virtual time from advancing.
 constexpr Span kIdleStep = std::chrono::milliseconds(1);
 
 }  // namespace
@@ -75,8 +76,8 @@ void Process::Schedule(const std::shared_ptr<Thread>& thread, MonoTime at) {
     return;
   }
   thread->at = at;
-  // The lambda captures only `thread`, so that it needs no allocation. The event does nothing if
-  // the task has been rescheduled since.
+  // The event does nothing if the task has been stopped or rescheduled by the time it fires.
+  // Capturing only `thread` keeps the lambda small enough to avoid a heap allocation.
   world_.At(at, [thread] {
     if (!thread->stopped && thread->at == thread->process->world_.now()) {
       thread->process->Run(thread);

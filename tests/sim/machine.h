@@ -22,7 +22,9 @@ class MachineClock : public Clock {
   MachineClock(World& world, int64_t drift_ppm);
   MonoTime Now() const override { return ToMachine(world_.now()); }
   WallTime WallNow() const override { return ToMachine(world_.now()) - mono_ + wall_; }
+  // Makes the wall clock jump by `by`. The monotonic clock is not affected.
   void StepWall(Span by) { wall_ += by; }
+  // Converts the simulator's global time to the monotonic time of this machine.
   MonoTime ToMachine(MonoTime at) const { return at + at * drift_ppm_ / kMillion + mono_; }
   // Converts a time of this clock to World time, rounding up.
   MonoTime ToWorld(MonoTime at) const {
@@ -59,8 +61,8 @@ class Process : public Executor, public WorkPool {
   Process(World& world, const MachineClock& clock, Latencies latencies);
   ~Process() override;
 
-  // Starts a task. Wake-ups of the task named "wal" are delayed by the sync latency, so writes that
-  // arrive meanwhile share one sync.
+  // Starts a task. To simulate slow disk syncs, each wake-up of the task named "wal" is delayed by
+  // the sync latency. Writes that arrive during that delay share one sync, as on a real member.
   std::unique_ptr<TaskHandle> Start(std::string name, Task& task) override;
   [[nodiscard]] bool TrySubmit(absl::AnyInvocable<void()> work) override;
 
@@ -90,9 +92,12 @@ class Process : public Executor, public WorkPool {
   const MachineClock& clock_;
   const Latencies latencies_;
   MonoTime paused_until_{0};
-  std::map<std::string, MonoTime> stalled_until_;  // Keyed by task name.
+  // For each task name, the time until which Stall() suspends that task.
+  std::map<std::string, MonoTime> stalled_until_;
   uint64_t next_work_ = 0;
-  std::shared_ptr<Works> works_;  // Shared with events that may outlive the process.
+  // The queued pool work. It is a shared_ptr because the World events that run the work may outlive
+  // this Process.
+  std::shared_ptr<Works> works_;
 };
 
 }  // namespace mainstay::sim

@@ -13,7 +13,8 @@ namespace {
 constexpr Span kNotifyDelayMax = std::chrono::milliseconds(2);
 // The percentage of snapshots that are sent in etcd's database format.
 constexpr double kDatabasePercent = 25;
-// The percentage of entry stream chunks in which a lossy network flips a bit.
+// The percentage of snapshot chunks in which a lossy network flips a bit. This applies only to
+// snapshots in Mainstay's entry stream format.
 constexpr double kDamagedPercent = 2;
 constexpr uint64_t kSnapshotChunks = 4;
 
@@ -115,7 +116,8 @@ class Network::Links : public transport::Peers {
   transport::Members members_;
   uint64_t next_call_ = 1;
   std::map<uint64_t, transport::CallDone> calls_;
-  // The sending and receiving ends of snapshot transfers. They are destroyed with the process.
+  // The sources of the snapshots that this process is sending, and the sinks of those that it is
+  // receiving. Both maps are keyed by transfer number.
   std::map<uint64_t, std::unique_ptr<ByteStream>> sources_;
   std::map<uint64_t, std::unique_ptr<transport::SnapshotSink>> sinks_;
 };
@@ -242,7 +244,8 @@ void Network::Links::SendCall(MemberId to,
     return Later(kNotifyDelayMax,
                  [number](Links& own) { own.Complete(number, Unavailable("connection refused")); });
   }
-  // The request or the response is lost if its direction is cut when it would arrive.
+  // Deliver the request after a network delay. The request is dropped if the link is cut at the
+  // time of its arrival, and the same holds for the response.
   world.After(network_.Delay(), [&network = network_, from = node, caller_incarnation = incarnation, self = self,
                                  to = peer->node, callee_incarnation = peer->incarnation, number, for_any_history,
                                  call = std::move(call)]() mutable {
@@ -276,8 +279,9 @@ void Network::Links::SendCall(MemberId to,
 
 // ---- Snapshots
 
-// One snapshot transfer. The pending events of the transfer own it. When the last of them is gone,
-// the destructor reports the result to the sender and releases the receiver's sink.
+// The state of one snapshot transfer. The scheduled events of the transfer share ownership of this
+// object, so it is destroyed when the transfer finishes or is abandoned. The destructor then
+// reports the result to the sender and releases the receiver's sink.
 struct Network::Links::Transfer {
   ~Transfer() {
     const std::shared_ptr<Network*> alive = network.lock();
@@ -326,8 +330,8 @@ void Network::Links::SendSnapshot(raft::Message message, transport::SnapshotSour
   SendChunk(transfer);
 }
 
-// Sends the next chunk of a snapshot. An empty chunk marks the end. The sender keeps applying
-// entries between chunks.
+// Sends the next chunk of a snapshot. An empty chunk marks the end. Each chunk is a separate event,
+// so the sender's store can change while the snapshot is being read.
 void Network::Links::SendChunk(const std::shared_ptr<Transfer>& transfer) {
   ByteStream& source = *sources_.at(transfer->number);
   std::string chunk;

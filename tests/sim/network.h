@@ -58,12 +58,14 @@ class Network {
   void Heal(int from, int to);
   void HealAll();
   bool IsCut(int from, int to) const { return cuts_.contains({from, to}); }
-  // The server that a node imitates. Like etcd, Mainstay 0.1.0 neither sends nor checks a history
-  // ID. Unlike etcd, it responds to Mainstay's other peer requests.
+  // The server implementations that a node can imitate. kEtcd and kOlderMainstay (version 0.1.0)
+  // neither send nor check a history ID. In addition, kEtcd does not serve the peer requests that
+  // only Mainstay has.
   enum class Implementation : uint8_t { kCurrent, kOlderMainstay, kEtcd };
   // Makes the peer transport of `node` behave like that of `implementation` from now on.
   void ActAs(int node, Implementation implementation) { implementations_[node] = implementation; }
-  // Dials a stream between two running members, unless one is open. Returns true if it is open.
+  // Tries to open a peer stream between the running members `a` and `b`, unless one is already
+  // open. Returns true if the stream is open afterward.
   bool HaveStream(int a, int b) { return HaveStream(*links_.at(a), *links_.at(b)); }
   void SetQuality(NetworkQuality quality) { quality_ = quality; }
   const NetworkQuality& quality() const { return quality_; }
@@ -81,10 +83,12 @@ class Network {
   Links* Find(MemberId id) const;
   Span Delay();
   bool KnowsHistories(int node) { return implementations_[node] == Implementation::kCurrent; }
-  // Returns true if `to` accepts the history ID that `from` presents with each request.
+  // Returns true if the member `to` accepts requests from the member `from`. A member refuses a
+  // peer whose history ID shows that it belongs to a different history.
   bool Admits(Links& to, Links& from);
-  // Returns true if the two processes have admitted each other on a stream. A refused stream is
-  // dialed again after kRedial.
+  // Returns true if the peer stream between two processes is open. Opening it requires that each
+  // process admits the other. After a refusal, the next attempt is made no sooner than kRedial
+  // later.
   bool HaveStream(Links& a, Links& b);
   MonoTime Arrival(Direction direction);
   void Attach(Links& links);
@@ -102,17 +106,19 @@ class Network {
   Tap tap_;
   Incarnation next_incarnation_ = 1;
   uint64_t next_transfer_ = 1;
-  // Transfers hold a weak pointer to this, because the World's remaining events can keep a transfer
-  // alive after the Network is destroyed.
+  // Each snapshot transfer holds a weak pointer to `self_`, to detect that the Network has been
+  // destroyed. Events that remain in the World can keep a transfer alive beyond that point.
   const std::shared_ptr<Network*> self_ = std::make_shared<Network*>(this);
   std::map<int, Links*> links_;  // The transport of each running process, by node number.
   std::map<Direction, bool> cuts_;
   std::map<int, Implementation> implementations_;
   // The next dial time of the stream between two processes, or kNever if the stream is open.
   std::map<std::pair<Incarnation, Incarnation>, MonoTime> next_dial_;
-  // The time at which each working link came up. The smaller node number comes first in the key.
+  // The time at which each working link came up. The key is the pair of node numbers, smaller
+  // number first.
   std::map<Direction, MonoTime> up_;
-  // The arrival time of the newest message in each direction. It keeps delivery in order.
+  // The arrival time of the last message sent in each direction. When delivery is ordered, no later
+  // message may arrive before this time.
   std::map<Direction, MonoTime> last_sent_;
 };
 

@@ -125,7 +125,8 @@ void Node::EraseDataDir() {
                 p_.world.random());  // The power cycle cancels all scheduled disk faults.
   disk_.SetCapacity(~uint64_t{0});
   MS_CHECK(disk_.RemoveTree(p_.options.data_dir).ok());
-  // Make the removal durable before any new write, as a journaling file system would.
+  // Make the removal durable before the member writes anything new. A power cycle in which all data
+  // survives has the effect of a sync.
   disk_.PowerOff();
   disk_.PowerOn(Survival::kEverything, p_.world.random());
 }

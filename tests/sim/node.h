@@ -43,7 +43,8 @@ class Node {
   void LosePower(Survival survival);
   // Suspends the process for `span`, as SIGSTOP does.
   void Pause(Span span);
-  // For `span`, reads fail on all paths that contain `part`. It replaces an earlier such fault.
+  // Makes reads fail for the duration `span` on all paths that contain `part`. A new call replaces
+  // the effect of the previous one.
   void FailReads(Span span, std::string part = "");
   bool reads_fail() const { return p_.world.now() < reads_fail_until_; }
   // Removes the data directory durably. REQUIRES: !running().
@@ -56,12 +57,13 @@ class Node {
   bool running() const { return incarnation_ != nullptr; }
   // Returns the number of startups so far. Callbacks compare it to detect a restart.
   uint64_t incarnation() const { return incarnations_; }
-  // The next four accessors require running().
+  // server(), metrics() and process() may be called only while the member is running.
   server::Server& server() { return *incarnation_->server; }
   const MetricRegistry& metrics() const { return incarnation_->metrics; }
   Process& process() { return incarnation_->process; }
   const server::Server& server() const { return *incarnation_->server; }
-  // Return the IDs of the running member, or of the member that ran last.
+  // The member ID and the cluster ID. While the member is stopped, they keep the values of its last
+  // run.
   MemberId id() const { return id_; }
   ClusterId cluster_id() const { return cluster_id_; }
   // Returns the options for the next startup.
@@ -97,8 +99,9 @@ class Node {
   MachineClock clock_;
   Disk disk_;
   MonoTime reads_fail_until_{0};
-  // Virtual time cannot advance during a call, so a pause between retries shortens the fault
-  // instead.
+  // Retries failed disk reads. A real member sleeps between attempts, but virtual time cannot
+  // advance inside a call. The callback simulates the sleep by making the read fault end that much
+  // earlier.
   DiskRetry retry_{clock_, [this](Span pause) { reads_fail_until_ -= pause; }};
   const std::unique_ptr<FileSystem> files_ = NewRetryingFileSystem(disk_, retry_);
   Survival survival_ = Survival::kEverything;
@@ -107,7 +110,9 @@ class Node {
   MemberId id_;
   ClusterId cluster_id_;
   std::string store_dir_;
-  uint64_t refusals_ = 0;  // The value of Disk::refusals() at the last startup.
+  // The value of Disk::refusals() at the last startup. If the disk's count is higher, a disk
+  // operation has failed since then.
+  uint64_t refusals_ = 0;
   absl::AnyInvocable<void(bool reset)> on_end_;
 };
 

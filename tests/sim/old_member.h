@@ -14,8 +14,9 @@ namespace mainstay::sim {
 
 class OldMember {
  public:
-  // Runs a second cluster with the same flags in a separate World. Then copies the data directory
-  // of the member that corresponds to `current`, and starts that copy on `cluster`'s network.
+  // Creates the old data by running a second cluster with the same flags in a separate World. Then
+  // takes the data directory of the member that has the same ID as `current`, and starts a member
+  // with that directory on the network of `cluster`.
   // REQUIRES: `current` is not running.
   OldMember(Cluster& cluster, Node& current);
   ~OldMember();
@@ -27,7 +28,8 @@ class OldMember {
  private:
   World& world_;
   std::unique_ptr<Node> node_;
-  uint64_t last_index_ = 0;  // The highest index that the older history has committed.
+  // The highest Raft index that was committed in the cluster from which the old data comes.
+  uint64_t last_index_ = 0;
 };
 
 }  // namespace mainstay::sim

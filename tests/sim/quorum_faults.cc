@@ -17,14 +17,16 @@ using raft::MessageType;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-// If the trigger does not fire, the partition changes after a time between these two limits.
+// If the awaited Raft message does not occur, the network partition changes anyway, after a random
+// time between kStepMin and kStepMax.
 constexpr Span kStepMin = seconds(1);
 constexpr Span kStepMax = seconds(6);
 constexpr Span kStallTimeMax = seconds(3);
 constexpr uint64_t kCountMax = 8;
-// Limits on the number of append messages that a new leader sends before it is isolated. The
-// smallest limit replicates nothing, the middle ones replicate some entries of earlier terms, and
-// the largest lets the leader work for a while.
+// When the fault isolates new leaders, it picks one of these limits at random. The new leader may
+// send at most that many append messages before it is cut off. With the smallest limit it
+// replicates nothing, with the middle ones it replicates some entries of earlier terms, and with
+// the largest it works normally for a while.
 constexpr uint64_t kLeaderMessageLimits[] = {1, 2, 6, 100};
 
 constexpr MessageType kTriggerTypes[] = {
@@ -35,7 +37,9 @@ constexpr MessageType kTriggerTypes[] = {
 
 }  // namespace
 
-// Starts or extends the fault. Clients can still reach all members, including deposed leaders.
+// Keeps only a bare majority of the members connected for `length`. If this fault is already
+// active, only its end time changes. Clients can still reach all members, including deposed
+// leaders.
 void Faults::KeepMinimalQuorum(Span length) {
   const bool already_active = minimal_quorum_until_ > world_.now();
   minimal_quorum_until_ = world_.now() + length;
@@ -49,8 +53,9 @@ void Faults::KeepMinimalQuorum(Span length) {
   IsolateMinority(ChooseIsolatedNode());
 }
 
-// Replaces the current partition: isolates the node `isolated` and others, up to a minority in
-// total, and sets a new trigger. Only heals the network if the fault's time is over.
+// Replaces the current network partition with a new one that cuts off the node `isolated`. In
+// larger clusters more nodes are cut off, but always a minority. Then chooses the trigger for the
+// next change. If the fault has ended, this method heals the network instead.
 void Faults::IsolateMinority(int isolated) {
   cluster_.network.HealAll();
   const uint64_t step = ++partition_changes_;
@@ -98,8 +103,9 @@ void Faults::OnMessage(int from, int to, const raft::Message& message, bool arri
   if (trigger_ && trigger_->type == message.type && trigger_->arrives == arrives &&
       message.term > trigger_->after && --trigger_->count == 0) {
     trigger_.reset();
-    // Act in a separate event, because the member is still on the call stack. The delay is usually
-    // zero, so that the fault strikes before the message has any further effect.
+    // Handle the trigger in a separate event. The handler may crash the member, and that member's
+    // code is still on the call stack here. The delay is usually zero, so that the fault strikes
+    // before the message has any further effect.
     const Span delay =
         isolate_leaders_ || world_.Chance(60) ? Span(0) : world_.Between(Span(0), milliseconds(2));
     world_.After(delay, [this, from, to, step = partition_changes_] {

@@ -143,8 +143,9 @@ TEST(RecoveryTest, DamagedMemberRecoversFromItsPeers) {
   }
 }
 
-// Until its first flush, a store installed from a snapshot looks the same as one whose installation
-// was interrupted by a crash.
+// A member installs a snapshot and then loses one WAL segment before it has flushed the new store.
+// It must recover, whichever segment is lost. This case is difficult because an unflushed store
+// looks the same as one whose installation was interrupted by a crash.
 TEST(RecoveryTest, RecoversFromLosingAnyWalSegmentAfterASnapshot) {
   for (const bool store_was_faulty : {false, true}) {
     for (size_t lost = 0, count = 1; lost < count; ++lost) {
@@ -158,11 +159,14 @@ TEST(RecoveryTest, RecoversFromLosingAnyWalSegmentAfterASnapshot) {
       } else {
         rig.Run(seconds(5));
         rig.Write(40, /*through=*/1);
-        rig.Run(seconds(65));  // The other members flush their stores and then release their logs.
+        // Wait until the other members have flushed their stores and discarded old Raft entries, so
+        // that member 0 needs a snapshot.
+        rig.Run(seconds(65));
       }
       ASSERT_TRUE(rig.AllServeEverything());
       ASSERT_THAT(rig.node(0).store_dir(), HasSubstr("/store-"));
-      // Stall the timer task, because the following writes would otherwise trigger a flush.
+      // Keep the new store unflushed during the following writes by stalling the timer task, which
+      // would start the flush.
       rig.node(0).process().Stall("timer", rig.cluster.world.now() + seconds(10));
       rig.Write(40);
       const std::vector<std::string> segments = rig.Kill(0).FilesBelow("/m0/member/wal");
@@ -227,7 +231,7 @@ TEST(RecoveryTest, WrongWalDirOnAllMembersCanBeReverted) {
   }
 }
 
-// Returns the files which show that a member has discarded its store or its WAL.
+// Returns the paths of all files that exist only if a member has discarded its store or its WAL.
 std::vector<std::string> DiscardedFiles(Rig& rig) {
   std::vector<std::string> out;
   for (const std::unique_ptr<Node>& node : rig.cluster.nodes) {
@@ -355,7 +359,8 @@ TEST(RecoveryTest, SpareWalSegmentIsDeletedBeforeAnyWriteOnAFullDisk) {
     used += disk.Content(path).size();
   }
   disk.SetCapacity(used);
-  // RocksDB is opened next and writes while it opens, so OpenDataDir() must free the space.
+  // The disk is now full. OpenDataDir() must free space by deleting the preallocated WAL segment,
+  // because RocksDB is opened right afterward and needs to write.
   ASSERT_TRUE(server::OpenDataDir(disk, rig.node(0).options()).ok());
   EXPECT_FALSE(disk.Exists("/m0/member/wal/next.tmp"));
   EXPECT_TRUE(rig.AllServeEverything());

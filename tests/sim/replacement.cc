@@ -1,5 +1,6 @@
 // Implements the operator actions of the Faults class: leadership transfer and member replacement.
-// A replacement continues after Faults::End(), because the cluster would otherwise lack a member.
+// A replacement that is in progress runs to completion even after Faults::End(), so that the
+// cluster has all its members for the final checks.
 #include <algorithm>
 #include <map>
 #include <utility>
@@ -32,7 +33,8 @@ void Faults::MoveLeader(Span) {
   cluster_.client_network.MoveLeader(leader, to, kClientTimeout, [](const Response&) {});
 }
 
-// The old member is either killed first or still running when it is removed.
+// Replaces a random member without pausing any other. In half of the cases the old member is killed
+// before it is removed from the cluster.
 void Faults::Replace(Span) {
   ReplaceWhileFreezing(Span(0));
 }
@@ -53,8 +55,8 @@ void Faults::ReplaceWhileFreezing(Span length) {
   FreezeThen([this, id] { RemoveMember(id); });
 }
 
-// Sometimes pauses another member, and then runs `step`. The connections of a paused process stay
-// open, so the leader can detect the pause only from the missing responses.
+// Runs `step`, and sometimes pauses another member first. A pause is harder for the leader to
+// detect than a crash, because the connections of a paused process stay open.
 void Faults::FreezeThen(absl::AnyInvocable<void()> step) {
   Node& node = *cluster_.nodes[static_cast<size_t>(OtherNode(replaced_->number()))];
   if (freeze_length_ == Span(0) || ended_ || !node.running() || world_.Chance(25)) {
@@ -74,7 +76,8 @@ void Faults::ChangeMembers(int via, server::MemberChange change, ClientNetwork::
   const bool adds = change.kind == server::MemberChange::Kind::kAdd;
   auto check = [this, adds, frozen_until, done = std::move(done)](Response response) mutable {
     if (response.ok()) {
-      // Count a voter as down if it was just added or was paused for the whole request.
+      // Check that a quorum of the new voters is up. A voter counts as down if this change has just
+      // added it, or if it was paused during the whole request.
       const auto& result = std::get<server::MembersResult>(response.body);
       const std::vector<MemberId> voters = result.members->Voters();
       size_t down = adds && !result.members->Find(result.changed)->is_learner ? 1 : 0;
@@ -118,7 +121,8 @@ void Faults::AddMember() {
         if (response.ok()) {
           return Join(std::get<server::MembersResult>(response.body));
         }
-        // An earlier attempt may have succeeded without a response. Look for the new member.
+        // The request may have failed because an earlier attempt, whose response was lost, already
+        // added the member. If the member list contains the new member, continue with Join().
         if (const Node& node = *cluster_.nodes[static_cast<size_t>(via)];
             response.outcome == Response::Outcome::kResponded && node.running()) {
           server::MembersResult members{MemberId(0), node.server().Members()};
@@ -150,9 +154,9 @@ void Faults::Join(const server::MembersResult& members) {
   FreezeThen([this, id = members.changed] { Promote(id); });
 }
 
-// Promotes the new member if it is a learner, and then waits until it is ready. The next
-// replacement must not start earlier. Otherwise it could remove the only member that knows the new
-// member, and the others would wait for the removed member forever.
+// Promotes the new member if it is a learner. Then waits until the new member is ready before it
+// allows the next replacement. An earlier replacement could remove the only member that knows about
+// the new member, and the remaining members would then wait forever for the removed one.
 void Faults::Promote(MemberId id) {
   if (!as_learner_) {
     if (replaced_->ready()) {

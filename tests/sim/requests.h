@@ -9,7 +9,9 @@
 
 namespace mainstay::sim {
 
+// Encodes a PutRequest.
 std::string PutBytes(std::string_view key, std::string_view value, int64_t lease = 0);
+// Encodes a DeleteRangeRequest.
 std::string DeleteBytes(std::string_view key, std::string_view end = "");
 
 struct RangeParams {
@@ -20,6 +22,7 @@ struct RangeParams {
   bool serializable = false;
   bool count_only = false;
 };
+// Encodes a RangeRequest.
 std::string RangeBytes(const RangeParams& params);
 
 // Encodes the transaction that a kube-apiserver sends for every write. If the mod revision of `key`
@@ -31,8 +34,11 @@ std::string GuardedBytes(std::string_view key,
                          int64_t lease = 0);
 // Encodes a transaction that puts all the given keys in one revision.
 std::string PutAllBytes(const std::vector<std::pair<std::string, std::string>>& puts);
+// Encodes a CompactionRequest.
 std::string CompactBytes(int64_t revision, bool physical);
+// Encodes a LeaseGrantRequest.
 std::string GrantBytes(int64_t id, int64_t ttl_seconds);
+// Encodes a LeaseRevokeRequest.
 std::string RevokeBytes(int64_t id);
 
 }  // namespace mainstay::sim

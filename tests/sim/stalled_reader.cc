@@ -47,8 +47,10 @@ class StalledReader : public std::enable_shared_from_this<StalledReader> {
 
  private:
   static constexpr Span kPollInterval = std::chrono::milliseconds(100);
-  // An earlier compaction may first wait for other readers, with a budget of its own, and one batch
-  // of writes can overshoot each budget. So the store may grow by the budget several times.
+  // The member must abort a reader that delays a compaction once the store has grown by
+  // reader_growth_bytes() (one "budget"). The check tolerates this many budgets of growth. More
+  // than one is needed because an earlier compaction may use up a budget of its own, and because a
+  // batch of writes can overshoot each budget.
   static constexpr int kBudgetsMax = 4;
 
   void SchedulePoll() {
@@ -84,7 +86,8 @@ class StalledReader : public std::enable_shared_from_this<StalledReader> {
 
   void CheckRetainedMemory() {
     constexpr std::string_view kGauge = "\nmainstay_readers_retained_bytes ";
-    // Rendering all metrics is slow, so only a few polls and the final one do it.
+    // Rendering all metrics is slow, so check the gauge in only 3 % of the polls and in the final
+    // poll.
     if (world_.now() < until_ && !world_.Chance(3)) {
       return;
     }
@@ -132,12 +135,17 @@ class StalledReader : public std::enable_shared_from_this<StalledReader> {
   const uint64_t incarnation_;
   const uint64_t stores_installed_;
   const MonoTime until_;
-  const bool crawls_;  // If true, the reader takes one key-value at each poll.
+  // If true, the reader reads one key-value at each poll. If false, it reads nothing until
+  // `until_`.
+  const bool crawls_;
   std::optional<mvcc::RangeCursor> cursor_;
-  // Simulates a second request of this client that is still queued for the thread pool.
+  // A second hold on the same revision. It simulates another request of this client that is still
+  // waiting for a thread.
   mvcc::HeldView queued_;
   BufferChain expected_, received_;
-  int64_t budget_start_size_ = INT64_MAX;  // The size of the store when the current budget began.
+  // The store's size from which its growth is measured while this reader delays a compaction. It is
+  // reset each time the growth exceeds reader_growth_bytes().
+  int64_t budget_start_size_ = INT64_MAX;
   int budgets_used_ = 0;
 };
 

@@ -81,7 +81,9 @@ class WatchClient : public Client {
     if (dice < 60) {
       stream_->RequestProgress();
     } else if (c_.load.steady()) {
-      return Done();  // In the recovery phase, leave the stream alone so that it can catch up.
+      // All faults have ended. Do not stall or close the stream any more, so that the watches can
+      // catch up.
+      return Done();
     } else if (dice < 65) {
       stream_->StopReading(c_.world.Between(Span(0), kStallMax));
     } else if (dice < 75) {
@@ -137,9 +139,10 @@ class WatchClient : public Client {
     }
     created_ = 0;
     for (Watch& watch : watches_) {
-      // Drop any incomplete response. Sometimes restart at exactly the compacted revision, which is
-      // the oldest revision that can still be watched.
+      // Drop the fragments of an incomplete response from the old stream.
       watch.parts.Clear();
+      // Sometimes restart the watch at exactly the compacted revision, which is the oldest revision
+      // that can still be watched.
       if (c_.world.Chance(20) && c_.history.compacted() > 1) {
         watch.next = std::min(watch.next, c_.history.compacted());
       }
@@ -153,7 +156,8 @@ class WatchClient : public Client {
                        .fragment = watch.fragment});
     }
     if (c_.world.Chance(50)) {
-      stream_->RequestProgress();  // This request races with the catch-up of the new watches.
+      // Request progress while the new watches may still be catching up.
+      stream_->RequestProgress();
     }
     Done();
   }
@@ -197,7 +201,8 @@ class WatchClient : public Client {
   }
 
   void OnCanceled(Watch& watch, const etcdserverpb::WatchResponse& message) {
-    // A watch with prev_kv also needs the revision before its next one.
+    // Compute the oldest revision that the watch needs. With prev_kv, that is the revision before
+    // `watch.next`, which holds the previous values.
     const int64_t needed = watch.next - (watch.prev_kv ? 1 : 0);
     if (message.compact_revision() == 0 || message.compact_revision() > c_.history.compacted() ||
         needed >= message.compact_revision()) {

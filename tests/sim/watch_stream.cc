@@ -16,8 +16,9 @@ constexpr Span kPing = std::chrono::seconds(5);
 
 }  // namespace
 
-// The shared state of a stream. The hub's shard keeps it alive until the shard has processed the
-// end of the stream, so it can outlive the WatchStream.
+// The state of a watch stream, shared by the client's WatchStream and the member's watch::Hub. It
+// can outlive the WatchStream, because the hub keeps it until the hub has processed the end of the
+// stream.
 class WatchStream::Connection : public watch::StreamSink, public std::enable_shared_from_this<Connection> {
  public:
   Connection(World& world, ClientNetwork& client_network, const Node& node, size_t fragment_bytes, Events events)
@@ -47,7 +48,8 @@ class WatchStream::Connection : public watch::StreamSink, public std::enable_sha
     to_member_ = std::max(to_member_, world_.now() + client_network_.Delay());
     requests_.push_back(std::move(what));
     world_.At(to_member_, [self = shared_from_this()] {
-      // A pause can reorder these events, so each event runs the oldest queued request.
+      // Run the oldest queued request rather than the one that scheduled this event. If the member
+      // is paused, the events can fire out of order, but the requests must stay in order.
       self->client_network_.WhenAwake(self->node_, Span(0), [self] {
         const auto oldest = std::move(self->requests_.front());
         self->requests_.pop_front();
@@ -64,7 +66,8 @@ class WatchStream::Connection : public watch::StreamSink, public std::enable_sha
     }
   }
 
-  // Send() and Fail() implement StreamSink and run on the shard's task.
+  // The member's watch::Hub calls Send() and Fail() from one of its tasks. Both reach the client
+  // after a network delay.
   void Send(BufferChain body) override {
     if (Server() == nullptr) {
       return;
@@ -86,7 +89,7 @@ class WatchStream::Connection : public watch::StreamSink, public std::enable_sha
   void Arrive(const Buffer& body) {
     server::Server* server = Server();
     if (server == nullptr) {
-      return;  // The connection closed while the response was in flight.
+      return;  // The member stopped while the response was in flight, so the response is lost.
     }
     server->hub().OnDrained(*id_, body.size());
     if (closed_) {

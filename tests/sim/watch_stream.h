@@ -25,7 +25,9 @@ class WatchStream {
   // Closes the stream. No callback runs afterward.
   ~WatchStream();
 
+  // Sends a request to create a watch on this stream.
   void Create(watch::CreateRequest request);
+  // Sends a progress request on this stream.
   void RequestProgress();
   // Holds back further responses for `span`, as if the client had stopped reading.
   void StopReading(Span span);

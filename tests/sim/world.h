@@ -43,9 +43,11 @@ class World {
 
   // Schedules `what` to run at `when`. A time in the past counts as now.
   void At(MonoTime when, absl::AnyInvocable<void()> what);
+  // Schedules `what` to run after `delay`.
   void After(Span delay, absl::AnyInvocable<void()> what) { At(now_ + delay, std::move(what)); }
   // Runs events until the time `end` or until the first violation.
   void RunUntil(MonoTime end);
+  // Runs events for the virtual duration `span`, or until the first violation.
   void RunFor(Span span) { RunUntil(now_ + span); }
 
   // Returns the most recently created World that still exists, or null. Log lines use its time.
@@ -91,7 +93,8 @@ class World {
   };
   static constexpr Span kNear = std::chrono::milliseconds(1);
 
-  // Returns true if an event is due at or before `end`. That event is then near_.top().
+  // Returns true if an event is due at or before `end`. In that case, the earliest event is at the
+  // top of the heap `near_` when this method returns.
   bool NextBy(MonoTime end);
 
   static inline const World* current_ = nullptr;
