@@ -35,7 +35,8 @@ class FileBackend : public backend::Backend {
   backend::AppliedPosition applied() const override { return memory_->applied(); }
   Index flushed_applied_index() const override { return memory_->flushed_applied_index(); }
   void RequestFlush() override {
-    // The error can be ignored: a later Flush() reports it, unless a simulated crash caused it.
+    // Flush immediately and ignore any error. If the disk keeps failing, the next explicit Flush()
+    // reports the error.
     (void)Flush();
   }
   Status Flush() override {

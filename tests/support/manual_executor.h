@@ -122,8 +122,9 @@ class ManualExecutor : public Executor {
     Task* task;
     Handle* handle;
   };
-  // Runs a task once. A real thread goes to sleep if HasMore() is false and the task was not woken,
-  // so this method checks that the task has no work left in that case.
+  // Runs a task once, and returns true if it did any work. If the task then claims to be idle
+  // (HasMore() is false and it was not woken), runs it again to check that claim. A real thread
+  // would go to sleep at that point and leave any remaining work undone.
   bool Run(Handle* handle) {
     Entry* entry = Find(handle);
     handle->woken = false;
