@@ -285,8 +285,9 @@ void Out(std::string_view text) {
   const bool written =
       std::fwrite(text.data(), 1, text.size(), stdout) == text.size() && std::fflush(stdout) == 0;
   if (!written && errno == EPIPE) {
-    // The tools ignore SIGPIPE so that a closed socket does not kill them. A closed stdout must
-    // still end the process, as it does in etcdctl, or `watch | head` would never exit.
+    // The reader of stdout has gone away, so terminate with SIGPIPE, as etcdctl does. Otherwise
+    // `watch | head` would never exit. The signal must be raised by hand, because main() ignores
+    // SIGPIPE to survive closed sockets.
     std::signal(SIGPIPE, SIG_DFL);
     std::raise(SIGPIPE);
   }

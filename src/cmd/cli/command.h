@@ -25,8 +25,8 @@ inline constexpr int kExitBadConnection = 2;
 inline constexpr int kExitInvalidInput = 3;
 inline constexpr int kExitBadFeature = 4;  // A flag has an unsupported value.
 inline constexpr int kExitInterrupted = 5;
-// With --fail-if-missing, a key or lease was not found or a txn's comparison failed. etcdctl has no
-// such code.
+// Returned only with --fail-if-missing, when a key or lease does not exist or the comparison of a
+// `txn` fails. etcdctl has no such exit code.
 inline constexpr int kExitMissing = 7;
 inline constexpr int kExitBadArguments = 128;
 
