@@ -29,8 +29,9 @@ int CallAndPrint(Invocation& in,
                        : Fail(kExitError, ErrorText(response.status()));
 }
 
-// Like CallAndPrint(), for a command that prints the fixed text `simple` on success. With `-w
-// fields` it prints only the response header.
+// Like CallAndPrint(), but for commands whose output is only a confirmation. `simple` is the
+// confirmation text for the default output format. With `-w fields`, only the response header is
+// printed.
 template <class Response>
 int CallAndConfirm(Invocation& in,
               const std::function<absl::StatusOr<Response>(client::Client&)>& call,
@@ -48,7 +49,8 @@ int RunEnable(Invocation& in) {
   MS_RETURN_IF_FAILED(to.Open(in));
   const client::CallOptions timed = to.session.Timed();
   absl::Status status = to.client->AuthEnable(timed).status();
-  // Like etcdctl, create the root role and grant it to the root user if it is missing.
+  // Authentication can be enabled only if the user "root" has the role "root". Like etcdctl, create
+  // and grant that role if necessary, and then try again.
   if (Message(status) == "etcdserver: root user does not have root role") {
     status = to.client->RoleAdd("root", timed).status();
     if (status.ok()) {

@@ -156,7 +156,8 @@ int CleanUp(const Invocation& in,
   return kExitOk;
 }
 
-// Fails if any key exists under `prefix`, because the cleanup after the check would delete it.
+// Fails if any key already exists under `prefix`. `check perf` and `check datascale` delete all
+// keys under the prefix when they finish, so they would destroy the user's data.
 int RefuseExistingKeys(client::Client& client, const std::string& prefix) {
   pb::RangeRequest request;
   request.set_key(prefix);

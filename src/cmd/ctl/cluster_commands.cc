@@ -168,9 +168,10 @@ void HashAt(const Session& session, int64_t revision, HashedMember& member) {
   }
 }
 
-// Hashes all members at the highest current revision among them. If a member does not reach that
-// revision within --command-timeout, or has already compacted it, the member is hashed at its own
-// current revision instead.
+// Requests each member's hash at one common revision, so that the hashes can be compared. The
+// common revision is the highest current revision of any member. A member that does not reach this
+// revision within --command-timeout, or has already compacted it, is hashed at its own current
+// revision instead.
 void HashAtCommonRevision(const Session& session, std::vector<HashedMember>& members) {
   ForEachInParallel(members, [&](HashedMember& member) {
     const auto status = member.client->Status(session.Timed());
@@ -249,8 +250,9 @@ int RunHashKv(Invocation& in) {
   const int64_t revision = in.flags.Int("rev");
   const bool compare = in.flags.Bool("compare");
   const bool one_cluster = members.size() > 1 && (compare || in.flags.Bool("cluster"));
-  // Retry on a mismatch, because it can be temporary. During a compaction, members hash different
-  // revision ranges, and etcd members can even report different hashes for the same range.
+  // If the members' hashes do not match, request them again a few times, because a mismatch can be
+  // temporary. While a compaction is in progress, the members hash different revision ranges, and
+  // etcd members can even report different hashes for the same range.
   for (int attempt = 1;; ++attempt) {
     if (one_cluster && revision == 0) {
       HashAtCommonRevision(session, members);

@@ -50,7 +50,9 @@ class DistributedLock {
   std::string key_;
   int64_t create_revision_ = 0;
   int64_t header_revision_ = 0;
-  std::atomic<bool> interrupted_{false};  // Set by the signal thread, and polled by waits.
+  // Set by Interrupt(), which another thread may call. Acquire() and WaitUntilLost() poll this flag
+  // while they wait.
+  std::atomic<bool> interrupted_{false};
 };
 
 }  // namespace mainstay::cli

@@ -85,8 +85,8 @@ int RunCompaction(Invocation& in) {
 
 // ---- The txn command
 
-// Reads the next line of a transaction from stdin and trims its whitespace. An empty `line` ends a
-// section of the transaction. Fails at the end of input, even if only the final newline is missing.
+// Reads the next line of `txn` input from stdin into `line`, without leading and trailing
+// whitespace. Fails with "EOF" if the input ends before a newline.
 int ReadLine(std::string& line) {
   std::getline(std::cin, line);
   if (std::cin.eof() || !std::cin) {

@@ -58,8 +58,9 @@ constexpr int kRehearsalsMax = 20;
 constexpr int kPausesMax = 3;
 constexpr int kSessionBits = 32;
 
-// Returns the member ID under which the current session raises its alarm on the source. The high 32
-// bits are the tag that identifies the new cluster, and the low 32 bits are the session number.
+// Returns the made-up member ID for the CORRUPT alarm with which `migrate` blocks writes to the
+// source cluster. The ID shows who raised the alarm: the high 32 bits are the random tag of this
+// migration, and the low 32 bits are the session number, which grows with each attempt.
 uint64_t AlarmIdOf(const migrationpb::State& state) {
   return uint64_t{state.tag()} << kSessionBits | state.session();
 }
@@ -91,7 +92,8 @@ class IgnoredSignals {
  public:
   IgnoredSignals() {
     for (auto& [number, before] : handlers_) {
-      // Use an empty handler, because a child process would inherit SIG_IGN.
+      // Install an empty handler instead of SIG_IGN. The --stop-source child process would inherit
+      // SIG_IGN, and would then ignore these signals too.
       before = std::signal(number, [](int) {});
     }
   }
@@ -109,8 +111,8 @@ class IgnoredSignals {
 };
 
 // Runs the --stop-source shell command and waits for it. Returns FailedPrecondition if the command
-// fails. Returns ResourceExhausted if it times out, in which case the source may still be stopped
-// later by work that the command has started.
+// fails, and ResourceExhausted if it times out. After a timeout the source cluster may still shut
+// down later, because the command may already have triggered the shutdown.
 Status RunStopCommand(std::string command) {
   std::string shell = "/bin/sh";
   std::string flag = "-c";
@@ -142,7 +144,7 @@ Status RunStopCommand(std::string command) {
   return how == 0 ? absl::OkStatus() : FailedPrecondition("the --stop-source command failed");
 }
 
-// One run of the `migrate` command.
+// Implements one invocation of `mainstayctl migrate`, including its retries.
 class LiveMigration {
  public:
   LiveMigration(const FlagSet& flags, client::Options from, client::Options to, CallBudget budget)
@@ -217,8 +219,8 @@ class LiveMigration {
 
   // ---- Connections
 
-  // Connects to one member of the new cluster and reads its migration state into `state`. When this
-  // returns, the member has applied all previous steps.
+  // Connects to the new cluster's member at `endpoint`, and reads the member's migration state into
+  // `state`. On return, the member has applied all migration requests that were sent earlier.
   StatusOr<client::MigrationClient> ConnectMember(const std::string& endpoint,
                                                   migrationpb::State* state) {
     client::Options one = to_;
@@ -266,15 +268,16 @@ class LiveMigration {
     }
   }
 
-  // ---- Sessions and alarms
+  // ---- Migration sessions on the new cluster, and alarms on the source cluster
 
-  // Sends a step of the current session to the new cluster, and updates `state_` from the response.
+  // Sends the migration request `step` with the given `action` to the new cluster, as part of the
+  // current session. Updates `state_` from the response.
   Status Step(StepRequest::Action action, StepRequest step = {}) {
     step.set_action(action);
     step.set_session(state_.session());
     step.set_session_key(session_key_);
-    // SEAL and OPEN are sent while writes to the source are blocked. Use a short timeout for them,
-    // so that a hung member is quickly replaced by the next one.
+    // SEAL and OPEN are sent while neither cluster accepts client writes. Give them a short
+    // timeout, so that if the member hangs, the retry on another member starts soon.
     const bool urgent = action == StepRequest::SEAL || action == StepRequest::OPEN;
     const client::CallOptions call =
         urgent ? client::CallOptions{flags_.Duration("max-pause")} : budget_.Next();
@@ -286,11 +289,14 @@ class LiveMigration {
     return state.session_key_hash() == Hex(Sha256Of(session_key_));
   }
 
-  // Fails if the member runs an older Mainstay version that ignores session keys. Such a member
-  // would apply steps from other clients.
+  // Fails if the new cluster's member at `endpoint` has not recorded our secret session key. Such a
+  // member runs an older Mainstay version that does not check the key, so it would also accept
+  // migration requests from other clients.
   Status CheckKnowsSessionKey(const std::string& endpoint, const migrationpb::State& state) const {
     if (state.session() != own_session_ || HasOwnKey(state)) {
-      return absl::OkStatus();  // If another `migrate` has taken over, the next step will fail.
+      // Either the member knows our key, or another `migrate` command has started its own session.
+      // The second case needs no error here, because our next request will be rejected.
+      return absl::OkStatus();
     }
     return FailedPrecondition(endpoint +
                               " runs an older version of Mainstay than this command; upgrade all "
@@ -301,16 +307,18 @@ class LiveMigration {
     return alarm.alarm() == pb::CORRUPT && alarm.memberid() >> kSessionBits == state_.tag();
   }
 
-  // Starts a new session with a BEGIN or UNSEAL step, and then clears the alarms that earlier
-  // sessions have left on the source.
+  // Starts a new migration session on the new cluster. `action` is BEGIN or UNSEAL. Then clears the
+  // CORRUPT alarms that earlier sessions have left on the source, so that the source accepts
+  // writes.
   Status BeginSession(StepRequest::Action action) {
     StepRequest step;
     step.set_source_cluster_id(source_->cluster_id());
     own_session_ = state_.session() + 1;
     const std::pair before(state_.session(), state_.phase());
     if (const Status begun = Step(action, step); !begun.ok()) {
-      // A delayed step from an interrupted attempt may have changed the state after we read it. In
-      // that case, return Aborted so that the attempt is retried.
+      // The request can fail because a delayed request from an interrupted attempt changed the
+      // migration state after we read it. Read the state again to find out. If it has changed,
+      // return Aborted, which makes Run() retry.
       const bool overtaken = absl::IsFailedPrecondition(begun) && Step(StepRequest::GET).ok() &&
                              std::pair(state_.session(), state_.phase()) != before;
       return overtaken ? absl::AbortedError(begun.message()) : begun;
@@ -329,9 +337,10 @@ class LiveMigration {
     return absl::OkStatus();
   }
 
-  // Fails if the source has an alarm that this migration did not raise. Another CORRUPT alarm may
-  // belong to a migration to a third cluster. A NOSPACE alarm is unsafe too, because in etcd 3.4
-  // and 3.5, clearing it also stops our CORRUPT alarm from blocking writes.
+  // Fails if the source has an alarm that this migration did not raise, because a handover would
+  // then be unsafe. A foreign CORRUPT alarm may mean that the source is being migrated to a third
+  // cluster. With a NOSPACE alarm, the danger is that someone disarms it: etcd 3.4 and 3.5 then
+  // accept writes again, even though our CORRUPT alarm is still active.
   Status CheckNoOtherAlarm() {
     MS_ASSIGN_OR_RETURN(const std::vector<pb::AlarmMember> alarms, source_->Alarms());
     for (const pb::AlarmMember& alarm : alarms) {
@@ -346,8 +355,9 @@ class LiveMigration {
 
   // ---- Hash comparison
 
-  // Returns the source's current hash, after bringing the copy up to the revision and compaction
-  // that the hash covers.
+  // Returns the source's current HashKV result. Before returning, it copies the source's changes
+  // and its compaction up to the hashed revision, so that the new cluster can compute a comparable
+  // hash.
   StatusOr<pb::HashKVResponse> HashSource(ClusterCopy& copy) {
     MS_ASSIGN_OR_RETURN(pb::HashKVResponse hash,
                         source_->client().HashKv(0, budget_.Next(source_->hash_time())));
@@ -378,9 +388,10 @@ class LiveMigration {
                     found.hash()));
   }
 
-  // Compares the source's hash with that of every member of the new cluster, and returns the
-  // revision that was compared. A mismatch is retried a few times, because the hash of an etcd with
-  // no live keys depends on the progress of its compaction.
+  // Compares the source's hash with the hash of every member of the new cluster, and returns the
+  // revision that was compared. After a mismatch, the comparison is repeated a few times. The
+  // reason is that an etcd source without live keys reports varying hashes while its compaction is
+  // in progress.
   StatusOr<int64_t> CompareAllMembers(ClusterCopy& copy) {
     for (int attempt = 1;; ++attempt) {
       MS_ASSIGN_OR_RETURN(const pb::HashKVResponse expected, HashSource(copy));
@@ -415,8 +426,9 @@ class LiveMigration {
     }
   }
 
-  // Repeats the final synchronization while the source still accepts writes, until one round takes
-  // less than a third of --max-pause. This keeps the write pause of the handover short.
+  // Prepares the handover by catching up with the source while the source still accepts writes. It
+  // repeats this until one round takes less than a third of --max-pause. Little is then left to
+  // copy while writes are blocked.
   Status Rehearse(ClusterCopy& copy) {
     for (int round = 0; round < kRehearsalsMax; ++round) {
       const MonoTime began = SystemClock().Now();
@@ -430,8 +442,8 @@ class LiveMigration {
         "the copy does not come close enough to the source for a handover within --max-pause; reduce the load, or raise --max-pause");
   }
 
-  // Blocks writes to the source and copies the remaining changes. If `with_hash` is true, it also
-  // compares the hashes once more.
+  // Blocks writes to the source and copies the remaining changes to the new cluster. If `with_hash`
+  // is true, it then checks that both clusters have the same HashKV result.
   Status CloseAndCopyRest(ClusterCopy& copy, bool with_hash) {
     MS_RETURN_IF_ERROR(source_->Close(AlarmIdOf(state_)));
     MS_RETURN_IF_ERROR(CheckNoOtherAlarm());
@@ -441,21 +453,21 @@ class LiveMigration {
     }
     MS_ASSIGN_OR_RETURN(const pb::HashKVResponse expected, HashSource(copy));
     const Status compared = CompareMember(*target_, to_.endpoints.front(), expected);
-    // Treat a mismatch as retryable. The next attempt compares the hashes again while the source
-    // accepts writes.
+    // Turn a hash mismatch into Aborted, so that Run() retries. The retry compares the hashes again
+    // without blocking writes to the source, and fails if they still differ.
     return absl::IsDataLoss(compared) ? absl::AbortedError(compared.message()) : compared;
   }
 
-  // Clears this session's alarm, so that the source accepts writes again. The session must not have
-  // sealed the copy. If this fails, the next session clears the alarm, or the final error message
-  // warns that the source may still be closed.
+  // Cancels a handover by clearing our CORRUPT alarm, so that the source accepts writes again. Call
+  // this only if no SEAL request of this session can have succeeded. Otherwise both clusters could
+  // end up accepting writes. If the alarm cannot be cleared, may_be_closed_ is set to true.
   void DisarmUnsealed() {
     const auto disarm = [this] { return source_->Disarm(AlarmIdOf(state_)).ok(); };
     may_be_closed_ = !disarm() && !(ConnectSource().ok() && disarm());
   }
 
-  // Performs the handover: blocks writes to the source, copies the rest, seals the copy, and opens
-  // the new cluster to clients.
+  // Performs the handover. It blocks writes to the source and copies the remaining changes. It then
+  // marks the copy as final (SEAL), and lets the new cluster serve clients (OPEN).
   Status HandOver(ClusterCopy& copy, bool with_hash) {
     if (pauses_ == kPausesMax) {
       return FailedPrecondition(
@@ -477,7 +489,9 @@ class LiveMigration {
     StepRequest seal;
     seal.set_revision(copy.state().revision());
     const Status sealed = Step(StepRequest::SEAL, seal);
-    // A rejected seal can never take effect, so it is safe to reopen the source.
+    // FailedPrecondition means that the new cluster has definitely rejected SEAL and will not serve
+    // clients, so the source may accept writes again. After any other error, SEAL may still take
+    // effect, so writes to the source must stay blocked.
     if (absl::IsFailedPrecondition(sealed)) {
       DisarmUnsealed();
     }
@@ -491,9 +505,9 @@ class LiveMigration {
     return absl::OkStatus();
   }
 
-  // Runs --stop-source, if given, and then opens the sealed new cluster to clients. If that command
-  // fails, the copy is unsealed and the source is reopened. If it times out, the source stays
-  // closed.
+  // Runs the --stop-source command, if one was given, and then lets the new cluster serve clients.
+  // If --stop-source fails, the handover is canceled and the source accepts writes again. If
+  // --stop-source times out, an error is returned and writes to the source stay blocked.
   Status StopSourceAndOpen() {
     if (!ignored_) {
       ignored_.emplace();
@@ -515,7 +529,9 @@ class LiveMigration {
     return ReportDone();
   }
 
-  // Returns true if the source is still at the copy's revision and has only this session's alarm.
+  // Returns true if writes to the source are still blocked and none has happened since the copy was
+  // made. That is, the source's only alarm is the one from the current session, and both clusters
+  // are at the same revision.
   StatusOr<bool> SourceIsStillClosed() {
     MS_ASSIGN_OR_RETURN(const std::vector<pb::AlarmMember> alarms, source_->Alarms());
     MS_ASSIGN_OR_RETURN(const int64_t head, source_->Head());
@@ -523,8 +539,9 @@ class LiveMigration {
            alarms[0].memberid() == AlarmIdOf(state_);
   }
 
-  // Returns true if the sealed copy has the same keys, history, users, roles and leases as the
-  // source. The comparison is skipped if this run has itself written or verified the copy.
+  // Returns true if the new cluster has the same keys, history, users, roles and leases as the
+  // source. It compares snapshots of both clusters, unless this process has already written or
+  // verified all of the new cluster's data.
   StatusOr<bool> SealedCopyEqualsSource() {
     if (copy_is_trusted_) {
       return true;
@@ -538,8 +555,9 @@ class LiveMigration {
     return found == expected;
   }
 
-  // Continues a handover that was interrupted after the copy was sealed. It opens the new cluster
-  // if the copy still matches the source. Otherwise it unseals the copy and returns Aborted.
+  // Continues a handover that was interrupted after the copy was marked as final (sealed). If the
+  // copy still matches the source, the new cluster starts to serve clients. Otherwise the handover
+  // is canceled, and the function returns Aborted so that Run() resumes copying.
   Status ResumeSealed() {
     if (source_stopped_) {
       return StopSourceAndOpen();
@@ -557,8 +575,8 @@ class LiveMigration {
                         source_->HasAuthState(state_.auth_revision(), state_.auth_enabled()));
     MS_ASSIGN_OR_RETURN(const bool equal,
                         closed&& same_users ? SealedCopyEqualsSource() : StatusOr<bool>(false));
-    // Check the alarm again, because someone may have disarmed it during the comparison, which can
-    // take minutes.
+    // Check once more that writes to the source are blocked. The comparison above can take minutes,
+    // and someone may have disarmed our alarm in the meantime.
     MS_ASSIGN_OR_RETURN(const bool still_closed, SourceIsStillClosed());
     if (equal && still_closed) {
       return StopSourceAndOpen();
@@ -567,8 +585,10 @@ class LiveMigration {
     return absl::AbortedError("the sealed copy differs from the source");
   }
 
-  // Handles a new cluster that reports a finished handover. That handover may have been a trial
-  // run, so this also checks that the source is still closed, if it can be reached.
+  // Handles the case that the new cluster already serves clients, because an earlier handover has
+  // finished. If the source is reachable, this function checks that writes to it are still blocked.
+  // An operator may have unblocked them after a trial migration, and then both clusters accept
+  // writes.
   Status ResumeDone() {
     may_be_closed_ = false;
     if (flags_.Bool("abort") || flags_.Bool("follow")) {
@@ -613,22 +633,28 @@ class LiveMigration {
   }
 
   const FlagSet& flags_;
-  // Options for the source and the new cluster. The first endpoint of each is the one in use.
+  // Client options for the source (from_) and for the new cluster (to_). Requests go to the first
+  // endpoint in each list.
   client::Options from_, to_;
   CallBudget budget_;
   MigrationDisplay display_;
   std::optional<MigrationSource> source_;
   std::optional<client::MigrationClient> target_;
-  // The new cluster's migration state as last read by this class. It does not reflect later steps
-  // that ClusterCopy has sent.
+  // The migration state that the new cluster last reported to this class. While a ClusterCopy is
+  // copying data, ClusterCopy::state() is more recent.
   migrationpb::State state_;
-  uint32_t own_session_ = 0;  // Number of the last session that this run has requested.
+  // Number of the last migration session that this process has tried to start, or 0 if there is
+  // none. A higher number on the new cluster means that another `migrate` command has taken over.
+  uint32_t own_session_ = 0;
   const std::string session_key_ = NewSessionKey();
-  // True if this run has written or verified all data in the new cluster.
+  // True if this process has written or verified all data in the new cluster. Any other data there
+  // may have come from an unauthorized client, and must be verified against the source.
   bool copy_is_trusted_ = false;
   uint64_t failures_ = 0;  // Failed attempts since the copy last made progress.
-  int pauses_ = 0;  // Number of times that this run has closed the source.
-  std::optional<MonoTime> closed_at_;  // When this run closed the source.
+  // Number of handovers that this process has attempted. Each one pauses writes to the source.
+  int pauses_ = 0;
+  // When the current handover began to block writes to the source.
+  std::optional<MonoTime> closed_at_;
   std::optional<IgnoredSignals> ignored_;
   // True if an alarm of this migration may be blocking writes to the source.
   bool may_be_closed_ = false;
@@ -656,10 +682,11 @@ int RunLiveMigrate(Invocation& in) {
   client::Options to = session.options();
   from.endpoints = flags.Strings("from");
   to.endpoints = flags.Strings("to");
-  // Print no hints for the new cluster, because its migration URLs do not serve the calls that the
-  // diagnosis makes.
+  // Turn off connection hints for the new cluster. The hints are based on probe requests, which the
+  // new cluster's --listen-migration-urls do not support.
   to.on_no_response = nullptr;
-  to.send_bytes_max = INT32_MAX;  // Leave it to the server to enforce its request size limit.
+  // Remove the client's limit on the request size. The new cluster enforces its own limit.
+  to.send_bytes_max = INT32_MAX;
   for (const auto& [name, file] :
        {std::pair("dest-cert", &to.tls.cert_file), std::pair("dest-key", &to.tls.key_file),
         std::pair("dest-cacert", &to.tls.ca_file)}) {

@@ -20,9 +20,11 @@ namespace {
 
 using migrationpb::StepRequest;
 
-// A batch of changes is sent once it reaches this size. The last change can exceed the size by one
-// put, which still fits because a member accepts steps of --max-request-bytes plus 512 KiB.
+// A batch of changes is sent to the new cluster once it reaches this size. A batch can therefore be
+// as large as this size plus one put. The new cluster accepts that, because its limit for migration
+// requests is --max-request-bytes plus 512 KiB.
 constexpr size_t kStepBytes = 256 << 10;
+// Estimated protobuf overhead (tag and length) of each change in a batch.
 constexpr size_t kChangeFrameBytes = 4;
 constexpr int kStepLeasesMax = 256;
 constexpr size_t kWatchResponsesMax = 256;
@@ -100,9 +102,9 @@ void AddField(RunningSha256& sha, std::string_view field) {
   sha.Add(field);
 }
 
-// Returns the SHA-256 of the key-value history in a snapshot. Two snapshots of the same history can
-// differ in old versions that compaction has not removed yet. So up to the compacted revision, only
-// the newest version of each live key is hashed.
+// Returns the SHA-256 of the key-value history in a snapshot. Key versions that a compaction has
+// made obsolete are left out. One snapshot may still contain such versions while another has
+// already dropped them, and both must have the same hash.
 StatusOr<std::string> HashHistory(const File& file) {
   StepRequest unused;
   MS_ASSIGN_OR_RETURN(const int64_t compacted, ReadSideBuckets(file, &unused));
@@ -186,8 +188,9 @@ Status ClusterCopy::Send(StepRequest::Action action, StepRequest step) {
 
 Status ClusterCopy::Append(migrationpb::Change change) {
   if (batch_bytes_ >= kStepBytes) {
-    // The batch completes a revision only if `change` starts a new one and comes from the watch. A
-    // partly copied snapshot does not match any state of the source.
+    // Send the full batch, and tell the new cluster whether it then has an exact state of the
+    // source. That is true only if the batch ends with a complete revision, so `change` must be the
+    // first change of the next revision. It is never true while the snapshot is still being copied.
     MS_RETURN_IF_ERROR(Flush(following_ && change.sub() == 0));
   }
   batch_bytes_ += change.ByteSizeLong() + kChangeFrameBytes;
@@ -220,10 +223,13 @@ Status ClusterCopy::Start(bool trusted) {
                       p_.source.HasAuthState(state_.auth_revision(), state_.auth_enabled()));
   const bool resumes = trusted && state_.phase() == migrationpb::State::FOLLOWING &&
                        compacted <= state_.revision() && same_users;
-  // Start the watch at the last revision that we already have, not at the next one. Old etcd
-  // versions drop the delete events of exactly the compacted revision. Starting one revision early
-  // turns that loss into a compaction error. Also start the watch before fetching the snapshot, so
-  // that a compaction during the download cannot remove the start revision.
+  // Start the watch before downloading the snapshot, so that a compaction during the download
+  // cannot remove the watch's start revision.
+  //
+  // The watch starts at the last revision that the copy has, not at the next one. If the source
+  // were compacted at exactly the next revision, old etcd versions would silently drop that
+  // revision's delete events. A watch that starts one revision earlier fails with a compaction
+  // error instead.
   watch_ = p_.source.client().StartWatch({.key = std::string(1, '\0'),
                                           .range_end = std::string(1, '\0'),
                                           .start_revision = resumes ? state_.revision() : head,
@@ -281,9 +287,10 @@ Status ClusterCopy::CopySnapshot(const File& file, int64_t head) {
     }
     return Append(std::move(change));
   };
-  // If the source has compacted past the copy, it may have discarded deletions that the copy never
-  // received. Recreate those deletions at `open`, the first revision to which changes can still be
-  // added. The compaction at the end of this function removes their tombstones again.
+  // The source may have compacted revisions that the new cluster has not received. Keys that were
+  // deleted in those revisions have left no tombstone in the snapshot, but still exist in the new
+  // cluster. Delete these keys at revision `open`, the lowest revision to which the new cluster can
+  // still add changes. The compaction at the end of this function removes the resulting tombstones.
   const int64_t open = std::max(state_.revision(), state_.compact_revision() + 1);
   if (state_.revision() > 1 && open <= compacted) {
     std::set<std::string> live;
@@ -409,11 +416,13 @@ Status ClusterCopy::CatchUp() {
   return CatchUpTo(head);
 }
 
-// Returns the granted TTL of lease `id` on the source, or 0 if the lease no longer exists. Also
-// picks one of the lease's keys as its witness (see LeaseProof).
+// Returns the granted TTL of lease `id` on the source, or 0 if the lease no longer exists. It also
+// remembers one of the lease's keys in witnesses_. A later watch event for that key shows that the
+// lease may have been revoked, and that its TTL must be read again.
 StatusOr<int64_t> ClusterCopy::ReadLeaseTtl(int64_t id) {
-  // Do not request the keys during the handover. No witness is needed after it, and a long key list
-  // would prolong the write pause.
+  // Request the lease's keys, unless the handover is in progress (it sets budget.end). The keys
+  // only help to detect later changes to the lease, which no longer matter then. A long key list
+  // would also prolong the time during which writes are blocked.
   const bool with_keys = p_.budget.end == kNever;
   MS_ASSIGN_OR_RETURN(const auto found,
                       p_.source.client().LeaseTimeToLive(id, with_keys, p_.budget.Next()));
@@ -436,8 +445,9 @@ Status ClusterCopy::SyncLeases() {
     leases_.try_emplace(lease.id(), LeaseProof::kNone);
   }
   const MonoTime now = SystemClock().Now();
-  // Leases without keys are reread only during the handover, using at most a third of the remaining
-  // time.
+  // If a lease has no keys, no watch event shows that it was revoked and granted again with another
+  // TTL. So the TTLs of such leases are read again during the handover, until `spare_until`. This
+  // uses at most a third of the handover's remaining time. Outside the handover they are skipped.
   const MonoTime spare_until = p_.budget.end == kNever ? now : now + (p_.budget.end - now) / 3;
   leases_unchecked_ = 0;
   StepRequest step;
@@ -459,7 +469,8 @@ Status ClusterCopy::SyncLeases() {
     }
   }
   std::erase_if(leases_, [&](const auto& lease) { return !listed.contains(lease.first); });
-  // Send the step even if it is empty, because it fails if another `migrate` has taken over.
+  // Send the request even if it contains no leases. The new cluster rejects it if another `migrate`
+  // command has taken over, so we find out about that even while the source is idle.
   return Send(StepRequest::LEASES, std::move(step));
 }
 

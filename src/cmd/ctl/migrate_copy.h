@@ -1,6 +1,7 @@
 // ClusterCopy copies the key-value history, users and leases of the source cluster to the new
-// cluster, during one session of `mainstayctl migrate`. It sends the data as steps
-// (migrationpb::StepRequest). migrate_command.cc explains sessions and the handover.
+// cluster for `mainstayctl migrate`. It sends the data in requests called steps
+// (migrationpb::StepRequest). Each attempt at the migration (a session) uses a new ClusterCopy.
+// migrate_command.cc describes the whole procedure.
 //
 // Invariants  I1 At most one step is in flight, and no step is retried. After an error, the caller
 //                discards this object, and the next session continues from the state that the new
@@ -8,10 +9,10 @@
 // Threads     The classes in this file are not thread-safe.
 // Errors      Aborted means that a new session may succeed. Errors from the clients of both
 //             clusters are passed on.
-// Limits      Memory holds one step, up to 64 MiB of buffered watch responses plus one more
-//             response, and the ID and one key of every lease. It also holds all keys, without
-//             values, when continuing an earlier run's copy or when the source has compacted past
-//             the copy.
+// Limits      ClusterCopy keeps in memory one step, about 64 MiB of watch responses, and the ID and
+//             one key of every lease. In two cases it also loads all keys, without their values:
+//             when it verifies data that an earlier `migrate` command has copied, and when the
+//             source has compacted revisions that were not copied yet.
 #pragma once
 
 #include <chrono>
@@ -49,7 +50,8 @@ class MigrationDisplay {
 // cannot prove that, because it is a CRC: a malicious client could add keys that leave it
 // unchanged.
 struct SnapshotContent {
-  std::string history;  // SHA-256 of the compacted revision and of all readable key versions.
+  // SHA-256 of the compaction revision and of all key versions that the compaction keeps.
+  std::string history;
   std::string users;  // SHA-256 of all users and roles.
   std::map<int64_t, int64_t> lease_ttls;  // Granted TTL in seconds, by lease ID.
   friend bool operator==(const SnapshotContent&, const SnapshotContent&) = default;
@@ -71,41 +73,47 @@ class ClusterCopy {
     MigrationDisplay& display;
     std::string spool_dir;
     client::Options target_options;  // Connection options with the endpoint of `target` only.
-    std::string session_key;  // Secret that identifies this run of the command in each step.
+    // A random secret that is sent with every migration request. It lets the new cluster reject
+    // migration requests from other clients.
+    std::string session_key;
   };
   ClusterCopy(Params params, migrationpb::State state)
       : p_(std::move(params)), state_(std::move(state)) {}
 
-  // Returns the new cluster's migration state after the latest step.
+  // Returns the migration state that the new cluster reported in its latest response.
   const migrationpb::State& state() const { return state_; }
-  // Starts watching the source, and copies a snapshot of it if needed. `trusted` means that this
-  // run of the command has written or verified all data in the new cluster, so the watch can
-  // usually resume without a snapshot. If `trusted` is false, the method copies a snapshot,
-  // replaces the users, and returns DataLoss if the keys already in the new cluster differ from the
-  // source's.
+  // Starts a watch on the source, and copies a snapshot of the source to the new cluster if
+  // necessary.
+  //
+  // Pass true for `trusted` if this process has written or verified all data in the new cluster.
+  // Copying can then usually resume from the watch alone. If `trusted` is false, the method always
+  // copies a snapshot, including its users. It then returns DataLoss if the keys that the new
+  // cluster already had differ from the source's.
   Status Start(bool trusted);
-  // Copies the events that the watch has received. Waits up to `wait` if there are none yet.
+  // Sends the events that have arrived on the source's watch to the new cluster. If none has
+  // arrived, it waits up to `wait` for the first one.
   Status CopyEvents(std::chrono::nanoseconds wait);
-  // Copies events until the new cluster has reached at least `revision`. Returns Aborted if the
-  // watch stalls.
+  // Sends the source's watch events to the new cluster until the new cluster has reached at least
+  // `revision`. Returns Aborted if the source stops delivering events before that.
   Status CatchUpTo(int64_t revision);
   // Like CatchUpTo(), for the source's current revision.
   Status CatchUp();
   // Compacts the new cluster at `revision`, which the copy must already have reached.
   Status CompactAt(int64_t revision);
-  // Brings the new cluster's keys, leases and compacted revision up to date. Returns Aborted if
-  // users or roles have changed on the source. During the handover, it also rereads the TTLs of
-  // leases without keys, as far as the time budget allows.
+  // Brings the new cluster's keys, leases and compaction revision up to date with the source.
+  // Returns Aborted if users or roles have changed on the source.
   Status SyncAll();
-  // Returns the number of leases without keys whose TTL the last SyncAll() did not reread.
+  // Returns the number of leases whose TTL the last SyncAll() did not check against the source.
+  // This affects only leases without keys, which SyncAll() checks only during the handover and only
+  // while time remains.
   size_t leases_unchecked() const { return leases_unchecked_; }
 
  private:
   Status Send(migrationpb::StepRequest::Action action, migrationpb::StepRequest step);
-  // Adds `change` to the batch, after sending the batch if it is full.
+  // Adds `change` to batch_. If batch_ is already full, it is first sent to the new cluster.
   Status Append(migrationpb::Change change);
-  // Sends the batch. `whole` means that the new cluster then holds a complete revision of the
-  // source.
+  // Sends batch_ to the new cluster. Pass true for `whole` if the new cluster will then have all of
+  // the source's changes up to and including the batch's last revision.
   Status Flush(bool whole);
   Status CopySnapshot(const File& file, int64_t head);
   Status CopySnapshotAndVerify(int64_t head, bool verify);
@@ -121,11 +129,13 @@ class ClusterCopy {
   bool following_ = false;  // True once changes come from the watch, not from the snapshot.
   migrationpb::StepRequest batch_;  // Changes that have not been sent yet.
   size_t batch_bytes_ = 0;
-  // Records why a lease's copied TTL is believed to be current. A lease can be revoked and granted
-  // again with the same ID and a different TTL, and no watch event reports that. But a revocation
-  // deletes the lease's keys, so we track one of those keys, the witness. While the witness has no
-  // event, the TTL is current (kWitness). A lease without keys has no witness (kHasNoKeys). kNone
-  // means that the TTL must be read again.
+  // Says whether a lease's TTL must be read from the source again. A lease can be revoked and
+  // granted again with the same ID and a different TTL, and no watch event reports that directly.
+  // But the revocation deletes the lease's keys. So we pick one key of each lease, called its
+  // witness, and look for watch events on that key.
+  //   kNone:      The TTL must be read again.
+  //   kWitness:   The witness key has had no event, so the copied TTL is still correct.
+  //   kHasNoKeys: The lease has no keys, so a change of its TTL cannot be detected.
   enum class LeaseProof : uint8_t { kNone, kWitness, kHasNoKeys };
   std::map<int64_t, LeaseProof> leases_;  // The leases in the new cluster, by ID.
   std::map<std::string, int64_t> witnesses_;  // Maps each witness key to its lease ID.

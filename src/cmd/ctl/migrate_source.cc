@@ -49,9 +49,10 @@ StatusOr<int64_t> MigrationSource::Head() {
   return response.header().revision();
 }
 
-// Only HashKV reports the compacted revision, and it reads the whole database. So this does a
-// binary search for the oldest readable revision instead. If a compaction happens during the
-// search, the result can be too low, but never too high.
+// Finds the compaction revision by a binary search for the oldest revision that can still be read.
+// HashKV would report the compaction revision directly, but it is slow because it reads the whole
+// database. If a compaction happens during the search, the result can be too low, but never too
+// high.
 StatusOr<int64_t> MigrationSource::CompactRevision(int64_t known) {
   int64_t gone = std::max<int64_t>(known, 1);
   if (const Status read = ReadAt(gone).status(); !absl::IsOutOfRange(read)) {
@@ -108,8 +109,9 @@ StatusOr<bool> MigrationSource::HasAuthState(uint64_t revision, bool enabled) {
   if (found != revision || enabled || revision == 1) {
     return found == revision;
   }
-  // To find out whether authentication was enabled meanwhile, authenticate as a user that does not
-  // exist. Creating the client succeeds only if authentication is disabled.
+  // The auth revision is unchanged, but `auth enable` does not increment it. To find out whether
+  // authentication has been enabled, log in as a user that does not exist. Creating the client
+  // succeeds only if authentication is still disabled.
   client::Options unknown_user = options_;
   unknown_user.user = "mainstayctl migrate asks whether authentication is on";
   unknown_user.password = unknown_user.token = "";

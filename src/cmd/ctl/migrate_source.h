@@ -26,7 +26,9 @@ namespace mainstay::cli {
 // The time limits for the calls of a migration.
 struct CallBudget {
   std::chrono::nanoseconds each{};  // Timeout of each call.
-  MonoTime end = kNever;  // Deadline for all calls. It is set only during the handover.
+  // A deadline that applies to all calls together. It is set only during the handover, to limit how
+  // long writes to the source cluster are blocked.
+  MonoTime end = kNever;
 
   // Returns options for the next call. Its timeout is `each` plus `extra`, but does not extend past
   // `end`.
@@ -45,13 +47,15 @@ class MigrationSource {
   client::Client& client() { return *client_; }
   uint64_t cluster_id() const { return status_.header().cluster_id(); }
   const std::string& version() const { return status_.version(); }
-  // Returns the extra time to allow for a HashKV call, based on the source's database size.
+  // Returns an estimate of how long a HashKV call takes, based on the source's database size.
+  // Callers add it to the call's timeout.
   std::chrono::seconds hash_time() const;
 
   // Returns the cluster's current revision, using a linearizable read.
   StatusOr<int64_t> Head();
-  // Returns the source's compacted revision if it is greater than both `known` and 1. Otherwise
-  // returns `known`.
+  // Returns the revision at which the source was last compacted. `known` is the latest compaction
+  // revision that the caller already knows. It is returned if the source has no newer compaction,
+  // or was compacted only at revision 1.
   StatusOr<int64_t> CompactRevision(int64_t known);
   // Returns true if the source's auth revision is `revision` and its authentication status is
   // `enabled`.

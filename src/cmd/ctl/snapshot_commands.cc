@@ -89,7 +89,7 @@ class AtomicFile {
       return missing ? absl::OkStatus() : Failed("write", part_);
     }
     if (old >= 0) {
-      // Advisory, so errors are ignored.
+      // Drop the written data from the page cache. This is only an optimization, so ignore errors.
       ::posix_fadvise(fd_, old, kWriteBackBytes, POSIX_FADV_DONTNEED);
     }
     return absl::OkStatus();

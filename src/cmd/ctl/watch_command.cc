@@ -47,9 +47,10 @@ struct WatchPlan {
   std::vector<std::string> exec;  // The command to run for each event, or empty.
 };
 
-// Splits `args` into `plan`. The first `dash` arguments are the key and range end, and the rest are
-// the command. If `env_key` (ETCDCTL_WATCH_KEY) is set, it and `env_end` are used, and `args` must
-// not contain a key. Returns an error text, or an empty string on success.
+// Fills `plan` from the positional arguments of `watch`. The first `dash` arguments, those before
+// "--", are the key and the range end. The rest are the command to run. `env_key` and `env_end` are
+// the values of ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END. If `env_key` is set, they supply the
+// key and the range end instead. Returns an error text, or an empty string on success.
 std::string MakePlan(const std::vector<std::string>& args,
                      std::optional<size_t> dash,
                      const std::string& env_key,
