@@ -45,8 +45,8 @@ struct ArchiveEntry {
   enum class Encoding { kStored, kDeflate, kGzip } encoding = Encoding::kGzip;
   uint64_t offset = 0;
   uint64_t compressed_bytes = 0;
-  // CRC-32 of the uncompressed content of a zip entry. It is unset for gzip, whose CRC zlib checks
-  // itself.
+  // The expected CRC-32 of a zip entry's uncompressed content. It is unset for a gzip file, because
+  // zlib verifies the gzip checksum during decompression.
   std::optional<uint32_t> crc = std::nullopt;
 };
 
@@ -84,7 +84,9 @@ class Unpacker {
         break;
       }
       if (stream_ended_) {
-        inflateReset(&stream_);  // A gzip file may consist of several streams.
+        // More input follows the end of the stream. A gzip file may consist of several concatenated
+        // streams, so start decoding the next one.
+        inflateReset(&stream_);
       }
       const int result = inflate(&stream_, Z_NO_FLUSH);
       stream_ended_ = result == Z_STREAM_END;
@@ -112,9 +114,9 @@ class Unpacker {
   bool stream_ended_ = false;
 };
 
-// Returns the database size in bytes that the two bbolt meta pages at the start of `head` declare,
-// or the larger size if they differ. Returns nullopt if `head` is not the start of a bbolt
-// database.
+// Returns the size in bytes of a bbolt database according to its meta pages. `head` is the start of
+// the database file. If the two meta pages disagree, the larger size is returned. Returns nullopt
+// if `head` is not the start of a bbolt database.
 std::optional<uint64_t> DeclaredDatabaseBytes(std::string_view head) {
   constexpr size_t kPageSizeAt = 8, kPageCountAt = 40;
   constexpr uint64_t kPagesMax = uint64_t{1} << 30;  // Prevents overflow in pages * page_bytes.
@@ -264,8 +266,8 @@ Status WriteUnpacked(const File& file,
 bool IsCompressedSnapshot(const std::string& path) {
   const auto file = PosixFileSystem().Open(path, OpenMode::kRead);
   std::string magic;
-  // The caller treats an unreadable file as an uncompressed snapshot, and reports the error when it
-  // opens the file.
+  // Return false if the file cannot be read. The caller then opens it as an uncompressed snapshot,
+  // and reports the read error at that point.
   return file.ok() && (*file)->ReadAt(0, kZipFileMagic.size(), &magic).ok() &&
          (magic.starts_with(kGzipMagic) || magic == kZipFileMagic);
 }

@@ -33,7 +33,8 @@
 namespace mainstay::cli {
 namespace {
 
-// The restore requires a peer URL, but nothing connects to it.
+// A placeholder peer URL for the restored member. Restoring requires one, but the drill's cluster
+// has a single member, so nothing connects to this URL.
 constexpr char kDrillPeerUrl[] = "http://127.0.0.1:1";
 constexpr int kExecFailed = 127;
 constexpr size_t kLogTailBytes = 2000;
@@ -120,8 +121,8 @@ class DrillServer {
   pid_t pid_ = 0;
 };
 
-// Returns the absolute path of the server binary. If `program` is empty, it uses the `mainstay` in
-// the directory of this binary.
+// Returns the absolute path of the server binary `program` (the --server flag). If `program` is
+// empty, it defaults to the file `mainstay` in the same directory as the running mainstayutl.
 StatusOr<std::string> FindServer(std::string program) {
   char path[PATH_MAX] = {};
   if (program.empty() && ::realpath("/proc/self/exe", path) != nullptr) {
@@ -134,7 +135,8 @@ StatusOr<std::string> FindServer(std::string program) {
   return std::string(path);
 }
 
-// Runs one drill and prints a table with the result of each check.
+// Runs a restore drill: it restores a backup, starts a server on the result, and checks the
+// server's data. It prints a table with the result of each check.
 class Drill {
  public:
   Drill(const FlagSet& flags, std::string dir) : flags_(flags), dir_(std::move(dir)) {}
@@ -192,8 +194,8 @@ class Drill {
     DrillServer server(dir_);
     MS_RETURN_IF_ERROR(server.Start(program));
     MS_ASSIGN_OR_RETURN(const auto client, server.Connect(flags_.Duration("server-timeout")));
-    // Both requests specify the restored revision, because expiring leases can delete keys as soon
-    // as the server runs.
+    // Request the hash and the key count at the restored revision, not at the current one. The
+    // current revision may already be higher, because leases can expire as soon as the server runs.
     MS_ASSIGN_OR_RETURN(const auto hash, client->HashKv(rebuilt.revision));
     Compare("revision", rebuilt.revision, hash.hash_revision());
     Compare("hash", rebuilt.hash, hash.hash());

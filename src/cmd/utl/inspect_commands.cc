@@ -67,8 +67,8 @@ StatusOr<int64_t> ForEachChange(const std::string& path,
         return DataLoss("snapshot: a key-value cannot be decoded; the file is damaged");
       }
       newest = static_cast<int64_t>(LoadBE64(key.data()));
-      // Skip the entry with an empty key, which a restore with --bump-revision writes only to raise
-      // the revision.
+      // Skip changes after `at`. Also skip a change with an empty key: it is not user data, but a
+      // placeholder that a restore with --bump-revision writes to raise the revision.
       if ((at == 0 || newest <= at) && !record.key.empty()) {
         visit({newest, key.size() > kRevisionBytes, value, record});
       }
@@ -93,8 +93,8 @@ std::string PrintableKey(std::string_view key) {
 
 // ---- snapshot ls
 
-// Appends a table row for each backup of `history`. The row includes the last revision that the
-// archived WAL reaches from that backup without a gap.
+// Appends a row to `rows` for each backup of `history`. The row also shows the highest revision
+// that can be restored by replaying archived WAL segments on top of that backup.
 Status AddBackupRows(backup::Archive archive,
                      const backup::StoredHistory& history,
                      TableRows* rows) {
@@ -141,8 +141,9 @@ Status ListBackups(const Invocation& in) {
       in.flags, {"name", "revision", "keys", "size", "hash", "log to revision", "history"}, rows);
 }
 
-// Returns the prefix under which `snapshot ls` counts `key`. It consists of the first `from` bytes
-// and the next `depth` slash-separated path components.
+// `snapshot ls` groups keys by prefix, and this function returns the prefix for `key`. The prefix
+// consists of the key's first `from` bytes, followed by its next `depth` slash-separated path
+// components.
 std::string_view GroupOf(std::string_view key, size_t from, uint64_t depth) {
   for (; depth > 0 && from < key.size(); --depth) {
     from = std::min(key.find('/', from + 1), key.size() - 1) + 1;
@@ -161,7 +162,8 @@ Status RunLs(const Invocation& in) {
   MS_ASSIGN_OR_RETURN(const std::string path,
                       FindSnapshot(in.flags, in.args[0], scratch->path() + "/db"));
   struct Space {
-    // Size of each existing key and its value, indexed by the part of the key after the prefix.
+    // The keys of this group that currently exist. It maps each key, without the group's prefix, to
+    // the combined size in bytes of the key and its value.
     std::map<std::string, uint64_t> live;
     uint64_t live_bytes = 0, versions = 0, bytes = 0;
   };
@@ -233,14 +235,15 @@ StatusOr<pb::RangeResponse> ReadKeys(const Invocation& in,
   return out;
 }
 
-// Returns the keys that `snapshot get` prints or restores. With --deleted, a single key that is
-// deleted in the selected state is returned with its last value.
+// Returns the keys that `snapshot get` prints, or that it writes back to a cluster with --deleted.
+// If --deleted names a single key that has already been deleted at the selected revision, the
+// result has the key's last value before the deletion.
 StatusOr<pb::RangeResponse> FindKeys(const Invocation& in) {
   if (in.args.size() != 2) {
     return InvalidArgument("snapshot get requires a source and a key");
   }
-  // Require an explicit point in time for a prefix. Only the operator knows which of the deletions
-  // under it were mistakes.
+  // With --deleted --prefix, the operator must name a point in time. We cannot choose one, because
+  // only the operator knows which of the deletions under the prefix were mistakes.
   if (in.flags.Bool("deleted") && in.flags.Bool("prefix") && HoldsBackups(in.args[0]) &&
       !in.flags.Changed("at") && !in.flags.Changed("revision") && !in.flags.Changed("backup")) {
     return InvalidArgument(
@@ -267,7 +270,8 @@ StatusOr<pb::RangeResponse> FindKeys(const Invocation& in) {
 int RunSnapshotGet(Invocation& in) {
   const StatusOr<pb::RangeResponse> keys = FindKeys(in);
   MS_RETURN_IF_FAILED(ExitWith(keys.status()));
-  // Makes the session read the ETCDCTL_* variables of mainstayctl's flags.
+  // Session::Open() reads an ETCDCTL_* variable for each inherited flag. Give it mainstayctl's
+  // global flags, so that variables such as ETCDCTL_ENDPOINTS also work for this command.
   in.inherited = GlobalFlags();
   ConnectedSession to;
   if (in.flags.Bool("deleted")) {

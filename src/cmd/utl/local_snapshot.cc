@@ -26,8 +26,8 @@ Status ConvertToSnapshot(const std::string& source,
   if (status.ok()) {
     return status;
   }
-  // Replace the original status code, because callers take NotFound to mean that `source` itself
-  // does not exist.
+  // Always return FailedPrecondition. If a file inside a data directory is missing, `status` is
+  // NotFound, which callers would wrongly report as "`source` does not exist".
   return FailedPrecondition(fmt::format(
       "cannot {} {}: {}{}", member ? "read" : "unpack", source, Message(status),
       member && member->of_etcd && !absl::IsUnavailable(status)

@@ -23,9 +23,9 @@ inline constexpr FlagSpec kScratchDirFlag = {
     "scratch-dir", 0, FlagType::kString, "",
     "directory for temporary files (default: $TMPDIR, or else /var/tmp)"};
 
-// Returns true if `source` is a compressed file or a data directory, and so needs
-// ConvertToSnapshot(). etcd's database file member/snap/db needs no conversion. It is read as a
-// snapshot, as etcdutl reads it.
+// Returns true if `source` is a compressed file or a data directory. ConvertToSnapshot() must turn
+// such a source into a snapshot file before it can be read. Returns false for etcd's database file
+// member/snap/db, which is read directly as a snapshot, as in etcdutl.
 bool NeedsConversion(const std::string& source);
 
 // Converts the compressed file or data directory `source` into the new snapshot file `output`.
@@ -34,14 +34,16 @@ Status ConvertToSnapshot(const std::string& source,
                          const std::string& wal_dir,
                          const std::string& output);
 
-// An uncompressed snapshot file. A temporary file is deleted when this object is destroyed.
+// An uncompressed snapshot file on the local disk. If the file was created by OpenLocalSnapshot(),
+// it is deleted when this object is destroyed.
 struct LocalSnapshot {
   std::string path;
-  // Contains the file if it is temporary, and is null otherwise.
+  // The temporary directory that contains `path`. It is null if `path` is the user's own file.
   std::unique_ptr<ScratchDir> scratch = nullptr;
 };
-// Returns `source` itself if it is an uncompressed snapshot, and otherwise converts it in a scratch
-// directory. Creating that directory forks, so call this function before starting any thread.
+// Returns an uncompressed snapshot file with the contents of `source`. If `source` is not already
+// such a file, it is converted into a temporary file. Call this function before starting any
+// thread, because ScratchDir::Make() calls fork().
 StatusOr<LocalSnapshot> OpenLocalSnapshot(const FlagSet& flags, const std::string& source);
 
 }  // namespace mainstay::cli

@@ -55,9 +55,10 @@ StatusOr<server::RestoreOptions> ReadRestoreFlags(const Invocation& in) {
   return options;
 }
 
-// Returns true if the command is `snapshot restore DIR/member/snap/db --skip-hash-check`, as in
-// many etcd runbooks, and the member's WAL is available. We then replay the WAL. etcdutl ignores
-// it, and so loses the newest writes.
+// Returns true if the command is `snapshot restore DIR/member/snap/db --skip-hash-check` and the
+// member's WAL is available. Many etcd runbooks contain this command. etcdutl restores only the
+// database file, and so loses the newest writes, which exist only in the WAL. If this function
+// returns true, the caller replays the WAL too.
 bool NamesEtcdMemberWithWal(const Invocation& in) {
   const std::optional<MemberDirectory> member = FindMemberDirectory(in.args[0]);
   if (!member || !in.flags.Bool("skip-hash-check")) {
@@ -106,8 +107,8 @@ Status RestoreFromBackups(const Invocation& in) {
   RebuiltState rebuilt;
   options.make_snapshot = [&]() -> Status {
     MS_ASSIGN_OR_RETURN(rebuilt, RebuildFrom(in.flags, in.flags.String("from"), options.snapshot));
-    // It is safe to change `options` here, because RestoreMember() reads parent_history and
-    // bump_revision only after this callback has returned.
+    // parent_history and bump_revision depend on the backup that was just chosen, so they are set
+    // here. That is not too late: RestoreMember() reads both only after this callback has returned.
     options.parent_history = rebuilt.history;
     if (options.bump_revision > 0) {
       MS_ASSIGN_OR_RETURN(const int64_t highest, rebuilt.highest_revision);
@@ -188,7 +189,8 @@ Status RepairLog(const server::Options& options, bool dry_run) {
   MS_ASSIGN_OR_RETURN(const server::DataDir dir, OpenStopped(options));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, OpenStore(dir.store));
   MS_ASSIGN_OR_RETURN(server::LogSalvage plan, server::PlanLogSalvage(files, dir, *store));
-  // Read the WAL again, so that a transient read error loses no entries.
+  // If the WAL looks damaged, read it a second time before repairing it. The first result may come
+  // from a transient read error, and a repair would then discard intact entries.
   if (!plan.damage.empty()) {
     MS_ASSIGN_OR_RETURN(plan, server::PlanLogSalvage(files, dir, *store));
   }
@@ -250,8 +252,9 @@ int RunOfflineDefrag(Invocation& in) {
                                                     data_dir, Message(status)));
 }
 
-// Exports a stopped member as an etcd data directory. If an interrupted in-place export has already
-// written etcd's files, only the final step is repeated.
+// Converts the data directory of a stopped member into an etcd data directory. An in-place export
+// that was interrupted can be run again: if etcd's files have already been written, this function
+// only calls FinishExport().
 Status ExportMember(const server::Options& member, const takeover::ExportOptions& options) {
   FileSystem& files = PosixFileSystem();
   const std::string member_dir = member.data_dir + "/member";

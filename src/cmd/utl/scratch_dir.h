@@ -24,7 +24,7 @@ class ScratchDir {
   static StatusOr<std::unique_ptr<ScratchDir>> Make(std::string parent);
   ScratchDir(const ScratchDir&) = delete;
   ScratchDir& operator=(const ScratchDir&) = delete;
-  // Waits until the cleaner process has removed the directory.
+  // Tells the child process that Make() started to remove the directory, and waits until it has.
   ~ScratchDir();
 
   const std::string& path() const { return path_; }

@@ -31,8 +31,8 @@ bool IsUrl(const std::string& source) {
 // these flag names.
 StatusOr<backup::Moment> ReadPointInTime(const FlagSet& flags, const std::string& prefix) {
   backup::Moment out{.revision = flags.Int(prefix + "revision")};
-  // Test whether the flag was given, not whether it is empty. An empty --at, for example from an
-  // unset shell variable, must fail instead of selecting the newest state.
+  // Use Changed() instead of testing for a non-empty value. An empty --at, for example from an
+  // unset shell variable, must be an error. It must not silently select the newest state.
   const bool has_time = flags.Changed(prefix + "at");
   if (flags.Changed(prefix + "revision") && (out.revision < 1 || has_time)) {
     return InvalidArgument(

@@ -16,48 +16,54 @@
 
 namespace mainstay::cli {
 
-// Returns `flags` plus the flags that open a backup target and select a history on it, and
-// --scratch-dir.
+// Returns `flags` plus the flags of all commands that read backups. Those flags say how to access
+// the backup target, which cluster history on it to use, and where to put temporary files.
 std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags);
 // Like WithBackupFlags(), but also adds --backup, --at and --revision, which select a point in
 // time.
 std::vector<FlagSpec> WithPointInTimeFlags(std::vector<FlagSpec> flags);
 
-// An open backup target, with the codec that decodes its files and the catalog of its histories.
+// An open backup target, which is the storage location that holds backups. `codec` decodes the
+// target's files, and `catalog` lists the cluster histories that have backups there.
 struct OpenedBackups {
   std::unique_ptr<backup::Target> target;
   backup::FrameCodec codec;
   backup::Catalog catalog;
-  // Returns the backups and archived WAL of `history`. The result must not outlive this object.
+  // Returns an object that reads the backups and archived WAL segments of one cluster history. The
+  // result must not outlive this OpenedBackups.
   backup::Archive archive(const backup::StoredHistory& history) const {
     return {*target, codec, history.dir};
   }
 };
 // Opens the backup target `source`, which is a URL or a directory path, and reads its catalog.
 StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& source);
-// Returns the filter that --history and --cluster-id specify. If `flag_prefix` is "to-" and
-// --to-history is set, that flag is used instead of both.
+// Returns the filter for cluster histories that the flags --history and --cluster-id specify.
+// `snapshot diff` passes "to-" as `flag_prefix` for its second source. In that case --to-history,
+// if given, replaces both flags.
 StatusOr<backup::HistoryFilter> ReadHistoryFilter(const FlagSet& flags,
                                                   const std::string& flag_prefix = "");
 
-// Describes the state that was rebuilt from backups.
+// Describes a snapshot that was rebuilt from a backup and the archived WAL.
 struct RebuiltState : backup::Rebuilt {
-  uint64_t history = 0;  // ID of the history that the state belongs to.
+  uint64_t history = 0;  // ID of the cluster history whose backups were used.
   std::string reason;  // Why that history was chosen, as text for the user.
   // The highest revision that clients may have seen before the restore, according to
   // backup::HighestRelatedRevision().
   StatusOr<int64_t> highest_revision;
 };
-// Rebuilds the state that the flags select from the backup target `source`, and writes it to the
-// new snapshot file `path`. `flag_prefix` is prepended to the flag names "history", "backup", "at"
-// and "revision". Nothing is printed, so the caller must report the `doubt` and `reason` fields of
-// the result.
+// Builds the new snapshot file `path` from the backups at `source`. The flags --history, --backup,
+// --at and --revision select the point in time. `flag_prefix` is prepended to their names, as in
+// --to-revision.
+//
+// This function prints nothing. The caller must tell the user which cluster history was chosen (the
+// result's `reason`), and whether later writes may be missing (the result's `doubt`).
 StatusOr<RebuiltState> RebuildQuietly(const FlagSet& flags,
                                       const std::string& source,
                                       const std::string& path,
                                       const std::string& flag_prefix = "");
-// Like RebuildQuietly(), but prints the chosen history to stderr. If the history may have later
-// writes that could not be restored, this function fails, or only warns if --at was given.
+// Like RebuildQuietly(), but prints to stderr which cluster history was chosen. If the cluster may
+// have had later writes that are missing from the backups, this function fails. If the user gave
+// --at, it only prints a warning in that case.
 StatusOr<RebuiltState> RebuildFrom(const FlagSet& flags,
                                    const std::string& source,
                                    const std::string& path,

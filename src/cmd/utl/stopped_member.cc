@@ -60,9 +60,9 @@ Status CopyMemberFile(const std::string& from, const std::string& to) {
   return absl::OkStatus();
 }
 
-// Copies the files in the directory `from` to `to`. If `with_stores` is true, the store
-// subdirectories are copied too. Other subdirectories, such as the WAL, are created empty, because
-// only their presence matters when the copy is opened.
+// Copies the files in the directory `from` to `to`. If `with_stores` is true, the subdirectories
+// whose names start with "store" are copied too. All other subdirectories, such as the WAL
+// directory, are created empty, because OpenDataDir() only checks that they exist.
 Status CopyMemberFiles(const std::string& from, const std::string& to, bool with_stores) {
   FileSystem& files = PosixFileSystem();
   MS_RETURN_IF_ERROR(files.MakeDirs(to));
@@ -97,7 +97,9 @@ StatusOr<StoreAndLog> ReadMainstayMember(const std::string& member_dir,
   StoreAndLog out;
   MS_ASSIGN_OR_RETURN(out.store, backend::OpenRocks(dir.store, {}));
   MS_RETURN_IF_ERROR(mvcc::CheckStoreFormat(*out.store));
-  dir.wal = wal_dir;  // Use the member's original WAL, which PlanLogSalvage() only reads.
+  // The WAL was not copied, so read it from the member's own directory. This is safe, because
+  // PlanLogSalvage() does not modify the WAL.
+  dir.wal = wal_dir;
   MS_ASSIGN_OR_RETURN(server::LogSalvage plan, server::PlanLogSalvage(files, dir, *out.store));
   if (!plan.damage.empty()) {
     return DataLoss(plan.damage +
@@ -120,8 +122,8 @@ StatusOr<StoreAndLog> ReadEtcdMember(const std::string& member_dir,
   dir.member = member_dir;
   dir.wal = wal_dir;
   server::Options options;
-  // Use a name that no member has, so that ReadEtcdDir() does not check that the WAL belongs to the
-  // named member.
+  // If a member has the name options.name, ReadEtcdDir() checks that the WAL belongs to that
+  // member. We do not know the member's name, so skip the check by using a name that no member has.
   options.name = "(any member)";
   options.learners_max = std::numeric_limits<int>::max();
   MS_ASSIGN_OR_RETURN(takeover::EtcdMember etcd, takeover::ReadEtcdDir(files, dir, options));
@@ -161,8 +163,9 @@ std::optional<MemberDirectory> FindMemberDirectory(const std::string& path) {
   FileSystem& files = PosixFileSystem();
   std::error_code unused;  // On error, `base` is empty and matches no member directory.
   std::string base = std::filesystem::absolute(path, unused).string();
-  // Strip a trailing /snap/db or /snap. etcd runbooks use these paths, so we accept them for
-  // Mainstay's data directories too, although there `snap` is a file and `db` does not exist.
+  // If the path ends in /snap/db or /snap, strip that suffix to get the member directory. etcd
+  // runbooks use these paths, so they are accepted even for a Mainstay member, which has no snap/db
+  // file.
   for (const std::string_view suffix : {"/", "/db", "/snap"}) {
     if (base.ends_with(suffix) && (suffix != "/db" || base.ends_with("/snap/db"))) {
       base.resize(base.size() - suffix.size());

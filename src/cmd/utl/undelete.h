@@ -10,8 +10,9 @@
 
 namespace mainstay::cli {
 
-// Writes each of `keys` that does not exist in the cluster `to`, and prints a summary. A key whose
-// lease has ended is skipped, or written without a lease if `drop_leases` is true.
+// Puts each of `keys` into the cluster `to`, unless the key already exists there, and prints a
+// summary. A key whose lease no longer exists is skipped. If `drop_leases` is true, such a key is
+// written without a lease instead.
 Status Undelete(const ConnectedSession& to, const pb::RangeResponse& keys, bool drop_leases);
 
 }  // namespace mainstay::cli
