@@ -26,8 +26,8 @@ constexpr std::chrono::seconds kProbeTimeout(2);
 // Limits the number of endpoints that are probed, because each probe uses a thread.
 constexpr size_t kProbedEndpointsMax = 16;
 
-// Maps server errors to the advice that is printed after them. These errors need no probe, because
-// their text already names the cause.
+// Maps the texts of some server errors to a hint for the user. ExplainFailure() prints the hint if
+// the command failed with that error.
 constexpr std::pair<std::string_view, std::string_view> kAdviceByError[] = {
     {"etcdserver: user name is empty",
      "if authentication is on, log in with --user, or give a client certificate with --cert and "
@@ -57,7 +57,8 @@ struct Failures {
 
 // The result of probing one endpoint.
 struct Finding {
-  // Findings are printed in the order of these enumerators.
+  // The outcome of the probe. Hints are printed in the order of these values, so that the most
+  // important hint comes last.
   enum class Kind { kUnreachable, kHealthy, kCannotServe } kind;
   std::string text;
 };
@@ -80,7 +81,8 @@ std::string DescribeUnresponsiveMembers(client::Options options, const std::stri
   const auto member = client::Client::Create(options, kProbeTimeout);
   const auto list = member.ok() ? (*member)->MemberList(false, {kProbeTimeout}) : member.status();
   if (!list.ok()) {
-    return "";  // The hint is still useful without the member names.
+    // Without the member list we cannot name any member. The caller prints its hint anyway.
+    return "";
   }
   std::vector<std::pair<std::string, std::future<bool>>> others;
   for (const client::pb::Member& other : list->members()) {
@@ -115,7 +117,10 @@ StatusOr<transport::UrlResponse> GetMembersPage(const std::string& url,
                             {.cert_file = tls.cert_file,
                              .key_file = tls.key_file,
                              .ca_file = tls.ca_file,
-                             .skip_verify = true},  // gRPC has already checked the certificate.
+                             // Do not verify the server's certificate. This request only finds out
+                             // what kind of port `url` is, and the earlier gRPC probe has already
+                             // reported any certificate error.
+                             .skip_verify = true},
                             kProbeTimeout);
 }
 
@@ -137,8 +142,9 @@ std::string ExplainFailedHandshake(const std::string& url, const client::TlsOpti
   if (page.ok() && page->cluster != ClusterId(0)) {
     return "is a peer port; use the member's client URL, usually on port 2379";
   }
-  // A Go server responds with status 400 to a plaintext request on a TLS port, so that status does
-  // not indicate a plain HTTP service.
+  // Any other HTTP response means that the port belongs to some other HTTP service. The exception
+  // is status 400 on an http:// URL, because that is how etcd's TLS port responds to a plaintext
+  // request. That case is handled below.
   if (page.ok() && (secure || page->response.status != kHttpBadRequest)) {
     return "serves HTTP but not etcd's gRPC API; use one of the member's --listen-client-urls";
   }
@@ -165,8 +171,9 @@ std::string ExplainFailedHandshake(const std::string& url, const client::TlsOpti
                      page.ok() ? "HTTP status 400" : Message(page.status()));
 }
 
-// Returns the hint for an endpoint whose probe failed with `probe`. The text continues a sentence
-// that begins with the endpoint.
+// Returns a hint that explains why no connection to `endpoint` could be made. `probe` is the
+// connection error. The hint is a sentence without its subject, such as "cannot be reached", and
+// the caller puts the endpoint in front of it.
 std::string ExplainNoConnection(const client::Options& options,
                                 const std::string& endpoint,
                                 const Status& probe) {
@@ -279,8 +286,8 @@ int ExplainFailure(int exit_code) {
     Finding found = probe.get();
     findings.emplace(found.kind, std::move(found.text));
   }
-  // The hint that an endpoint is healthy is useful only after a timeout, and only if no other
-  // endpoint has reported that it cannot serve requests.
+  // Drop the hints about healthy endpoints, unless they help to explain the failure. They help only
+  // if the command timed out and no other endpoint has reported that it cannot serve requests.
   if (!absl::IsDeadlineExceeded(shown) || findings.contains(Finding::Kind::kCannotServe)) {
     findings.erase(Finding::Kind::kHealthy);
   }

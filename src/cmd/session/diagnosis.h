@@ -15,9 +15,11 @@
 
 namespace mainstay::cli {
 
-// Records that `endpoint` did not respond. This is the callback for
-// client::Options::on_no_response. If `still_waits` is true, the call is still retrying and may
-// never return, so the endpoint is probed and the hint is printed immediately, once for each
+// Records that `endpoint` did not respond, so that ExplainFailure() probes it later. This is the
+// callback for client::Options::on_no_response.
+//
+// `still_waits` is true if the request is still being retried. The command may then never finish,
+// so this function probes the endpoint and prints the hint immediately, at most once for each
 // endpoint.
 void NoteNoResponse(const client::Options& options, const std::string& endpoint, bool still_waits);
 

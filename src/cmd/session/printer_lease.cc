@@ -1,7 +1,8 @@
-// Implements the Printer methods for the `lease` commands. etcd's Go client converts most lease
-// responses into its own structs, which embed the response header. As a result, etcdctl's JSON has
-// the header fields at the top level, and its protobuf output contains only the header. This file
-// reproduces both effects.
+// Implements the Printer methods for the `lease` commands.
+//
+// The output copies two quirks of etcdctl. For most lease responses, etcdctl's JSON has the header
+// fields at the top level, and its protobuf output contains only the header. The cause is that
+// etcd's Go client converts these responses into structs that embed the header.
 #include <fmt/format.h>
 
 #include "base/common/go_text.h"
@@ -42,8 +43,7 @@ Printed Printer::LeaseGrant(const pb::LeaseGrantResponse& response) const {
 
 Printed Printer::LeaseRevoke(int64_t id, const pb::LeaseRevokeResponse& response) const {
   if (format_ == Format::kProtobuf) {
-    // etcdctl cannot print this response as protobuf, so report the same error. Unlike the other
-    // lease responses, its Go struct does not embed the header.
+    // etcdctl fails for `lease revoke -w protobuf`. Fail with the same exit code and error text.
     return {.code = 4, .error = "marshal unsupported for type *clientv3.LeaseRevokeResponse"};
   }
   return HeaderOnly(response, response.header(), fmt::format("lease {:016x} revoked\n", AsUnsigned(id)));

@@ -55,9 +55,12 @@ std::string VariableField(std::string_view variable) {
   return "\"environment-variable\":" + JsonString(variable);
 }
 
-// Logs why an endpoint cannot be reached, once for each endpoint. This class also intercepts gRPC's
-// own log, which reports harmless events as errors. It discards that log except for the latest TLS
-// error, which gRPC reports nowhere else.
+// Prints a warning with the reason when an endpoint cannot be reached, at most once for each
+// endpoint.
+//
+// This class also receives the gRPC library's log messages. It does not print them, because gRPC
+// logs harmless events as errors. It only remembers the latest TLS error and adds it to the
+// warning, because gRPC reports TLS errors nowhere else.
 class ConnectionLog {
  public:
   static void OnGrpcLog(gpr_log_func_args* args) {

@@ -61,8 +61,9 @@ class Session {
 
  private:
   int ReadTls(const FlagSet& flags);
-  // Sets the credentials. If `password` is empty, it is taken from a `user` of the form
-  // "name:password", or else read from stdin after showing `prompt`.
+  // Sets the user name and password. If `password` is empty, `user` may have the form
+  // "name:password". If neither argument contains a password, this method shows `prompt` and reads
+  // the password from stdin.
   void SetUser(const std::string& user, const std::string& password, std::string_view prompt);
 
   client::Options options_;
