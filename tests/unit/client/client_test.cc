@@ -83,8 +83,8 @@ class ClientTest : public testing::Test {
     }
   }
 
-  // Starts the server and returns a client for it. `before` lists endpoints that the client tries
-  // before the server's.
+  // Starts the fake server and returns a client for it. The client's endpoint list consists of
+  // `before`, followed by the fake server's address.
   Client& Start(std::vector<std::string> before = {}, Options options = {}) {
     grpc::ServerBuilder builder;
     int port = 0;

@@ -244,7 +244,10 @@ class ClusterTest : public ::testing::Test {
     });
   }
 
-  // ---- Requests. Each request gets a call number, under which its reply is later stored in sink_.
+  // ---- Requests
+  //
+  // Submits a request to member i and returns a call number. Pass that number to Await() to get the
+  // reply.
   uint64_t Propose(int i, RequestKind kind, const std::string& bytes) {
     const uint64_t call = next_call_++;
     Proposal proposal;

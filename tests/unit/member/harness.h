@@ -54,7 +54,8 @@ class MemberTest : public ::testing::Test {
     EXPECT_TRUE(PosixFileSystem().RemoveTree(root_).ok());
   }
 
-  // Opens the member on the WAL in disk_ and the backend in next_backend_, without starting it.
+  // Opens the member without starting it. The member uses the WAL in disk_, and the backend in
+  // next_backend_ or an empty backend if that is null.
   StatusOr<std::unique_ptr<Server>> Open() {
     metrics_ = std::make_unique<MetricRegistry>();
     Environment env{clock_,

@@ -101,7 +101,8 @@ class TestNet {
   std::function<void(MemberId to)> on_snapshot;
   // Called with each chunk of a snapshot. The callback may modify the chunk.
   std::function<void(std::string* chunk)> on_chunk;
-  // Snapshot transfers from this member stall without failing.
+  // If this is set to a member's ID, the snapshots that this member sends make no progress, but do
+  // not fail either.
   MemberId silent;
   // A Raft message is dropped if this predicate returns true for it.
   std::function<bool(const raft::Message&)> lose;
@@ -190,8 +191,8 @@ class TestNet {
     raft::Message message;
     std::unique_ptr<ByteStream> source;
     std::unique_ptr<transport::SnapshotSink> sink = nullptr;
-    // True if the last call to the sink succeeded, false if it failed, and nullopt while it is
-    // pending.
+    // The result of the last call to `sink`: true for success, false for failure, and nullopt while
+    // the call is still in progress.
     std::shared_ptr<std::optional<bool>> result = std::make_shared<std::optional<bool>>(true);
     bool complete = false;
   };

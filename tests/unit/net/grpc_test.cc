@@ -220,8 +220,9 @@ TEST_F(GrpcTest, InputPausesWhileTheClientDoesNotRead) {
   EXPECT_FALSE(stream.paused);
 }
 
-// Trailers would queue behind data that the client does not read, and that data would never be
-// freed. The stream is therefore reset.
+// If a call ends while the client is not reading its responses, the server must reset the stream
+// instead of sending trailers. The trailers would wait behind the unread data, and that data would
+// never be freed.
 TEST_F(GrpcTest, CallThatEndsWithUnreadDataIsReset) {
   using C = GrpcCode;
   for (const auto& [code, error] : {std::pair(C::kResourceExhausted, kHttp2EnhanceYourCalm),
@@ -268,8 +269,9 @@ TEST_F(GrpcTest, AnUnknownEncodingIsUnimplemented) {
 }
 
 TEST_F(GrpcTest, DecompressionPerLoopIterationIsLimited) {
-  // The decompression budget is per thread and per event loop iteration, so the test runs on a new
-  // thread. This event loop is not running, so the budget is never refilled.
+  // Each thread may decompress only a limited number of bytes per event loop iteration. Run on a
+  // new thread to start with the full allowance. The event loop does not run in this test, so
+  // decompression must pause for good once the allowance is used up.
   std::thread([this] {
     stream.request().headers.Add("grpc-encoding", "gzip");
     auto sink = Start();

@@ -227,7 +227,8 @@ TEST_F(Http2AbuseTest, AHeaderListBeyondTheLimitEndsItsStreamOnly) {
   Open();
   std::string fields;
   while (fields.size() < 16000) {
-    fields += HpackField("a", "");  // Each field is 4 bytes on the wire, but counts as 33 bytes.
+    // Each field takes 4 bytes on the wire, but counts as 33 bytes toward the header list limit.
+    fields += HpackField("a", "");
   }
   Send(Http2Frame(Http2Type::kHeaders, kEndStream, 1, HpackRequest("POST", "/x")) +
        Http2Frame(Http2Type::kContinuation, kEndHeaders, 1, fields));
@@ -378,7 +379,8 @@ TEST_F(Http2AbuseTest, FramesOnAStreamThatTheClientEndedCloseTheConnection) {
   }
 }
 
-// The same rule applies if the server has already responded when the client's reset arrives.
+// A client must not send more frames on a stream that it has reset. The server must detect this
+// even if it had already sent its whole response when the reset arrived.
 TEST_F(Http2AbuseTest, FramesAfterAResetThatCrossedTheResponseCloseTheConnection) {
   for (const std::string& late :
        {Http2Frame(Http2Type::kData, 0, 1, "late"), Headers(1, kEndHeaders | kEndStream)}) {
@@ -442,7 +444,8 @@ TEST_F(Http2AbuseTest, CompletedRequestsLeakNoMemory) {
   ASSERT_TRUE(alive);
   EXPECT_EQ(silent.requests, 21000);
   EXPECT_EQ(silent.open, 0);
-  EXPECT_LT(mallinfo2().uordblks, before + 100'000);  // This allows 5 bytes per request.
+  // The heap may grow by at most 5 bytes for each of the 20,000 requests since `before`.
+  EXPECT_LT(mallinfo2().uordblks, before + 100'000);
 }
 
 TEST_F(Http2AbuseTest, HttpOnlyListenerRefusesGrpcStreamsSoThatClientsRetry) {

@@ -1,5 +1,6 @@
-// Tests that an event loop keeps running while its primary thread runs other tasks inline, and
-// tests the heuristics for handoffs and spinning.
+// Tests the event loop. It must keep processing events, on its standby thread, while its primary
+// thread is blocked in an inline task. The file also tests the heuristics for handing the loop over
+// between threads, and for spinning before a thread sleeps.
 #include "net/io/loop.h"
 
 #include <gtest/gtest.h>
@@ -82,7 +83,9 @@ TEST(LoopTest, ShortWorkRunsInlineInsideAnInlineRunner) {
     }
     done.wait();
   };
-  do {  // Retry, because the event loop's own thread may be awake and run the work first.
+  // Repeat until the work has run inline on this thread. A single attempt is not enough, because
+  // the event loop's thread runs the work itself if it happens to be awake.
+  do {
     post();
   } while (ran_on.load() != std::this_thread::get_id());
   std::latch done(1);
@@ -152,8 +155,8 @@ TEST(LoopTest, StandbyThreadSleepsWhileThePrimaryIsAvailable) {
   }
 }
 
-// The standby thread sets a timer while the primary thread is blocked. The primary thread must fire
-// that timer on time after it has resumed.
+// While an event loop's primary thread is blocked, its standby thread runs the loop. A timer that
+// is set during that time must still fire on time after the primary thread has taken over again.
 TEST(LoopTest, TimersSetOnTheStandbyThreadFireOnTime) {
   Loop loop("test", SystemClock());
   ASSERT_TRUE(loop.Start().ok());
@@ -176,7 +179,9 @@ TEST(LoopTest, StopDoesNotWaitForTheNextTick) {
   for (int round = 0; round < 1000; ++round) {
     Loop loop("test", SystemClock());
     ASSERT_TRUE(loop.Start().ok());
-    for (int i = 0; i < 10; ++i) {  // Give both threads time to go to sleep.
+    // Run a few empty callbacks, to give the event loop's two threads time to start and go to
+    // sleep.
+    for (int i = 0; i < 10; ++i) {
       RunOn(loop, [] {});
     }
     const auto began = std::chrono::steady_clock::now();

@@ -254,7 +254,8 @@ TEST_F(Http1SessionTest, PausedBodyIsNotReadAndDoesNotTimeOut) {
   Send("POST /pause HTTP/1.1\r\nHost: x\r\nContent-Length: 30\r\n\r\n0123456789");
   ASSERT_NE(echo.later, nullptr);
   EXPECT_EQ(echo.kept["/pause"], 10u);
-  Send("0123456789");  // These bytes were already in flight when the input was paused.
+  // More of the body arrives while the input is paused. The handler must not receive it yet.
+  Send("0123456789");
   EXPECT_EQ(echo.kept["/pause"], 10u);
   EXPECT_TRUE(session->input_paused());
   EXPECT_TRUE(session->OnTick(options.header_timeout + seconds(1)));
@@ -317,7 +318,8 @@ TEST_F(Http1SessionTest, WorkGrowsNoFasterThanTheInput) {
       {"", get, ""}};
   for (const auto& [first, repeated, last] : shapes) {
     for (const int count : {250, 4000}) {
-      // The input after the first request waits in the session's queue.
+      // Start with a complete request. The session then has to buffer all remaining input until it
+      // has responded to that request.
       std::string input = get + first;
       for (int i = 0; i < count; ++i) {
         input += repeated;
@@ -466,7 +468,8 @@ TEST_F(Http2SessionTest, OversizedHeadersResetOnlyTheirStream) {
   Get("/y");
   Exchange();
   EXPECT_EQ(body, "GET /y? ");
-  // The rejected headers must not leave the header timeout running.
+  // The timer for incomplete headers must have stopped when the first request was rejected. Check
+  // this by advancing an hour, with keepalive turned off: the connection must stay open.
   options.keepalive_interval = seconds(0);
   EXPECT_TRUE(session->OnTick(seconds(3600)));
 }

@@ -62,8 +62,9 @@ TEST(HardStateCodecTest, WritesAllFieldsAsEtcd37Does) {
 }
 
 TEST(ConfChangeCodecTest, WritesTheBytesOfEtcd37) {
-  // A bootstrap change has no ID, and its type is written although it is 0. A later change has an
-  // ID, and here type 3 (add learner).
+  // `first` is a change like those that bootstrap a cluster. etcd omits its ID, but writes its type
+  // even though the type is 0. `learner` is a later change, which has an ID and type 3 (add
+  // learner).
   const ConfChange first{.node_id = MemberId(0x66), .context = Buffer::Static("{}")};
   EXPECT_EQ(HexOf(first, AppendConfChange), "1000186622027b7d");
   const ConfChange learner{
@@ -88,7 +89,7 @@ TEST(ConfChangeCodecTest, ReadsBothKindsOfEntry) {
       DecodeChangeOf({.type = EntryType::kConfChangeV2, .data = EncodeConfChangeV2(v2)});
   ASSERT_TRUE(from_v2.ok());
   EXPECT_EQ(*from_v2, v2);
-  // The entry that leaves a joint configuration has an empty payload.
+  // An empty ConfChangeV2 entry tells the cluster to leave its joint configuration.
   const StatusOr<ConfChangeV2> leave = DecodeChangeOf({.type = EntryType::kConfChangeV2});
   ASSERT_TRUE(leave.ok());
   EXPECT_TRUE(leave->leaves_joint());
@@ -168,7 +169,7 @@ TEST(MessageCodecTest, LargePayloadsAreSharedAndSmallOnesCopied) {
 TEST(MessageCodecTest, SkipsUnknownFieldsAndRejectsUnknownTypes) {
   // Fields 13 and 14 are only used inside an etcd process, and are skipped.
   EXPECT_TRUE(DecodeMessage(Bytes("0803680172026869")).ok());
-  // Message type 19 is only used for etcd's local storage.
+  // Message type 19 is rejected. etcd uses it only inside a process, and never sends it to a peer.
   EXPECT_FALSE(DecodeMessage(Bytes("0813")).ok());
   // A known field with the wrong wire type is skipped like an unknown field.
   EXPECT_EQ(DecodeMessage(Bytes("08030a0104"))->type, MessageType::kApp);

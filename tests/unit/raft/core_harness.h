@@ -81,7 +81,8 @@ class CoreHarness {
     ASSERT_EQ(core_.role(), Role::kLeader);
   }
 
-  // Returns a message of any type with only its basic fields set.
+  // Returns a message in which only the type, sender, term and reject flag are set. Despite the
+  // name, it is used for requests too.
   static Message Reply(MessageType type, uint64_t from, Term term, bool reject = false) {
     Message message;
     message.type = type;
@@ -90,7 +91,8 @@ class CoreHarness {
     message.reject = reject;
     return message;
   }
-  // Returns an append message. It has one entry for each element of `terms`, following `previous`.
+  // Returns an append message whose entries come directly after the entry `previous`. `terms` lists
+  // the term of each new entry.
   static Message Append(uint64_t from,
                         uint64_t term,
                         EntryId previous,

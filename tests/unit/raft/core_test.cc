@@ -77,7 +77,8 @@ TEST(CorePersistTest, ACommitIndexAloneNeedsNoSync) {
   EXPECT_FALSE(out.must_sync);
   ASSERT_TRUE(out.hard_state);
   EXPECT_EQ(out.hard_state->commit, Index(2));
-  // The acknowledgment does not wait for the write either.
+  // The follower sends its acknowledgment at once, without waiting for the hard state to be
+  // written.
   ASSERT_EQ(out.messages.size(), 1u);
   EXPECT_EQ(out.messages[0].type, MessageType::kAppResp);
 }
@@ -262,7 +263,8 @@ TEST(CoreReadTest, EveryReadFailsWhenLeadershipIsLost) {
 }
 
 TEST(CoreNetworkTest, ALostLeaderIsReplacedBeforeTheElectionTimeout) {
-  // Member 1 has the lowest ID, so it campaigns first when the leader is lost.
+  // When the connection to the leader breaks, the followers campaign in the order of their IDs.
+  // This member has the lowest ID, so it must campaign after a single tick.
   Harness member((CoreSetup()));
   member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
   member.core().ReportDisconnected(MemberId(2));
@@ -389,7 +391,8 @@ TEST(CoreStoreTest, MemberThatMayNotLeadStillVotesAndAppends) {
 
 TEST(CoreStoreTest, ApplyContinuesAfterAnAdoptedStore) {
   CoreSetup setup{.log = {1, 1, 1, 1, 1, 1}, .term = 1, .commit = 5, .applied = 1};
-  setup.options.apply_bytes_max = 1;  // This applies one entry at a time.
+  // With a limit of one byte, the core hands out only one committed entry at a time.
+  setup.options.apply_bytes_max = 1;
   CoreHarness member(setup);
   member.auto_apply = false;
   member.Settle();
@@ -516,7 +519,9 @@ TEST(CoreRecoveryTest, RecoveringMemberFollowsOnlyALeaderElectedWithoutIt) {
   member.core().BeginRecovery();
   member.Tick(100);
   member.Step(Harness::VoteRequest(3, 4, Id(1, 1)));
-  member.Step(Harness::Append(2, 4, Id(1, 1), {4}, 2));  // The sender might be a deposed leader.
+  // The recovering member must not respond to this append, because the sender might be a deposed
+  // leader.
+  member.Step(Harness::Append(2, 4, Id(1, 1), {4}, 2));
   EXPECT_TRUE(member.messages.empty());
 
   member.Step(Harness::Reply(MessageType::kHeartbeat, 2, Term(4)));

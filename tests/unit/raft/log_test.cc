@@ -110,7 +110,8 @@ TEST(LogTest, CompletedWriteDoesNotCoverEntriesThatReplacedIt) {
   log.MaybeAppend(Id(1, 1), Entries(2, {1, 1}));
   log.BeginPersist();
   log.RecordWrite(1);
-  // This replaces entry 3 while the first write is in progress.
+  // Replace entry 3 while write 1 is still in progress. When write 1 completes, only the entries up
+  // to 2 may count as persisted.
   log.MaybeAppend(Id(1, 2), Entries(3, {2, 2}));
   log.BeginPersist();
   log.RecordWrite(2);
@@ -155,10 +156,13 @@ TEST(LogTest, MemoryHoldsOnlyTheTailAndUnpersistedEntries) {
   CoreOptions options = Limits();
   options.tail_bytes_max = 4 * (Entry::kOverheadBytes + 1);
   Log log = Make({1, 1, 1, 1, 1}, 5, 5, options);
-  EXPECT_EQ(log.memory_begin(), Index(4));  // Eviction shrinks the log to half of the limit.
+  // The five entries exceed the memory limit of four. Eviction goes down to half of the limit, so
+  // only entries 4 and 5 stay in memory.
+  EXPECT_EQ(log.memory_begin(), Index(4));
   log.Append(Entries(6, {2, 2, 2}));
   log.BeginApply();
-  // The new entries stay in memory until they are persisted and committed.
+  // Entries 4 and 5 were evicted to make space. The new entries 6 to 8 stay in memory, because they
+  // are not yet persisted and committed.
   EXPECT_EQ(log.memory_begin(), Index(6));
   EXPECT_EQ(log.TermAt(Index(1)), Term(1));
   log.CheckInvariants();
@@ -179,8 +183,9 @@ TEST(LogTest, ApplyRequestsEvictedEntries) {
   EXPECT_EQ(log.NeededForApply(MemberId(1))->first, Index(3));
 }
 
-// When apply falls behind, it reads entries from disk. It must catch up with the entries in memory
-// although new entries keep arriving, and must not keep reading from disk forever.
+// If applying falls behind, the entries to apply have been evicted from memory and must be read
+// from disk. After a few such reads, applying must reach the entries that are still in memory, even
+// though new entries keep arriving.
 TEST(LogTest, ApplyCatchesUpWhileEntriesCome) {
   constexpr size_t kCost = Entry::kOverheadBytes + 1;
   CoreOptions options = Limits();
@@ -197,7 +202,8 @@ TEST(LogTest, ApplyCatchesUpWhileEntriesCome) {
     log.Persisted(seq);
     log.CommitTo(log.last_index());
   };
-  // Apply is stalled meanwhile. It gets 64 entries, and most others are evicted from memory.
+  // 200 entries are committed before any is applied. BeginApply() returns only the first 64, and
+  // most of the others are evicted from memory.
   arrive(200);
   std::vector<Entry> handed = log.BeginApply();
   EXPECT_EQ(handed.size(), 64u);
@@ -220,8 +226,9 @@ TEST(LogTest, ApplyCatchesUpWhileEntriesCome) {
   log.CheckInvariants();
 }
 
-// A lagging follower is served from disk until it reaches the first entry in memory. That boundary
-// must move rarely, so that the follower can reach it.
+// The leader reads entries from disk for a lagging follower until the follower reaches
+// memory_begin(), the first entry in memory. Entries must be evicted in large batches, so that
+// memory_begin() rarely moves and the follower can catch up with it.
 TEST(LogTest, EntriesAreEvictedInBatches) {
   CoreOptions options = Limits();
   options.tail_bytes_max = 100 * (Entry::kOverheadBytes + 1);
@@ -238,7 +245,8 @@ TEST(LogTest, EntriesAreEvictedInBatches) {
     log.AppliedTo(Index(i));
     moves += log.memory_begin() != before ? 1 : 0;
   }
-  EXPECT_EQ(moves, 18);  // Each move evicts 51 entries.
+  // Each eviction removes 51 entries at once, so memory_begin() has moved only 18 times.
+  EXPECT_EQ(moves, 18);
 }
 
 TEST(LogTest, ASnapshotReplacesEverything) {
@@ -269,7 +277,8 @@ TEST(LogTest, KnowsOfUnappliedConfChanges) {
   std::vector<Entry> change = Entries(2, {1});
   change[0].type = EntryType::kConfChange;
   log.Append(std::move(change));
-  EXPECT_FALSE(log.HasUnappliedConfChange());  // The change is not committed yet.
+  // Only committed changes count, and this one is not committed yet.
+  EXPECT_FALSE(log.HasUnappliedConfChange());
   log.BeginPersist();
   log.RecordWrite(1);
   log.Persisted(1);

@@ -32,8 +32,8 @@ TEST(RaftPaper51Test, MessagesOfOldTermsDoNothing) {
   member.Step(Harness::Append(2, 4, Id(0, 0), {4}, 1));
   EXPECT_EQ(member.core().leader(), kNoMember);
   EXPECT_EQ(member.core().GetStatus().last, Id(0, 0));
-  // The member responds with its term, because the old leader might not learn of that term
-  // otherwise.
+  // The member responds with its own newer term. Otherwise the sender might never learn that it is
+  // no longer the leader.
   const std::vector<Message> responses = member.Sent(MessageType::kAppResp);
   ASSERT_EQ(responses.size(), 1u);
   EXPECT_EQ(responses[0].term, Term(5));
@@ -177,8 +177,8 @@ TEST(RaftPaper53Test, AFollowerCommitsNoFurtherThanTheAppendReaches) {
   setup.log = {1, 1, 1};
   setup.term = 1;
   Harness member(setup);
-  // The leader's commit index is 3, but the follower's entries 2 and 3 may differ from the
-  // leader's.
+  // The leader's commit index is 3, but this append only proves that the two logs match up to entry
+  // 1. The follower's entries 2 and 3 may differ from the leader's, so it must commit only entry 1.
   member.Step(Harness::Append(2, 2, Id(1, 1), {}, 3));
   EXPECT_EQ(member.core().commit_index(), Index(1));
 }
@@ -195,7 +195,7 @@ TEST(RaftPaper53Test, MalformedAppendsAreDropped) {
   Message gap = Harness::Append(2, 1, Id(0, 0), {1, 1}, 0);
   gap.entries[1].index = Index(5);
   member.Step(gap);
-  // The entry's term is newer than the message's term.
+  // This append is malformed too: its entry has term 9, which is newer than the message's term 1.
   member.Step(Harness::Append(2, 1, Id(0, 0), {9}, 0));
   EXPECT_EQ(member.core().GetStatus().last, Id(0, 0));
 }
@@ -282,7 +282,9 @@ TEST(RaftPaper8Test, AReadNeedsAHeartbeatQuorumFromAfterItsArrival) {
   leader.Settle();
   EXPECT_TRUE(leader.reads.empty());
   Message echo = Harness::Reply(MessageType::kHeartbeatResp, 2, Term(1));
-  leader.Step(echo);  // This responds to a heartbeat from before the read, so it does not count.
+  // This heartbeat response lacks the read's context, as if it answered a heartbeat that was sent
+  // before the read. It must not confirm the read.
+  leader.Step(echo);
   EXPECT_TRUE(leader.reads.empty());
   leader.messages.clear();
   leader.Tick();
@@ -366,7 +368,8 @@ TEST(RaftThesis421Test, ALearnerDoesNotCampaign) {
 }
 
 TEST(RaftThesis421Test, ALearnerMayGrantAVote) {
-  // The candidate may have a newer configuration in which this learner is a voter.
+  // A learner must grant its vote when asked. It may already have been promoted to a voter in a
+  // configuration that the candidate has and the learner has not received yet.
   CoreSetup setup = NoPreVote();
   setup.id = 4;
   setup.learners = {4};
@@ -447,7 +450,8 @@ TEST(RaftThesis1021Test, AMajorityWithoutTheLeadersDiskCommits) {
   EXPECT_EQ(leader.core().commit_index(), Index(1));
   leader.Step(Harness::Acknowledge(3, Term(1), 2));
   EXPECT_EQ(leader.core().commit_index(), Index(2));
-  EXPECT_EQ(leader.committed.size(), 1u);  // The leader applies the entry only after persisting it.
+  // The entry is committed, but the leader does not apply it until its own disk write has finished.
+  EXPECT_EQ(leader.committed.size(), 1u);
   leader.PersistOne();
   EXPECT_EQ(leader.committed.size(), 2u);
 }

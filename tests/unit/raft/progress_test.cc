@@ -97,10 +97,12 @@ TEST(ProgressTest, ALostSnapshotIsForgotten) {
 TEST(ProgressTest, TracksTheCommitIndexSentToTheFollower) {
   Progress progress = Replicating(4);
   progress.Sent(2, 0, Index(100));
-  // A follower can commit only the entries that it was sent.
+  // The leader's commit index is 100, but it has sent only the entries up to 6. The follower can
+  // therefore commit at most entry 6.
   EXPECT_EQ(progress.commit_sent(), Index(6));
   progress.BecomeProbe();
-  EXPECT_EQ(progress.commit_sent(), Index(4));  // The append may have been lost.
+  // In the probe state, the leader assumes that the append was lost, along with its commit index.
+  EXPECT_EQ(progress.commit_sent(), Index(4));
 }
 
 TEST(InflightWindowDeathTest, AddingToAFullWindowAborts) {

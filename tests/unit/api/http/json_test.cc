@@ -58,8 +58,8 @@ TEST(JsonTest, RejectsMalformedRequests) {
   EXPECT_FALSE(JsonToBytes("etcdserverpb.RangeRequest", "[]").ok());
 }
 
-// An invalid request and the error text that etcd 3.7.1 returns for it. etcd prints a no-break
-// space after "proto:", where these texts have an ordinary space.
+// An invalid JSON request, and the error text that etcd 3.7.1 returns for it. One character
+// differs: after "proto:", `text` has an ordinary space instead of etcd's no-break space.
 struct InvalidCase {
   std::string_view json;
   std::string_view text;
@@ -172,8 +172,8 @@ TEST(JsonTest, HandlesTheDeepestTxnThatTheServerAccepts) {
   StatusOr<std::string> bytes = JsonToBytes("etcdserverpb.TxnRequest", json);
   ASSERT_TRUE(bytes.ok());
   EXPECT_EQ(*BytesToJson("etcdserverpb.TxnRequest", *bytes), json);
-  // The parser accepts nesting up to the limit of Go's JSON decoder. The server rejects a
-  // transaction that is too deep later.
+  // The JSON parser accepts much deeper nesting, up to the same limit as Go's JSON decoder.
+  // Rejecting a transaction with too many levels is left to the server's later checks.
   EXPECT_TRUE(JsonToBytes("etcdserverpb.TxnRequest", NestedTxn(3332)).ok());
   ExpectRejected("etcdserverpb.TxnRequest",
                 {{NestedTxn(3333), "invalid character '[' exceeded max depth"}});

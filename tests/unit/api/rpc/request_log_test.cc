@@ -39,8 +39,9 @@ TEST(CallSubjectTest, ThePrefixCoversTheRange) {
   EXPECT_EQ(prefix(std::string(999, 'k'), ""), std::string(ShortText::kBytesMax, 'k'));
 }
 
-// The heavy client appears only after 10,000 of 20,000 other hosts, and uses a new port and a new
-// key prefix for each request.
+// The table must rank the most expensive client first, even in a hard case. That client starts only
+// after 10,000 other hosts have filled the table, and it uses a new port and a new key for each
+// request.
 TEST(CostTableTest, FindsAHeavyClientInAFullTable) {
   CostTable table;
   for (int i = 0; i < 20'000; ++i) {

@@ -114,7 +114,8 @@ TEST(WireReaderTest, ReadsFieldsAndRejectsTruncatedOnes) {
     WireReader torn(std::string_view(message).substr(0, cut));
     while (torn.Next()) {
     }
-    EXPECT_EQ(torn.ok(), cut == 3) << cut;  // The first field ends at offset 3.
+    // A truncated message is valid only if it is cut between two fields, which is at offset 3.
+    EXPECT_EQ(torn.ok(), cut == 3) << cut;
   }
 }
 

@@ -1,4 +1,4 @@
-// Tests each way in which a WorkControl ends or paces work.
+// Tests the ways in which a WorkControl can cancel or slow down a long-running operation.
 #include "base/common/work_control.h"
 
 #include <gtest/gtest.h>

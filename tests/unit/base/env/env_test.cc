@@ -180,8 +180,9 @@ TEST(InlineExecutionTest, UnboundedTaskRunsOnItsOwnThread) {
   }
 }
 
-// In most rounds the task's own thread is asleep, so the task runs inline. If that thread is awake,
-// it runs the task itself. The test therefore requires only one inline run.
+// A task runs inline, on the thread that requested it, only if the task's own thread is asleep. The
+// test cannot control when that thread sleeps. So it makes 2,000 requests, and requires that at
+// least one of them runs inline.
 TEST(InlineExecutionTest, CpuOnlyTaskRunsInlineWhileItsThreadSleeps) {
   ThreadRecordingTask task(Cost::kCpuOnly);
   auto executor = NewThreadExecutor(SystemClock());
@@ -250,7 +251,8 @@ TEST(InlineExecutionTest, TaskMovesToItsOwnThreadAfterTheRunLimit) {
   {
     const InlineRunner inline_runner;
     EXPECT_TRUE(InlineRunner::Offer(greedy, Cost::kCpuOnly));
-    EXPECT_TRUE(InlineRunner::Offer(greedy, Cost::kCpuOnly));  // A duplicate offer has no effect.
+    // Offering a task that is already queued succeeds, but does not add another run.
+    EXPECT_TRUE(InlineRunner::Offer(greedy, Cost::kCpuOnly));
     EXPECT_EQ(greedy->runs, 0);
   }
   EXPECT_EQ(greedy->runs, InlineRunner::kRunsMax);
@@ -278,8 +280,9 @@ TEST(InlineExecutionTest, StalledInlineRunnerDoesNotBlockOtherWakeUps) {
   }
 }
 
-// Four threads wake two tasks concurrently, and two of these threads use an InlineRunner. Each
-// round starts new tasks.
+// Four threads concurrently request work from two tasks, and every request must be processed. Two
+// of the threads have an InlineRunner, so they may run a task themselves instead of waking the
+// task's thread.
 TEST(InlineExecutionTest, ConcurrentWakeUpsAreNotLost) {
   auto executor = NewThreadExecutor(SystemClock());
   for (int round = 0; round < 20; ++round) {

@@ -102,8 +102,9 @@ TEST(BackupRetentionTest, NewEmptyClusterNeverExpiresTheLastBackupOfTheOldOne) {
 }
 
 TEST(BackupRetentionTest, WritesAfterTheLastBackupOfAReplacedHistoryStay) {
-  // The only backup of timeline 1 is empty, just like the first backup of timeline 2. The writes of
-  // timeline 1 exist only in its archived WAL segment.
+  // Timeline 2 has replaced timeline 1 and has been running for 100 hours. The only backup of
+  // timeline 1 was taken before any write, so that timeline's writes exist only in one archived WAL
+  // segment. Restoring them needs both the backup and the segment, so neither may expire.
   HourlyBackups h{*ParseRetention("2h", "7h")};
   const Label backup{1, 5, h.time, 1}, writes{1, 105, h.time, 101, 6};
   h.timeline = 2;
@@ -173,8 +174,10 @@ TEST(BackupRedactionTest, RemovesAnonymousWritesOnlyWhileAuthIsKnownToBeEnabled)
       RequestEntry(RequestKind::kAuthDisable, ""),
       put,
       RequestEntry(RequestKind::kPut, Field(1, "key"), "root"),
+      // This revocation has no user name, but it must not be redacted. An etcd 3.5 leader revokes
+      // expired leases in this way.
       RequestEntry(RequestKind::kLeaseRevoke,
-                   "\x08\x01"),  // An etcd 3.5 leader revokes leases without a user name.
+                   "\x08\x01"),
       RequestEntry(RequestKind::kAuthDisable, "", "root"),
       put};
   std::vector<raft::Entry> entries = originals;
@@ -183,7 +186,8 @@ TEST(BackupRedactionTest, RemovesAnonymousWritesOnlyWhileAuthIsKnownToBeEnabled)
     EXPECT_EQ(entries[i] == originals[i], i > 2) << i;
   }
   EXPECT_THAT(entries[2].data.view(), Not(HasSubstr("key")));
-  // A client certificate without a common name yields an auth revision but no user name.
+  // A put with an auth revision but no user name is anonymous too, so it must be redacted. Such a
+  // put comes from a client certificate without a common name.
   raft::Entry nameless =
       RawEntry(server::EncodeEntry({.id = 7, .auth_revision = 3},
                                    static_cast<uint32_t>(RequestKind::kPut), Field(1, "key"))
@@ -194,7 +198,9 @@ TEST(BackupRedactionTest, RemovesAnonymousWritesOnlyWhileAuthIsKnownToBeEnabled)
 
 // ---- Choosing which history to restore
 
-// Returns a history of cluster 1 that began at hour `id` and was last seen 30 minutes later.
+// Returns a catalog entry for the history `id` of cluster 1, which covers the revisions `first` to
+// `highest`. The history began at hour `id` and lasted 30 minutes. It was restored from `parent`,
+// unless `parent` is null.
 StoredHistory Stored(uint64_t id, const StoredHistory* parent, int64_t first, int64_t highest) {
   const WallTime began = std::chrono::hours(id);
   const History history{id, parent != nullptr ? parent->id : 0,
@@ -222,7 +228,9 @@ TEST(BackupCatalogTest, FollowsTheLineageToTheHistoryThatContainsTheRestorePoint
   EXPECT_EQ(Chosen(catalog, {.time = 2h + 40min}), 2u);
   EXPECT_EQ(Chosen(catalog, {.revision = 50}), 1u);
   EXPECT_EQ(Chosen(catalog, {.revision = 1020}), 2u);
-  EXPECT_EQ(Chosen(catalog, {.revision = 1085}), 0u);  // Two histories contain this revision.
+  // Histories 2 and 3 both contain revision 1085, so ChooseHistory() fails unless a filter picks
+  // one.
+  EXPECT_EQ(Chosen(catalog, {.revision = 1085}), 0u);
   EXPECT_EQ(Chosen(catalog, {.revision = 1085}, {.history = 2}), 2u);
   EXPECT_EQ(Chosen(catalog, {.backup = first.backups[0]}), 1u);
   EXPECT_EQ(Chosen(catalog, {}, {.history = 9}), 0u);
@@ -248,7 +256,8 @@ TEST(BackupCatalogTest, RevisionBumpExceedsEveryPossiblyRelatedHistory) {
   EXPECT_EQ(*HighestRelatedRevision(catalog, catalog[0]), 7000);
   catalog[2].dir.cluster = ClusterId(2);
   EXPECT_EQ(*HighestRelatedRevision(catalog, catalog[0]), 1090);
-  // This history was restored from a snapshot file whose source is unknown.
+  // If the other cluster was restored from an unknown snapshot file, it may be a copy of our
+  // cluster. Its revisions must then count again.
   catalog[2].record->history.start = HistoryStart::kRestored;
   EXPECT_EQ(*HighestRelatedRevision(catalog, catalog[0]), 7000);
   catalog[2].error = Unavailable("EIO");
@@ -314,8 +323,9 @@ class BackupArchiveTest : public testing::Test, public Clock {
         Status());
     return label;
   }
-  // Advances the clock by 2 seconds and lets `member` read and write the backup lease once. Returns
-  // true if the member then holds the lease.
+  // Advances the clock by 2 seconds, and lets `member` try once to acquire or renew the backup
+  // lease. If `offered` is true, the member offers the lease to other members. Returns true if the
+  // member held the lease at the start of this round.
   bool Round(BackupLease& backup_lease, uint64_t member, bool offered = false) {
     now_ += 2s;
     EXPECT_EQ(backup_lease.Read(), Status());
@@ -438,7 +448,8 @@ TEST_F(BackupArchiveTest, RestoreWarnsIfTheLeaseOrLaterSegmentsShowNewerWrites) 
     return Rebuild(archive_, {}, dir_ + "/" + std::to_string(++files))->doubt;
   };
   EXPECT_THAT(doubt(3, 2, 5s), HasSubstr("2 Raft entries"));
-  EXPECT_EQ(doubt(3, 2, 0s), "");  // This cluster does not archive its WAL.
+  // With log_every = 0 the cluster does not archive its WAL, so missing entries cause no warning.
+  EXPECT_EQ(doubt(3, 2, 0s), "");
   EXPECT_EQ(doubt(1, 1, 5s), "");
   ASSERT_EQ(archive_.WriteSegment(
                 {.label = {2, 9, 2h, 5, 9}, .before = {8}, .entries = {{Term(1), Index(9)}}}),
@@ -488,16 +499,16 @@ class FakeMember : public MemberSource {
 class BackupMemberTest : public BackupArchiveTest {
  protected:
   LogHead Head() { return *FindLogHead(member_, member_.Pin(), {}, *this, {}); }
-  // Archives two entries of `member_`. They go to the directory for clusters that have no history
-  // ID.
+  // Archives two WAL entries of `member_`, as an older Mainstay version without history IDs would.
+  // They go to the backup directory for clusters that have no history ID.
   void SetUp() override {
     member_.Append(1, 2);
     ASSERT_TRUE(archiver_.Resume(Head(), {}, false)->ready);
     member_.Append(1, 2);
     ASSERT_TRUE(*archiver_.ArchiveNextSegment(Head(), {}, 1 << 20));
   }
-  // Returns the backup directory that Placement chooses for `member`. Sets `waited_` to true if
-  // Placement did not decide on the first attempt.
+  // Returns the directory on the backup target to which `member` would write its backups. Sets
+  // `waited_` to true if Placement::Find() postponed the decision and had to be called again.
   HistoryDir Placed(MemberSource& member) {
     Placement placement(*target_, codec_, member, ClusterId(1), *this, 1s);
     std::optional<Destination> destination = *placement.Find({});
@@ -524,8 +535,9 @@ TEST_F(BackupMemberTest, ReusingAnOlderVersionsDirectoryNeedsAnInheritedHistoryA
   member_.own_history.start = HistoryStart::kInherited;
   member_.first_index = 6;
   EXPECT_EQ(Placed(member_), own);
-  // The member waited because another member might still have the WAL entries that prove that the
-  // directory belongs to this history.
+  // This member no longer has the WAL entries that would prove that the old backup directory
+  // belongs to its cluster. Another member might still have them, so Placement must have waited
+  // before it chose a new directory.
   EXPECT_TRUE(waited_);
 }
 
@@ -608,7 +620,9 @@ TEST_F(BackupArchiveTest, RestoreRejectsATimeLongBeforeAnUntimedRequestWasArchiv
 
 TEST_F(BackupArchiveTest, LeaseMovesOnlyWhenItIsOfferedOrExpires) {
   BackupLease a(archive_, *this, 4s), b(archive_, *this, 4s);
-  EXPECT_FALSE(Round(a, 1));  // The first round only claims the lease.
+  // The first round writes the lease object. A member holds the lease only once it has read its own
+  // write back in the next round.
+  EXPECT_FALSE(Round(a, 1));
   for (int i = 0; i < 10; ++i) {
     EXPECT_TRUE(Round(a, 1));
     EXPECT_FALSE(Round(b, 2));

@@ -313,7 +313,8 @@ TEST_F(ConfigFileTest, SettingWithoutEffectCausesAWarning) {
       WarnsOf(Parse({}, {"ETCD_EXPERIMENTAL_DOWNGRADE_CHECK_TIME=1s"}), "downgrade-check-time"));
   EXPECT_TRUE(WarnsOf(Parse({"--feature-gates=SetMemberLocalAddr=true"}), "SetMemberLocalAddr"));
   EXPECT_TRUE(WarnsOf(Load("max-snapshots: 1"), "max-snapshots"));
-  // This key is only valid inside a transport security section.
+  // client-cert-auth has no effect at the top level of the file. It belongs under
+  // client-transport-security or peer-transport-security.
   EXPECT_TRUE(WarnsOf(Load("client-cert-auth: true"), "client-cert-auth"));
 }
 

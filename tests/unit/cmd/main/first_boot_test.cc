@@ -130,7 +130,8 @@ TEST_F(FirstBootTest, RejectsInvalidUrls) {
 }
 
 TEST_F(FirstBootTest, BootstrappedMemberCannotBootstrapAgain) {
-  // This is the member ID that etcd derives from member b's peer URL and the default cluster token.
+  // Make a peer report that member b has already started. Member b's ID is derived from its peer
+  // URL and the default cluster token, as in etcd.
   const uint64_t id = membership::ComputeMemberId({"http://10.0.0.2:2380"}, "etcd-cluster").value();
   SetResponse(
       "http://10.0.0.1:2380/members",

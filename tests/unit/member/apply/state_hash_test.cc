@@ -15,12 +15,14 @@ namespace {
 
 using Kind = HashVerdict::Kind;
 
-// Adds to `batch` what a put of `key` writes: a value log record and the revision entry that points
-// to it.
+// Adds to `batch` the data that the store writes for a put of `key` at `revision`: a value log
+// record, and the backend entry that points to that record.
 void AddPut(backend::WriteBatch& batch, uint64_t revision, const std::string& key) {
   const Revision id{static_cast<int64_t>(revision), 0};
   const std::string record = key + " at " + std::to_string(revision);
-  static uint64_t address = 0;  // Value log addresses differ between members.
+  // Every call uses a new value log address. The hash must not depend on addresses, because they
+  // differ between members.
+  static uint64_t address = 0;
   mvcc::AddRecord(batch, &address, id, false, {.key = key}, record);
 }
 
@@ -120,8 +122,9 @@ TEST(StateHashTest, SummaryRoundTripsAndRejectsMalformedBytes) {
   EXPECT_FALSE(DecodeHashSummary(other));
 }
 
-// Corruption of data that no later Raft entry touches does not change the state hash. It is found
-// by comparing the hashes that members compute at each compaction.
+// The state hash covers only what Raft entries write, so it misses corrupted data that is never
+// written again. To find such data, members also compare the key-value hashes that they compute at
+// each compaction. A member counts as corrupt only if a quorum of voters agrees on another hash.
 TEST(StateHashTest, CompactionHashesAreComparedByQuorum) {
   const HashSummary own{{}, {{1, 10, 20}, {5, 20, 30}}};
   const auto report = [](uint64_t member, uint32_t hash, int64_t compact_revision = 20,
@@ -166,8 +169,9 @@ TEST(StateHashTest, ContinuesFromTheStoredPositionAfterARestart) {
   EXPECT_EQ(verdict.after, Index(4096));
 }
 
-// A store starts with an arbitrary sum if it came from a snapshot, from etcd, or from a version
-// that had no state hash.
+// A store has no earlier state hash if it came from a snapshot, from etcd, or from an older
+// Mainstay version. Its running hash therefore differs from that of the other members. This must
+// not count as a divergence, but a difference in any later Raft entry must.
 TEST(StateHashTest, NewStoreIsComparedFromItsFirstSample) {
   StateHash old, fresh(backend::AppliedPosition{Index(777), Term(1)});
   Apply(old, 0, 900);
@@ -258,7 +262,7 @@ TEST_F(CompareStateHashesTest, ForgottenDifferencesAreNotReported) {
   Apply(b, 100, 120);
   const HashReport reports[] = {Report(1, a), Report(2, b)};
   EXPECT_EQ(CompareStateHashes(reports, 2).kind, Kind::kSame);
-  // The forgotten difference does not reappear after a restart.
+  // The difference that Forget() discarded must not be reported after member 2 restarts either.
   const StateHash again(backend::AppliedPosition{Index(120), Term(1), b.metadata()});
   const HashReport later[] = {Report(1, a), Report(2, again)};
   EXPECT_EQ(CompareStateHashes(later, 2).kind, Kind::kSame);

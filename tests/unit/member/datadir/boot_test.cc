@@ -17,7 +17,7 @@ class BootTest : public MemberTest {
     MemberTest::SetUp();
     peers_ = &links_;
   }
-  // Appends a configuration change to the WAL, as if another member had replicated it as the
+  // Appends a configuration change to the member's WAL, as if the member had received it from a
   // leader.
   void AppendConf(raft::ConfChangeType type, uint64_t id, std::string context) {
     raft::ConfChange change;
@@ -78,7 +78,8 @@ TEST_F(BootTest, JoiningMemberStartsEmptyAndKnowsItsPeers) {
   EXPECT_EQ(links_.sent, 0u) << "the member's log does not make it a voter yet, so it must not campaign";
   EXPECT_TRUE(disk_.written.entries.empty());
 
-  // Restart the member before any peer has reached it, this time with the flags for a new cluster.
+  // Restart the member while its WAL is still empty, now with the flags that would create a new
+  // cluster. The member must ignore these flags and keep the identity that it got when it joined.
   Stop();
   options_.join.reset();
   options_.initial_cluster = {{"m1", {"http://10.0.0.3:2380"}}};
@@ -103,8 +104,9 @@ TEST_F(BootTest, InterruptedFirstBootStartsOver) {
   EXPECT_EQ(server_->Header().member_id, self);
 }
 
-// The store has authentication enabled, as it would after a restore from such an etcd snapshot. The
-// member must then reject clients that have not logged in.
+// A store can start out with authentication enabled, for example after it was restored from the
+// snapshot of an etcd cluster that uses authentication. The member must then reject clients that
+// have not logged in.
 TEST_F(BootTest, StoreWithAuthEnabledRequiresALogin) {
   Start();
   EXPECT_FALSE(server_->authorizer().enabled());
@@ -173,7 +175,9 @@ TEST_F(BootTest, ForcedEntriesGetANewTerm) {
   const Term before = disk_.written.state.term;
   options_.force_new_cluster = true;
   server_ = Open().value();
-  server_->Start();  // No task runs, so no entry is applied.
+  // Start the server without running its tasks. The checks below then see the state right after
+  // startup, before any entry is applied.
+  server_->Start();
   EXPECT_GT(disk_.synced.entries.back().term, before);
   EXPECT_EQ(links_.known.members.size(), 1u);
   EXPECT_EQ(links_.known.removed, std::vector{MemberId(2)});

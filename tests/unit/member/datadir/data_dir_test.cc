@@ -186,7 +186,8 @@ TEST_F(DataDirTest, Format2IsRejectedUnlessItWasUpgraded) {
   const std::vector<std::string> before = files_.List(member).value();
   EXPECT_NE(OpenError().find("was never released"), std::string::npos) << OpenError();
   EXPECT_EQ(files_.List(member).value(), before);
-  // An upgrade from format 2 rewrote member/member.id, but not the copy inside the store.
+  // Imitate a directory that was upgraded from format 2. The upgrade rewrote member/member.id, but
+  // left the old format number in member/store/member.id. Such a directory must be accepted.
   ASSERT_TRUE(WriteMemberId(files_, member, identity).ok());
   EXPECT_EQ(OpenDataDir(files_, options_).value().identity, identity);
 }

@@ -38,8 +38,9 @@ class RestoreTest : public ::testing::Test {
   }
   void TearDown() override { EXPECT_TRUE(files_.RemoveTree(root_).ok()); }
 
-  // Writes a snapshot file with three revisions: put foo (2), put k (3) and delete foo (4). The
-  // snapshot lists one member, which the restored cluster does not contain.
+  // Writes a snapshot file that contains a put of "foo" at revision 2, a put of "k" at revision 3,
+  // and the deletion of "foo" at revision 4. The snapshot also lists a member named "old", which
+  // must not appear in the restored cluster.
   void WriteSnapshotFile() {
     const auto file = files_.Open(root_ + "/snap.db", OpenMode::kCreate);
     ASSERT_TRUE(file.ok());

@@ -135,7 +135,8 @@ TEST_F(CorruptionMonitorTest, PeriodicCheckIgnoresIncomparableHashes) {
       .status = 400, .body = "etcdserver: mvcc: required revision is a future revision\n"};
   Later(monitor);
   EXPECT_TRUE(alarms_.empty());
-  // A follower with a higher revision than its leader is corrupt.
+  // A follower cannot be ahead of its leader, so a follower that reports a higher revision must get
+  // a CORRUPT alarm.
   peers_.peers[MemberId(2)].revision = 21;
   Later(monitor);
   EXPECT_EQ(alarms_, std::vector<MemberId>{MemberId(2)});
@@ -159,14 +160,16 @@ TEST_F(CorruptionMonitorTest, CompactionCheckReportsTheMinority) {
   Later(monitor);
   EXPECT_TRUE(alarms_.empty());
   const size_t sent = peers_.requests.size();
-  EXPECT_EQ(sent, 2u);  // Only the newest compaction was compared.
+  EXPECT_EQ(sent, 2u);  // The leader asked each of its two peers only about the newest compaction.
   Later(monitor);
   EXPECT_EQ(peers_.requests.size(), sent);  // The same compaction is not compared again.
   compactions_.insert(compactions_.begin(), {60, 15, 30});
   peers_.peers[MemberId(2)].hash = {61, 15, 30};
   peers_.peers[MemberId(3)].hash = {61, 15, 30};
   Later(monitor);
-  EXPECT_EQ(alarms_, std::vector<MemberId>{kSelf});  // The leader itself is in the minority.
+  // Both followers agree with each other and differ from the leader, so the leader raises the alarm
+  // for itself.
+  EXPECT_EQ(alarms_, std::vector<MemberId>{kSelf});
 }
 
 TEST_F(CorruptionMonitorTest, WithoutAMajorityTheAlarmHasMemberId0) {
@@ -184,7 +187,8 @@ TEST_F(CorruptionMonitorTest, StartupWaitsForTheComparison) {
   EXPECT_TRUE(Make(/*was_initialized=*/false).start_checked());
   CorruptionMonitor monitor = Make(/*was_initialized=*/true);
   EXPECT_FALSE(monitor.start_checked());
-  peers_.peers[MemberId(2)].status = 0;  // A peer that is down must not block the startup.
+  // Status 0 simulates a peer that is down. The startup check must finish without that peer.
+  peers_.peers[MemberId(2)].status = 0;
   monitor.Tick(clock_.Now());
   EXPECT_TRUE(monitor.start_checked());
   EXPECT_FALSE(shared_.fatal.raised());
@@ -267,7 +271,8 @@ TEST_F(CorruptionMonitorTest, AtTheCompactedRevisionPeersAreQueriedForTheirNewes
   options_.corrupt_check_time = seconds(60);
   CorruptionMonitor monitor = Make();
   own_.hash = {77, 20, 20};
-  peers_.peers[MemberId(2)] = {.hash = {1, 20, 19}, .revision = 19};  // Member 2 is lagging.
+  // Member 2 has not reached revision 20 yet, so its different hash must not raise an alarm.
+  peers_.peers[MemberId(2)] = {.hash = {1, 20, 19}, .revision = 19};
   peers_.peers[MemberId(3)].hash = {78, 20, 20};
   Later(monitor);
   EXPECT_EQ(peers_.requests.front(), "{\"revision\":0}");

@@ -26,7 +26,8 @@ class StoreRepairTest : public DiskClusterTest {
   size_t Follower(size_t n = 1) { return (*Leader() + n) % nodes_.size(); }
   static std::string StoreDir(size_t) { return "/data/member/store"; }
 
-  // Stops member i, calls `change` to edit its original store, and restarts the member.
+  // Stops member i, calls `change` to edit the member's store on disk, and restarts the member.
+  // This works only if a repair has not yet replaced that store.
   template <class Change>
   void ChangeStore(size_t i, Change change) {
     Stop(*nodes_[i]);
@@ -118,7 +119,8 @@ TEST_F(StoreRepairTest, DivergedFollowerRejectsClientsUntilItIsRepaired) {
   Pass(seconds(5));
   EXPECT_FALSE(Faulty(bad)) << "no write has touched the lost key yet";
   net_.pause_snapshots = true;
-  // This put creates version 1 of the key on the diverged member, and version 2 on the others.
+  // This put exposes the divergence. It creates version 1 of "a" on the member that lost the key,
+  // but version 2 on the other members.
   Put(*Leader(), "a", "2");
   Pass(seconds(3));
   ASSERT_TRUE(Faulty(bad));
@@ -128,7 +130,9 @@ TEST_F(StoreRepairTest, DivergedFollowerRejectsClientsUntilItIsRepaired) {
   EXPECT_FALSE(At(bad).GetHealth().serving);
   EXPECT_EQ(Metric(bad, "mainstay_store_faulty"), 1);
 
-  // The faulty member still counts toward the quorum, but it must not become the leader.
+  // With the other follower cut off, a write must still commit, because the faulty member keeps
+  // acknowledging Raft entries. When the leader is cut off next, the healthy follower must win the
+  // election, not the faulty member.
   const size_t other = 3 - bad - *Leader();
   net_.Cut(Id(other));
   Put(*Leader(), "c", "1");
@@ -161,7 +165,8 @@ TEST_F(StoreRepairTest, DivergedFollowerRejectsClientsUntilItIsRepaired) {
   EXPECT_TRUE(nodes_[bad]->disk.Exists("/data/member/store"));
 }
 
-// No later write touches the lost key, but the hash of the next compaction covers all keys.
+// A follower loses a key that is never written again, so no write exposes the loss. The loss must
+// be detected at the next compaction, when the members compare hashes of all their keys.
 TEST_F(StoreRepairTest, LostKeyIsDetectedAtTheNextCompaction) {
   StartAllWithPeerCalls();
   const size_t bad = Follower();
@@ -180,8 +185,8 @@ TEST_F(StoreRepairTest, LostKeyIsDetectedAtTheNextCompaction) {
   ExpectHealthy();
 }
 
-// A diverged member may have sent wrong events to its watchers. It cancels the watches as
-// compacted, so that the clients list their keys again.
+// A member whose store has diverged may have sent wrong events to its watchers. The member must
+// cancel those watches with a "compacted" error, which makes the clients list their keys again.
 TEST_F(StoreRepairTest, WatchesOnADivergedMemberAreCanceled) {
   StartAllWithPeerCalls();
   const size_t bad = Follower();
@@ -273,7 +278,8 @@ TEST_F(StoreRepairTest, WithoutAMajorityNoStoreIsReplacedAndTheAlarmIsRaised) {
   const std::vector<AlarmMember> unknown{{MemberId(0), AlarmType::kCorrupt}};
   EXPECT_EQ(At(bad).GetStatus().alarms, unknown);
   EXPECT_FALSE(Faulty(bad) || Faulty(*Leader()));
-  // The third member breaks the tie when it returns.
+  // When the third member restarts, its hash gives the leader's hash a majority. The diverged
+  // member must then replace its store.
   Start(away);
   Pass(seconds(10));
   EXPECT_EQ(Metric(bad, "mainstay_store_replaced_total"), 1);
@@ -333,8 +339,8 @@ TEST_F(StoreRepairTest, DamagedStoreIsReplacedAtStartup) {
   EXPECT_TRUE(Faulty(bad));
   EXPECT_FALSE(At(bad).ready());
   EXPECT_EQ(At(bad).Members()->members.size(), 3u);
-  // While the store is faulty, a learner is added, and a write commits on a quorum that consists of
-  // the leader and the faulty member.
+  // Change the cluster while the store is still faulty. First add a learner. Then cut off the
+  // healthy follower and put a key, which can commit only if the faulty member acknowledges it.
   MemberChange add;
   add.kind = MemberChange::Kind::kAdd;
   add.peer_urls = {"http://127.0.0.1:9999"};
@@ -365,8 +371,8 @@ TEST_F(StoreRepairTest, DamagedStoreIsReplacedAtStartup) {
   EXPECT_EQ(Leader(), bad);
 }
 
-// A second replacement store arrives while the first is still waiting for the stalled apply thread.
-// The simulator found a bug in this situation.
+// The damaged member receives two replacement stores while its apply thread is stalled. It must
+// install only one of them, and must end up healthy.
 TEST_F(StoreRepairTest, OnlyOneOfTwoConcurrentStoresIsInstalled) {
   StartAllWithPeerCalls();
   const size_t bad = Follower();
@@ -374,7 +380,8 @@ TEST_F(StoreRepairTest, OnlyOneOfTwoConcurrentStoresIsInstalled) {
   Pass(seconds(3));
   net_.pause_snapshots = true;
   Damage(bad);
-  Pass(seconds(7));  // During this time the member requests a store several times.
+  // Transfers are paused, so the member repeats its request for a replacement store several times.
+  Pass(seconds(7));
   executor_.Hang("apply");
   net_.pause_snapshots = false;
   Pass(seconds(1));
@@ -383,7 +390,8 @@ TEST_F(StoreRepairTest, OnlyOneOfTwoConcurrentStoresIsInstalled) {
   ExpectHealthy();
 }
 
-// The leader does not respond to the request for a store, as is the case when it runs etcd.
+// The leader does not respond to the damaged member's request for a replacement store, just like a
+// leader that runs etcd. The damaged member must get the store from the other follower instead.
 TEST_F(StoreRepairTest, FollowerSendsTheStoreIfTheLeaderCannot) {
   StartAllWithPeerCalls();
   const size_t bad = Follower(1);

@@ -136,7 +136,8 @@ TEST_F(InstallTest, RepeatedSnapshotsOverlapWithDefragmentation) {
       At(lagging).Defragment({nodes_[lagging].get(), next_call_++});
     };
     if (round == 1) {
-      // Change the leader in this round, so that the new leader can send a snapshot too.
+      // Let the old leader run briefly, and then force a leader change. The lagging member may then
+      // receive snapshots from both leaders.
       for (int i = 0; i < 8; ++i) {
         Run();
         clock_.Advance(kStep);
@@ -161,7 +162,8 @@ TEST_F(InstallTest, RepeatedSnapshotsOverlapWithDefragmentation) {
 
 // A snapshot includes the membership changes that the follower has missed.
 TEST_F(InstallTest, SnapshotIncludesMembershipChanges) {
-  options_.strict_reconfig_check = false;  // This allows adding a member while one is down.
+  // Turn off the strict reconfiguration check, so that a member can be added while another is down.
+  options_.strict_reconfig_check = false;
   StartAll();
   const size_t lagging = Follower();
   net_.Cut(Id(lagging));
@@ -186,8 +188,8 @@ TEST_F(InstallTest, SnapshotIncludesMembershipChanges) {
   ExpectEqual();
 }
 
-// The previous snapshot does not list the new member. The new member would ignore that snapshot
-// each time it is sent, as an etcd member would, so the leader must create a fresh one.
+// A member ignores a snapshot whose member list does not include it, as in etcd. So the leader must
+// not send a newly added member the snapshot that it created earlier. It must create a new one.
 TEST_F(InstallTest, NewMemberGetsASnapshotThatListsIt) {
   StartAll();
   const size_t lagging = Follower();
@@ -197,7 +199,8 @@ TEST_F(InstallTest, NewMemberGetsASnapshotThatListsIt) {
   ASSERT_EQ(net_.snapshots(), 1);
   const size_t leader = *Leader();
   for (const MemberId voter : At(leader).Members()->Voters()) {
-    net_.responding.insert(voter);  // Adding a member first probes the voters.
+    // Adding a member succeeds only if the voters respond to the leader's health probes.
+    net_.responding.insert(voter);
   }
   MemberChange add;
   add.kind = MemberChange::Kind::kAdd;
@@ -216,8 +219,9 @@ TEST_F(InstallTest, NewMemberGetsASnapshotThatListsIt) {
   nodes_.push_back(std::make_unique<Node>());
   Start(3);
   Pass(seconds(5));
-  // The member must become ready even if the result of its startup proposal arrived inside the
-  // snapshot.
+  // At startup, a member proposes a Raft entry with its name and client URLs. The member must
+  // become ready even if it never applies that entry itself, because the snapshot already includes
+  // it.
   EXPECT_TRUE(At(3).ready());
   EXPECT_EQ(net_.snapshots(), 2);
   ExpectEqual();
@@ -283,10 +287,12 @@ TEST_F(InstallTest, LeaderKeepsTheLogForAFollowerThatCatchesUpSlowly) {
   net_.Heal();
   Pass(seconds(5));
   for (int i = 0; i < 8; ++i) {
-    Put(*Leader(), "large", std::string(520 << 10, 'x'));  // Each put fills one append message.
+    // These values are so large that each put needs a Raft append message of its own.
+    Put(*Leader(), "large", std::string(520 << 10, 'x'));
   }
   Pass(seconds(1));
-  // Deliver only one useful append message to the follower every 20 seconds.
+  // Make the follower catch up slowly. Every 20 seconds, deliver one append message that directly
+  // follows the end of its log. Drop all other messages that carry entries to it.
   MonoTime next = clock_.Now();
   net_.lose = [&](const raft::Message& message) {
     if (message.to != Id(lagging) || message.entries.empty()) {

@@ -1,6 +1,6 @@
-// Tests that automatic compaction follows etcd's schedule and runs only on the leader. The
-// simulated revision grows by one each minute, so a compaction's target revision shows how old it
-// is.
+// Tests that automatic compaction follows etcd's schedule and runs only on the leader. In these
+// tests the store's revision grows by one each minute. A compaction that keeps 60 revisions has
+// therefore kept 60 minutes of history.
 #include "member/server/auto_compactor.h"
 
 #include <gtest/gtest.h>
@@ -103,8 +103,8 @@ TEST(AutoCompactorTest, RevisionModeKeepsTheConfiguredNumberOfRevisions) {
   o.auto_compaction_mode = AutoCompactionMode::kRevision;
   o.auto_compaction_revisions = 1003;
   const auto got = RunClock(o, minutes(20));
-  // At minute 5 the revision is 1005, so the target is 1005 - 1003 = 2. It then grows by 5 each
-  // time.
+  // Each element is {minute, compaction revision}. A compaction runs every five minutes and keeps
+  // 1003 revisions. At minute 5 the store is at revision 1005, so it is compacted at revision 2.
   const std::vector<Compaction> want = {{5, 2}, {10, 7}, {15, 12}, {20, 17}};
   EXPECT_EQ(got, want);
 }

@@ -108,10 +108,10 @@ TEST_F(ClusterLeasesTest, StalledLeaderRevokesNothingWhenItWakes) {
   }
 }
 
-// Followers elect a new leader as soon as their connections to the old leader close. The old leader
-// keeps renewing leases until its periodic quorum check fails, which can take two election
-// timeouts. The new leader must not expire a lease that was renewed in that window. The simulator
-// found this case.
+// When the leader's connections close, the followers elect a new leader at once. The old leader can
+// take two election timeouts to notice that it has lost its quorum, and until then it still accepts
+// lease renewals. The new leader does not see those renewals, but it must not expire the lease
+// before the renewed TTL has run out.
 TEST_F(ClusterLeasesTest, RenewalsByADeposedLeaderAreHonored) {
   constexpr milliseconds kStep(50);
   for (int phase = 0; phase < 10; ++phase) {
@@ -143,9 +143,9 @@ TEST_F(ClusterLeasesTest, RenewalsByADeposedLeaderAreHonored) {
   }
 }
 
-// The followers can commit and acknowledge a grant before the leader has synced it to its own disk.
-// The leader does not know the lease yet, but must not report it as missing. The simulator found
-// this case.
+// The followers can commit a lease grant, and confirm it to the client, before the leader has
+// synced the grant to its own disk. A renewal can then reach a leader that has not applied the
+// grant yet. The leader must delay its response instead of reporting that the lease does not exist.
 TEST_F(ClusterLeasesTest, LeaderWithASlowDiskDoesNotDenyANewLease) {
   const int leader = Leader();
   const int through = Follower();

@@ -42,7 +42,8 @@ class ClusterMembersTest : public ClusterTest {
                 ::testing::HasSubstr(
                     fmt::format("member m{} ({:x}) is not responding", down, IdOf(down).value())));
   }
-  // Adds member 4 as a learner, and waits until it serves.
+  // Adds member 4 as a learner, starts it, and waits until it is ready for client requests. Returns
+  // its ID.
   MemberId StartLearner() {
     const MemberId id = ChangedBy(Add(1, 4, /*is_learner=*/true));
     Join(4, id);
@@ -71,7 +72,8 @@ TEST_F(ClusterMembersTest, AddedMemberHasEtcdsIdAndJoins) {
 TEST_F(ClusterMembersTest, AddIsRejectedIfItEndangersTheQuorum) {
   StartCluster(3);
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
-  // The members have not been connected for 5 seconds yet.
+  // Adding a member is rejected at first, because peers count as healthy only after they have been
+  // connected for 5 seconds.
   EXPECT_EQ(Add(1, 4).error, Error::kUnhealthy);
   Pass(seconds(6));
   EXPECT_EQ(Change(1, {.kind = Kind::kAdd, .peer_urls = {"127.0.0.1:1"}}).error,
@@ -79,7 +81,8 @@ TEST_F(ClusterMembersTest, AddIsRejectedIfItEndangersTheQuorum) {
   EXPECT_EQ(Change(1, {.kind = Kind::kAdd}).error, Error::kMemberBadUrls);
   EXPECT_EQ(Add(1, 2).error, Error::kPeerUrlExist);
   EXPECT_EQ(Add(1, 4).error, Error::kOk);
-  // Only three members are started. That is a quorum for five members, but not for six.
+  // The added members never start, so only three members are running. Three is still a quorum of
+  // five members, so member 5 can be added. It is not a quorum of six, so member 6 is rejected.
   EXPECT_EQ(Add(1, 5).error, Error::kOk);
   EXPECT_EQ(Add(1, 6).error, Error::kMemberNotEnoughStarted);
 }
@@ -142,7 +145,9 @@ TEST_F(ClusterMembersTest, RemovedMemberExitsAndCannotRestart) {
   EXPECT_EQ(Remove(via, id).error, Error::kMemberNotFound);  // The member is already removed.
   Stop(gone);
   const Status again = TryOpen(gone);
-  if (again.ok()) {  // The removal reached the member's WAL, but not its store.
+  // The restart succeeds if the member's store has not recorded the removal. The member must then
+  // detect its removal soon after it starts, and must not become ready.
+  if (again.ok()) {
     EXPECT_TRUE(PassUntil(seconds(3), [&] { return WasRemoved(nodes_.at(gone)->fatal); }));
     EXPECT_FALSE(At(gone).ready());
   } else {
@@ -174,7 +179,8 @@ TEST_F(ClusterMembersTest, RemovedLeaderTransfersLeadershipFirst) {
       At(via_leader ? old : other)
           .ChangeMembers({.kind = Kind::kRemove, .id = IdOf(old)}, std::move(to));
     });
-    // The leadership transfer and the removal together take less than an election timeout.
+    // The leader must transfer its leadership instead of forcing an election. The test checks this
+    // by allowing only 500 ms for the removal, which is less than an election timeout.
     EXPECT_EQ(Await(removal, milliseconds(500)).error, Error::kOk);
     EXPECT_TRUE(PassUntil(milliseconds(100), [&] { return Leader() != 0 && Leader() != old; }));
     EXPECT_EQ(Await(StartPut(other, "k", "v"), milliseconds(100)).error, Error::kOk);
@@ -187,13 +193,14 @@ TEST_F(ClusterMembersTest, RemovalIsRejectedIfItEndangersTheQuorum) {
   Stop(3);
   Pass(seconds(6));
   const int other = Leader() == 1 ? 2 : 1;
-  // Member 3 is down. Removing a running member would leave one running member of two, which is not
-  // a quorum.
+  // Member 3 is down. Removing another member would leave two members of which only one is running,
+  // so there would be no quorum. Removing member 3 itself is safe.
   EXPECT_EQ(Remove(Leader(), IdOf(other)).error, Error::kUnhealthy);
   EXPECT_EQ(Remove(Leader(), IdOf(3)).error, Error::kOk);
 }
 
-// In this network the connections of a frozen member stay open, so the member looks connected.
+// A frozen member does not respond, although its connections stay open. The quorum check for a
+// membership change must treat it as down.
 TEST_F(ClusterMembersTest, FrozenMemberDoesNotCountTowardsTheQuorumOfAChange) {
   StartThreeHealthy();
   const int leader = Leader();
@@ -239,7 +246,8 @@ TEST_F(ClusterMembersTest, LeadershipIsNotOfferedToAMemberThatIsDown) {
 }
 
 TEST_F(ClusterMembersTest, LeadershipTransferSkipsAFollowerThatJustFroze) {
-  for (const int offset : {0, 1}) {  // The leader may choose either follower first.
+  // Freeze each follower in turn, because we do not know which one the leader tries first.
+  for (const int offset : {0, 1}) {
     SetUp();
     StartThreeHealthy();
     const int old = Leader();
@@ -255,9 +263,9 @@ TEST_F(ClusterMembersTest, LeadershipTransferSkipsAFollowerThatJustFroze) {
   }
 }
 
-// A member that has lost its store finds its peers in the file members.copy. If that file were
-// outdated, the member might contact only removed peers, so a failed write must be retried. The
-// simulator found this case.
+// Each member keeps a copy of the member list in the file members.copy, so that it can find its
+// peers if it loses its store. An outdated copy might list only removed peers. So if writing the
+// file fails, the member must try again later.
 TEST_F(ClusterMembersTest, FailedWriteOfMembersCopyIsRetried) {
   StartThreeHealthy();
   const std::string copy_path = nodes_.at(1)->options.data_dir + "/member/members.copy";
@@ -275,7 +283,8 @@ TEST_F(ClusterMembersTest, FailedWriteOfMembersCopyIsRetried) {
   EXPECT_TRUE(copy_is_current());
 }
 
-// In etcd, the second of two concurrent membership changes hangs until its client gives up.
+// Three membership changes are sent at the same time, and all must succeed. In etcd, the second of
+// two concurrent changes hangs until its client gives up.
 TEST_F(ClusterMembersTest, ConcurrentChangesAllSucceed) {
   StartThreeHealthy();
   std::vector<uint64_t> calls;

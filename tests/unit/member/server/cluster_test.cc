@@ -36,8 +36,8 @@ TEST_F(ClusterTest, IsolatedMemberFailsWithNoLeaderButServesStaleReads) {
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return !At(1).has_leader(); }));
   const uint64_t write = StartPut(1, "k", "w");
   const uint64_t read = Begin([&](Responder to) { At(1).ReadBarrier(std::move(to)); });
-  // The requests fail after one election timeout. etcd waits seven seconds, which stalls a
-  // kube-apiserver that is connected to the isolated member.
+  // Both requests must fail after one election timeout. etcd fails them only after seven seconds,
+  // which stalls a kube-apiserver that is connected to the isolated member.
   Pass(seconds(1) + std::chrono::milliseconds(200));
   EXPECT_EQ(Await(write, seconds(0)).error, Error::kNoLeader);
   EXPECT_EQ(Await(read, seconds(0)).error, Error::kNoLeader);
@@ -58,8 +58,8 @@ TEST_F(ClusterTest, IsolatedMemberDrainsItsClientsOncePerOutage) {
   EXPECT_EQ(nodes_.at(2)->drain_count, 0);
 }
 
-// A follower forwards writes to the leader. If the leader fails, the forwarded writes time out soon
-// after a new leader is elected, instead of after etcd's seven seconds.
+// A write that a follower has forwarded to the leader is lost if that leader fails. The follower
+// must report a timeout soon after a new leader is elected. etcd takes seven seconds to report it.
 TEST_F(ClusterTest, WritesThatWereLostWithALeaderTimeOutSoon) {
   StartCluster(3);
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));

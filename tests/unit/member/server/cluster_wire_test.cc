@@ -15,8 +15,8 @@ class ClusterWireTest : public ClusterTest {
     ASSERT_TRUE(PassUntil(std::chrono::seconds(5), [&] { return Leader() != 0 && AllReady(); }));
   }
   static Buffer Bytes(std::string_view hex) { return Buffer::Copy(Unhex(hex).value()); }
-  // Returns a Raft entry for a hex-encoded request, without Mainstay's extra fields, as an etcd
-  // member would encode it.
+  // Returns a Raft entry that contains the hex-encoded protobuf request `hex`. The entry is encoded
+  // as an etcd member would encode it, without the fields that only Mainstay adds.
   static raft::Entry Request(RequestKind kind, std::string_view hex) {
     return {.data = EncodeEntry({.id = 1}, static_cast<uint32_t>(kind), Bytes(hex).view())};
   }
@@ -49,7 +49,7 @@ TEST_F(ClusterWireTest, ForwardedProposalsAreMadeCanonicalOrDropped) {
   const Index before = LastEntry(1).index;
   Forward({
       {.data = Bytes("ff")},
-      {.data = Bytes("22030a016b")},  // This put has no request ID.
+      {.data = Bytes("22030a016b")},  // This put is invalid because it has no request ID.
       {.type = raft::EntryType::kConfChange, .data = Bytes("180722017b")},
       {.type = raft::EntryType::kConfChangeV2, .data = Bytes("12021007")},
       Request(RequestKind{77}, ""),
@@ -94,7 +94,7 @@ TEST_F(ClusterWireTest, ForwardedEntriesThatWouldPanicEtcdAreDropped) {
   Forward({update(""), update(R"(,"peerURLs":["no url"])"),
            update(R"(,"peerURLs":["http://a%zz:1"])"),
            // This transaction deletes all keys from "a" onward, and then puts "b" with
-           // ignore_value.
+           // ignore_value. etcd would panic, because the put needs the value that was just deleted.
            Request(RequestKind::kTxn, "12081a060a0161120100120712050a01622801"),
            Request(RequestKind::kMigrate, "")});
   EXPECT_EQ(LastEntry(1).index, before);
@@ -106,7 +106,8 @@ TEST_F(ClusterWireTest, MalformedCommittedEntriesHaveTheSameEffectAsInEtcd) {
   const int i = Follower();
   Append(i, {.type = raft::EntryType::kConfChange, .data = Bytes("ff")});
   Append(i, {.data = Bytes("ff")});
-  Append(i, Request(RequestKind::kLeaseGrant, "083c"));  // The lease ID is 0.
+  // This grant is invalid: its lease ID is 0.
+  Append(i, Request(RequestKind::kLeaseGrant, "083c"));
   Append(i, Request(RequestKind::kAlarm, "0807"));
   Append(i, Request(RequestKind::kAlarm, "080118ac02"));
   Append(i, Request(RequestKind::kTxn, "1200"));
@@ -151,7 +152,8 @@ TEST_F(ClusterWireTest, V2RequestsAreAppliedButNotAdmittedAboveVersion35) {
   Forward({version});
   EXPECT_EQ(LastEntry(1).index, before);
   const int follower = Follower();
-  // The value of this v2 request would also parse as a v3 put.
+  // The bytes of this v2 request also parse as a v3 put. The member must not apply them as one, so
+  // the revision must stay at 1.
   Append(follower, put("\x1a\x04/1/k\x22\x03\x0a\x01k"));
   Append(follower, version);
   EXPECT_EQ(At(follower).View().revision(), 1);

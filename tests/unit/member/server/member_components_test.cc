@@ -287,7 +287,9 @@ TEST_F(MemberComponentsTest, HashesOfCompactionsDoNotPileUpOnALargeStore) {
   std::vector<mvcc::LeaseChange> changes;
   const NoLeases leases;
   mvcc::WriteContext context{batch_, leases, changes};
-  const std::string key(256 << 10, 'k');  // Hashing this key costs as much as 1,000 entries.
+  // The limit on pending hashes counts index entries by size. Use a huge key, so that a few puts
+  // make the store count as large.
+  const std::string key(256 << 10, 'k');
   for (int i = 0; i < 10; ++i) {
     ASSERT_TRUE(store_->Put({.key = key}, context).ok());
   }

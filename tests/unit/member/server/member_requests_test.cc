@@ -66,8 +66,9 @@ TEST_F(MemberRequestsTest, OversizedRequestIsRejected) {
   EXPECT_EQ(Put("k", std::string(900, 'v')).error, Error::kOk);
 }
 
-// The expected hashes come from etcd 3.7.1. etcd remembers the hash that it computed before each
-// compaction, and returns it when asked for that revision.
+// At each compaction, etcd computes a hash before it removes any data. A later HashKV request for
+// the compaction's revision returns that saved hash. Mainstay must do the same. The expected hashes
+// come from etcd 3.7.1.
 TEST_F(MemberRequestsTest, HashAtACompactedRevisionIsTheHashBeforeCompaction) {
   Start();
   const auto hash = [&](int64_t revision) {
@@ -93,7 +94,8 @@ TEST_F(MemberRequestsTest, HashAtACompactedRevisionIsTheHashBeforeCompaction) {
   EXPECT_EQ(hash(5), Hashed(2018980031u, 4, 5));
 }
 
-// Without the flush, a member that is killed repeatedly would replay more entries at each startup.
+// After replaying many WAL entries at startup, the member must flush its store. Otherwise a member
+// that is killed repeatedly would have to replay more entries at each startup.
 TEST_F(MemberRequestsTest, LongReplayIsFollowedByAFlush) {
   Start();
   for (int i = 0; i < 1500; ++i) {
@@ -101,7 +103,7 @@ TEST_F(MemberRequestsTest, LongReplayIsFollowedByAFlush) {
   }
   const Index before = backend_->flushed_applied_index();
   CrashAndRestart();
-  EXPECT_EQ(Get("k1499"), "v");  // The replay finished without any time passing.
+  EXPECT_EQ(Get("k1499"), "v");  // The restart has replayed all 1,500 puts.
   EXPECT_GE(backend_->flushed_applied_index().value(), before.value() + 1500);
 }
 
@@ -189,8 +191,8 @@ TEST_F(MemberRequestsTest, PhysicalCompactionKeepsOlderViewsReadable) {
   EXPECT_EQ(Take(call).error, Error::kOk);
 }
 
-// The revision must not go backward if the member crashes while it compacts revisions that end in
-// deletions.
+// The newest revisions are deletions, so compacting them removes the store's newest entries. The
+// store's revision must not go backward if the member crashes during that compaction.
 TEST_F(MemberRequestsTest, RevisionSurvivesACrashInCompaction) {
   Start();
   for (int i = 0; i < 300; ++i) {
@@ -280,7 +282,8 @@ TEST_F(MemberRequestsTest, RevokeTakesARevisionOnlyForKeys) {
   EXPECT_EQ(Revoke(lease).error, Error::kLeaseNotFound);
 }
 
-// This test also checks that a duplicate ID and an excessive TTL give different errors.
+// Leases with negative IDs must work normally, including after a restart. The test also checks the
+// errors for a duplicate lease ID and for a TTL that is too large.
 TEST_F(MemberRequestsTest, NegativeLeaseIdsSurviveARestart) {
   Start();
   const int64_t lowest = std::numeric_limits<int64_t>::min();
@@ -450,8 +453,9 @@ TEST_F(QuotaMemberTest, WriteThatCrossesTheQuotaIsAppliedButReturnsNoSpace) {
   EXPECT_EQ(server_->GetStatus().alarms.size(), 1u);
 }
 
-// Entries that change nothing, such as alarm queries, must also advance the store's applied index.
-// Otherwise, after a crash, the store could be behind the first entry of the truncated WAL.
+// Raft entries that change nothing, such as alarm queries, must still advance the applied index in
+// the store. Otherwise the WAL could be truncated past that index, and after a crash the member
+// would not find the entries that it has to replay.
 TEST_F(MemberRequestsTest, AppliedIndexAdvancesForEveryKindOfEntry) {
   options_.snapshot_count = 10;
   options_.snapshot_catchup_entries = 5;

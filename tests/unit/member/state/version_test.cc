@@ -36,16 +36,20 @@ TEST(VersionTest, ClusterVersionFollowsTheOldestMember) {
   struct Case {
     V current, lowest, downgrade, next;
   };
+  // Each case lists the current cluster version, the lowest version of any member, the downgrade
+  // target, and the expected new cluster version. An expected kNone means that nothing changes.
   const Case cases[] = {
       {kNone, Minor(7), kNone, Minor(7)},
-      {kNone, kNone, kNone, Minor(0)},  // At least one member has not reported its version.
+      // A new cluster starts at version 3.0 if the version of some member is still unknown.
+      {kNone, kNone, kNone, Minor(0)},
       {Minor(0), Minor(7), kNone, Minor(7)},
       {Minor(6), Minor(7), kNone, Minor(7)},
       {Minor(7), Minor(7), kNone, kNone},
       {Minor(7), kNone, kNone, kNone},
-      {Minor(7), Minor(6), kNone, kNone},  // The version never drops without a downgrade.
+      // A member with an older version does not lower the cluster version. Only a downgrade does.
+      {Minor(7), Minor(6), kNone, kNone},
       {Minor(7), Minor(7), Minor(6), Minor(6)},
-      // The version does not rise while a downgrade is enabled.
+      // During a downgrade to 3.6, the cluster stays at 3.6 even if all members run 3.7.
       {Minor(6), Minor(7), Minor(6), kNone},
       {Minor(7), Minor(7), Minor(5), kNone},
       {Minor(7), Version{4, 0}, kNone, kNone},

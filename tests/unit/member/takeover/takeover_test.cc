@@ -39,9 +39,9 @@ using ::testing::HasSubstr;
 
 constexpr char kSnap[] = "/data/member/snap";
 constexpr char kDatabase[] = "/data/member/snap/db";
-// The revision of the test data, which write_history() in
-// tests/harness/python/harness/member_state.py wrote. The last three revisions are only in etcd's
-// WAL, not in its database.
+// The newest revision in the etcd data directory that these tests use. The last three revisions are
+// only in etcd's WAL, not in its database. The data was written by write_history() in
+// tests/harness/python/harness/member_state.py.
 constexpr int64_t kRevision = 17;
 
 class TakeoverTest : public ::testing::Test {
@@ -110,8 +110,8 @@ class TakeoverTest : public ::testing::Test {
     EXPECT_EQ((*member)->Members()->removed.size(), 1u);
     (*member)->Stop();
   }
-  // Checks that the takeover fails with an error that contains `words` and changes no file. Then
-  // resets the disk to the original test data.
+  // Checks that the takeover fails, that its error contains `words`, and that no file was changed.
+  // Then resets the disk to the original test data.
   void ExpectRejected(const std::string& words) {
     const Files before = Below("/data");
     EXPECT_THAT(TakeOver().ToString(), HasSubstr(words));
@@ -207,7 +207,8 @@ TEST_F(TakeoverTest, SurvivesPowerLossAtEveryStep) {
          {sim::Survival::kNothing, sim::Survival::kEverything, sim::Survival::kRandom}) {
       SCOPED_TRACE(fmt::format("step {}, survival {}", step, static_cast<int>(survival)));
       Reset(random_.Below(2) == 0 ? "/wal" : "/data/member/wal");
-      // The second power loss interrupts the attempt to resume the takeover.
+      // Cut the power twice: first at `step` of the takeover, and then at a random point while the
+      // takeover is being resumed.
       for (const uint64_t cut : {step, 1 + random_.Below(steps + 2 - step)}) {
         disk_->PowerOffAt(disk_->steps() + cut);
         const Status status = TakeOver();
@@ -299,7 +300,7 @@ TEST_F(TakeoverTest, UnsupportedContentIsRejected) {
   ExpectRejected("the cluster runs etcd 3.4");
   AppendEntry("\x08\x01\x12\x03PUT\x1a\x04/1/k\x22\x01v");
   ExpectRejected("v2 data, such as the key /1/k");
-  AppendEntry("\x7a\x01x");  // Field 15 is not a known request type.
+  AppendEntry("\x7a\x01x");  // This entry holds a request of an unknown type (field 15).
   ExpectRejected("cannot apply");
   std::set<std::string> v2_keys;
   membership::View view;
@@ -359,11 +360,13 @@ TEST_F(TakeoverTest, ATornLastRecordIsLeftOut) {
   ExpectServes();
 }
 
-// When etcd receives a snapshot, it first saves the leader's database, then the snapshot record,
-// and then the hard state. Only after that does it rename the database into place.
+// When etcd receives a snapshot from the leader, it saves the database under a temporary name. It
+// then writes a snapshot record and a hard state to its WAL, and finally renames the database. If
+// etcd stopped before the rename, the takeover must use the received database only if the hard
+// state was written.
 TEST_F(TakeoverTest, ALeadersSnapshotCountsOnceTheHardStateCoversIt) {
-  // With 1, the snapshot conflicts with an entry in the WAL. With 100, it is beyond the end of the
-  // WAL.
+  // `ahead` is the distance from the commit index to the snapshot's index. With 1, the snapshot
+  // conflicts with an entry in the WAL. With 100, it lies beyond the end of the WAL.
   for (const uint64_t ahead : {1u, 100u}) {
     Reset();
     const Index commit = Read().value().log.entries.back().index;

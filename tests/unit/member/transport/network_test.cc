@@ -103,8 +103,9 @@ TEST(NetworkTest, ReportsThatAPeerStoppedAndReturned) {
   EXPECT_EQ(a.host->CountOf(b->id, "disconnected"), 1u);
 }
 
-// The connections stay open but carry no data. The receiver must reconnect within about an election
-// timeout, and must not report the peer as disconnected.
+// A relay between members a and b stops forwarding data, but keeps the connections open. Member a
+// must notice the silence and reconnect within about an election timeout. It must not report member
+// b as disconnected.
 TEST(NetworkTest, ASilentLinkIsReplaced) {
   NetworkOptions quick;
   quick.election_timeout = milliseconds(400);
@@ -158,7 +159,8 @@ TEST(NetworkTest, RemovedMemberIsNotified) {
   members.removed = {b.id};
   a.network->SetMembers(members);
   ASSERT_TRUE(b.host->WaitForEvent({}, "removed"));
-  // The member also learns of its removal when it sends messages by POST.
+  // Member b has no stream to member a anymore, so it sends its messages as POST requests. The
+  // responses to those requests must also tell b that it was removed.
   const size_t before = b.host->CountOf({}, "removed");
   for (uint64_t i = 1; i < 20 && b.host->CountOf({}, "removed") < before + 2; ++i) {
     b.network->Send({Numbered(MessageType::kHeartbeat, b, a, i)});
@@ -168,8 +170,8 @@ TEST(NetworkTest, RemovedMemberIsNotified) {
   EXPECT_EQ(a.host->CountOf({}, "removed") + c.host->CountOf({}, "removed"), 0u);
 }
 
-// A lagging member may not know a newly added member yet, but it must still be able to respond to
-// it.
+// A lagging member (a) may not know yet that another member (b) was added to the cluster. Member a
+// must still be able to respond to the messages that b sends.
 TEST(NetworkTest, CanRespondToAnUnknownSender) {
   Node a(1);
   NetworkOptions options;
@@ -184,7 +186,7 @@ TEST(NetworkTest, CanRespondToAnUnknownSender) {
   a.network->Send({Numbered(MessageType::kVoteResp, a, b, 2)});
   ASSERT_TRUE(b.host->WaitForMessages(1));
   EXPECT_EQ(b.host->TakeMessages()[0].index, Index(2));
-  // The streams connect once b is a known member.
+  // Once member a learns that b is in the cluster, the two must open the usual Raft streams.
   a.network->SetMembers(Of({&a, &b}));
   EXPECT_TRUE(AllConnected({&a, &b}));
 }
@@ -214,7 +216,7 @@ TEST(NetworkTest, CallsGetAResponseOrAnError) {
           ->status,
       413);
   EXPECT_TRUE(absl::IsUnavailable(send_call(b, MemberId(9), {}, seconds(20)).get().status()));
-  // The host of b never responds to calls.
+  // Member b has no `response` function, so calls to it never get a response and must time out.
   EXPECT_TRUE(
       absl::IsDeadlineExceeded(send_call(a, b.id, {.path = "/slow"}, milliseconds(50)).get().status()));
   auto open = send_call(a, b.id, {.path = "/slow"}, seconds(600));
@@ -230,8 +232,8 @@ TEST(NetworkTest, CallsGetAResponseOrAnError) {
   EXPECT_TRUE(absl::IsInvalidArgument(CallUrl("ftp://x", {}, {}, seconds(20)).status()));
 }
 
-// The statuses and texts must match exactly, because etcd peers compare them. See
-// docs/internals/peer-protocol.md.
+// The HTTP status codes and error texts must be exactly those of etcd, because etcd peers act on
+// them. See docs/internals/peer-protocol.md.
 TEST(NetworkTest, ErrorResponsesMatchEtcd) {
   Node a(1), b(2);
   Members members = Of({&a, &b});
@@ -280,7 +282,8 @@ TEST(NetworkTest, ErrorResponsesMatchEtcd) {
   EXPECT_EQ(request("POST /raft", good, "\x0f"), "400 error unmarshalling raft message\n");
   EXPECT_EQ(request("POST /raft", good, encoded(removed)),
             "403 cannot process message from removed member\n");
-  // The status must not be 403, because an etcd member shuts down when it receives 403.
+  // A message that is addressed to another member gets status 412. It must not get 403, because an
+  // etcd sender takes 403 to mean that it was removed, and shuts down.
   EXPECT_EQ(request("POST /raft", good, encoded(astray)).substr(0, 3), "412");
   a.host->SetDeaf(true);
   EXPECT_EQ(request("POST /raft", good, encoded(vote)), "500 error processing raft message\n");
@@ -373,7 +376,8 @@ TEST(NetworkTest, SlowReaderIsReportedAndDoesNotAffectOtherPeers) {
       "X-Min-Cluster-Version: 3.0.0\r\nX-Etcd-Cluster-ID: abc\r\nX-Raft-To: 1\r\n\r\n";
   ASSERT_EQ(::send(fd, request.data(), request.size(), 0), static_cast<ssize_t>(request.size()));
   ASSERT_TRUE(a.host->WaitForEvent(b.id, "connected"));
-  // The peer counts as inactive because it sends nothing. A frozen process would look the same.
+  // Member b has opened a stream but has sent nothing, like a frozen process. Member a must
+  // therefore not count b as active.
   EXPECT_EQ(a.network->ActiveSince(b.id), kNever);
 
   const Buffer payload = Buffer::Copy(std::string(10000, 'x'));

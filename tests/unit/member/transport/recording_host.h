@@ -17,8 +17,9 @@
 
 namespace mainstay::transport {
 
-// Returns a snapshot source that yields the bytes of `file` in either snapshot format. The source
-// announces `missing` more bytes than the file has.
+// Returns a SnapshotSource that yields the bytes of `file`, whichever snapshot format is requested.
+// To simulate a truncated snapshot, pass a nonzero `missing`. The source then reports a size that
+// is `missing` bytes larger than the file.
 inline SnapshotSource SnapshotSourceOf(const SpooledFile& file, uint64_t missing = 0) {
   struct FileBytes : ByteStream {
     FileBytes(const SpooledFile& of, uint64_t more)

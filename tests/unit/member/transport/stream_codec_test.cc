@@ -54,8 +54,9 @@ TEST(MsgAppV2Test, BytesMatchEtcd) {
             "1808"
             "220161"
             "4003");
-  // A message that continues the previous one is sent in compact form: type 1, the entry count, the
-  // length and bytes of each entry, and the commit index.
+  // If a message has the same term as the previous one and its entries directly follow, it is sent
+  // in compact form: type 1, the entry count, the length and bytes of each entry, and the commit
+  // index.
   EXPECT_EQ(Hex(Encode(*encoder, App(5, 5, 8, {At(5, 9, "b"), At(5, 10, "")}))),
             "01"
             "0000000000000002"
@@ -72,7 +73,8 @@ TEST(MsgAppV2Test, BytesMatchEtcd) {
             "01"
             "0000000000000000"
             "0000000000000003");
-  // A message with a new term or a different log position is sent in full again.
+  // A message is sent in full again (type 2) if it has a new term, or if it does not directly
+  // follow the previous message in the log.
   EXPECT_EQ(Encode(*encoder, App(6, 5, 10, {}))[0], 2);
   EXPECT_EQ(Encode(*encoder, App(6, 6, 9, {}))[0], 2);
   BufferChain beat;

@@ -36,8 +36,9 @@ class PeerTlsTest : public ::testing::Test {
                       .ca_file = authority_->ca_file()};
     return out;
   }
-  // Starts both members. If `rejected` is true, checks that a rejects the connections from b while
-  // its own connections to b succeed. Otherwise checks that all connections succeed.
+  // Starts the members a_ and b_. If `rejected` is false, checks that they connect in both
+  // directions. If `rejected` is true, checks that a_ can connect to b_, but that a_ rejects the
+  // connections from b_.
   void Run(bool rejected) {
     a_ = std::make_unique<Node>(1, a_options_);
     b_ = std::make_unique<Node>(2, b_options_);
@@ -47,8 +48,8 @@ class PeerTlsTest : public ::testing::Test {
       return;
     }
     ASSERT_TRUE(a_->host->WaitForEvent(b_->id, "connected", 2));
-    // A call from b to a must fail. The callback signals its completion with an event for the
-    // unused member ID 99.
+    // A call from b_ to a_ must fail. To let the test wait for the result, the callback records an
+    // "unreachable" event for the made-up member ID 99.
     b_->network->SendCall(a_->id, {}, seconds(20), [&](const StatusOr<CallResponse>& response) {
       EXPECT_TRUE(absl::IsUnavailable(response.status())) << response.status();
       b_->host->OnUnreachable(MemberId(99));
@@ -136,7 +137,8 @@ TEST_F(PeerTlsTest, NameWithAZeroByteMatchesNoAddress) {
 }
 
 TEST_F(PeerTlsTest, IntermediateCaIsATrustAnchorInBothDirections) {
-  // This overwrites the trusted CA file.
+  // Creating the intermediate CA overwrites the trusted CA file. The members then trust only the
+  // intermediate CA, and not the root CA that issued it.
   testing::Authority middle(dir_, authority_.get(), {{"middle"}});
   middle.Issue("a", "member", "IP:127.0.0.1", 20);
   a_options_ = b_options_ = Options("a", "a");
@@ -178,7 +180,9 @@ TEST_F(PeerTlsTest, RejectedCertificatesAreRetriedWithBackoff) {
       });
       ASSERT_TRUE(a.host->WaitForEvent(MemberId(99), "unreachable", calls));
     }
-    // After each pause, at most four connections are opened: two streams, the prober and one call.
+    // The backoff must keep the number of connections far below the 300 calls. After each backoff
+    // pause, member a may open at most four: two for Raft streams, one for the health probe and one
+    // for a call.
     const int dials = relay.accepted();
     EXPECT_LE(dials, 4 * (12 + (SystemClock().Now() - began) / net::Backoff::kPauseMax));
   }

@@ -68,13 +68,14 @@ TEST(IntervalsTest, AgreesWithAPerKeyModel) {
     if (!to.empty() && to != kAll && to <= from) {
       continue;
     }
-    // The range from a key to the end of the key space can only be covered by a permission that
-    // also has no end.
+    // Compute the expected result. First, a range without an end (kAll) can be covered only if some
+    // permission also has no end.
     bool expected = to != kAll || std::any_of(permissions.begin(), permissions.end(),
                                               [](const auto& p) { return p.second == kAll; });
     for (const char c : letters) {
-      // Check each letter and a key between it and the next letter, because a permission for "a"
-      // alone does not cover ["a", "b").
+      // Every key in the range must be covered by a permission. Besides each letter, test a key
+      // between two letters, such as "ax". A permission for the single key "a" does not cover the
+      // range ["a", "b").
       for (const std::string& key : {std::string(1, c), std::string(1, c) + "x"}) {
         if (!holds(key, from, to)) {
           continue;

@@ -1,6 +1,7 @@
-// Tests that every value log record that flushed backend entries point to survives power losses and
-// disk errors, and that a damaged record is never returned. The tests run random appends, deletions
-// and garbage collections on the simulated disk, and compare the log with a map.
+// Tests the durability of the value log. Once a backend entry has been flushed, the value log
+// record that it points to must survive power losses and disk errors. A damaged record must never
+// be returned. The tests run random appends, deletions and garbage collections on the simulated
+// disk, and compare the value log with a map.
 #include "store/backend/value_log.h"
 
 #include <gtest/gtest.h>
@@ -138,8 +139,8 @@ TEST(ValueLogTest, DamageIsDetectedAndTheErrorNamesTheFile) {
     const std::vector<std::string> files = m.disk.FilesBelow("/store");
     const std::string path = files[m.random.Below(files.size())];
     m.disk.Damage(path, static_cast<sim::DamageKind>(seed % sim::kDamageKindCount), m.random);
-    // Open() reads all live records and compares them with the model. Damage to garbage records is
-    // harmless, so Open() may also succeed.
+    // Open() reads all live records and compares them with the model. It must fail with an error
+    // that names the damaged file, unless the damage hit only data that is no longer needed.
     const Status found = m.Open();
     EXPECT_TRUE(found.ok() || Message(found).find("/store") != std::string::npos) << found;
   }

@@ -62,7 +62,7 @@ TEST_F(LessorTest, AdoptReplacesTheLeasesWithThoseOfASnapshot) {
     ASSERT_TRUE(loaded.LoadEntry(key, value).ok());
   });
   loaded.LoadAttachment("new", LeaseId(1));
-  MustGrant(2, 60);  // This lease is not in the snapshot.
+  MustGrant(2, 60);  // Lease 2 is not in `loaded`, so Adopt() must drop it.
   lessor_->Adopt(loaded);
   EXPECT_THAT(lessor_->Leases(), ElementsAre(LeaseId(1)));
   EXPECT_THAT(lessor_->Keys(LeaseId(1)), ElementsAre("new"));
@@ -89,8 +89,8 @@ TEST_F(LessorTest, NegativeIdsSurviveARestart) {
   EXPECT_THAT(*Revoke(-1), ElementsAre("k"));
 }
 
-// Revoke() returns the keys that are still attached. The caller creates a revision only if there
-// are any.
+// Revoke() must return the keys that are still attached to the lease, in sorted order, so that the
+// caller can delete them.
 TEST_F(LessorTest, RevokeReturnsTheAttachedKeysInOrder) {
   MustGrant(1, 60);
   EXPECT_TRUE((*Revoke(1)).empty());
@@ -101,7 +101,8 @@ TEST_F(LessorTest, RevokeReturnsTheAttachedKeysInOrder) {
   Attach("a", 2);
   lessor_->Detach("b", LeaseId(2));
   EXPECT_THAT(*Revoke(2), ElementsAre("a", "c"));
-  // Deleting the revoked lease's keys detaches them again, which is harmless.
+  // When the caller deletes the returned keys, it calls Detach() for a lease that no longer exists.
+  // That must be harmless.
   lessor_->Detach("a", LeaseId(2));
 }
 

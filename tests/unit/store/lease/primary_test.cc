@@ -230,8 +230,9 @@ TEST_F(PrimaryTest, CheckpointsEveryIntervalForLongLeases) {
   ApplyCheckpoint(1, 700);
   now_ += seconds(300);
   EXPECT_EQ(lessor_->DueCheckpoints(now_, 1000).size(), 1U);
-  // A renewal postpones the next checkpoint. Before the renewal, a checkpoint with TTL 0 clears the
-  // stored remaining TTL.
+  // Renew the lease as the server does: first clear the checkpointed TTL by applying a checkpoint
+  // with TTL 0, and then call Renew(). The next checkpoint must be due a full interval (300 s)
+  // after the renewal.
   ApplyCheckpoint(1, 0);
   lessor_->Renew(LeaseId(1), now_);
   now_ += seconds(299);
@@ -289,7 +290,9 @@ TEST_F(PrimaryTest, RenewalWaitsForACheckpointInFlight) {
   ASSERT_EQ(lessor_->DueCheckpoints(now_, 1000).size(), 1U);
   RenewResult result = lessor_->Renew(LeaseId(1), now_);
   ASSERT_EQ(result.outcome, Outcome::kClearCheckpoint);
-  // The request that clears the checkpoint is applied before the checkpoint itself.
+  // The renewal must first clear the checkpointed TTL, by a checkpoint with TTL 0. Here that
+  // request overtakes the pending checkpoint with TTL 700, which would then undo it. Renew() must
+  // therefore ask for the TTL to be cleared a second time.
   ApplyCheckpoint(1, 0);
   lessor_->OnCheckpointsProposed();
   result = lessor_->Renew(LeaseId(1), now_, result.checkpoint_round);

@@ -180,7 +180,9 @@ class ManyKeysTest : public testing::Test {
 };
 
 TEST_F(ManyKeysTest, SortedRangesShareABudget) {
-  sort_bytes_max_ = 24'000;  // This is enough for 1,500 keys.
+  // This memory budget is enough to sort 1,500 keys, so only one range of 1,000 keys fits at a
+  // time.
+  sort_bytes_max_ = 24'000;
   Open();
   Fill(1000);
   RangeRequest range{.key = "/", .range_end = "0"};
@@ -300,8 +302,9 @@ TEST_F(ManyKeysTest, GarbageCollectionRunsConcurrentlyWithWritesAndReads) {
   ExpectSameAfterOpen();
 }
 
-// With an index checkpoint, startup does not need to read the data files. It must verify them
-// anyway, or the damage would stay hidden until a client reads it.
+// With an index checkpoint, the store could start without reading its data files (.sst and .rec).
+// It must verify those files anyway. Otherwise damage would stay hidden until a client reads the
+// damaged data.
 TEST_F(ManyKeysTest, DamageIsFoundAtStartupEvenWithACheckpoint) {
   for (const std::string_view extension : {".sst", ".rec"}) {
     Fill(3'000);
@@ -348,7 +351,8 @@ TEST_F(ManyKeysTest, AStoreWithKeyValuesOfFormat2IsRejected) {
 // Cancellation lets a member shut down without waiting for a long defragmentation.
 TEST_F(ManyKeysTest, DefragmentationEndsWhenCanceled) {
   Status compacted;
-  while (compacted.ok()) {  // Retry, because the collection may finish before it is canceled.
+  // Repeat until the cancellation takes effect. CollectGarbage() may finish before the flag is set.
+  while (compacted.ok()) {
     Fill(3'000);
     std::atomic<bool> canceled = false;
     std::thread compacts([&] { compacted = CollectGarbage(*backend_, true, WorkControl(canceled)); });

@@ -1,5 +1,6 @@
-// Tests the cache of encoded key-values. A lookup must return the right record or nothing. A newly
-// written record stays in the cache for long only if it is read.
+// Tests the cache of encoded key-values (records). A lookup must return the right record or
+// nothing. A newly written record first goes into a small area for recent writes. It is promoted to
+// the main cache only if it is read while it is there.
 #include "store/mvcc/record_cache.h"
 
 #include <gtest/gtest.h>
@@ -19,8 +20,9 @@ std::string TextOf(Revision revision, size_t size = 100) {
   return out;
 }
 
-// Adds records as a write batch does, as slices of one buffer. There is one transaction for each
-// element of `counts`, with that many records. The first has the revision `first`.
+// Adds newly written records of `size` bytes to the cache. As in a real write batch, all records
+// are slices of one buffer. Each element of `counts` is one transaction and gives its number of
+// records. The transactions have consecutive revisions, starting at `first`.
 void Write(RecordCache& cache, int64_t first, const std::vector<int>& counts, size_t size = 100) {
   std::string all;
   std::vector<Revision> revisions;
@@ -71,7 +73,7 @@ TEST(RecentRecords, EvictsTheOldestFirst) {
     --oldest;
   }
   const auto kept = static_cast<size_t>(kWritten + 1 - oldest);
-  // Recent records may use an eighth of the cache.
+  // Recently written records may use up to an eighth of the cache, and must nearly fill that share.
   EXPECT_GE(kept * (100 + sizeof(WrittenRecord)), kBytesMax / 8 - 200);
   EXPECT_LE(kept * 100, kBytesMax / 8);
   for (int64_t revision = 1; revision <= kWritten; ++revision) {
@@ -96,7 +98,8 @@ TEST(RecordCache, ReadPromotesARecentRecord) {
   Write(cache, 1, {1, 1, 1});
   const Buffer written = cache.recent().Get({1, 0});
   const Buffer read = cache.Get({1, 0});
-  // The cache made a copy, so that the batch's buffer can be freed.
+  // Get() has copied the record into the main cache. Without the copy, one cached record would keep
+  // the buffer of its whole write batch alive.
   EXPECT_NE(read.data(), written.data());
   std::vector<Buffer> records(2);
   cache.GetAll(std::vector<Revision>{{1, 0}, {2, 0}}, records.data(), RecordCache::Recent::kLeave);
@@ -107,7 +110,9 @@ TEST(RecordCache, ReadPromotesARecentRecord) {
     Write(cache, revision, {1});
   }
   EXPECT_EQ(cache.Get({1, 0}).view(), TextOf({1, 0}));
-  EXPECT_TRUE(cache.Get({2, 0}).empty());  // Reading with kLeave did not promote the record.
+  // Revision 2 was read only with kLeave, which does not copy a record into the main cache. The
+  // later writes have therefore evicted it.
+  EXPECT_TRUE(cache.Get({2, 0}).empty());
   EXPECT_TRUE(cache.Get({3, 0}).empty());
 }
 
@@ -119,7 +124,8 @@ TEST(RecordCache, GetAllReturnsRecordsInTheRequestedOrder) {
   for (int64_t revision = 50; revision > 0; --revision) {
     wanted.push_back({revision, 0});
   }
-  // Round 0 reads the recent records and promotes them. Round 1 reads the promoted copies.
+  // Round 0 finds the records among the recent writes, and copies them into the main cache
+  // (kPromote). Round 1 finds those copies.
   for (int round = 0; round < 2; ++round) {
     std::vector<Buffer> records(wanted.size());
     cache.GetAll(wanted, records.data(), RecordCache::Recent::kPromote);

@@ -31,7 +31,9 @@ Op TxnOf(TxnRequest txn) {
   return op;
 }
 
-// etcd accepts such a transaction, and all of its members then panic when they apply it.
+// A transaction deletes all keys from "b" onward, and then puts one of them with ignore_value or
+// ignore_lease. Mainstay must reject it. etcd accepts it, and all etcd members then panic when they
+// apply it.
 TEST(CheckTxnTest, PutMustNotReuseAKeyThatAnOpenEndedDeleteHasRemoved) {
   const auto reuse = [](std::string_view key, bool PutRequest::* flag) {
     Op op = PutOf(key);
@@ -161,9 +163,9 @@ TEST(CheckTxnTest, DuplicateKeysMatchTheModel) {
   EXPECT_LT(collisions, kRuns - kRuns / 20);
 }
 
-// One transaction has 60,000 puts and 60,000 deletes, and the other has 60,000 puts nested 100
-// levels deep. That is about as much as fits into a 1.5 MiB request. Comparing all pairs would
-// block an event loop for minutes.
+// Checks two transactions that are about as large as a 1.5 MiB request allows. One has 60,000 puts
+// and 60,000 deletes, and the other has 60,000 puts nested 100 levels deep. A duplicate-key check
+// that compared all pairs of operations would take minutes on them.
 TEST(CheckTxnTest, TheLargestRequestIsCheckedQuickly) {
   std::deque<std::string> keys;
   const auto wide = [&keys](char first, const auto& op) {

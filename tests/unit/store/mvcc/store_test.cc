@@ -111,9 +111,10 @@ TEST_F(StoreTest, HashesMatchEtcd) {
   EXPECT_EQ(Hash(4), 718558968u);
   EXPECT_EQ(store_->Compact(3, batch_), Error::kOk);
   Publish();
-  EXPECT_EQ(Hash(4), 1078105330u);  // The compacted entries have not been removed yet.
-  // HashKvWith() takes an explicit compaction revision. A compaction uses it to compute the hash
-  // with the previous compaction revision.
+  // The hash must already ignore the compacted versions, although they are not deleted yet.
+  EXPECT_EQ(Hash(4), 1078105330u);
+  // HashKvWith(revision, compact_revision) computes the hash as if the store had last been
+  // compacted at `compact_revision`. With -1, it must return the hashes from before the compaction.
   EXPECT_EQ(store_->View().HashKvWith(3, -1)->hash, 1497393236u);
   EXPECT_EQ(store_->View().HashKvWith(4, 3)->hash, 1078105330u);
   EXPECT_EQ(store_->View().HashKvWith(4, -1)->hash, 718558968u);
@@ -286,7 +287,8 @@ TEST_F(StoreTest, ExchangeShowsTheNewContentAndKeepsOldViews) {
   before.reset();
   EXPECT_EQ(old->open_views(), 1) << "only the old store's own view is left, so it may be destroyed";
   old.reset();
-  // New writes continue after the new revision and go to the new backend.
+  // After Exchange(), the next write must get revision 5, which follows the new content's revision
+  // 4, and must go to the new backend.
   batch.Clear();
   ASSERT_TRUE(store_->Put({.key = "b", .value = "x"}, context).ok());
   ASSERT_TRUE(other_backend->Write(batch, {Index(10), Term(2)}).ok());

@@ -61,7 +61,9 @@ TEST(TreeEditorTest, AgreesWithAMap) {
   Garbage garbage;
   std::map<std::string, KeyVersion> model;
   std::vector<Kept> versions;
-  Position hint;  // The hint may be for this key, for another key, or outdated.
+  // The result of an earlier Find(), which is passed to later calls as a search hint. Find() must
+  // be correct even if the hint is for another key or the tree has changed since.
+  Position hint;
   for (int64_t step = 1; step <= 60'000; ++step) {
     const std::string key = KeyOf(random.Below(kKeys));
     const auto known = model.find(key);

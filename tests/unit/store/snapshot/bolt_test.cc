@@ -90,8 +90,9 @@ TEST(BoltTest, RoundTripsRandomDatabases) {
   }
 }
 
-// The meta pages come first in the file but depend on the final layout. A sender therefore computes
-// the layout in a first pass, without reading the values.
+// The meta pages come first in a bbolt file, but they depend on the layout of all other pages. To
+// stream a snapshot, the sender therefore computes the layout in advance, from the keys and the
+// value sizes alone. That layout must equal the one that is actually written.
 TEST(BoltTest, TheLayoutIsKnownWithoutValues) {
   for (uint64_t seed = 1; seed <= 12; ++seed) {
     const Tree tree = RandomTree(seed);
@@ -112,8 +113,9 @@ TEST(BoltTest, TheLayoutIsKnownWithoutValues) {
   }
 }
 
-// Such long keys produce five levels of branch pages. Adding one key at a time covers every way in
-// which a level can end.
+// The keys are 1,500 bytes long, so that 70 keys already need five levels of branch pages. The test
+// writes a database for every key count up to 70, so that the last page of each level occurs with
+// every possible number of children.
 TEST(BoltTest, BranchPagesAreWrittenEarlyAndHaveAtLeastTwoChildren) {
   Tree tree;
   for (int count = 1; count <= 70; ++count) {

@@ -150,7 +150,9 @@ TEST_F(ImportTest, UnorderedOrOversizedEntriesAreRejected) {
     std::string stream;
     EntryStreamWriter writer(&stream);
     for (const char* key : keys) {
-      writer.Add(key, "lease");  // An entry with an empty key starts the bucket "lease".
+      // In the stream format, an entry with an empty key starts a bucket, and the entry's value is
+      // the bucket's name. So each "" in `keys` starts the bucket "lease".
+      writer.Add(key, "lease");
     }
     writer.Finish();
     return std::string(Message(ImportStream(stream)));
@@ -226,7 +228,8 @@ TEST_F(ImportTest, InterruptedImportIsNotAValidStore) {
   EXPECT_EQ(ImportError({.batch_bytes = 1}),
             "snapshot: entry scheduledCompactRev of bucket \"meta\" is not a valid revision");
   EXPECT_TRUE(to_->NewIterator(nullptr, "r", "s")->Valid());
-  // A second import into the partly filled backend fails.
+  // The failed import has left some entries in the backend. A second import into that backend must
+  // fail, even with a valid snapshot.
   buckets_["meta"].erase("scheduledCompactRev");
   WriteSnapshotFile();
   EXPECT_TRUE(
@@ -247,8 +250,9 @@ TEST_F(ImportTest, DigestIsCheckedAsConfigured) {
   EXPECT_TRUE(load(DigestCheck::kSkip).ok());
 }
 
-// A revision bump writes a key-value that has no fields, not even a key. Only its revision entry
-// marks it as a put.
+// An import with bump_revision raises the revision by writing an empty placeholder key-value at the
+// new revision. It also marks all earlier revisions as compacted. The resulting store must open,
+// compact and export normally, although the placeholder has no key.
 TEST_F(ImportTest, ABumpedStoreIsCompactedUpToItsNewRevision) {
   const auto imported = Import({.bump_revision = 1000});
   ASSERT_TRUE(imported.ok()) << imported.status().ToString();
@@ -268,14 +272,15 @@ TEST_F(ImportTest, ABumpedStoreIsCompactedUpToItsNewRevision) {
     store.Publish([](std::vector<mvcc::EventBatch>&&) {});
   }
   EXPECT_EQ((*store.View().HashKv(0))->hash, hash);
-  // Only the key k and the key-value of the bump remain.
+  // After the compaction, only two entries remain: the key "k" and the placeholder that raised the
+  // revision.
   size_t entry_count = 0;
   for (auto scan = to_->NewIterator(nullptr, "r", "s"); scan->Valid(); scan->Next()) {
     ++entry_count;
   }
   EXPECT_EQ(entry_count, 2u);
-  // Exporting the store must give a file with the same hash. Importing that file with a second bump
-  // must work too.
+  // Export the store to a snapshot file, which must have the same hash as the store. Then import
+  // that file and raise its revision once more.
   disk_ = std::make_unique<sim::Disk>();
   BucketEntries out;
   out["meta"]["consistent_index"] = Be64(1);

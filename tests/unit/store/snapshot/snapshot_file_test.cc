@@ -107,7 +107,9 @@ TEST_F(SnapshotFileTest, ExampleSnapshotMatchesEtcdutl) {
 
 TEST_F(SnapshotFileTest, HashRespectsTheCompactionRevision) {
   buckets_["meta"]["scheduledCompactRev"] = Revision(3, 0);
-  Write(false);  // The compaction is unfinished, so foo at revision 2 is still in the file.
+  // The compaction at revision 3 is scheduled but not finished, so the file still contains revision
+  // 2. A hash at revision 2 must fail nevertheless.
+  Write(false);
   EXPECT_EQ(HashAt(0), 1078105330u);
   EXPECT_EQ(Message(ReadSnapshotFileHash(*disk_, kSnapshotFilePath, 2).status()),
             "mvcc: required revision has been compacted");

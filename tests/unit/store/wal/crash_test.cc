@@ -2,9 +2,9 @@
 // everything that was acknowledged, optionally followed by a prefix of the write in progress.
 // Damage to acknowledged data must be reported.
 //
-// A seeded sequence of appends, overwrites and releases first runs without faults, to count its
-// disk operations (steps). It then runs once for each step, with a power loss at that step.
-// Recovery itself is interrupted too.
+// The power loss tests use a seeded sequence of random WAL operations. The sequence first runs
+// without faults, to count its disk operations, which are called steps. It is then repeated once
+// for each step, with a power loss at that step. Further power losses interrupt the recovery.
 #include <gtest/gtest.h>
 
 #include "base/env/random.h"
@@ -37,7 +37,8 @@ bool Same(const State& model, const Recovered& found) {
   if (found.hard_state != model.hard_state) {
     return false;
   }
-  // The WAL may start later than the model, because old segments were released.
+  // Skip the model's oldest entries if the recovered WAL starts later than the model. This happens
+  // when Release() has deleted old segments.
   const uint64_t skip = found.before.index.Next().value() - model.first.value();
   if (found.entries.empty()) {
     return model.entries.empty() || found.before.index >= model.last();
@@ -109,7 +110,8 @@ class History {
     }
     return std::nullopt;
   }
-  // Makes the recovered state the starting point for further operations.
+  // Call this after a recovery, with the result of Find(). It makes states_[state] the only
+  // expected state, so that further operations continue from the recovered WAL.
   void Settle(size_t state) {
     states_ = {states_[state]};
     acknowledged_ = 0;
@@ -192,7 +194,8 @@ uint64_t StepsOf(uint64_t seed) {
 // Recovers the WAL, with further power losses during recovery, and checks the result against
 // `history`.
 void RecoverAndCompare(Disk& disk, History& history, Random& random, Survival survival) {
-  // Each attempt runs one step further before the power fails.
+  // Interrupt the recovery a random number of times. Attempt n loses power at its nth disk
+  // operation.
   for (uint64_t step = 1; random.Below(3) != 0 && step < 12; ++step) {
     disk.PowerOffAt(disk.steps() + step);
     const bool done = Recover(disk, kDir, Index(0), kOptions).ok();
@@ -250,7 +253,8 @@ TEST_P(WalCrashTest, PowerLossAtEveryStepLosesNothingAcknowledged) {
       SeededRandom random(seed * 1000 + step);
       History history(seed);
       disk.PowerOffAt(step);
-      // This usually fails, unless the power loss only hit the preparation of a segment.
+      // Ignore the result. Run() usually fails because of the power loss, but it succeeds if the
+      // power loss only hit the optional preparation of the next segment.
       (void)history.Run(disk, kOperations);
       disk.PowerOff();
       disk.PowerOn(GetParam(), random);
@@ -276,7 +280,8 @@ Status RunWithRestart(Disk& disk, History& history, bool inside) {
   return history.Continue(*writer, 5);
 }
 
-// After a power loss, the WAL must hold either all of its old content or only the snapshot's state.
+// Installing a snapshot replaces the WAL's content. After a power loss during that operation, the
+// WAL must hold either all of its old content or only the new content, and never a mixture.
 TEST_P(WalCrashTest, PowerLossWhileTheWalRestartsFromASnapshot) {
   for (const bool inside : {false, true}) {
     for (uint64_t seed = 1; seed <= 8; ++seed) {
@@ -331,7 +336,8 @@ TEST(WalFaultTest, AFailedCallIsNotRetriedAndNothingAcknowledgedIsLost) {
       disk.FailAt(step, DataLoss("input/output error"));
       const Status status = history.Run(disk, kOperations);
       if (!status.ok()) {
-        // Only a failed segment preparation is retried. Any other error must reach the caller.
+        // Run() may succeed, because the WAL tolerates a failure to prepare the next segment in
+        // advance. If Run() fails, it must return the injected error.
         EXPECT_TRUE(absl::IsDataLoss(status)) << status.ToString();
       }
       disk.PowerOff();

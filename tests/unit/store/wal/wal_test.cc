@@ -122,7 +122,8 @@ TEST_F(WalTest, LargeBatchIsWrittenInChunksAndReadsBack) {
   }
   writer.reset();
   EXPECT_EQ(Reopen().value().entries.size(), batch.size());
-  // Rebuild() encodes all entries before it creates the file, so it must handle a large batch too.
+  // Writer::Rebuild() must also handle a large batch. Unlike Append(), it encodes all entries in
+  // memory before it writes any of them.
   const Contents contents = Reopen().value();
   ASSERT_TRUE(Writer::Rebuild(fs_, dir_, contents, options_).ok());
   EXPECT_EQ(Reopen().value().entries.size(), batch.size());
@@ -249,15 +250,16 @@ TEST_F(WalTest, WalSwitchesEarlyFromASegmentThatIsNotZeroed) {
   ASSERT_EQ(sizes().size(), 2u);
   EXPECT_LT(sizes()[0], 8000u);  // The first segment was truncated to the size that it used.
   EXPECT_EQ(sizes()[1], kSegmentBytes);
-  // The second segment is filled with zeros in advance, so the WAL keeps using it. The next segment
-  // is prepared only after a quarter of it is full.
+  // The second segment was filled with zeros in advance, so the WAL has no reason to leave it
+  // early. The writer asks for a third segment only when the second is a quarter full.
   write(kSegmentBytes / 8);
   EXPECT_FALSE(writer->wants_next());
   write(kSegmentBytes / 8);
   EXPECT_TRUE(writer->wants_next());
   writer->PrepareNext();
   write(3000);
-  EXPECT_EQ(sizes().size(), 3u);  // This count includes the prepared segment.
+  // There are two segments with data, plus the one that PrepareNext() has just created.
+  EXPECT_EQ(sizes().size(), 3u);
   writer = nullptr;
   auto found = Reopen();
   ASSERT_TRUE(found.ok()) << found.status().ToString();
@@ -301,7 +303,8 @@ TEST_F(WalTest, ReadTouchesOnlyItsRangeAndSeesOverwrites) {
     EXPECT_TRUE(absl::IsNotFound(log.Read(Index(1201), Index(1202), 1).status()));
   };
   check(*writer);
-  // A read does not touch data far before its range, so damage there does not affect it.
+  // Damage an entry far before index 650. Reading from index 650 must still succeed, because a read
+  // skips the data far before its range. Reading from index 1 must fail.
   std::string bytes = ReadWholeFile(fs_, FirstSegmentPath(), 1 << 26).value();
   std::string damaged = bytes;
   damaged[100'000] = static_cast<char>(damaged[100'000] + 1);
@@ -445,7 +448,8 @@ TEST_F(WalTest, ReleasedSegmentsAreKeptAsConfiguredAndSkippedByRecovery) {
   }
   ASSERT_TRUE(writer->Release(last_).ok());
   EXPECT_EQ(ListSegments(fs_, dir_)->size(), 11u);
-  // The writer can still read them. Only recovery skips them.
+  // The running writer can still read the released segments. Recovery must skip them, so
+  // overwriting the first one with garbage must not make Reopen() fail.
   EXPECT_TRUE(writer->Read(Index(1), Index(2), 100).ok());
   ASSERT_TRUE(WriteFileAtomically(fs_, FirstSegmentPath(), "rotten").ok());
   options_.segments_kept = 5;
@@ -463,7 +467,8 @@ TEST_F(WalTest, RecoveryUsesTheLastCommittedSnapshotRecord) {
     meta.term = Term(3);
     meta.conf_state.voters = {MemberId(7)};
     ASSERT_TRUE(writer->SaveSnapshot(meta).ok());
-    meta.index = Index(9);  // Recovery ignores a snapshot record beyond the commit index.
+    // This second snapshot record is beyond the commit index 1, so recovery must ignore it.
+    meta.index = Index(9);
     ASSERT_TRUE(writer->SaveSnapshot(meta).ok());
     ASSERT_TRUE(writer->Sync().ok());
   }

@@ -1,5 +1,6 @@
-// Tests two components of a watch shard on their own: StreamCredit, which limits a stream's unread
-// bytes, and CatchUpQueue, which decides which lagging watcher is served next.
+// Tests two helper classes of the watch hub in isolation. StreamCredit limits how many bytes may be
+// waiting for a client to read them. CatchUpQueue decides which lagging watcher may read its missed
+// events next.
 #include <chrono>
 #include <vector>
 

@@ -250,7 +250,8 @@ TEST_F(HubCreateTest, FullInboxRejectsRequests) {
   EXPECT_TRUE(hub_->Create(s.id, {.key = "k"}));
   EXPECT_FALSE(hub_->Create(s.id, {.key = "k"}));
   EXPECT_FALSE(hub_->OpenStream(std::make_shared<TestSink>()).has_value());
-  hub_->CloseStream(s.id);  // Closing a stream works even if the inbox is full.
+  // Closing a stream must work even while the hub's queue of requests (its inbox) is full.
+  hub_->CloseStream(s.id);
   Run();
   EXPECT_EQ(Metric("etcd_debugging_mvcc_watch_stream_total"), 0);
 }

@@ -121,7 +121,7 @@ TEST_F(HubDeliveryTest, PrevKvComesFromHistoryWhenTheEventLogHasNone) {
   EXPECT_GT(store_.reads, 0);
 }
 
-TEST_F(HubDeliveryTest, BigValuesAreReferencedNotCopied) {
+TEST_F(HubDeliveryTest, LargeValuesArriveIntact) {
   TestStream& s = Open();
   CreateOk(s, {.key = "k", .prev_kv = true});
   Put("k", std::string(100'000, 'x'));
@@ -181,8 +181,8 @@ TEST_F(HubDeliveryTest, CompactionExactlyAtTheStartRevision) {
   }
 }
 
-// The event log only helps open streams that fall behind, so it stores nothing while no stream is
-// open.
+// The event log is the hub's in-memory buffer of recent events. It must store nothing while no
+// watch stream is open. A later watch must get the events from that time by reading the store.
 TEST_F(HubDeliveryTest, WithoutStreamsTheEventLogIsEmptyAndNothingIsLost) {
   Put("k");  // Revision 2.
   Put("k");  // Revision 3.
@@ -197,14 +197,17 @@ TEST_F(HubDeliveryTest, WithoutStreamsTheEventLogIsEmptyAndNothingIsLost) {
   EXPECT_TRUE(Quiet(s));
 }
 
-// If a stream opens while a revision is being published, the event log may not keep that revision.
-// The watcher must then read it from history, and wait if the store does not show it yet.
+// If a stream opens just while a revision is being published, that revision may be missing from the
+// hub's in-memory event log. The watcher must then read the revision from the store. If the
+// revision is not visible in the store yet, the watcher must wait for it.
 TEST_F(HubDeliveryTest, RevisionMissingFromTheEventLogComesFromHistory) {
   TestStream& s = Open();
   CreateOk(s, {.key = "k"});
   store_.set_visible(1);
   store_.Write({{"k", "v"}});
-  hub_->Reset(2);  // Publish() does the same if it sees no open stream.
+  // Advance the hub to revision 2 without giving it the event. Publish() does the same when no
+  // stream is open.
+  hub_->Reset(2);
   Run();
   EXPECT_TRUE(Quiet(s));
   store_.set_visible(INT64_MAX);
@@ -217,8 +220,9 @@ TEST_F(HubDeliveryTest, RevisionMissingFromTheEventLogComesFromHistory) {
   EXPECT_TRUE(Quiet(s));
 }
 
-// The store is compacted before a slow client has received its events. The events must still have
-// their prev_kv, or else the watch must be canceled (etcd-io/etcd#10681).
+// The store is compacted while a slow client still has events to receive. The client must either
+// get those events with their prev_kv, or have its watch canceled. It must never get an event whose
+// prev_kv is missing (etcd-io/etcd#10681).
 TEST_F(HubDeliveryTest, PredecessorIsKeptForUndeliveredEvents) {
   for (const bool log_keeps : {true, false}) {
     store_ = FakeStore();
@@ -323,8 +327,8 @@ TEST_F(HubDeliveryTest, ASlowStreamHoldsBoundedBytesAndLosesNothing) {
   EXPECT_EQ(Metric("etcd_debugging_mvcc_pending_events_total"), 0);
 }
 
-// When a client reads its responses, the shard should be woken only if it is waiting for that. The
-// metrics must be updated in either case.
+// When a client reads its responses, the hub's task for that stream (its shard) should be woken
+// only if it was waiting to send more. The metrics must be updated even without a wake-up.
 TEST_F(HubDeliveryTest, DrainWakesTheShardOnlyIfNeeded) {
   struct Counter : Executor {
     std::unique_ptr<TaskHandle> Start(std::string, Task&) override {
@@ -368,8 +372,8 @@ TEST_F(HubDeliveryTest, DrainWakesTheShardOnlyIfNeeded) {
   EXPECT_EQ(wakes_of_drain(), 1) << "the second put waits for credit";
 }
 
-// A client that reads one byte at a time must not be able to hold on to the memory budget that all
-// streams share.
+// All watch streams share one memory budget for unread responses. A client that reads only one byte
+// per second must not be able to occupy that budget. Its stream must be ended.
 TEST_F(HubDeliveryTest, TricklingClientIsEndedWhenTheSharedBudgetIsFull) {
   Start({.log_bytes_max = 0, .all_streams_bytes_max = 100'000});
   TestStream& drip = Open();
@@ -380,7 +384,8 @@ TEST_F(HubDeliveryTest, TricklingClientIsEndedWhenTheSharedBudgetIsFull) {
   late.slow = true;
   Put("k", std::string(200'000, 'x'));
   Run();
-  // The unread data of `late` is more recent than that of `drip`, so only `drip` should be ended.
+  // `drip` reads one byte per second. From second 8 on, `late` has unread data too. The hub must
+  // end only `drip`, whose data has been waiting much longer.
   for (int i = 0; i < 12; ++i) {
     if (i == 8) {
       Put("l", std::string(50'000, 'x'));
@@ -399,8 +404,9 @@ TEST_F(HubDeliveryTest, TricklingClientIsEndedWhenTheSharedBudgetIsFull) {
   EXPECT_EQ(Metric("mainstay_watch_unwritten_bytes"), static_cast<double>(late.sink->unwritten));
 }
 
-// All streams share one limit for unread data. When it is reached, streams that are not being read
-// end with kTooManyRequests, and the other streams lose no events.
+// All watch streams share one memory limit for responses that their clients have not read. When the
+// limit is reached, the hub must end some of the stalled streams with kTooManyRequests. A client
+// that keeps reading must lose no events.
 TEST_F(HubDeliveryTest, UnreadStreamsAreBoundedTogether) {
   constexpr size_t kAllMax = 1 << 20;
   constexpr size_t kValue = 100'000;
@@ -425,7 +431,8 @@ TEST_F(HubDeliveryTest, UnreadStreamsAreBoundedTogether) {
     }
     return bytes;
   };
-  // The limit may be exceeded by one chunk (chunk_bytes_max) that was already being read.
+  // The unread data may exceed the limit by one read from the store that was already in progress.
+  // Such a read returns up to 1 MiB (chunk_bytes_max) plus one value.
   EXPECT_LE(held(), kAllMax + (1 << 20) + kValue);
   for (int i = 0; i < 20; ++i) {
     Put("k", std::string(kValue, 'y'));
@@ -433,8 +440,8 @@ TEST_F(HubDeliveryTest, UnreadStreamsAreBoundedTogether) {
     Advance(std::chrono::seconds(1));
     Run();
   }
-  // The hub must end only as many streams as necessary, even while the ended streams are not closed
-  // yet.
+  // The hub must have ended only a few of the 50 streams. The test has not closed the ended streams
+  // yet, and their data must not make the hub end further streams.
   size_t ended = 0;
   for (TestStream* stream : unread) {
     if (stream->sink->failed != Error::kOk) {

@@ -152,9 +152,9 @@ TEST_F(HubProgressTest, CancelingTheFutureWatcherUnblocks) {
   EXPECT_TRUE(IsProgress(Next(s)));
 }
 
-// Under steady writes, a prev_kv watch that reads the previous values from disk is almost never
-// synced. It must still get progress notifications, because kube-apiserver's consistent reads wait
-// for them.
+// A watch with prev_kv may have to read each previous value from disk. Under steady writes, such a
+// watch is almost always slightly behind the store. It must still get the progress notifications
+// that it requests, because kube-apiserver's consistent reads wait for them.
 TEST_F(HubProgressTest, SteadyWritesDoNotStarveManualProgress) {
   FakePool pool;
   live_prev_ = false;
@@ -188,8 +188,8 @@ TEST_F(HubProgressTest, SteadyWritesDoNotStarveManualProgress) {
   EXPECT_GT(notifications, 30);
 }
 
-// In this situation etcd stops responding to progress requests on the stream. Mainstay ignores the
-// canceled watch.
+// After one watch was canceled because its start revision is compacted, its stream must still
+// respond to progress requests. etcd stops responding to them in this case.
 TEST_F(HubProgressTest, AWatchCanceledByCompactionDoesNotMuteTheStream) {
   for (int i = 0; i < 10; ++i) {
     Put("k");
@@ -213,7 +213,8 @@ TEST_F(HubProgressTest, PeriodicComesPerWatcherWithJitterWhenIdle) {
   Advance(minutes(10) - milliseconds(1));
   Run();
   EXPECT_TRUE(Quiet(s));
-  Advance(minutes(1) + milliseconds(1));  // The jitter adds at most 10%.
+  // Random jitter can delay the notification by up to 10% of the interval, which is one minute.
+  Advance(minutes(1) + milliseconds(1));
   Run();
   const WatchResponse r = Next(s);
   EXPECT_TRUE(IsProgress(r));

@@ -66,7 +66,8 @@ TEST(KeyIndexTest, HundredThousandRangesStayLogarithmic) {
   KeyIndex<Item> index;
   std::vector<Item> items(100'000);
   for (size_t i = 0; i < items.size(); ++i) {
-    // Ascending start keys would turn an unbalanced binary tree into a list.
+    // Add the ranges in ascending order. This is the worst case for a binary tree, which would
+    // degenerate into a list if the index did not balance it.
     const std::string start = "registry/" + std::to_string(1'000'000 + 2 * i);
     const std::string end = "registry/" + std::to_string(1'000'000 + 2 * i + 1);
     items[i].range = {KeyRange::Kind::kHalfOpen, start, end};

@@ -79,7 +79,8 @@ class StoreHistoryTest : public testing::Test {
   std::unique_ptr<backend::MemoryBackend> backend_ = backend::NewMemoryBackend();
   uint64_t index_ = 0;
   std::unique_ptr<mvcc::Store> store_;
-  // A callback is needed because store_ is created later.
+  // The callback looks up store_ on each use, because store_ is still null when history_ is
+  // created.
   StoreHistory history_{[this] { return store_->View(); }};
   std::unique_ptr<Hub> hub_;
 };
