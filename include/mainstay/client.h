@@ -114,7 +114,10 @@ struct SnapshotInfo {
   uint64_t bytes = 0;  // Number of bytes received, including the checksum at the end.
 };
 
-// A client of one cluster. The top of this file describes errors, retries and threading.
+// A client of one cluster. The top of this file describes errors, retries and threading. A method
+// that returns a response message sends the etcd RPC that the message belongs to, and etcd's
+// rpc.proto defines the fields. Besides the errors in its comment, a call can fail with
+// DeadlineExceeded, Unavailable or, while authentication is on, PermissionDenied.
 class Client {
  public:
   // Creates a client. If Options::user is set, this logs in and waits up to `dial_timeout` for the
@@ -122,6 +125,7 @@ class Client {
   // a certificate file cannot be loaded, or the login fails.
   static absl::StatusOr<std::unique_ptr<Client>> Create(
       Options options, std::chrono::nanoseconds dial_timeout = std::chrono::seconds(5));
+  // Releases the connections, unless a Watch or a LeaseKeeper still uses them.
   ~Client();
   Client(const Client&) = delete;
   Client& operator=(const Client&) = delete;
@@ -133,27 +137,33 @@ class Client {
   // linearizable.
   absl::StatusOr<std::optional<std::string>> Get(std::string_view key);
   // Sets `key` to `value`. If `lease` is not 0, the key is attached to the lease with that ID.
+  // Fails with NotFound if that lease does not exist.
   absl::Status Put(std::string_view key, std::string_view value, int64_t lease = 0);
-  // Deletes `key`, or the range [key, range_end) if `range_end` is not empty. Returns the number of
-  // deleted keys.
+  // Deletes `key`. If `range_end` is given, deletes all keys from `key` up to but excluding
+  // `range_end`. Returns the number of deleted keys, which is 0 if none existed.
   absl::StatusOr<int64_t> Delete(std::string_view key, std::string_view range_end = {});
 
-  // Reads a key or a range of keys. Fails with OutOfRange if the requested revision has been
-  // compacted or is in the future.
+  // Reads a key or a range of keys, and returns the key-values and their count. Fails with
+  // OutOfRange if the requested revision has been compacted or is in the future.
   absl::StatusOr<pb::RangeResponse> Range(const pb::RangeRequest& request, CallOptions = {});
   // Returns the same result as Range(), but receives it in chunks, so the result may be larger than
   // one gRPC message. Servers older than etcd 3.7 fail the call with Unimplemented.
   absl::StatusOr<pb::RangeResponse> RangeStream(const pb::RangeRequest& request, CallOptions = {});
-  // Writes one key at a new revision. Fails with NotFound if the request names an unknown lease.
+  // Writes one key at a new revision, which the response header reports. Fails with NotFound if the
+  // request names an unknown lease, with InvalidArgument if the key is empty or the request is too
+  // large, and with ResourceExhausted if the store is over its quota.
   absl::StatusOr<pb::PutResponse> Put(const pb::PutRequest& request, CallOptions = {});
-  // Deletes a key or a range of keys. The response has the number of deleted keys.
+  // Deletes a key or a range of keys. The response has the number of deleted keys. Fails with
+  // InvalidArgument if the key is empty.
   absl::StatusOr<pb::DeleteRangeResponse> DeleteRange(const pb::DeleteRangeRequest& request,
                                                       CallOptions = {});
   // Atomically evaluates the request's comparisons and runs either its `success` or its `failure`
-  // operations. The response's `succeeded` field says which list ran.
+  // operations. The response's `succeeded` field says which list ran. A false comparison is not an
+  // error. Fails with the errors of the operations, or with InvalidArgument if there are too many
+  // operations or one branch puts the same key twice.
   absl::StatusOr<pb::TxnResponse> Txn(const pb::TxnRequest& request, CallOptions = {});
   // Discards the history before the request's revision. Older revisions can then no longer be read
-  // or watched.
+  // or watched. Fails with OutOfRange if that revision is already compacted or is in the future.
   absl::StatusOr<pb::CompactionResponse> Compact(const pb::CompactionRequest& request,
                                                  CallOptions = {});
 
@@ -162,11 +172,14 @@ class Client {
   std::unique_ptr<Watch> StartWatch(WatchOptions options);
 
   // Creates a lease that expires after `ttl_s` seconds unless it is renewed. If `id` is 0, the
-  // server chooses the lease ID.
+  // server chooses the lease ID. The response has the ID and the granted TTL in seconds, which the
+  // server may have raised to its minimum. Fails with FailedPrecondition if `id` is in use, and
+  // with OutOfRange if the TTL is too large.
   absl::StatusOr<pb::LeaseGrantResponse> LeaseGrant(int64_t ttl_s,
                                                     int64_t id = 0,
                                                     CallOptions = {});
-  // Revokes a lease and deletes all keys that are attached to it.
+  // Revokes a lease and deletes all keys that are attached to it. Fails with NotFound if the lease
+  // does not exist.
   absl::StatusOr<pb::LeaseRevokeResponse> LeaseRevoke(int64_t id, CallOptions = {});
   // Returns the remaining TTL of a lease in seconds, which is -1 if the lease does not exist. If
   // `keys` is true, the response also lists the attached keys.
@@ -175,8 +188,8 @@ class Client {
                                                               CallOptions = {});
   // Returns the IDs of all leases.
   absl::StatusOr<pb::LeaseLeasesResponse> LeaseList(CallOptions = {});
-  // Renews a lease once. Fails with NotFound "etcdserver: requested lease not found" if the lease
-  // has expired or was revoked.
+  // Renews a lease once, and returns its new TTL in seconds. Fails with NotFound "etcdserver:
+  // requested lease not found" if the lease has expired or was revoked.
   absl::StatusOr<pb::LeaseKeepAliveResponse> LeaseKeepAliveOnce(int64_t id, CallOptions = {});
   // Starts renewing a lease in the background, until the lease is gone or the returned keeper is
   // destroyed. See lease_keeper.h.
@@ -186,81 +199,107 @@ class Client {
   // local state, which may be stale.
   absl::StatusOr<pb::MemberListResponse> MemberList(bool linearizable = true, CallOptions = {});
   // Adds a member with the given peer URLs. If `learner` is true, the new member does not vote
-  // until it is promoted. The response contains the new member's ID.
+  // until it is promoted. The response contains the new member's ID. Fails with InvalidArgument for
+  // a malformed URL, with FailedPrecondition if a URL is in use or there are too many learners, and
+  // with FailedPrecondition or Unavailable if the change would endanger the quorum.
   absl::StatusOr<pb::MemberAddResponse> MemberAdd(const std::vector<std::string>& peer_urls,
                                                   bool learner,
                                                   CallOptions = {});
-  // Removes the member `id` from the cluster.
+  // Removes the member `id` from the cluster, and returns the remaining members. Fails with
+  // NotFound if there is no such member, and with FailedPrecondition or Unavailable if the change
+  // would endanger the quorum.
   absl::StatusOr<pb::MemberRemoveResponse> MemberRemove(uint64_t id, CallOptions = {});
-  // Replaces the peer URLs of the member `id`.
+  // Replaces the peer URLs of the member `id`, and returns all members. Fails with NotFound if
+  // there is no such member, with InvalidArgument for a malformed URL, and with FailedPrecondition
+  // if another member uses one of the URLs.
   absl::StatusOr<pb::MemberUpdateResponse> MemberUpdate(uint64_t id,
                                                         const std::vector<std::string>& peer_urls,
                                                         CallOptions = {});
-  // Promotes the learner `id` to a voting member. Fails if the learner has not caught up with the
-  // leader.
+  // Promotes the learner `id` to a voting member, and returns all members. Fails with NotFound if
+  // there is no such member, and with FailedPrecondition if it is not a learner or has not caught
+  // up with the leader.
   absl::StatusOr<pb::MemberPromoteResponse> MemberPromote(uint64_t id, CallOptions = {});
 
   // Status(), Defragment(), HashKv(), MoveLeader() and Snapshot() act on the member that receives
   // the call. To choose that member, create a Client with a single endpoint.
 
-  // Returns the member's version, database size, leader and Raft position.
+  // Returns the member's version, database size in bytes, leader and Raft position.
   absl::StatusOr<pb::StatusResponse> Status(CallOptions = {});
-  // Lists, raises or clears the cluster's alarms (NOSPACE and CORRUPT).
+  // Lists, raises or clears the cluster's alarms (NOSPACE and CORRUPT). The response holds the
+  // alarms that were listed or changed.
   absl::StatusOr<pb::AlarmResponse> Alarm(const pb::AlarmRequest& request, CallOptions = {});
-  // Makes the member release the disk space that compacted revisions still occupy.
+  // Makes the member release the disk space that compacted revisions still occupy. The call returns
+  // when the member has finished.
   absl::StatusOr<pb::DefragmentResponse> Defragment(CallOptions = {});
   // Returns a hash of the member's key-value history up to `revision`, for comparison with other
-  // members. Revision 0 means the current revision.
+  // members. Revision 0 means the current revision. Fails with OutOfRange if the revision has been
+  // compacted or is in the future.
   absl::StatusOr<pb::HashKVResponse> HashKv(int64_t revision, CallOptions = {});
-  // Transfers leadership to the member with the ID `target`. Only the leader accepts this call.
+  // Transfers leadership to the member with the ID `target`, and returns once that member leads.
+  // Fails with FailedPrecondition if the receiving member is not the leader or `target` is not a
+  // voter.
   absl::StatusOr<pb::MoveLeaderResponse> MoveLeader(uint64_t target, CallOptions = {});
-  // Validates, starts or cancels a downgrade of the cluster version.
+  // Validates, starts or cancels a downgrade of the cluster version. Fails with InvalidArgument
+  // unless the target is one minor version below the cluster version, and with FailedPrecondition
+  // if a downgrade is already in progress.
   absl::StatusOr<pb::DowngradeResponse> Downgrade(const pb::DowngradeRequest& request,
                                                   CallOptions = {});
   // Downloads a snapshot of the member's store in etcd's format, and passes the chunks to `sink` in
-  // order. If `sink` returns an error, the download stops and this method returns that error. The
-  // call is not retried once `sink` has received data.
+  // order. Returns the snapshot's size and storage version. If `sink` returns an error, the
+  // download stops and this method returns that error. The call is not retried once `sink` has
+  // received data.
   absl::StatusOr<SnapshotInfo> Snapshot(const std::function<absl::Status(std::string_view)>& sink,
                                         CallOptions = {});
 
-  // Turns authentication on. The user "root" must exist and have the role "root".
+  // Turns authentication on. Fails with FailedPrecondition unless the user "root" exists and has
+  // the role "root".
   absl::StatusOr<pb::AuthEnableResponse> AuthEnable(CallOptions = {});
-  // Turns authentication off.
+  // Turns authentication off. Users and roles are kept.
   absl::StatusOr<pb::AuthDisableResponse> AuthDisable(CallOptions = {});
   // Returns whether authentication is on, and the current auth revision.
   absl::StatusOr<pb::AuthStatusResponse> AuthStatus(CallOptions = {});
-  // Creates a user.
+  // Creates a user. Fails with InvalidArgument if the name is empty, and with FailedPrecondition if
+  // the user exists.
   absl::StatusOr<pb::AuthUserAddResponse> UserAdd(const pb::AuthUserAddRequest&, CallOptions = {});
-  // Returns the roles of the user `name`.
+  // Returns the roles of the user `name`. Fails with FailedPrecondition if the user does not exist.
   absl::StatusOr<pb::AuthUserGetResponse> UserGet(std::string_view name, CallOptions = {});
   // Returns the names of all users.
   absl::StatusOr<pb::AuthUserListResponse> UserList(CallOptions = {});
-  // Deletes the user `name`.
+  // Deletes the user `name`. Fails with FailedPrecondition if the user does not exist, and with
+  // InvalidArgument for "root" while authentication is on.
   absl::StatusOr<pb::AuthUserDeleteResponse> UserDelete(std::string_view name, CallOptions = {});
-  // Sets a new password for the user `name`.
+  // Sets a new password for the user `name`. Fails with FailedPrecondition if the user does not
+  // exist.
   absl::StatusOr<pb::AuthUserChangePasswordResponse> UserChangePassword(std::string_view name,
                                                                         std::string_view password,
                                                                         CallOptions = {});
-  // Grants `role` to `user`.
+  // Grants `role` to `user`. Fails with FailedPrecondition if the user or the role does not exist.
   absl::StatusOr<pb::AuthUserGrantRoleResponse> UserGrantRole(std::string_view user,
                                                               std::string_view role,
                                                               CallOptions = {});
-  // Revokes `role` from `user`.
+  // Revokes `role` from `user`. Fails with FailedPrecondition if the user does not exist or lacks
+  // the role. While authentication is on, revoking "root" from the user "root" fails with
+  // InvalidArgument.
   absl::StatusOr<pb::AuthUserRevokeRoleResponse> UserRevokeRole(std::string_view user,
                                                                 std::string_view role,
                                                                 CallOptions = {});
-  // Creates a role without any permissions.
+  // Creates a role without any permissions. Fails with InvalidArgument if the name is empty, and
+  // with FailedPrecondition if the role exists.
   absl::StatusOr<pb::AuthRoleAddResponse> RoleAdd(std::string_view role, CallOptions = {});
-  // Returns the permissions of `role`.
+  // Returns the permissions of `role`. Fails with FailedPrecondition if the role does not exist.
   absl::StatusOr<pb::AuthRoleGetResponse> RoleGet(std::string_view role, CallOptions = {});
   // Returns the names of all roles.
   absl::StatusOr<pb::AuthRoleListResponse> RoleList(CallOptions = {});
-  // Deletes `role` and revokes it from all users.
+  // Deletes `role` and revokes it from all users. Fails with FailedPrecondition if the role does
+  // not exist, and with InvalidArgument for "root" while authentication is on.
   absl::StatusOr<pb::AuthRoleDeleteResponse> RoleDelete(std::string_view role, CallOptions = {});
-  // Allows a role to read, write, or read and write a key or a range of keys.
+  // Allows a role to read, write, or read and write a key or a range of keys. Fails with
+  // FailedPrecondition if the role does not exist, and with InvalidArgument if the range is
+  // invalid.
   absl::StatusOr<pb::AuthRoleGrantPermissionResponse> RoleGrantPermission(
       const pb::AuthRoleGrantPermissionRequest& request, CallOptions = {});
-  // Removes a role's permission for a key or a range of keys.
+  // Removes a role's permission for a key or a range of keys. Fails with FailedPrecondition if the
+  // role does not exist or has no permission for exactly that range.
   absl::StatusOr<pb::AuthRoleRevokePermissionResponse> RoleRevokePermission(
       const pb::AuthRoleRevokePermissionRequest& request, CallOptions = {});
 

@@ -4,7 +4,8 @@
 //             passed. It uses one LeaseKeepAlive stream, which it reopens if the stream breaks.
 // Threads     Only one thread at a time may call Next(). The other methods are thread-safe.
 // Errors      The keeper stops when the lease is gone, when it cannot reconnect before the lease's
-//             TTL runs out, or when the server returns a permanent error (see status()).
+//             TTL runs out, or when the server returns a permanent error (see status()). Until the
+//             first renewal succeeds, the keeper assumes a TTL of 5 seconds.
 // Limits      The keeper buffers the 16 newest responses and drops older ones, so the application
 //             does not have to call Next().
 #pragma once
@@ -22,6 +23,7 @@ namespace mainstay::client {
 
 class Transport;
 
+// Renews one lease in the background, like Lease.KeepAlive() in etcd's Go client.
 class LeaseKeeper {
  public:
   // For internal use. Applications call Client::KeepAlive().

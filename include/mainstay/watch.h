@@ -65,6 +65,7 @@ struct WatchResult {
   bool IsProgress() const { return !canceled && events.empty(); }
 };
 
+// One watch on its own gRPC stream. It corresponds to Watcher.Watch() in etcd's Go client.
 class Watch {
  public:
   // For internal use. Applications call Client::StartWatch().
@@ -80,7 +81,8 @@ class Watch {
   std::optional<WatchResult> Next(std::chrono::nanoseconds timeout = {});
   // Returns true if the watch has ended and Next() has returned all queued responses.
   bool done() const;
-  // Requests a progress notification from the server. The notification arrives through Next().
+  // Requests a progress notification from the server. The notification arrives through Next(). If
+  // the watch is not connected, the request is sent once it is.
   void RequestProgress();
   // Ends the watch. Next() still returns the responses that are already queued.
   void Cancel();

@@ -40,6 +40,7 @@
 
 namespace mainstay::raft {
 
+// The Raft state machine of one member. The top of this file describes how to drive it.
 class Core {
  public:
   // Creates a follower from the state recovered from disk. If the configuration is empty, the
@@ -48,23 +49,31 @@ class Core {
   // meets the conditions documented in InitialState.
   Core(const CoreOptions& options, InitialState initial);
 
-  // Advances the logical clock by one tick. All timeouts in CoreOptions are measured in ticks.
+  // Advances the logical clock by one tick. All timeouts in CoreOptions are measured in ticks. A
+  // tick can make a leader send heartbeats, and a follower start an election (Raft paper 5.2).
   void Tick();
   // Processes a message from another member. A stale message or an unknown sender is not an error.
+  // Any response appears in a later Output. Source: Raft paper, figure 2.
   void Step(Message message);
 
-  // Proposes a batch of entries. A leader appends the entries to its log, and a follower forwards
-  // them to the leader. The batch is accepted or dropped as a whole.
+  // Proposes a batch of entries. A leader appends the entries to its log (Raft paper 5.3) and
+  // returns kAccepted with their indexes. A follower forwards them to the leader and returns
+  // kForwarded. Neither outcome guarantees that the entries will commit. The whole batch is dropped
+  // if the outcome is kNoLeader, kTransferring or kTooMuchUncommitted.
+  //
   // As in etcd, the leader replaces a configuration change by an empty entry in two cases: an
   // earlier change is still unapplied, or the change breaks the rules of joint consensus.
+  // REQUIRES: `proposals` is not empty.
   ProposeResult Propose(std::vector<Proposal> proposals);
   // Starts a linearizable read. `token` is the caller's ID for the read. Exactly one ReadResult
   // with this token appears in a later Output::reads. If the read succeeds, the store reflects
   // every write that completed before this call once it has applied ReadResult::index. A follower
-  // obtains that index from the leader.
+  // obtains that index from the leader. The read fails with kNoLeader or kLeaderChanged. Source:
+  // Raft thesis 6.4.
   void ReadIndex(uint64_t token);
-  // Starts an election now, beginning with a pre-vote if that is enabled. Does nothing if this
-  // member is not eligible to lead.
+  // Starts an election now (Raft paper 5.2), beginning with a pre-vote if that is enabled (Raft
+  // thesis 9.6). Does nothing if this member is the leader already or is not eligible to lead. For
+  // example, learners and members with an unapplied configuration change are not eligible.
   void Campaign();
   // Shortens the election timeout to a few ticks if this member is a follower that knows no leader.
   // Call it when a majority of the members has become reachable, so that the cluster elects a
@@ -73,7 +82,7 @@ class Core {
   void ShortenElectionTimeout();
   // Transfers leadership to `to` as soon as that member's log is up to date (Raft thesis 3.10). The
   // leader abandons the transfer after one election timeout. A follower forwards the request to the
-  // leader.
+  // leader. The request is ignored if `to` is not a voter or no leader is known.
   void TransferLeader(MemberId to);
   // Makes a leader become a follower without choosing a successor. Does nothing in other roles.
   void StepDown();
@@ -85,6 +94,7 @@ class Core {
   // acknowledged entries from its WAL. The member neither votes nor campaigns until recovering() is
   // false again.
   void BeginRecovery();
+  // Returns true from BeginRecovery() until this member has caught up with a leader.
   bool recovering() const { return recovery_ != Recovery::kNone; }
 
   // ---- Reports from the WAL and the store
@@ -97,9 +107,10 @@ class Core {
   void AppliedTo(Index index);
   // Applies the configuration change of the entry at `index`, and returns the new configuration.
   // Call this when applying that entry, before AppliedTo(index). To reject a change, set its node
-  // ID to kNoMember, which makes the change a no-op.
-  // Returns FailedPrecondition, and changes nothing, if the change is invalid for the current
-  // configuration. Skips a change that a received snapshot already includes.
+  // ID to kNoMember, which makes the change a no-op. Returns FailedPrecondition, and changes
+  // nothing, if the change is invalid for the current configuration. Skips a change that a received
+  // snapshot already includes. Source: Raft thesis, chapter 4. As in etcd, and unlike in the
+  // thesis, a change takes effect when it is applied instead of when it is appended.
   StatusOr<ConfState> ApplyConfChange(Index index, const ConfChangeV2& change);
   // Returns true if this member can replace its store with a copy whose last applied entry is
   // `meta`, and still keep its Raft log. That requires `meta` to be a committed entry of this
@@ -110,7 +121,8 @@ class Core {
   // caller must call AppliedTo(meta.index) next. REQUIRES: FitsStore(meta).
   void AdoptStore(const SnapshotMeta& meta);
   // Discards the Raft log up to and including `index`. The core will not request these entries from
-  // the WAL again. Does nothing if they are already discarded. REQUIRES: `index` has been applied.
+  // the WAL again. Does nothing if they are already discarded. Source: Raft paper, section 7.
+  // REQUIRES: `index` has been applied.
   void CompactLog(Index index);
   // Gives the core the entries that the caller has read from the WAL for `request`. They must begin
   // at request.first. If entries that a follower needs are deleted or unreadable, pass an empty
@@ -121,15 +133,18 @@ class Core {
 
   // Sends `snapshot` in a kSnap message to `to`, a peer that was listed in
   // Output::snapshot_requests. The peer receives no entries until it acknowledges the snapshot or
-  // ReportSnapshot() is called.
+  // ReportSnapshot() is called. Does nothing if the core no longer needs a snapshot for that peer.
+  // Source: Raft paper, section 7.
   // REQUIRES: this member has applied the snapshot's index, and the snapshot's conf_state is the
   // configuration at that index.
   void SendSnapshot(MemberId to, Snapshot snapshot);
   // Reports whether a snapshot was delivered to `peer`. Also call it with `ok` = false if the
-  // snapshot could not be created.
+  // snapshot could not be created. The leader then waits for the peer's next response before it
+  // sends more. This corresponds to etcd's RawNode.ReportSnapshot().
   void ReportSnapshot(MemberId peer, bool ok);
   // Reports that a message to `peer` could not be delivered. A leader then stops pipelining entries
-  // to the peer until it has found out which entries the peer has.
+  // to the peer until it has found out which entries the peer has. This corresponds to etcd's
+  // RawNode.ReportUnreachable().
   void ReportUnreachable(MemberId peer);
   // Reports a new connection to `peer`. If this member is the leader and is probing for the end of
   // the peer's log, it sends a new probe now instead of after the next heartbeat.
@@ -143,19 +158,25 @@ class Core {
   // ---- Results
 
   // Returns the work that the caller must now carry out, such as messages to send and entries to
-  // persist or apply. Each piece of work is returned only once.
+  // persist or apply. Each piece of work is returned only once. This corresponds to etcd's
+  // RawNode.Ready().
   Output TakeOutput();
   // Returns true if TakeOutput() would return any work.
   bool HasOutput() const;
 
   // Returns a copy of the current state, for metrics and diagnostics.
   CoreStatus GetStatus() const;
+  // Returns whether this member is a follower, a pre-candidate, a candidate or the leader.
   Role role() const { return role_; }
+  // Returns the ID of the current leader, or kNoMember if no leader is known.
   MemberId leader() const { return leader_; }
+  // Returns true if a WAL sync has been pending for at least CoreOptions::disk_stall_ticks.
   bool disk_stalled() const { return DiskStalled(); }
   // Returns the target of the leadership transfer in progress, or kNoMember if there is none.
   MemberId transferee() const { return transferee_; }
+  // Returns the current term, which may not be durable yet.
   Term term() const { return term_; }
+  // Returns the index of the last entry that this member knows to be committed.
   Index commit_index() const { return log_.committed(); }
 
   // Aborts the process if an invariant does not hold.

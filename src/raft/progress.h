@@ -68,7 +68,7 @@ class Progress {
       : next_(next), window_(inflight_count_max, inflight_bytes_max) {}
 
   ProgressState state() const { return state_; }
-  // Returns the highest index up to which the follower's log is known to match the leader's.
+  // Returns the index of the last entry that the follower has confirmed it shares with the leader.
   Index match() const { return match_; }
   // Returns the index of the next entry to send.
   Index next() const { return next_; }

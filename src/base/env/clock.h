@@ -8,6 +8,7 @@ namespace mainstay {
 
 // Time since an arbitrary starting point. It is not affected by changes to the system time.
 using MonoTime = std::chrono::nanoseconds;
+// A time that is never reached. It stands for "no deadline".
 inline constexpr MonoTime kNever = MonoTime::max();
 // Time since the Unix epoch. Use it for logs, certificates and IDs, but never for deadlines.
 using WallTime = std::chrono::nanoseconds;
@@ -16,7 +17,11 @@ using WallTime = std::chrono::nanoseconds;
 class Clock {
  public:
   virtual ~Clock() = default;
+  // Returns the monotonic time in nanoseconds, which never decreases. The system clock reads
+  // CLOCK_MONOTONIC.
   virtual MonoTime Now() const = 0;
+  // Returns the nanoseconds since the Unix epoch. The result can jump in either direction when the
+  // system time is set. The system clock reads CLOCK_REALTIME.
   virtual WallTime WallNow() const = 0;
 };
 

@@ -53,7 +53,8 @@ class Executor {
  public:
   virtual ~Executor() = default;
   // Starts a thread that runs `task`, which must outlive the returned handle. `name` becomes the
-  // thread's name and must be at most 15 bytes long.
+  // thread's name and must be at most 15 bytes long. Returns the handle through which the caller
+  // wakes and stops the task.
   virtual std::unique_ptr<TaskHandle> Start(std::string name, Task& task) = 0;
 };
 
@@ -62,12 +63,14 @@ class Executor {
 class WorkPool {
  public:
   virtual ~WorkPool() = default;
-  // Queues `work`, or returns false if the queue is full. Queued work may run in any order, on any
-  // of the pool's threads.
+  // Queues `work` and returns true. Returns false, and never runs `work`, if the queue is full or
+  // the pool is shutting down. Queued work may run in any order, on any of the pool's threads.
+  // Thread-safe.
   [[nodiscard]] virtual bool TrySubmit(absl::AnyInvocable<void()> work) = 0;
 };
 
-// Returns an Executor that uses real threads.
+// Returns an Executor that uses real threads. It reads `clock` to wait for Task::NextWake(), so
+// `clock` must outlive the executor and its tasks.
 std::unique_ptr<Executor> NewThreadExecutor(Clock& clock);
 // Returns a pool of `threads` threads, named `name`-0, `name`-1 and so on. At most `pending_max`
 // work items can be queued. `nice` lowers the threads' priority (0 to 19, as in nice(1)). The

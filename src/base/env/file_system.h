@@ -3,8 +3,10 @@
 //
 // Threads     FileSystem is thread-safe. A File may be read from any thread, but only one thread at
 //             a time may change it.
-// Errors      Every error message names the path. A failed sync must not be retried, because the
-//             kernel may have dropped the data from the page cache. The caller must stop the member
+// Errors      A failed system call returns NotFound for a missing path, AlreadyExists for a path
+//             that must not exist, ResourceExhausted for a full disk, and Internal otherwise. Every
+//             error message names the path. A failed sync must not be retried, because the kernel
+//             may have dropped the data from the page cache. The caller must stop the member
 //             instead.
 #pragma once
 
@@ -20,6 +22,8 @@
 
 namespace mainstay {
 
+// An open file. Offsets and sizes are in bytes. Destroying the object closes the file without
+// syncing it.
 class File {
  public:
   virtual ~File() = default;
@@ -36,11 +40,15 @@ class File {
   virtual Status WriteAt(uint64_t offset, std::string_view bytes) = 0;
   // Makes the file's data durable, along with the metadata needed to read it, like fdatasync().
   virtual Status DataSync() = 0;
+  // Sets the file's size, like ftruncate(). A shorter file is extended with zeros. The new size is
+  // not durable until DataSync() succeeds.
   virtual Status Truncate(uint64_t size) = 0;
   // Allocates disk blocks for the first `size` bytes, so that later writes need not allocate any. A
-  // shorter file is extended with zeros.
+  // shorter file is extended with zeros. Returns ResourceExhausted if the disk is full.
   virtual Status Preallocate(uint64_t size) = 0;
+  // Returns the file's current size in bytes, including preallocated space.
   virtual StatusOr<uint64_t> Size() const = 0;
+  // Returns the path with which the file was opened, even if the file has been renamed since.
   virtual const std::string& path() const = 0;
 };
 
@@ -57,19 +65,29 @@ class FileLock {
   virtual ~FileLock() = default;
 };
 
+// Opens files and changes directories. A creation, rename or removal is durable only after
+// SyncDir().
 class FileSystem {
  public:
   virtual ~FileSystem() = default;
-  // Opens the file at `path`. A new file is created with permissions 0600.
+  // Opens the file at `path`. A new file is created with permissions 0600. Returns NotFound if
+  // `mode` requires an existing file and there is none, and AlreadyExists if `mode` is kCreate and
+  // the file exists.
   virtual StatusOr<std::unique_ptr<File>> Open(const std::string& path, OpenMode mode) = 0;
+  // Renames `from` to `to` atomically, like rename(). An existing file at `to` is replaced.
   virtual Status Rename(const std::string& from, const std::string& to) = 0;
+  // Removes a file or an empty directory. Returns NotFound if `path` does not exist. The disk space
+  // of a large file is freed gradually in the background.
   virtual Status Remove(const std::string& path) = 0;
+  // Removes `path` and everything below it. Succeeds if `path` does not exist.
   virtual Status RemoveTree(const std::string& path) = 0;
   // Creates the directory and any missing parents with permissions 0700. Succeeds if the directory
   // already exists.
   virtual Status MakeDirs(const std::string& path) = 0;
-  // Returns the sorted names of the entries in `dir`, without "." and "..".
+  // Returns the sorted names of the entries in `dir`, without "." and "..". Returns NotFound if
+  // `dir` does not exist.
   virtual StatusOr<std::vector<std::string>> List(const std::string& dir) = 0;
+  // Returns true if `path` exists. Returns false if it does not, or if that cannot be determined.
   virtual bool Exists(const std::string& path) = 0;
   // Returns the permission bits of `path`, or 0700 if they cannot be determined.
   virtual uint32_t Permissions(const std::string& path) {
@@ -84,7 +102,7 @@ class FileSystem {
   // Makes creations, renames and removals in `dir` durable.
   virtual Status SyncDir(const std::string& dir) = 0;
   // Takes an exclusive advisory lock on `path`, creating the file if necessary. Returns Unavailable
-  // if another process holds the lock.
+  // if another process holds the lock. The call does not wait for the lock.
   virtual StatusOr<std::unique_ptr<FileLock>> Lock(const std::string& path) = 0;
 };
 
@@ -99,7 +117,8 @@ Status CheckFreeSpace(FileSystem& fs, const std::string& path, uint64_t bytes = 
 // if it is larger than `size_max`. The size limit is not enforced for files smaller than 64 KiB.
 StatusOr<std::string> ReadWholeFile(FileSystem& fs, const std::string& path, uint64_t size_max);
 // Replaces the content of `path` so that a crash leaves either the old or the new content. It
-// writes and syncs a temporary file, renames it, and syncs the directory.
+// writes and syncs a temporary file, renames it, and syncs the directory. Returns the error of the
+// first step that fails.
 Status WriteFileAtomically(FileSystem& fs, const std::string& path, std::string_view bytes);
 
 }  // namespace mainstay

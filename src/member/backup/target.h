@@ -7,7 +7,8 @@
 //             I3 Error messages never contain credentials.
 // Threads     A Target is not thread-safe, and its calls block.
 // Errors      NotFound means that the object does not exist, ResourceExhausted that the target is
-//             full, and PermissionDenied that it rejects the credentials. Any other code means that
+//             full, and PermissionDenied that the credentials are missing or rejected. A call that
+//             the WorkControl cancels returns the WorkControl's error. Any other code means that
 //             the target is unreachable or broken.
 // Limits      A listing has at most kNamesMax names, and one request takes at most kCallTimeMax. An
 //             upload buffers one part in memory.
@@ -39,47 +40,60 @@ struct TargetUrl {
   std::string prefix;  // Either empty or ends with a slash.
   std::string endpoint, region, ca_file;
 };
-// Parses a file:// or s3:// URL. An error never quotes the URL, which may contain a password.
+// Parses a file:// or s3:// URL. Returns InvalidArgument if the URL is malformed or an s3:// URL
+// holds credentials. An error never quotes the URL, which may contain a password.
 StatusOr<TargetUrl> ParseTargetUrl(std::string_view url);
 
 // Writes a large object in several steps. An Upload must not outlive its Target.
 class Upload {
  public:
   virtual ~Upload() = default;
-  // Appends `bytes` to the object.
+  // Appends `bytes` to the object. The bytes may stay in a buffer, so a failure to store them can
+  // be reported by a later call.
   virtual Status Append(std::string bytes) = 0;
-  // Completes the upload and makes the object visible.
+  // Completes the upload and makes the object visible and durable. An upload that is never finished
+  // occupies space until Target::AbortUploads().
   virtual Status Finish() = 0;
 };
 
+// A directory or an S3 bucket. The top of this file lists the errors that every method can return.
 class Target {
  public:
   virtual ~Target() = default;
   // Creates or replaces a small object. Object names have the form "directory/.../name".
   virtual Status Put(const std::string& name, std::string bytes) = 0;
-  // Starts writing a large object. `expected_bytes` is an estimate that determines the part size.
+  // Returns an Upload for writing the large object `name`, without contacting the storage yet.
+  // `expected_bytes` is an estimate of the object's size, which determines the part size.
   virtual StatusOr<std::unique_ptr<Upload>> BeginUpload(const std::string& name,
                                                         uint64_t expected_bytes) = 0;
   // Returns up to `length` bytes from `offset`. The result is shorter only at the end of the
-  // object.
+  // object. Returns NotFound if the object does not exist.
   // REQUIRES: length > 0.
   virtual StatusOr<std::string> Get(const std::string& name, uint64_t offset, size_t length) = 0;
   // Returns the sorted names of the objects and subdirectories in `directory` that sort after
-  // `after`. `directory` must be empty or end with a slash.
+  // `after`. `directory` must be empty or end with a slash. The names are relative to `directory`.
+  // A missing directory is listed as empty. Returns FailedPrecondition if there are more than
+  // kNamesMax names.
   virtual StatusOr<std::vector<std::string>> List(const std::string& directory,
                                                   const std::string& after) = 0;
   // Deletes an object. Succeeds if the object does not exist.
   virtual Status Remove(const std::string& name) = 0;
-  // Deletes all unfinished uploads below the top-level `directory`.
+  // Deletes all unfinished uploads below the top-level `directory`, which must end with a slash.
+  // This includes uploads that are still in progress.
   virtual Status AbortUploads(const std::string& directory) = 0;
 };
 
-// These functions create a Target without contacting the storage. OpenTarget() chooses the
-// implementation from the URL's scheme.
+// Creates the Target for a file:// or s3:// URL, without contacting the storage. `control` can
+// cancel the Target's calls. Fails with the errors of ParseTargetUrl() and OpenS3Target().
 StatusOr<std::unique_ptr<Target>> OpenTarget(std::string_view url,
                                              const std::string& credentials_file,
                                              WorkControl control);
+// Creates a Target that stores objects as files below `directory`. Its calls fail with Unavailable
+// while that directory does not exist.
 std::unique_ptr<Target> OpenDirectoryTarget(std::string directory, WorkControl control);
+// Creates a Target for an S3 bucket, without contacting it. Each request reads the credentials from
+// `credentials_file`, or from the AWS_* environment variables if that is empty. Fails if the region
+// or endpoint is invalid, or if the CA file cannot be loaded.
 StatusOr<std::unique_ptr<Target>> OpenS3Target(TargetUrl url,
                                                std::string credentials_file,
                                                WorkControl control);

@@ -2,8 +2,8 @@
 // implements it, and the tests of those components substitute a fake.
 //
 // Threads     All methods are thread-safe, and none blocks.
-// Errors      Every call may reply with kStopped or kTooManyRequests. The class named in each
-//             method's comment lists the other errors.
+// Errors      Every call replies exactly once, and may reply with kStopped or kTooManyRequests.
+//             Each method's comment lists its other errors.
 #pragma once
 
 #include <chrono>
@@ -19,21 +19,29 @@ namespace mainstay::server {
 class Consensus {
  public:
   virtual ~Consensus() = default;
-  // Replies once this member has applied every entry that was committed before the call. A read
-  // that follows is linearizable. See PendingReads.
+  // Replies with kOk once this member has applied every entry that was committed before the call. A
+  // read that follows is linearizable (Raft thesis 6.4). Fails with kNoLeader, kLeaderChanged or
+  // kStoreFault, or with kTimeout after Options::request_timeout(). See PendingReads.
   virtual void ReadBarrier(Responder responder) = 0;
-  // Proposes a request that comes from the member itself and not from a client. Such a request is
-  // not rejected because of the quota, a lagging applier or missing permissions. If `only_term` is
-  // nonzero, the request is proposed only while this member is the leader of that term. See
-  // PendingProposals.
+  // Proposes a request that comes from the member itself and not from a client, and replies with
+  // the result of applying it. The proposal is not rejected because of the quota, a lagging applier
+  // or missing permissions. If `only_term` is nonzero, the request fails with kNotLeader unless
+  // this member is the leader of that term. It can also fail with kRequestTooLarge, kNoLeader or
+  // one of the timeouts that Server::Propose() describes. See PendingProposals.
   virtual void ProposeOwn(RequestKind kind,
                           Buffer request,
                           Term only_term,
                           Responder responder) = 0;
-  // Proposes a membership change. Replies with a MembersResult or an error within
-  // kMemberChangeTimeMax. See PendingProposals.
+  // Proposes a membership change (Raft thesis, chapter 4), and replies with a MembersResult once
+  // this member has applied it. Fails with kNoLeader, with a timeout after at most
+  // kMemberChangeTimeMax, or with the reason why the change is invalid, such as kMemberNotFound.
+  // See PendingProposals.
   virtual void ProposeConfChange(raft::ConfChange change, Responder responder) = 0;
-  // Moves leadership to `to` and replies once that member is the leader. See LeaderTransfers.
+  // Moves leadership to `to` (Raft thesis 3.10), and replies with kOk once that member is the
+  // leader. If `to` is kNoMember, the most up-to-date connected voter is chosen, and the call fails
+  // with kUnhealthy if there is none. A follower can only request leadership for itself, and
+  // otherwise gets kNotLeader. Fails with kBadLeaderTransferee if `to` is not a voter, and with
+  // kLeaderTransferTimeout if the transfer is abandoned or `timeout` expires. See LeaderTransfers.
   virtual void TransferLeadership(MemberId to,
                                   std::chrono::nanoseconds timeout,
                                   Responder responder) = 0;

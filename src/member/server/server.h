@@ -8,9 +8,9 @@
 //                View().
 //             I2 Views only move forward. A View() that is taken after a response reflects
 //                everything that the response reports.
-//             I3 Every request gets exactly one response. Unless the request has no deadline, the
-//                response comes within Options::request_timeout(). Stop() fails pending requests
-//                with kStopped.
+//             I3 Every request gets exactly one response. Writes and read barriers time out after
+//                Options::request_timeout(). Membership changes and maintenance can take longer.
+//                Stop() fails pending requests with kStopped.
 //             I4 Applying an entry is deterministic: the result depends only on the entry and the
 //                previous state. The proposer chooses any times, IDs and random numbers.
 // Threads     Only the owner calls Open(), Start() and Stop(). The other methods are thread-safe,
@@ -110,6 +110,8 @@ struct HealthInfo {
   std::vector<AlarmMember> alarms;
 };
 
+// One cluster member. The top of this file describes threading and errors. Its counterpart in etcd
+// is EtcdServer in server/etcdserver.
 class Server {
  public:
   // Recovers the member in `options.data_dir`, or creates it on the first boot. Opens the store and
@@ -157,6 +159,7 @@ class Server {
   virtual bool store_ok() const = 0;
   // Returns how many times a snapshot from another member has replaced the store since startup.
   virtual uint64_t stores_installed() const = 0;
+  // Returns the options with which the member runs.
   virtual const Options& options() const = 0;
 
   // Checks the invariants of the store, the lessor and the watch hub. Only tests call it.
@@ -165,11 +168,17 @@ class Server {
 
   // ---- Writes
   //
-  // Proposes a batch of requests to Raft. Each result goes to the proposal's Responder.
+  // Proposes a batch of requests to Raft. Each result goes to the proposal's Responder once this
+  // member has applied the request.
+  //
   // A proposal fails immediately with kTooManyRequests (the apply thread lags or the queue is
-  // full), kRequestTooLarge, kNoSpace or kStopped. While there is no leader, proposals wait. They
-  // fail with kNoLeader once a previously known leader has been gone for an election timeout, and
-  // otherwise with kContextDeadlineExceeded at their deadline.
+  // full), kRequestTooLarge, kNoSpace, kStoreFault or kStopped. While there is no leader, proposals
+  // wait. They fail with kNoLeader once a previously known leader has been gone for an election
+  // timeout, and otherwise with kContextDeadlineExceeded at their deadline.
+  //
+  // A proposal that Raft has accepted but not committed in time fails with kTimeout,
+  // kTimeoutDueToLeaderFail or kTimeoutDueToConnectionLost. Such a write may still be applied
+  // later.
   virtual void Propose(std::span<Proposal> batch) = 0;
   // Returns kOk if `request` fits in the quota. Otherwise raises the NOSPACE alarm and returns
   // kNoSpace. Only Put, Txn and LeaseGrant use up quota. The RPC layer calls this before it
@@ -186,7 +195,8 @@ class Server {
   virtual bool ReadBarrierInline() const = 0;
   // Responds with kOk once this member has applied every write that was committed before the call.
   // A read from a View() taken after that is linearizable. Fails with kTooManyRequests, kTimeout,
-  // kNoLeader, kLeaderChanged, kStoreFault or kStopped.
+  // kNoLeader, kLeaderChanged, kStoreFault or kStopped. This is the ReadIndex protocol (Raft thesis
+  // 6.4).
   virtual void ReadBarrier(Responder responder) = 0;
 
   // ---- Authentication and authorization
@@ -206,16 +216,19 @@ class Server {
 
   // ---- Leases (LeaseGrant and LeaseRevoke go through Propose())
   //
-  // Renews a lease on the leader and responds with a LeaseRenewResult. Fails with kNoLeader,
-  // kTimeout or kNotPrimaryLessor.
+  // Renews a lease on the leader and responds with a LeaseRenewResult, whose TTL is 0 if the lease
+  // does not exist. Fails with kNoLeader, kTimeout, kNotPrimaryLessor, kTooManyRequests,
+  // kStoreFault or kStopped.
   virtual void LeaseRenew(LeaseId id, Responder responder) = 0;
   // Queries the leader for a lease's remaining time and, if `keys` is true, its keys. Responds with
-  // a LeaseTimeToLiveResult. Fails with kNoLeader, kTimeout or kLeaderChanged.
+  // a LeaseTimeToLiveResult, whose TTL is in seconds, or -1 if the lease does not exist. Fails with
+  // the errors of ReadBarrier().
   virtual void LeaseTimeToLive(LeaseId id, bool keys, Responder responder) = 0;
   // Returns the IDs of all leases from local state, so the result is not linearizable. On the
   // leader they are sorted by remaining time.
   virtual std::vector<LeaseId> Leases() const = 0;
-  // Returns the keys that are attached to a lease, for permission checks.
+  // Returns the keys that are attached to a lease, for permission checks. Returns no keys if the
+  // lease does not exist.
   virtual std::vector<std::string> LeaseKeys(LeaseId id) const = 0;
 
   // ---- Watches
@@ -242,13 +255,16 @@ class Server {
 
   // ---- Maintenance (long operations run on Environment::maintenance_pool)
   //
-  // Frees the disk space of all compacted data while the member keeps serving. Fails with
-  // kTooManyRequests, kStoreFault, kStopped or kInternal.
+  // Frees the disk space of all compacted data while the member keeps serving, and responds with
+  // kOk when that is done. Fails with kTooManyRequests if the maintenance pool is full, with
+  // kInternal if the work fails, or with kStoreFault or kStopped.
   virtual void Defragment(Responder responder) = 0;
-  // Hashes the whole store for Maintenance.Hash and responds with a HashResult.
+  // Hashes the whole store for Maintenance.Hash and responds with a HashResult. Fails with the
+  // errors of Defragment().
   virtual void Hash(Responder responder) = 0;
-  // Hashes the key-values up to `revision` and responds with a HashKvResult. Fails with kCompacted
-  // or kFutureRev if the store does not have that revision.
+  // Hashes the key-values up to `revision`, or up to the current revision if it is 0, and responds
+  // with a HashKvResult. Fails with kCompacted or kFutureRev if the store does not have that
+  // revision, or with the errors of Defragment().
   virtual void HashKv(int64_t revision, Responder responder) = 0;
   // Returns a consistent view of the whole applied state, from which a snapshot can be written.
   virtual PinnedState PinState() const = 0;
@@ -262,7 +278,7 @@ class Server {
   // Transfers leadership to `target` and responds with kOk once `target` is the leader. Fails with
   // kNotLeader if this member is not the leader, with kBadLeaderTransferee if `target` is not a
   // voter, and with kLeaderTransferTimeout if `target` is unreachable or does not take over within
-  // an election timeout.
+  // an election timeout. Source: Raft thesis 3.10.
   virtual void MoveLeader(MemberId target, Responder responder) = 0;
   // Transfers leadership to the most suitable voter before a graceful shutdown, if this member
   // leads a cluster with other voters. If the successor does not take over within an election
@@ -271,7 +287,10 @@ class Server {
   // otherwise. `done` must not block.
   virtual void HandOver(absl::AnyInvocable<void(bool handed_over)> done) = 0;
   enum class DowngradeAction : uint8_t { kValidate = 0, kEnable = 1, kCancel = 2 };
-  // Implements Maintenance.Downgrade to the target `version`, and responds with a DowngradeResult.
+  // Implements Maintenance.Downgrade, and responds with a DowngradeResult. The target `version`
+  // must be one minor version below the cluster version. kCancel ignores `version`. Fails with
+  // kWrongDowngradeVersionFormat, kInvalidDowngradeTargetVersion, kDowngradeInProcess or
+  // kClusterVersionUnavailable, or with the errors of ReadBarrier() or of a write.
   virtual void Downgrade(DowngradeAction action, std::string_view version, Responder responder) = 0;
 };
 

@@ -95,7 +95,7 @@ class SnapshotSink {
  public:
   using Done = absl::AnyInvocable<void(Status)>;
   virtual ~SnapshotSink() = default;
-  // Appends the next part of the snapshot.
+  // Appends the next part of the snapshot. `done` receives OK, or an error that ends the transfer.
   virtual void Write(std::vector<Buffer> chunks, Done done) = 0;
   // Called after the last Write(). `done` reports whether the store accepted the snapshot, and that
   // result is returned to the sender.
@@ -127,7 +127,8 @@ class Host {
   // snapshot's data, or an error to reject the snapshot.
   virtual StatusOr<std::unique_ptr<SnapshotSink>> OnSnapshot(raft::Message message,
                                                           SnapshotFormat format) = 0;
-  // Reports the result of Peers::SendSnapshot().
+  // Reports the result of Peers::SendSnapshot(). `ok` is true if the member `to` accepted the
+  // snapshot.
   virtual void OnSnapshotSent(MemberId to, bool ok) = 0;
   // Reports that messages to `peer` were dropped or may have been lost.
   virtual void OnUnreachable(MemberId peer) = 0;
@@ -173,12 +174,17 @@ class Peers {
 
   // Sends each message to the member in its `to` field. If the send queue for that member is full,
   // the message is dropped and Host::OnUnreachable() is called. Use SendSnapshot() for kSnap
-  // messages.
+  // messages. Delivery is not confirmed.
   virtual void Send(std::vector<raft::Message> messages) = 0;
   // Sends a kSnap message together with the snapshot's data. Host::OnSnapshotSent() reports the
-  // result once.
+  // result once. The result is a failure if message.to is not a known member.
   virtual void SendSnapshot(raft::Message message, SnapshotSource snapshot) = 0;
-  // Sends `call` to the member `to`, and passes the result to `done` asynchronously.
+  // Sends `call` to the member `to`, and passes the result to `done`. Any HTTP response counts as
+  // success, whatever its status code. The call fails with DeadlineExceeded if no response arrives
+  // within `timeout`. It fails with Unavailable if the member is unknown or unreachable, too many
+  // calls are in progress, or the network is stopped. `done` normally runs on the "peer" event loop
+  // and must not block. While the network is stopped, it may run on any thread, even before this
+  // method returns.
   virtual void SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) = 0;
   // Returns the time since which `peer` has been continuously sending on a Raft stream. Returns
   // kNever if `peer` has gone silent or is this member. A silent Mainstay peer is detected within

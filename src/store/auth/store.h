@@ -40,8 +40,11 @@ inline constexpr std::string_view kBuckets[] = {"auth", "authRoles", "authUsers"
 // permissions are computed from the roles loaded so far. Returns DataLoss for a malformed entry.
 Status LoadEntry(std::string_view bucket, std::string_view key, std::string_view value, View* to);
 
+// The auth state of one member. Methods that return an Error return kOk on success.
 class Store {
  public:
+  // Creates a store with the state that LoadEntry() has built. By default, there are no users or
+  // roles, and authentication is disabled.
   explicit Store(View loaded = {});
   Store(const Store&) = delete;
   Store& operator=(const Store&) = delete;
@@ -53,7 +56,7 @@ class Store {
   // cluster.
   void Replace(View next, backend::WriteBatch& batch);
   // Enables authentication. Returns kRootUserNotExist or kRootRoleNotExist unless the root user
-  // exists and has the root role.
+  // exists and has the root role. Does nothing if authentication is already enabled.
   Error Enable(backend::WriteBatch& batch);
   // Disables authentication. Does nothing if it is already disabled.
   void Disable(backend::WriteBatch& batch);
@@ -69,12 +72,13 @@ class Store {
   // authentication is enabled.
   Error DeleteUser(std::string_view name, backend::WriteBatch& batch);
   // Sets a user's password hash. `password` has the same meaning as in AddUser(). Fails with
-  // kUserNotFound or kNoPasswordUser.
+  // kUserNotFound or kNoPasswordUser. For a user that was added with `no_password`, the call
+  // succeeds and ignores `password`.
   Error ChangePassword(std::string_view name,
                        std::optional<std::string> password,
                        backend::WriteBatch& batch);
   // Grants a role to a user. Fails with kUserNotFound or kRoleNotFound. The root role can be
-  // granted even if AddRole() never created it.
+  // granted even if AddRole() never created it. Does nothing if the user already has the role.
   Error GrantRole(std::string_view user_name, std::string_view role, backend::WriteBatch& batch);
   // Revokes a role from a user. Fails with kUserNotFound or kRoleNotGranted. While authentication
   // is enabled, revoking the root role from the root user fails with kInvalidAuthMgmt.
@@ -84,9 +88,10 @@ class Store {
   // Deletes a role and revokes it from all users. Fails with kRoleNotFound. While authentication is
   // enabled, deleting the root role fails with kInvalidAuthMgmt.
   Error DeleteRole(std::string_view name, backend::WriteBatch& batch);
-  // Adds a permission to a role. If the role already has a permission for the same key range, only
-  // its type (read, write or both) is changed. Fails with kPermissionNotGiven or kRoleNotFound, or
-  // with kInvalidAuthMgmt if the range is invalid.
+  // Adds a permission to a role. If the role's first permission with the same start key also has
+  // the same range end, only its type (read, write or both) is changed. As in etcd, the role's
+  // other permissions are not compared. Fails with kPermissionNotGiven or kRoleNotFound, or with
+  // kInvalidAuthMgmt if the range is invalid.
   Error GrantPermission(std::string_view role_name,
                         const std::optional<Permission>& permission,
                         backend::WriteBatch& batch);

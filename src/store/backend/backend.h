@@ -106,6 +106,7 @@ class WriteBatch {
   // Sets the index and checksum of the last Raft entry with a request that was applied in this
   // batch. Backend::Write() stores them, and Backend::LastEntry() returns them.
   void set_last_entry(EntryChecksum entry) { last_entry_ = entry; }
+  // Returns the value from set_last_entry(), or nullopt if it was not called.
   const std::optional<EntryChecksum>& last_entry() const { return last_entry_; }
   // Empties the batch, and resets its status and its last Raft entry.
   void Clear();
@@ -115,8 +116,11 @@ class WriteBatch {
   size_t bytes() const { return entry_bytes() + record_bytes_; }
   // Returns the total size of the batch's keys and values, without the value log records.
   size_t entry_bytes() const { return data_.size(); }
+  // Returns true if the batch has no puts, deletes or value log records.
   bool empty() const { return changes_.empty() && records_.empty(); }
+  // Returns the value log records, in the order in which they were added.
   std::span<const NewRecord> records() const { return records_; }
+  // Returns the first error that was passed to Invalidate(), or OK.
   const Status& status() const { return status_; }
   // One put or delete in the batch.
   struct Change {
@@ -233,7 +237,8 @@ class Backend {
   virtual ~Backend() = default;
   // Applies `batch` atomically, and stores `position` with it. Readers see the changes at once, but
   // they are durable only after a flush. Fails with the batch's status if the batch was
-  // invalidated.
+  // invalidated. Any other error comes from the disk. After a failure, the on-disk backend returns
+  // the same error from every later Write().
   virtual Status Write(const WriteBatch& batch, AppliedPosition position) = 0;
   // Returns the position of the last Write(), or the stored position if there was no write since
   // the backend was opened. A new store is at index 0 and term 0.
@@ -242,7 +247,8 @@ class Backend {
   virtual Index flushed_applied_index() const = 0;
   // Starts a flush without waiting for it. flushed_applied_index() advances when the flush is done.
   virtual void RequestFlush() = 0;
-  // Makes all earlier writes durable, and waits until that is done.
+  // Makes all earlier writes durable, and waits until that is done. Returns the disk's error if the
+  // flush fails, which is fatal.
   virtual Status Flush() = 0;
   // Returns the total size of the batches that have not been flushed yet.
   virtual uint64_t unflushed_bytes() const = 0;
@@ -263,10 +269,12 @@ class Backend {
   // problem.
   virtual Status CheckFiles(const CheckJob& /*job*/) { return absl::OkStatus(); }
   // Returns the index and checksum of the last applied Raft entry that held a request, as set with
-  // WriteBatch::set_last_entry(). Returns nullopt if no batch has stored one.
+  // WriteBatch::set_last_entry(). Returns nullopt if no batch has stored one. Returns DataLoss if
+  // the stored value is malformed.
   virtual StatusOr<std::optional<EntryChecksum>> LastEntry() const { return std::nullopt; }
   // Writes a backend entry that belongs to this member only and is not part of the replicated
-  // state. The entry is durable after the next flush. Thread-safe.
+  // state. The entry is durable after the next flush. Thread-safe. Returns an error if the write
+  // fails.
   // REQUIRES: the store is on disk (id() != 0).
   virtual Status PutLocalEntry(std::string_view /*key*/, std::string_view /*value*/) {
     return FailedPrecondition("store: an in-memory store cannot hold local entries");
@@ -276,13 +284,15 @@ class Backend {
   // to stay readable through the snapshot, even after garbage collection.
   virtual std::shared_ptr<const Snapshot> NewSnapshot() const = 0;
   // Reads the entry `key` into `*value`, and returns false if it does not exist. Reads from
-  // `snapshot`, or the latest state if `snapshot` is null.
+  // `snapshot`, or the latest state if `snapshot` is null. Returns DataLoss for a checksum
+  // mismatch, and another error if the disk cannot be read.
   virtual StatusOr<bool> Get(const Snapshot* snapshot,
                              std::string_view key,
                              std::string* value) const = 0;
   // Returns an iterator over the keys in [lower, upper), positioned at the first of them. The
   // iterator reads from `snapshot`, which must outlive the iterator. If `snapshot` is null, the
-  // iterator sees the state at the time of the call.
+  // iterator sees the state at the time of the call. Read errors are reported by
+  // Iterator::status().
   virtual std::unique_ptr<Iterator> NewIterator(const Snapshot* snapshot,
                                                 std::string_view lower,
                                                 std::string_view upper) const = 0;
@@ -292,7 +302,7 @@ class Backend {
   virtual uint64_t records_end() const = 0;
   // Reads the value log records in `refs` and calls `visit` for each, in order. Returns NotFound if
   // one of them was garbage collected. If `snapshot` is not null, all records that its entries
-  // refer to are still readable.
+  // refer to are still readable. Returns DataLoss if a record does not match its checksum.
   // REQUIRES: `refs` is sorted by address.
   virtual Status ReadRecords(const Snapshot* snapshot,
                              std::span<const RecordRef> refs,
@@ -306,7 +316,9 @@ class Backend {
   // Returns the part of FilesBytes() that belongs to the value log.
   virtual uint64_t ValueLogBytes() const { return 0; }
   // Frees the disk space of records that no entry refers to. This can take long, so call it on a
-  // background thread. After an error the store is still usable, unless failure() says otherwise.
+  // background thread. Fails if job.control cancels the work, if the disk fails, or with DataLoss
+  // if the store is corrupt. After an error the store is still usable, unless failure() says
+  // otherwise.
   virtual Status CollectGarbage(const GarbageCollectionJob& job) = 0;
 };
 
@@ -335,7 +347,9 @@ struct RocksOptions {
   // Called with the first fatal error. It is called at most once, and on any thread.
   std::function<void(const Status&)> on_error = nullptr;
 };
-// Opens the RocksDB-based store in `dir`, or creates it. The parent directory must exist.
+// Opens the RocksDB-based store in `dir`, or creates it. The parent directory must exist. Returns
+// DataLoss if the store's files are missing or do not fit together, and another error if the disk
+// fails.
 StatusOr<std::unique_ptr<Backend>> OpenRocks(const std::string& dir, RocksOptions options);
 // Returns a Raft index up to which the store in `dir` is known to be flushed, without opening the
 // store. The real flushed index may be higher. Returns 0 if no index is recorded.

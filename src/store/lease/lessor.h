@@ -94,8 +94,10 @@ struct TimeToLive {
   std::vector<std::string> keys;  // The attached keys in ascending order, if they were requested.
 };
 
+// The leases of one member. The top of this file describes threading and errors.
 class Lessor {
  public:
+  // Creates a lessor that has no leases and is not the primary, and registers the lease metrics.
   Lessor(LessorOptions options, MetricRegistry& metrics);
   Lessor(const Lessor&) = delete;
   Lessor& operator=(const Lessor&) = delete;
@@ -115,14 +117,17 @@ class Lessor {
   // ---- Changing the replicated state (apply thread)
   // Returns the TTL that Grant() would give: `ttl_seconds`, raised to the minimum TTL if necessary.
   int64_t EffectiveTtl(int64_t ttl_seconds) const;
-  // Creates a lease and returns its granted TTL, or fails with kLeaseTtlTooLarge or kLeaseExist.
-  // `now` is only used to set the deadline on the primary. REQUIRES: `id` is not 0.
+  // Creates a lease and returns its granted TTL in seconds. Fails with kLeaseTtlTooLarge if
+  // `ttl_seconds` exceeds kTtlMaxSeconds, and with kLeaseExist if `id` is in use. `now` is only
+  // used to set the deadline on the primary.
+  // REQUIRES: `id` is not 0.
   ErrorOr<int64_t> Grant(LeaseId id, int64_t ttl_seconds, Time now, backend::WriteBatch& batch);
   // Removes the lease and returns its keys in ascending order, or fails with kLeaseNotFound. The
   // caller must delete the keys in one revision, in the same batch. Calling Detach() for those keys
   // afterward has no effect.
   ErrorOr<std::vector<std::string>> Revoke(LeaseId id, backend::WriteBatch& batch);
-  // Moves `key` from lease `from` to lease `to` after a put. An ID of 0 means no lease.
+  // Moves `key` from lease `from` to lease `to` after a put. An ID of 0 means no lease. A lease
+  // that does not exist is skipped.
   void Reattach(std::string_view key, LeaseId from, LeaseId to);
   // Detaches `key` from lease `from`.
   void Detach(std::string_view key, LeaseId from) { Reattach(key, from, LeaseId(0)); }
@@ -146,17 +151,21 @@ class Lessor {
   std::optional<Term> primary_term() const;
   // Returns up to `max` expired leases, earliest first. A lease that has not been revoked after
   // `revoke_retry` is returned again. Call this every 500 ms with `max` = expired_batch_max().
+  // Returns no leases if this lessor is not the primary.
   std::vector<LeaseId> ExpiredLeases(Time now, size_t max);
   // Returns the `max` to pass to ExpiredLeases(): the number of leases that may be revoked in one
   // 500 ms polling interval.
   size_t expired_batch_max() const;
-  // Returns up to `max` checkpoints that are due. The caller proposes them through Raft.
+  // Returns up to `max` checkpoints that are due. The caller proposes them through Raft. Returns
+  // none unless this lessor is the primary and LessorOptions::checkpoints is set.
   std::vector<Checkpoint> DueCheckpoints(Time now, size_t max);
   // Call this after the checkpoints from DueCheckpoints() have been proposed or dropped. It ends
   // the current checkpoint round. Renew() relies on the fact that any later proposal comes after
   // these checkpoints in the Raft log.
   void OnCheckpointsProposed();
-  // Restarts the lease's TTL. RenewResult::Outcome describes the possible results.
+  // Extends the lease's deadline to `now` plus its granted TTL, unless the deadline is already
+  // later. On success, returns kRenewed and the granted TTL. RenewResult::Outcome describes the
+  // other results.
   //
   // `cleared_round` is used only to retry after kClearCheckpoint. In that case, commit a checkpoint
   // with a remaining TTL of 0 and wait until it is applied. Then pass the `checkpoint_round` of the
@@ -169,6 +178,7 @@ class Lessor {
   [[nodiscard]] bool WaitSettled(LeaseId id, absl::AnyInvocable<void()> done);
 
   // ---- Reading leases
+  // Returns true if the lease has been granted and not revoked, even if it has expired.
   bool Exists(LeaseId id) const;
   // Returns the lease's granted and remaining TTL, or nullopt if the lease does not exist. Sets
   // `*primary` to whether this lessor is the primary. Only the primary knows the remaining TTL.

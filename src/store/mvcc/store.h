@@ -104,7 +104,7 @@ class RangeCursor {
   // does, or with ResourceExhausted, as Detach() does.
   Status Read(size_t bytes_max, BufferChain* out);
   // Returns the next key-value as an encoded mvccpb.KeyValue. Unlike Read(), it adds no protobuf
-  // tag or length.
+  // tag or length. Returns an error if reading the backend fails.
   // REQUIRES: !done(), and Detach() was not called.
   StatusOr<Buffer> ReadOne();
   // Replaces the cursor's ReadView by a HeldView, so that the cursor keeps little memory alive
@@ -166,7 +166,8 @@ class ReadView {
   // Returns the number of keys in the range at this view's revision, in O(log n) time.
   int64_t Count(KeyRange range) const;
   // Returns the encoded key-value of `key` at revision `at`, or an empty buffer if the key did not
-  // exist then.
+  // exist then. Returns an error if reading the backend fails. This method does not validate `at`,
+  // so pass a positive revision that CheckRevision() accepts.
   StatusOr<Buffer> Get(std::string_view key, int64_t at) const;
 
   // The result of ReadHistory().
@@ -180,7 +181,7 @@ class ReadView {
   //
   // Returns kCompacted if `from` is below compact_revision(). Also returns kCompacted if a
   // requested previous key-value is no longer available, except for events at the compaction
-  // revision itself.
+  // revision itself. A failed Status means that the backend could not be read.
   StatusOr<ErrorOr<History>> ReadHistory(
       int64_t from, int64_t to, size_t bytes_max, size_t revisions_max, bool prev_kv) const;
 
@@ -193,8 +194,10 @@ class ReadView {
   // Computes etcd's HashKV at revision `at`. If `at` is 0, it uses the current revision. If `at` is
   // negative, it hashes no keys. The call scans all revisions, so make it on a background thread.
   // `control` can cancel the scan. Call it as std::move(view).HashKv(...) to release the view
-  // before the long scan starts.
+  // before the long scan starts. The client errors are kFutureRev and kCompacted. A failed Status
+  // means that the scan was canceled or the backend could not be read. Source: etcd's mvcc/hash.go.
   StatusOr<ErrorOr<KvHash>> HashKv(int64_t at, const WorkControl& control = {}) &&;
+  // Like the method above, but keeps this view and cannot be canceled.
   StatusOr<ErrorOr<KvHash>> HashKv(int64_t at) const& { return ReadView(*this).HashKv(at); }
   // Like HashKv(at), but computes the hash as if the store's compaction revision were `compacted`.
   // REQUIRES: CheckRevision(at) == kOk, and no compaction beyond `compacted` has started to delete
@@ -204,8 +207,10 @@ class ReadView {
                               int64_t compacted,
                               const WorkControl& control = {}) &&;
   // Computes the hash of the Maintenance.Hash RPC, which covers all ten of etcd's buckets.
-  // Threading and cancellation are the same as for HashKv().
+  // Threading and cancellation are the same as for HashKv(). Fails if the scan is canceled or the
+  // backend cannot be read.
   StatusOr<uint32_t> HashAll(const WorkControl& control = {}) &&;
+  // Like the method above, but keeps this view and cannot be canceled.
   StatusOr<uint32_t> HashAll() const& { return ReadView(*this).HashAll(); }
   // Returns a token. While the token exists, no compaction starts to delete entries. Unlike a
   // ReadView, the token keeps no index memory alive.
@@ -213,7 +218,8 @@ class ReadView {
 
   // Calls `visit` for each stored version, in revision order. It passes the key and value that the
   // version would have in the "key" bucket of an etcd snapshot. Compacted versions are skipped,
-  // even if they have not been deleted yet.
+  // even if they have not been deleted yet. Stops at the first error from `visit` or the backend,
+  // and returns that error.
   Status ForEachRevision(
       const std::function<Status(std::string_view rev_key, std::string_view record)>& visit) const;
 
@@ -234,12 +240,14 @@ class RevisionSnapshot {
  public:
   // Creates a RevisionSnapshot with the content of `view`, and releases the view. Before it
   // returns, it calls `visit` for each version with the version's key in etcd's "key" bucket and
-  // the size of its key-value. It reads no values.
+  // the size of its key-value. It reads no values. Fails with the first error from `visit` or the
+  // backend.
   static StatusOr<RevisionSnapshot> Open(ReadView view,
                                          const std::function<Status(std::string_view, size_t)>& visit);
   // Calls `visit` for the next versions, with the key and value that each has in etcd's "key"
   // bucket. Stops once it has passed at least `bytes_min` bytes of values. Returns true if more
-  // versions may follow, and false at the end.
+  // versions may follow, and false at the end. Fails with the first error from `visit` or the
+  // backend.
   StatusOr<bool> Read(size_t bytes_min,
                       const std::function<Status(std::string_view, std::string_view)>& visit);
 
@@ -279,6 +287,7 @@ struct DeferredRange {
 class LeaseLookup {
  public:
   virtual ~LeaseLookup() = default;
+  // Returns true if the lease `id` has been granted and not revoked.
   virtual bool Exists(LeaseId id) const = 0;
 };
 
@@ -299,7 +308,7 @@ struct WriteContext {
 
 // Frees the value log space of the versions that compaction has deleted. If `everything` is true,
 // all such space is freed. Otherwise only the segments with a lot of garbage are rewritten.
-// `control` can cancel the work.
+// `control` can cancel the work. Returns the errors of Backend::CollectGarbage().
 Status CollectGarbage(backend::Backend& backend, bool everything, const WorkControl& control = {});
 
 // Returns UnreleasedFormatError() if the backend's entries have the layout of the unsupported data
@@ -316,6 +325,7 @@ struct IndexFile {
   std::string path;
 };
 
+// The key-value store of one member. The top of this file describes threading and errors.
 class Store {
  public:
   struct Options {
@@ -347,7 +357,8 @@ class Store {
   };
   // Opens the store in `backend` and builds the key index. It uses the index checkpoint if there is
   // a valid one, and otherwise scans all revision entries. It also verifies the backend's files.
-  // Returns DataLoss if the store is corrupt.
+  // Returns DataLoss if the store is corrupt. Returns UnreleasedFormatError() for a store in data
+  // format 1 or 2.
   static StatusOr<std::unique_ptr<Store>> Open(backend::Backend& backend, Options options);
   ~Store();
 
@@ -355,14 +366,18 @@ class Store {
   // in the same batch, but readers see nothing until Publish(). If a call cannot read a value that
   // it needs, it marks `context.batch` as invalid, and the caller must ignore the call's result.
 
-  // Writes request.key at the next revision and queues a PUT event. Returns kLeaseNotFound if the
-  // lease is unknown, and kKeyNotFound if ignore_value or ignore_lease is set for a missing key.
+  // Writes request.key at the next revision and queues a PUT event. Returns that revision and, if
+  // requested, the previous key-value. Fails with kLeaseNotFound if the lease is unknown, and with
+  // kKeyNotFound if ignore_value or ignore_lease is set for a missing key.
   ErrorOr<PutResult> Put(const PutRequest& request, WriteContext& context);
   // Deletes the keys in the range and queues a DELETE event for each. The revision advances only if
-  // a key was deleted.
+  // a key was deleted. Returns the number of deleted keys, the store's revision and, if requested,
+  // the deleted key-values.
   DeleteResult DeleteRange(const DeleteRangeRequest& request, WriteContext& context);
-  // Executes a transaction. All its writes share one revision, and nothing changes if it returns an
-  // error. Large ranges are returned as a DeferredRange, so that they do not delay other writes.
+  // Executes a transaction, and returns which branch ran and the result of each of its operations.
+  // All its writes share one revision. Large ranges are returned as a DeferredRange, so that they
+  // do not delay other writes. Fails with the errors of Put(), or with kFutureRev or kCompacted for
+  // a range. A failed transaction changes nothing. Source: etcd's server/etcdserver/txn.
   ErrorOr<TxnResult> Txn(const TxnRequest& request, WriteContext& context);
   // Deletes `keys`, the keys of a revoked lease, all in one revision. Returns the store's revision
   // afterwards. If none of the keys exists, the revision does not advance.
@@ -380,15 +395,16 @@ class Store {
   // REQUIRES: the caller calls Compact(revision) next, which makes the change durable.
   void SkipTo(int64_t revision);
   // Sets the compaction revision. Earlier revisions become unreadable, and CompactSome() later
-  // deletes their entries. Returns kCompacted or kFutureRev if `revision` is out of range.
+  // deletes their entries. Returns kCompacted if `revision` is not above compact_revision(), and
+  // kFutureRev if it is above revision(). Source: Compact() in etcd's mvcc/kvstore.go.
   Error Compact(int64_t revision, backend::WriteBatch& batch);
   // Returns true while a compaction still has entries to delete.
   bool compacting() const;
-  // Performs one step of a pending compaction, by adding up to about Options::compaction_batch
-  // deletes to the batch. Returns false if it made no progress, because there is no work, a reader
-  // still needs the old versions, or the backend cannot be read. If the store grows by
-  // Options::reader_growth_bytes_max while HeldViews block the compaction, this method revokes
-  // them.
+  // Performs one short step of a pending compaction, by adding deletes to the batch. The step ends
+  // after Options::compaction_batch deletes or a fixed amount of work, whichever comes first.
+  // Returns false if it made no progress, because there is no work, a reader still needs the old
+  // versions, or the backend cannot be read. If the store grows by Options::reader_growth_bytes_max
+  // while HeldViews block the compaction, this method revokes them.
   bool CompactSome(backend::WriteBatch& batch);
   // Makes the changes of the current batch visible to readers. Call it after the batch has been
   // written to the backend. It first passes the batch's watch events to `before_visible`, so that
@@ -473,6 +489,7 @@ class Store {
     // no compaction is waiting.
     int64_t compaction_wait_bytes = 0;
   };
+  // Returns the resources that readers tie up now.
   ReaderCosts reader_costs() const;
 
   // Calls `visit` for each existing key that has a lease. The lessor uses this to rebuild its

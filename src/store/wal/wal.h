@@ -22,7 +22,8 @@
 //             sync marks belong to different members, it returns FailedPrecondition. In both cases
 //             it changes no file.
 // Limits      A record holds at most kRecordBytesMax.
-// Sources     docs/internals/on-disk-format.md describes the format.
+// Sources     The format is that of etcd's server/storage/wal. docs/internals/on-disk-format.md
+//             describes it.
 #pragma once
 
 #include <cstdint>
@@ -85,36 +86,43 @@ struct Contents {
 class Writer {
  public:
   // Creates a new WAL in the existing directory `dir`. Returns FailedPrecondition if the directory
-  // already holds a WAL.
+  // already holds a WAL. Any other error comes from the file system.
   static StatusOr<std::unique_ptr<Writer>> Create(FileSystem& fs,
                                                   std::string dir,
                                                   Metadata metadata,
                                                   LogOptions options);
   // Replaces the WAL in `dir` by a new WAL that holds `contents`. The old segments are renamed to
-  // *.damaged. A crash leaves either the old WAL or the new one.
+  // *.damaged. A crash leaves either the old WAL or the new one. Returns the file system's error if
+  // a step fails.
   // REQUIRES: contents.entries start directly after contents.snapshot.
   static Status Rebuild(FileSystem& fs,
                         std::string dir,
                         const Contents& contents,
                         LogOptions options);
+  // Closes the files without writing or syncing. Call Sync() first to keep the appended records.
   ~Writer();
 
   // Appends entries and, if given, a new hard state. They are guaranteed to be durable only after
-  // Sync(), although this call may already write and sync part of a large batch.
+  // Sync(), although this call may already write and sync part of a large batch. Returns the file
+  // system's error if such a write or sync fails. Append() followed by Sync() corresponds to etcd's
+  // WAL.Save().
   Status Append(std::span<const raft::Entry> entries, const std::optional<raft::HardState>& state);
   // Appends a snapshot record, which states that the store holds all entries up to `meta`. The
-  // record is durable after the next Sync().
+  // record is durable after the next Sync(). Fails only if an earlier write or sync has failed.
   Status SaveSnapshot(const raft::SnapshotMeta& meta);
   // Discards all entries, so that the next entry in the WAL is the one after the snapshot `meta`.
-  // The change is durable on return, and a crash leaves either the old WAL or the new one.
+  // The change is durable on return, and a crash leaves either the old WAL or the new one. The term
+  // and vote are taken from `state`, and the commit index becomes meta.index. Returns the file
+  // system's error if a step fails.
   // REQUIRES: the store durably holds everything up to `meta`.
   Status Restart(const raft::SnapshotMeta& meta, const raft::HardState& state);
   // Writes the appended records to the file without syncing. They then survive a process crash, but
-  // not a power failure.
+  // not a power failure. Returns the file system's error if the write fails.
   Status Write();
   // Writes all appended records and makes them durable. Then starts a new segment if the current
   // one is full. It also switches early if PrepareNext() has a zero-filled segment ready and the
-  // current segment is not zero-filled, because syncs are faster in a zero-filled file.
+  // current segment is not zero-filled, because syncs are faster in a zero-filled file. Returns the
+  // file system's error if a step fails. The caller must then stop the member.
   Status Sync();
   // Returns true if the caller should now run PrepareNext() on a background thread, to fill the
   // next segment with zeros. Returns false if that is already done or under way, and in these
@@ -133,14 +141,18 @@ class Writer {
   // is no new such segment.
   std::string TakeColdSegment() { return std::exchange(cold_segment_, {}); }
   // Deletes the segments that hold only entries below `index`, except for those that
-  // LogOptions::segments_kept retains.
+  // LogOptions::segments_kept retains. Returns the file system's error if a segment cannot be
+  // deleted.
   Status Release(Index index);
-  // Returns the entries with indexes in [from, to). Stops before the total size exceeds
-  // `bytes_max`, but always returns at least one entry. Returns NotFound if `from` is not in the
-  // WAL. The cost is linear in the bytes returned.
+  // Returns the entries with indexes in [from, to). Stops at the end of the WAL, or before the
+  // total size exceeds `bytes_max`, but always returns at least one entry. Returns NotFound if
+  // `from` is not in the WAL, and DataLoss if a WAL record is corrupt. The cost is linear in the
+  // bytes returned.
   // REQUIRES: the requested entries have been synced.
   StatusOr<std::vector<raft::Entry>> Read(Index from, Index to, size_t bytes_max) const;
+  // Returns the directory of the WAL.
   const std::string& dir() const { return dir_; }
+  // Returns the number of segment files, including the one that is being written.
   size_t segment_count() const { return segments_.size(); }
 
  private:
@@ -210,7 +222,8 @@ struct Salvaged : Contents {
 StatusOr<std::vector<Segment>> ListSegments(FileSystem& fs, const std::string& dir);
 // Opens the existing WAL in `dir`. Returns its entries with an index above `after`, together with a
 // Writer for further appends. If the WAL's first entry is later than that, returns all entries.
-// Segments that end before `after` are not read.
+// Segments that end before `after` are not read. Returns DataLoss if the WAL is missing or corrupt,
+// and FailedPrecondition if the sync marks belong to another member.
 StatusOr<Recovered> Recover(FileSystem& fs,
                             const std::string& dir,
                             Index after,
@@ -221,13 +234,15 @@ StatusOr<Recovered> Recover(FileSystem& fs,
 //
 // It changes nothing if the remaining WAL is damaged or ends before `after`. It also changes
 // nothing if there is no sync mark, because only the mark proves that the WAL belongs to this
-// member.
+// member. All these cases return OK. The call fails if the sync marks belong to another member, or
+// if a file cannot be listed, deleted or truncated.
 // REQUIRES: the store durably holds the entries up to `after`, and no Writer is open.
 Status Shrink(FileSystem& fs, const std::string& dir, Index after, LogOptions options);
 // Reads as much of a damaged WAL as possible, without changing any file. Returns the entries with
 // an index above `after`, up to the first corrupt one. Corrupt entries at or below `after` do not
 // stop the read, because the store has already applied them. They are still reported in
-// Salvaged::damage.
+// Salvaged::damage, and so is a missing WAL. The call fails if `dir` cannot be listed, and with
+// FailedPrecondition if the sync marks belong to another member.
 StatusOr<Salvaged> Salvage(FileSystem& fs, const std::string& dir, Index after, LogOptions options);
 
 }  // namespace mainstay::wal

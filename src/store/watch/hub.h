@@ -59,8 +59,11 @@ class Shard;
 class HeaderSource {
  public:
   virtual ~HeaderSource() = default;
+  // Returns the ID of the cluster.
   virtual uint64_t cluster_id() const = 0;
+  // Returns the ID of this member.
   virtual uint64_t member_id() const = 0;
+  // Returns the Raft term to report to clients.
   virtual uint64_t raft_term() const = 0;
 };
 
@@ -147,6 +150,8 @@ struct HubOptions {
   size_t chunk_bytes_max = 1 << 20;
 };
 
+// Serves all watch streams of one member. The top of this file describes threading and limits. The
+// behavior follows etcd's mvcc/watchable_store.go and api/v3rpc/watch.go.
 class Hub {
  public:
   struct Params {
@@ -161,16 +166,21 @@ class Hub {
     WorkPool* pool = nullptr;
     int64_t revision = 1;  // The store's current revision.
   };
+  // Creates the shards and registers the watch metrics. No shard runs before Start().
+  // REQUIRES: params.options.shards > 0.
   explicit Hub(Params params);
   Hub(const Hub&) = delete;
   Hub& operator=(const Hub&) = delete;
+  // Stops the shards' threads and waits for them to exit.
   ~Hub();
 
   // Starts a "watch-N" thread for each shard. A caller that does not call Start() must run each
   // shard_task() itself.
   void Start(Executor& executor);
+  // Returns the number of shards, which is HubOptions::shards.
   int shard_count() const;
   // Returns the Task of a shard, so that tests and the simulator can run it on their own executor.
+  // REQUIRES: 0 <= shard < shard_count().
   Task& shard_task(int shard);
   // Checks all watchers, and aborts the process if a shard's state is inconsistent.
   // REQUIRES: no shard is running.
@@ -206,13 +216,21 @@ class Hub {
   // serve the stream has too many queued requests. The caller should then end the gRPC call with
   // kTooManyRequests.
   std::optional<StreamId> OpenStream(std::shared_ptr<StreamSink> sink, StreamOptions options = {});
-  // Queues a client's request to create a watcher. Returns false if the stream's shard has too many
-  // queued requests. The caller should then end the gRPC call with kTooManyRequests.
+  // Queues a client's request to create a watcher. The shard later sends a response with `created`
+  // set. That response also has `canceled` set if the shard rejects the request. The reasons are a
+  // failed permission check, a negative start revision, an empty range, a duplicate watch ID and an
+  // exhausted HubOptions::watcher_bytes_max.
+  //
+  // Returns false if the stream's shard has too many queued requests. The caller should then end
+  // the gRPC call with kTooManyRequests.
   [[nodiscard]] bool Create(StreamId stream, CreateRequest request);
-  // Queues a client's request to cancel a watcher. Returns false in the same case as Create().
-  [[nodiscard]] bool Cancel(StreamId stream, int64_t watch_id);
-  // Queues a client's request for a progress notification. Returns false in the same case as
+  // Queues a client's request to cancel a watcher. The shard later sends a response with `canceled`
+  // set. As in etcd, an unknown `watch_id` gets no response. Returns false in the same case as
   // Create().
+  [[nodiscard]] bool Cancel(StreamId stream, int64_t watch_id);
+  // Queues a client's request for a progress notification. The shard sends the notification with
+  // watch ID -1, once it can report a revision that holds for all watchers of the stream. A stream
+  // without watchers gets no notification. Returns false in the same case as Create().
   [[nodiscard]] bool Progress(StreamId stream);
   // Closes the stream and removes its watchers. This works even if the shard's request queue is
   // full. Closing is asynchronous, so the shard may still call the sink after this method returns.
