@@ -62,6 +62,7 @@ nav:
       - operations/troubleshooting.md
   - Backups:
       - backups/index.md
+      - backups/tutorial.md
       - backups/targets.md
       - backups/verify.md
       - backups/restore.md
