@@ -471,7 +471,7 @@ TEST_F(StoreRepairTest, SingleMemberFailsWithRecoveryAdvice) {
   EXPECT_EQ(
       Message(status),
       "store: a revision entry is malformed; no other member has the data: make "
-      "/data/member/store whole and readable again, or restore a snapshot into a new --data-dir");
+      "/data/member/store complete and readable again, or restore a snapshot into a new --data-dir");
   EXPECT_TRUE(nodes_[0]->disk.Exists("/data/member/store"));
 }
 
