@@ -58,7 +58,8 @@ class Alarms {
   bool corrupt() const { return corrupt_.load(std::memory_order_acquire) > 0; }
 
  private:
-  // Adds `by` (1 or -1) to the counter of the alarm's type and updates the alarm's gauge.
+  // Adds `by` (1 or -1) to the number of active alarms of this type, and updates the alarm's
+  // metric.
   void Count(AlarmMember alarm, int by);
 
   MetricRegistry& metrics_;

@@ -21,8 +21,8 @@ Error Authorizer::CheckOne(const auth::View& view,
     case Access::kReadLease:
     case Access::kWriteLease: {
       if (view.MayManage(who.username) == Error::kOk) {
-        // A user with the root role has access to every lease, even if the auth revision of that
-        // user's token is outdated.
+        // Allow a user with the root role to access every lease. Unlike the per-key checks below,
+        // this shortcut accepts a token with an outdated auth revision.
         return Error::kOk;
       }
       const bool reads = operation.access == Access::kReadLease;
@@ -48,7 +48,7 @@ Error Authorizer::Check(const Identity& who, std::span<const Operation> operatio
   }
   const std::shared_ptr<const auth::View> view = users_.view();
   if (!view->enabled) {
-    return Error::kOk;  // Authentication was disabled after the check above.
+    return Error::kOk;  // Another thread has just disabled authentication.
   }
   for (const Operation& operation : operations) {
     if (const Error error = CheckOne(*view, who, operation); error != Error::kOk) {
@@ -65,8 +65,8 @@ void Flatten(const mvcc::RangeRequest& request, std::vector<Operation>* out) {
 void Flatten(const mvcc::PutRequest& request, std::vector<Operation>* out) {
   out->push_back({Access::kWrite, request.key, {}});
   if (request.lease != LeaseId(0)) {
-    // Attaching a key to a lease requires the same permission as revoking the lease: write access
-    // to all of its keys.
+    // A put with a lease also needs write permission for every key that is already attached to the
+    // lease.
     out->push_back({.access = Access::kWriteLease, .lease = request.lease});
   }
   if (request.prev_kv) {

@@ -54,8 +54,8 @@ class Authorizer {
   Authorizer(const auth::Store& users, const lease::Lessor& lessor)
       : users_(users), lessor_(lessor) {}
 
-  // Returns true if authentication is enabled. While it is disabled, Check() allows everything, so
-  // callers need not build the list of operations with Flatten().
+  // Returns true if authentication is enabled. If it is disabled, Check() allows everything, so
+  // callers may skip both Flatten() and Check().
   bool enabled() const { return users_.enabled(); }
   // Returns the auth revision, which grows with every change to users, roles or permissions.
   uint64_t revision() const { return users_.view()->revision; }

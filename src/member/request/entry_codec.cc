@@ -113,10 +113,11 @@ bool CanonicalizeRequest(DecodedEntry* entry) {
     entry->supported = form == wire::Form::kCanonical;
     return true;
   }
-  // The request is not in canonical protobuf form, so re-encode it. A nonzero `proposer` means that
-  // Mainstay proposed the entry, and it must have been an old version, because current versions
-  // propose only canonical requests. In that case use the old version's parsing rules, so that all
-  // members apply the same request.
+  // Re-encode the request in canonical protobuf form.
+  //
+  // Only Mainstay sets `proposer`, and current versions propose only canonical requests. So if
+  // `proposer` is set, the request comes from an old Mainstay version. Parse it by that version's
+  // rules, so that old and new members apply the same request.
   std::optional<Buffer> request;
   if (entry->header.proposer != 0) {
     request = wire::CanonicalizeLegacy(schema, entry->request);
@@ -181,9 +182,9 @@ bool DecodeEntry(std::string_view data, DecodedEntry* out) {
   if (known == 1) {
     return CanonicalizeRequest(out);
   }
-  // The entry has several request fields, and only one request will be applied. etcd parses the
-  // whole entry first, so do the same: reject the entry if any field is malformed, merge repeated
-  // occurrences of a field as protobuf does, and then select the request again.
+  // The entry has several request fields, of which only one will be applied. Follow etcd, which
+  // parses the whole entry before choosing a request. Reject the entry if any field is malformed.
+  // Otherwise merge repeated fields as protobuf does, and choose the request from the merged entry.
   if (!wire::Readable(EntrySchema().Inspect(data))) {
     return false;
   }

@@ -26,9 +26,9 @@ struct EntryHeader {
   uint64_t proposer = 0;  // ID of the proposing member, or 0 if etcd proposed the entry.
 };
 
-// Encodes the payload of a Raft entry: an InternalRaftRequest with `header`, and with `request` in
-// field number `kind`. That field is written even if `request` is empty, because its presence
-// identifies the request type.
+// Returns the payload of a Raft entry: an encoded InternalRaftRequest that holds `header` and
+// `request`. `kind` is the protobuf field number for `request`. The field is written even if
+// `request` is empty, because the field number identifies the request type.
 Buffer EncodeEntry(const EntryHeader& header, uint32_t kind, std::string_view request);
 
 // Returns the size in bytes of the payload that EncodeEntry() would produce.
@@ -38,20 +38,22 @@ size_t EncodedEntrySize(const EntryHeader& header, uint32_t kind, std::string_vi
 struct DecodedEntry {
   EntryHeader header;
   uint32_t kind = 0;  // Field number of the request in InternalRaftRequest.
-  // The encoded request in canonical protobuf form (see base/wire/schema.h). It points into the
-  // input of DecodeEntry() or into `rewritten`.
+  // The encoded request in canonical protobuf form (see base/wire/schema.h). This view points
+  // either into the input of DecodeEntry() or into `rewritten`.
   std::string_view request = {};
-  // False if this version cannot apply the request, although other members may be able to. That is
-  // the case if the request type is unknown, or if messages are nested deeper than wire::kDepthMax.
+  // False if this Mainstay version cannot apply the request: either the request type is unknown, or
+  // its messages are nested deeper than wire::kDepthMax.
   bool supported = true;
   // Owns the bytes of `request` if decoding had to re-encode the request. Otherwise it is empty.
   Buffer rewritten = {};
 };
 
-// Decodes `data`, the payload of a Raft entry, into `out`. Returns false if `data` is malformed or
-// holds no request. If it holds several requests, this selects the one that etcd would apply. An
-// irregularly encoded request that an older Mainstay version proposed is parsed by that version's
-// rules, so that all versions apply it alike.
+// Decodes `data`, the payload of a Raft entry, into `out`. Returns false if the payload is
+// malformed or holds no request. If the payload holds several requests, the result is the request
+// that etcd would apply.
+//
+// Older Mainstay versions could propose requests that are not in canonical protobuf form. Such
+// requests are parsed by the old rules, so that old and new members apply them identically.
 bool DecodeEntry(std::string_view data, DecodedEntry* out);
 
 // The schema of etcdserverpb.InternalRaftRequest.

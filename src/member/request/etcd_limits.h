@@ -1,9 +1,8 @@
-// Rejects requests that exceed a limit of etcd, although Mainstay itself could store them. An etcd
-// member in the same cluster would exit when it applied such a request, and etcd could not load a
-// snapshot that contains the result.
+// Rejects requests that Mainstay could store but that exceed one of etcd's limits. Such a request
+// would crash any etcd member in the same cluster, and would make snapshots unreadable for etcd.
 //
-// The check runs before a request is proposed. It does not run when an entry is applied, because
-// older Mainstay members lack the check and their state would then differ.
+// The check runs before a request is proposed, and not when it is applied. Older Mainstay members
+// lack the check, so rejecting a request at apply time would make the members diverge.
 //
 // Threads  CheckEtcdLimits() is pure and thread-safe.
 #pragma once

@@ -22,9 +22,9 @@ struct RequestInfo {
 // A client request that is ready to be proposed.
 struct Proposal {
   RequestKind kind = RequestKind::kPut;
-  // The validated request message, in canonical protobuf form (see base/wire/schema.h). It goes
-  // into the Raft entry unchanged, except that Proposer assigns an ID to a LeaseGrant whose ID is
-  // 0.
+  // The validated request message, in canonical protobuf form (see base/wire/schema.h). It is
+  // copied into the Raft entry unchanged, with one exception: Proposer fills in the lease ID of a
+  // LeaseGrant that has none.
   Buffer request;
   RequestInfo info = {};
   Responder responder = {};

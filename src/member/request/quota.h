@@ -23,9 +23,9 @@ inline bool OverQuota(int64_t quota, int64_t used, uint64_t cost) {
          static_cast<uint64_t>(used) + cost >= static_cast<uint64_t>(quota);
 }
 
-// Returns true if applying `request` to a store of `used` bytes would reach the quota. The result
-// equals OverQuota(quota, used, RequestCost(kind, request)). This function is faster, because it
-// decodes the request only if the store is close to the quota.
+// Returns true if applying `request` to a store of `used` bytes would reach the quota. This is a
+// faster form of OverQuota(quota, used, RequestCost(kind, request)): it decodes the request only if
+// the store is close to the quota.
 bool RequestOverQuota(int64_t quota, int64_t used, uint32_t kind, std::string_view request);
 
 }  // namespace mainstay::server

@@ -65,10 +65,10 @@ struct DowngradeResult {
   std::string version;  // The cluster version, for example "3.7".
 };
 
-// The result of one step of a live migration.
+// The result of one step of `mainstayctl migrate`, which copies a running cluster into this one.
 struct MigrateResult {
-  // The reason why the step was rejected, or empty if the step was applied. It points to a string
-  // literal and therefore never dangles.
+  // Why the step was rejected, or empty if the step was applied. The view always points to a string
+  // literal.
   std::string_view refusal = {};
   std::string state = {};  // An encoded migrationpb.State.
 };
@@ -78,7 +78,8 @@ struct MembersResult {
   std::shared_ptr<const membership::View> members;  // The membership after the change.
 };
 
-// Explains Reply::error to an operator, for example which member is down.
+// A message for the operator that explains Reply::error, for example by naming the member that is
+// down.
 struct ErrorDetail {
   std::string text;
 };
@@ -106,15 +107,13 @@ struct WriteTimes {
   MonoTime appended{0};  // When the entry was appended to the Raft log or forwarded to the leader.
   MonoTime committed{0};
   MonoTime apply_began{0};
-  // Time spent applying this entry, excluding the other entries of its batch.
+  // Time spent applying this one Raft entry.
   std::chrono::nanoseconds apply_took{0};
-  // When the reply was sent. That happens after the batch with this entry was written to the
-  // backend.
+  // When the reply was sent, which is after the entry's changes were written to the backend.
   MonoTime replied{0};
 };
 
-// The result of one request. The RPC layer encodes it into a response message on the event loop's
-// thread.
+// The result of one request. The RPC layer turns it into the gRPC response.
 struct Reply {
   Error error = Error::kOk;
   // The revision for the response header. It is the revision that the request created, or the

@@ -1,8 +1,10 @@
-// Generates request IDs, and lease IDs for grants that do not specify one. From the highest bit to
-// the lowest, an ID consists of the low 16 bits of the member ID, 40 bits of the wall-clock time at
-// startup in milliseconds, and an 8-bit counter. When the counter overflows, it carries into the
-// time bits. etcd uses the same layout, so IDs do not collide in a cluster that mixes etcd and
-// Mainstay members.
+// Generates request IDs, and lease IDs for grants that do not specify one. An ID has three parts,
+// from the highest bit to the lowest:
+//   16 bits  the low bits of the member ID
+//   40 bits  the wall-clock time at startup, in milliseconds
+//    8 bits  a counter, which carries into the time bits when it overflows
+// etcd uses the same layout, so IDs do not collide in a cluster that mixes etcd and Mainstay
+// members.
 //
 // Threads     All methods are thread-safe.
 #pragma once

@@ -38,7 +38,7 @@ enum class RequestKind : uint32_t {
   kClusterMemberAttrSet = 1301,
   kDowngradeInfoSet = 1302,
   kDowngradeVersionTest = 9900,
-  kMigrate = 18000,  // A step of a live migration. etcd does not have this request.
+  kMigrate = 18000,  // A step of `mainstayctl migrate`. etcd does not have this request.
 };
 
 // The part of the replicated state that a request changes.
@@ -46,7 +46,7 @@ enum class RequestScope : uint8_t {
   kKeys,  // Keys and leases. An active alarm can forbid these requests.
   kAuth,  // Users, roles and tokens.
   kCluster,  // Versions, member attributes, alarms and lease checkpoints.
-  kMigration,  // The data that a live migration copies into a new cluster.
+  kMigration,  // The data that `mainstayctl migrate` copies from another cluster.
   // The request only reads. etcd members put some reads into the Raft log, but Mainstay never does.
   kNothing,
 };

@@ -11,8 +11,8 @@ namespace {
 
 using ReplyCallback = absl::AnyInvocable<void(Reply&&)>;
 
-// The ReplySink that Responder::Calling() uses. Its `slot` argument is the address of a
-// heap-allocated callback. Deliver() calls that callback and then frees it.
+// A ReplySink that delivers each reply by calling a callback, for Responder::Calling(). The `slot`
+// argument holds the address of the heap-allocated callback, which Deliver() calls and then frees.
 class CallbackSink : public ReplySink {
  public:
   void Deliver(uint64_t slot, Reply&& reply) override {

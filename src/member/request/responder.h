@@ -35,11 +35,11 @@ class Responder {
  public:
   // Creates an empty Responder, which discards its reply.
   Responder() = default;
-  // Creates a Responder that delivers to `sink`, without allocating. `slot` identifies the request
-  // to the sink.
+  // Creates a Responder that passes its reply to `sink`. The sink also receives `slot`, a number
+  // that tells it which request the reply belongs to.
   Responder(ReplySink* sink, uint64_t slot) : sink_(sink), slot_(slot) {}
-  // Returns a Responder that calls `then` on the thread that sends the reply. `then` must not
-  // block.
+  // Returns a Responder that passes its reply to the callback `then`. The callback runs on the
+  // thread that sends the reply, and must not block.
   static Responder Calling(absl::AnyInvocable<void(Reply&&)> then);
 
   Responder(Responder&& other) noexcept
@@ -55,7 +55,8 @@ class Responder {
     }
   }
 
-  // Delivers `reply`, wakes the receiver and empties this Responder. Does nothing if it is empty.
+  // Delivers `reply` and wakes the receiving thread. The Responder is empty afterwards. Sending
+  // through an empty Responder does nothing.
   void Send(Reply&& reply);
   // Sends a reply that has a status and no body.
   void Send(Error outcome);
@@ -72,7 +73,8 @@ class Responder {
 // ReplyBatch is not thread-safe, so every task that sends replies owns a separate one.
 class ReplyBatch {
  public:
-  // Delivers a reply and empties `responder`, but does not wake the receiver yet.
+  // Delivers a reply through `responder`, which is empty afterwards. The receiving thread is not
+  // woken until Flush().
   void Add(Responder& responder, Reply&& reply);
   void Add(Responder& responder, Error outcome);
   // Wakes every sink that has received a reply since the last call.

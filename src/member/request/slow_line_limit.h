@@ -25,8 +25,9 @@ class SlowLineLimit {
                                              "Number of slow-request warnings that were left out of "
                                              "the server log because of its rate limit.")) {}
 
-  // Decides whether to log a request whose duration was `took`. Returns nullopt to suppress the
-  // warning. Otherwise returns the number of warnings suppressed since the last one was logged.
+  // Decides whether to log a warning about a slow request that ran for `took`. Returns nullopt if
+  // the warning must be suppressed. Otherwise returns how many warnings were suppressed since the
+  // last logged warning.
   std::optional<uint64_t> Admit(MonoTime now, std::chrono::nanoseconds took) {
     MutexLock lock(mu_);
     if (now >= window_end_) {

@@ -55,8 +55,7 @@ void WaitTable::TakeExpired(MonoTime now, std::vector<Waiter>* out) {
   while (next_deadline() <= now) {
     const bool from_order = !in_order_.empty() && in_order_.front().deadline == next_deadline();
     const uint64_t id = from_order ? in_order_.front().id : out_of_order_.top().id;
-    // The deadline need not be popped here. Take() removes the waiter and then pops the deadlines
-    // that no longer have a waiter.
+    // Take() also pops the waiter's deadline from its queue, so this loop makes progress.
     if (std::optional<Waiter> waiter = Take(id)) {
       out->push_back(*std::move(waiter));
     } else {

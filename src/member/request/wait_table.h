@@ -22,7 +22,8 @@ namespace mainstay::server {
 // A proposed request whose client is waiting for the result.
 struct Waiter {
   uint64_t id = 0;
-  uint32_t kind = 0;  // Field number in InternalRaftRequest, or 0 for a configuration change.
+  // The request's field number in InternalRaftRequest, or 0 for a configuration change.
+  uint32_t kind = 0;
   MonoTime started{0};
   MonoTime deadline = kNever;
   Responder responder = {};
@@ -44,7 +45,8 @@ class WaitTable {
   // Moves the waiters that started before `time` to `out`, in the order of their IDs. This scans
   // the whole table.
   void TakeStartedBefore(MonoTime time, std::vector<Waiter>* out);
-  // Returns a time no later than the earliest deadline, or kNever if no waiter has a deadline.
+  // Returns the earliest deadline of any waiter, or possibly an earlier time. Returns kNever if no
+  // waiter has a deadline.
   MonoTime next_deadline();
   size_t size() const { return by_id_.size(); }
 
@@ -54,9 +56,8 @@ class WaitTable {
     uint64_t id;
     bool operator>(const Due& other) const { return deadline > other.deadline; }
   };
-  // Pops stale deadlines from the front of `in_order_` and `out_of_order_`. A deadline is stale if
-  // its waiter has been removed from the table, or if the waiter with that ID has a different
-  // deadline.
+  // Pops stale deadlines from the front of both deadline queues (`in_order_` and `out_of_order_`).
+  // A deadline is stale if the table no longer has a waiter with the same ID and deadline.
   void DropSettledHeads();
   bool IsCurrent(const Due& due) const;
 
