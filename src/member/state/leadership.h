@@ -32,8 +32,8 @@ class Leadership {
     ticking_until_ = now + kTicksLateMax * heartbeat;
   }
   // Makes InDoubt() return true until `time`. RaftDriver calls this after the process was paused,
-  // because another leader may have been elected during the pause. `time` is the latest moment at
-  // which this member would learn of such an election.
+  // because another leader may have been elected during the pause. By `time`, this member will have
+  // learned of any such election.
   void DoubtUntil(MonoTime time) { doubt_until_ = time; }
   // Sets the value that sole_voter_from() returns.
   void SetSoleVoterFrom(Index index) { sole_voter_from_ = index; }
@@ -42,15 +42,16 @@ class Leadership {
   bool has_leader() const { return leader() != MemberId(0); }
   bool leads() const { return leads_; }
   Term term() const { return term_; }
-  // Returns 0 unless this member is both the leader and the only voter. In that case it returns the
-  // index of an entry that was committed in the current term. Once that entry is applied, the store
-  // contains every acknowledged write, so linearizable reads can skip the ReadIndex protocol.
+  // Returns the applied index from which linearizable reads may skip the ReadIndex protocol, or 0
+  // if they may not skip it. The result is nonzero only if this member is the leader and the only
+  // voter. It is then the index of an entry committed in the current term. Once that entry is
+  // applied, the store contains every acknowledged write.
   Index sole_voter_from() const { return sole_voter_from_; }
   // Returns how long no leader has been known, or 0 if there is a leader.
   std::chrono::nanoseconds LeaderlessFor(MonoTime now) const {
     return has_leader() ? std::chrono::nanoseconds(0) : now - leaderless_since_.load();
   }
-  // Returns true if the raft thread has processed a tick recently. If it has not, it is stalled,
+  // Returns true if the raft thread has processed a tick recently. Otherwise the thread is stalled,
   // and leader() and term() may be out of date.
   bool Ticking(MonoTime now) const { return now <= ticking_until_.load(); }
   // Returns true if leader() and term() may be out of date, because the raft thread is stalled now

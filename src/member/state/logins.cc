@@ -17,14 +17,15 @@ std::string_view WithoutBearer(std::string_view token) {
   return token.starts_with(kBearer) ? token.substr(kBearer.size()) : token;
 }
 
-// A JWT that is issued during a live migration is "provisional" (see Login::provisional). Its user
-// name has the form <user>#migration:<fingerprint of the password hash>. Other clusters may trust
-// the same signing key, but they have no user with such a name, so the token is useless there.
+// Separates the two parts of the user name in a JWT that is issued during a live migration (see
+// Login::provisional). The name has the form <user>#migration:<fingerprint of the password hash>.
+// This also makes the token useless on other clusters that trust the same signing key, because they
+// have no user with that name.
 constexpr std::string_view kProvisionalSeparator = "#migration:";
 
-// Maps `claimed`, the user name in a JWT, to the real user name. If `claimed` has the form
-// <user>#migration:<fingerprint> and the fingerprint matches that user's current password hash,
-// this returns <user>. Otherwise it returns `claimed` unchanged.
+// Returns the real user name for `claimed`, the name in a JWT. A name of the form
+// <user>#migration:<fingerprint> becomes <user> if the fingerprint matches that user's current
+// password hash. Any other name is returned unchanged.
 std::string ResolveProvisionalName(std::string claimed, const auth::Store& users) {
   const size_t separator = claimed.rfind(kProvisionalSeparator);
   if (separator == std::string::npos) {

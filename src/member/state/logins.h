@@ -46,26 +46,28 @@ class Logins {
 
   // ---- Called by the RPC layer
   //
-  // Sets the user name and auth revision in `who`, or leaves them empty if the client sent no
-  // credentials. Returns kInvalidAuthToken for an unknown or expired token.
+  // Identifies the client from its `credentials`, and stores the user name and auth revision in
+  // `who`. Both stay empty if the client sent no credentials. Returns kInvalidAuthToken for an
+  // unknown or expired token.
   Error Identify(const Credentials& credentials, RequestInfo* who);
   // Returns true if `token` is a well-formed simple token that this member does not know. The token
-  // may come from a login that this member has not applied yet, so the caller should wait for a
-  // read barrier and try again.
+  // may come from a login that this member has not applied yet. The caller should therefore wait
+  // until this member has applied all committed entries, and then try again.
   //
-  // Comparing the Raft index inside the token with the applied index would not be enough, because
-  // etcd may write an index there that is older than the login's entry.
+  // The Raft index inside the token cannot tell whether the login has been applied. etcd may put an
+  // index there that is lower than the index of the login's entry.
   bool MayKnowLater(std::string_view token);
 
   // A login in progress.
   struct Login {
     std::string user, password_hash;
     uint64_t auth_revision = 0;
-    std::string letters;  // The random part of the simple token, before the dot.
-    // True if the login happens while the cluster is being filled by a live migration. Any client
-    // may have created the user at that stage, and the migration may later replace it with a real
-    // user of the same name. A provisional JWT is therefore valid only while the user still has
-    // `password_hash`.
+    // The random part of a simple token, which has the form "<letters>.<Raft index>".
+    std::string letters;
+    // True if the login happens while `mainstayctl migrate` is still copying another cluster into
+    // this one. At that stage any client could have created the user, and the migration may later
+    // import a real user with the same name. The JWT must not grant that real user's rights, so it
+    // is valid only while the user's password hash equals `password_hash`.
     bool provisional = false;
   };
   // Starts a login by looking up `user`. Fails if authentication is off, or if the user is unknown
@@ -73,8 +75,8 @@ class Logins {
   ErrorOr<Login> Prepare(std::string_view user);
   // Returns true if `password` matches the user's hash. This runs bcrypt and is slow.
   static bool VerifyPassword(std::string_view password, const Login& login);
-  // Returns the bcrypt hash of `password` in Base64, the form that auth requests carry. This is
-  // slow, depending on --bcrypt-cost.
+  // Returns the bcrypt hash of `password`, encoded in Base64 as auth requests require. This call is
+  // slow, and its duration depends on --bcrypt-cost.
   ErrorOr<std::string> HashPassword(std::string_view password);
   // Returns the token for a login whose Raft entry has been applied.
   ErrorOr<std::string> TokenFor(const Login& login, const LoginResult& result);

@@ -61,20 +61,21 @@ struct Options {
   std::string name = "default";
   std::string data_dir;
   std::string wal_dir;  // If empty, <data_dir>/member/wal is used.
-  // The members with which a new cluster is bootstrapped. One of them must be called `name`.
+  // The members with which a new cluster is bootstrapped. The list must include this member's
+  // `name`.
   std::vector<InitialMember> initial_cluster;
   std::string initial_cluster_token = "etcd-cluster";
-  // If set, this member joins a running cluster, and `initial_cluster` and `initial_cluster_token`
-  // are not used to compute its IDs. It starts with an empty Raft log and waits to hear from the
-  // leader.
+  // If set, this member joins a running cluster: it starts with an empty Raft log and waits to hear
+  // from the leader. The member ID and cluster ID then come from this field, and are not computed
+  // from `initial_cluster` and `initial_cluster_token`.
   std::optional<JoinedCluster> join{};
   // Removes all other members from the cluster at startup. Has no effect if there is no WAL.
   bool force_new_cluster = false;
-  // A member that has lost part of its Raft log normally does not vote until it has caught up. If
-  // true, it votes immediately, at the risk that the cluster loses acknowledged writes.
+  // If true, this member votes even though it has lost part of its Raft log. The cluster may then
+  // lose acknowledged writes. By default, such a member does not vote until it has caught up.
   bool force_vote = false;
-  // Lets this member, as leader, raise an existing cluster version. Members that run an older etcd
-  // can then no longer rejoin.
+  // If true, this member raises the cluster version when it is the leader and all members support a
+  // newer version. After that, members that run an older etcd cannot rejoin.
   bool raise_cluster_version = false;
   std::vector<std::string> advertise_client_urls;
 
@@ -95,8 +96,8 @@ struct Options {
   uint64_t max_wals = 5;
   bool unsafe_no_fsync = false;
 
-  // Compaction pauses for at least `compaction_sleep_interval` each time it has removed this many
-  // revisions.
+  // The number of revisions that compaction removes between two pauses. Each pause lasts at least
+  // `compaction_sleep_interval`.
   int64_t compaction_batch_limit = 1000;
   std::chrono::nanoseconds compaction_sleep_interval{0};
   AutoCompactionMode auto_compaction_mode = AutoCompactionMode::kOff;
@@ -125,7 +126,8 @@ struct Options {
   // Size of the in-memory buffer of recent watch events. Older events are read from the store.
   size_t watch_log_bytes = 16 << 20;
   size_t watch_chunk_bytes = 1 << 20;  // Bytes of history that a lagging watcher reads in one step.
-  // Limits on the memory and disk space that slow readers may pin. See store/mvcc/held_views.h.
+  // Limits on the memory (first field) and disk space (second field) that slow readers can keep
+  // from being freed. See store/mvcc/held_views.h.
   size_t held_view_bytes_max = 4 << 20;
   int64_t reader_growth_bytes_max = 256 << 20;
 
@@ -133,9 +135,9 @@ struct Options {
   std::chrono::nanoseconds request_timeout() const {
     return std::chrono::seconds(5) + 2 * election_timeout;
   }
-  // Returns how long a leader that has lost its quorum may still act as leader. A leader checks its
-  // quorum only once per election timeout, so it can take two timeouts to notice the loss. The
-  // three heartbeat intervals allow for late ticks.
+  // Returns the longest time for which a leader can keep acting as leader after losing its quorum.
+  // A leader checks its quorum only once per election timeout, so it can take two timeouts to
+  // notice the loss. Three heartbeat intervals are added in case Raft ticks run late.
   std::chrono::nanoseconds deposed_leader_max() const {
     return 2 * election_timeout + 3 * heartbeat;
   }
@@ -143,9 +145,9 @@ struct Options {
   int64_t quota_bytes() const {
     return quota_backend_bytes == 0 ? int64_t{2} << 30 : quota_backend_bytes;
   }
-  // Returns how many bytes the store may grow while slow readers keep a compaction from removing
-  // old revisions. The limit is at most an eighth of the quota, so that a slow reader does not
-  // cause a NOSPACE alarm.
+  // Returns how many bytes the store may grow while a compaction waits for slow readers to finish.
+  // Beyond this limit, their reads fail. The limit is at most an eighth of the quota, so that a
+  // slow reader does not cause a NOSPACE alarm.
   int64_t reader_growth_bytes() const {
     return quota_bytes() < 0 ? reader_growth_bytes_max
                              : std::min(reader_growth_bytes_max, quota_bytes() / 8);
@@ -163,16 +165,16 @@ struct Environment {
   FileSystem& files;
   Random& random;
   Executor& executor;
-  WorkPool& pool;  // Runs latency-sensitive reads of old Raft entries and old revisions.
-  // Runs long jobs, whose duration grows with the size of the store. It may be the same object as
-  // `pool`.
+  WorkPool& pool;  // Worker threads for short jobs: reading old Raft entries and old revisions.
+  // Worker threads for long jobs, whose duration grows with the size of the store. This may be the
+  // same object as `pool`.
   WorkPool& maintenance_pool;
   MetricRegistry& metrics;
   BackendFactory open_backend;
   // The transport to the other members. If null, the cluster can only ever have this one member.
   transport::Peers* peers = nullptr;
-  // Called on the apply thread after the membership or the state of a live migration
-  // (membership::View::migrating) has changed. Must not block.
+  // Called on the apply thread when the membership changes, and when a live migration into this
+  // cluster starts or ends. Must not block.
   std::function<void()> cluster_changed = nullptr;
 };
 

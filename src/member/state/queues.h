@@ -25,36 +25,37 @@ struct PreparedStore;  // Defined in member/replication/snapshot_file.h.
 
 // ---- From any thread to the raft thread
 //
-// An encoded Raft entry that is waiting to be proposed. If the queue is full, the client gets
-// Error::kTooManyRequests.
+// An encoded Raft entry that is waiting to be proposed. If too many proposals are waiting, the
+// client gets Error::kTooManyRequests.
 struct PendingProposal {
   raft::EntryType type = raft::EntryType::kNormal;
   Buffer data;
   // The local request that waits for this entry. `waiter.id` is 0 if there is none, as for a
   // proposal that another member forwarded.
   Waiter waiter;
-  // If nonzero, the entry is proposed only while this member is the leader of this term. Otherwise
-  // the proposal fails with kNotLeader. A leader sets it for its own decisions, such as expiring a
-  // lease. If that leader is deposed, its decision may be outdated and must not be forwarded to the
+  // If nonzero, the entry is proposed only if this member is the leader in term `only_term`.
+  // Otherwise the proposal fails with kNotLeader. This is for decisions that only the leader may
+  // make, such as expiring a lease. A deposed leader must not forward its outdated decisions to the
   // new leader.
   Term only_term = {};
 };
 
-// A linearizable read that is waiting for its read index. If the queue is full, the client gets
-// Error::kTooManyRequests.
+// A linearizable read that is waiting for its read index. If too many reads are waiting, the client
+// gets Error::kTooManyRequests.
 struct PendingRead {
   Responder responder = {};
   MonoTime deadline{0};
 };
 
-// A snapshot received from another member: the Raft message, and the store that was built from the
-// snapshot's data. `prepared` is null if no store was built, because this member had already
-// committed the snapshot's index.
+// A snapshot received from another member. `prepared` is the store that was built from the
+// snapshot's data. It is null if the data was not needed, because this member's commit index had
+// already reached the snapshot's index.
 struct IncomingSnapshot {
   raft::Message message;
   std::shared_ptr<PreparedStore> prepared;
-  // Called once on the raft thread, when it is decided whether `prepared` will be installed. If it
-  // will not, the store is handed back in `unwanted` for disposal. Otherwise `unwanted` is null.
+  // Called once, on the raft thread, with the decision about `prepared`. If the store will be
+  // installed, `unwanted` is null. Otherwise `unwanted` is the rejected store, and the callback
+  // must dispose of it.
   absl::AnyInvocable<void(std::shared_ptr<PreparedStore> unwanted)> decided;
 };
 
@@ -69,24 +70,24 @@ struct ConfRequest {
 
 // ---- From the raft thread to the wal thread
 //
-// One write to the WAL. Raft's flow control keeps the queue of these items short: a leader limits
-// its uncommitted entries (uncommitted_bytes_max), and it limits the unacknowledged entries that it
-// sends to each follower.
+// One write to the WAL. Raft's flow control keeps the queue of these items short. A leader limits
+// both its uncommitted entries (uncommitted_bytes_max) and the unacknowledged entries that it sends
+// to each follower.
 struct WalItem {
-  // The wal thread publishes this number in SharedState::persisted_seq once the item is persisted.
-  // 0 means that nothing is published.
+  // The item's sequence number. Once the item is persisted, the wal thread reports this number in
+  // SharedState::persisted_seq. An item with number 0 is not reported.
   uint64_t seq = 0;
   std::vector<raft::Entry> entries;
   std::optional<raft::HardState> hard_state;
   bool must_sync = false;
   // Tells the wal thread to install a snapshot before it writes the rest of the item. The store in
-  // `store_dir` becomes the current store, and the WAL is emptied and continues after index
-  // `meta.index`.
+  // `store_dir` becomes the current store. All entries in the WAL are discarded, and the next entry
+  // will have index `meta.index + 1`.
   struct Install {
     raft::SnapshotMeta meta;
     std::string store_dir;
-    // If true, only the store is replaced and the WAL stays as it is. This is used to replace a
-    // faulty store, when the WAL already contains the committed entry at `meta.index`.
+    // If true, only the store is replaced, and the WAL keeps its entries. This is used to replace a
+    // damaged or diverged store on a member whose Raft log is intact.
     bool keeps_log = false;
   };
   std::optional<Install> install;
@@ -117,9 +118,9 @@ struct ApplyItem {
   bool leads = false;  // kLeadership: whether this member is now the leader.
   Term term;  // kLeadership: the term in which leadership changed.
 };
-// The queue from the raft thread to the apply thread. Its size is limited by its producers: the
-// Raft core hands out at most `apply_bytes_max` bytes of unapplied entries, and at most
-// kReadsPendingMax reads are pending.
+// The queue from the raft thread to the apply thread. It needs no limit of its own. The Raft core
+// hands out at most `apply_bytes_max` bytes of unapplied entries, and at most kReadsPendingMax
+// reads can be pending.
 using ApplyQueue = BoundedQueue<ApplyItem>;
 
 }  // namespace mainstay::server

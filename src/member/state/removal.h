@@ -5,8 +5,9 @@
 
 namespace mainstay::server {
 
-// Returns the status that Server::OnFatal() reports, or Server::Open() returns, for a removed
-// member. Nothing is damaged, but the member can never rejoin with this data directory.
+// Returns the error with which a member stops after it was removed from its cluster. Server::Open()
+// and Server::OnFatal() report this error. The member can never rejoin with its current data
+// directory.
 Status RemovedFromCluster();
 // Returns true if `status` came from RemovedFromCluster().
 bool WasRemoved(const Status& status);

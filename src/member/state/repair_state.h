@@ -51,19 +51,21 @@ enum class RepairEvent : uint8_t {
 
 class RepairState {
  public:
-  // Moves to the phase that follows `event` and returns true. Returns false, and changes nothing,
-  // in two cases: the event reports a fault that is already being repaired, or the event is
-  // kLeadershipEnded and the phase is not kFenced.
+  // Records `event`, moves the repair to its next phase, and returns true. In two cases it changes
+  // nothing and returns false:
+  //   - The event reports a fault that is already being repaired.
+  //   - The event is kLeadershipEnded, but the store phase is not kFenced.
   bool Advance(RepairEvent event);
 
   StorePhase store() const { return store_.load(std::memory_order_acquire); }
   LogPhase log() const { return log_.load(std::memory_order_acquire); }
   // Returns true if the store has no known fault.
   bool store_ok() const { return store() == StorePhase::kServing; }
-  // Returns true if the store is faulty because its contents differ from the majority's.
+  // Returns true if the store's contents were found to differ from those of a majority of the
+  // members.
   bool store_diverged() const { return !store_ok() && diverged_.load(); }
-  // Returns false once the repair of a faulty store forbids this member to lead and to apply
-  // entries.
+  // Returns true if this member may be the leader and may apply entries. Both are forbidden from
+  // phase kParking on, while a damaged or diverged store is being replaced.
   bool may_lead_and_apply() const { return store() < StorePhase::kParking; }
   // Returns true if the applier has stopped and waits for a faulty store to be replaced.
   bool apply_stopped() const { return store() >= StorePhase::kParked; }

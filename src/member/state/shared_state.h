@@ -19,10 +19,11 @@
 
 namespace mainstay::server {
 
-// Wakes a task. It is safe to use before the task has started and after the task has stopped.
+// Wakes a task (a unit of background work, such as the applier) so that it runs again. A Waker is
+// safe to use even before the task has started or after it has stopped.
 //
 // Any thread may call Wake(). Only the task's owner calls Open() and Close(). After Close()
-// returns, no call into the handle is running and none will start.
+// returns, the TaskHandle is no longer used and may be destroyed.
 class Waker {
  public:
   // Makes Wake() forward to `handle`.
@@ -50,8 +51,8 @@ class Waker {
   std::atomic<int> callers_{0};
 };
 
-// Holds the first fatal error of a member. The task that raises the error stops acknowledging
-// writes, and the other tasks notice it at their next step. All methods are thread-safe.
+// Holds the first fatal error of a member. After an error is raised, the member stops acknowledging
+// writes: each of its tasks checks raised() before doing more work. All methods are thread-safe.
 class Fatal {
  public:
   bool raised() const { return raised_.load(std::memory_order_acquire); }
@@ -106,8 +107,8 @@ struct SharedState {
   // ---- Written by the raft thread
   Leadership leadership;
   std::atomic<uint64_t> commit_index{0};
-  // Number of proposals that wait to be committed. The wal and apply tasks use it to estimate the
-  // load.
+  // Number of proposals that wait to be committed. WalTask::cost() and Applier::cost() use it as a
+  // measure of load.
   std::atomic<uint64_t> proposals_waiting{0};
   // ---- Written by the wal thread
   std::atomic<uint64_t> persisted_seq{0};
@@ -122,8 +123,8 @@ struct SharedState {
   // ---- Written by the member when it starts and stops
   std::atomic<bool> accepting{false};
 
-  // The input queues of the wal thread and the apply thread. Their capacities are only nominal,
-  // because Push() does not enforce them. The Raft core's flow control is what limits their length.
+  // The input queues of the wal thread and the apply thread. Push() does not enforce the capacities
+  // given here. Instead, Raft's flow control keeps the queues short.
   WalQueue wal_queue{1 << 20};
   ApplyQueue apply_queue{1 << 22};
   Waker raft;

@@ -1,5 +1,5 @@
-// TrackedPool wraps a longer-lived WorkPool and guarantees that no job submitted through the
-// wrapper runs after Close(). Jobs can therefore refer to the wrapper's owner.
+// TrackedPool wraps a longer-lived WorkPool. No job submitted through the wrapper runs after
+// Close() has returned. A job may therefore safely use the object that owns the TrackedPool.
 //
 // Threads     Any thread may call TrySubmit(). Only the owner calls Close().
 #pragma once
