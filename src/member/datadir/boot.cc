@@ -20,10 +20,10 @@
 namespace mainstay::server {
 namespace {
 
-// Returns the initial members from the flags if this member must still bootstrap its cluster, and
-// otherwise an empty list. `log` is a WAL without a hard state. Such a WAL belongs either to an
-// unfinished bootstrap or to a member that is joining a running cluster. It is a bootstrap only if
-// the flags describe a new cluster with the same member ID and cluster ID as the WAL.
+// Returns the initial members with which to bootstrap the cluster, or an empty list if this member
+// must not bootstrap. It is called for a WAL that has no hard state yet. Such a WAL belongs either
+// to an unfinished bootstrap or to a member that is joining a running cluster. The flags decide: it
+// is a bootstrap if they describe a new cluster with the WAL's member ID and cluster ID.
 std::vector<membership::Member> InitialMembersOf(const RecoveredLog& log, const Options& options) {
   StatusOr<NewMember> who = NewMemberFrom(options);
   if (!who.ok() || who->ids.member != log.identity.member ||
@@ -52,9 +52,8 @@ Status LoadNonKeyState(BootResult& out,
 }
 
 // Completes a snapshot installation that a crash interrupted. An installation has two steps: the
-// snapshot becomes the current store, and then the WAL is reset to continue after the snapshot's
-// index. If only the first step happened, this function performs the second. See
-// docs/internals/on-disk-format.md.
+// snapshot becomes the current store, and then the WAL's old entries are discarded. If only the
+// first step happened, this function performs the second. See docs/internals/on-disk-format.md.
 Status FinishInstall(const BootResult& out, RecoveredLog& log) {
   if (!PredatesInstall(out.dir, out.applied, log.compacted.index, log.hard_state.commit) ||
       CheckLogFitsStore(log.compacted, log.entries, Index(0), out.applied).ok()) {
@@ -83,8 +82,8 @@ struct BootContext {
   bool acts_on_damage;
 };
 
-// Returns `status`. If `status` means that the store is damaged or unreadable, this also records
-// its message in `out.store_fault`. A full disk does not count as such a fault.
+// Copies the message of `status` to `out.store_fault` if the error means that the store is damaged
+// or unreadable. Other errors, such as a full disk, are not copied. Returns `status` unchanged.
 Status RecordStoreFault(Status status, BootResult& out) {
   if (absl::IsDataLoss(status) || absl::IsInternal(status)) {
     out.store_fault = Message(status);
@@ -111,10 +110,10 @@ Index LastCompactionEntry(const std::vector<raft::Entry>& entries) {
   return Index(0);
 }
 
-// Checks that the store and the WAL belong together, by comparing the checksum of the store's last
-// applied entry with the same entry in the WAL. Comparing only the index and term is not enough: if
-// two copies of a data directory were both started, they can have different requests at the same
-// index and term.
+// Checks that the store and the WAL belong together. The store records the checksum of its last
+// applied entry, and the WAL's copy of that entry must have the same checksum. Comparing the index
+// and term would not be enough. Two copies of a data directory that both ran can have different
+// requests at the same index and term.
 Status CheckStoreWasAppliedFromLog(const RecoveredLog& log, const BootResult& out) {
   MS_ASSIGN_OR_RETURN(const std::optional<backend::EntryChecksum> last, out.backend->LastEntry());
   if (!last || !out.log_fault.empty()) {
@@ -135,9 +134,9 @@ Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& o
   MS_RETURN_IF_ERROR(CheckStoreWasAppliedFromLog(log, out));
   const std::string index_checkpoint = out.dir.store + kIndexCheckpointFile;
   if (out.dir.fault_may_have_passed) {
-    // The store was marked as faulty, and Open() below verifies its files to see whether it is
-    // usable again. That verification does not cover the index checkpoint, so delete the
-    // checkpoint. The key index is then rebuilt from the backend.
+    // Delete the index checkpoint (the saved copy of the in-memory key index), so that the index is
+    // rebuilt from the backend. The store was marked as faulty earlier, and the checkpoint may be
+    // damaged too. Open() below verifies the store's other files, but not the checkpoint.
     MS_RETURN_IF_ERROR(boot.env.files.RemoveTree(index_checkpoint));
   }
   MS_ASSIGN_OR_RETURN(
@@ -164,22 +163,22 @@ StatusOr<RecoveredLog> CreateLog(const BootContext& boot, DataDir& dir) {
   MS_ASSIGN_OR_RETURN(const bool has_history,
                       CheckExists(boot.env.files, dir.member + kHistoryFile));
   if (has_history) {
-    // The directory counts as new, but a history file from its previous contents is still there.
-    // Overwrite it, so that the new member does not inherit the old history ID.
+    // Reset the history file that an earlier member left in this otherwise empty directory. The
+    // file identifies the old cluster's data, and the new member must not inherit that identity.
     MS_RETURN_IF_ERROR(WriteHistory(boot.env.files, dir.member, {}));
   }
   who.ids.instance = boot.env.random.Next64();
   return boot.open_log(dir.wal, who.ids, {});
 }
 
-// Opens the existing WAL and checks it against the store. Returns DataLoss if either is damaged.
-// `out.store_fault` is then set if the store is at fault, and stays empty if the WAL is.
+// Opens the existing WAL and checks it against the store. Returns DataLoss if either is damaged. If
+// the damage is in the store, this function also sets `out.store_fault`.
 StatusOr<RecoveredLog> RecoverLog(const BootContext& boot, BootResult& out) {
   MS_ASSIGN_OR_RETURN(RecoveredLog log, boot.open_log(out.dir.wal, std::nullopt, out.applied));
   MS_RETURN_IF_ERROR(CheckIdentity(out.dir, out.dir.wal, log.identity));
-  // Treat the store as faulty if its applied index is lower than an index that it is known to have
-  // reached earlier. Replaying the WAL on such a store is not safe: the WAL of a restored member
-  // starts at index 1 and so looks complete, but it does not contain the restored data.
+  // Treat the store as faulty if it has gone backward, meaning that its applied index is lower than
+  // it once was. Replaying the WAL would not be a safe repair. For example, the WAL of a restored
+  // member starts at index 1 but does not contain the restored data.
   if (const Index stored = std::max(log.stored, out.dir.installed.value_or(raft::EntryId()).index);
       out.applied.index < stored) {
     return RecordStoreFault(
@@ -193,13 +192,13 @@ StatusOr<RecoveredLog> RecoverLog(const BootContext& boot, BootResult& out) {
   return log;
 }
 
-// Lets the member start although its WAL is damaged, by returning an empty Raft log that starts at
-// the store's applied index.
+// Returns an empty Raft log in place of a damaged WAL, so that the member can still start. The
+// empty log begins after the store's applied index.
 //
-// The damaged files are replaced only at the Raft core's first write. That write happens after the
-// other members have formed a majority and elected a leader (raft/recovery.cc). So if one mistake
-// affects all members, such as a wrong file owner, no WAL is replaced and the operator can still
-// fix the mistake.
+// The damaged files are not replaced until the Raft core first writes to the log. That write
+// happens only after the other members have elected a leader (raft/recovery.cc). The delay protects
+// against a mistake that affects all members, such as a wrong file owner. No WAL is replaced then,
+// and the operator can still fix the mistake.
 StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage, BootResult& out) {
   const Options& options = boot.options;
   MS_ASSIGN_OR_RETURN(LogSalvage plan, PlanLogSalvage(boot.env.files, out.dir, *out.backend));
@@ -249,7 +248,7 @@ void ShrinkLogIfDiskIsFull(const BootContext& boot, BootResult& out) {
 }
 
 StatusOr<RecoveredLog> OpenStoreAndLog(const BootContext& boot, BootResult& out) {
-  if (out.dir.is_new) {  // Create the WAL before the store (invariant I1 in data_dir.h).
+  if (out.dir.is_new) {  // Create the WAL first. Invariant I1 in data_dir.h relies on this order.
     MS_ASSIGN_OR_RETURN(RecoveredLog log, CreateLog(boot, out.dir));
     MS_RETURN_IF_ERROR(OpenBackend(boot, out));
     return log;
@@ -266,8 +265,9 @@ StatusOr<RecoveredLog> OpenStoreAndLog(const BootContext& boot, BootResult& out)
 
 void AdoptLog(RecoveredLog log, BootResult& out) {
   out.initial.hard_state = log.hard_state;
-  // The commit index in the WAL can be stale, because updates of that index alone are not synced.
-  // Raise it to the store's applied index, since only committed entries are applied.
+  // Raise the commit index to the store's applied index, since only committed entries are applied.
+  // The commit index in the WAL can be lower, because the WAL is not synced when only that index
+  // changes.
   out.initial.hard_state.commit = std::max(log.hard_state.commit, out.applied.index);
   out.initial.compacted = log.compacted.index == out.applied.index ? out.applied : log.compacted;
   out.initial.entries = std::move(log.entries);
@@ -277,25 +277,26 @@ void AdoptLog(RecoveredLog log, BootResult& out) {
   out.log = std::move(log.log);
 }
 
-// Loads the history file (see history_file.h) into `out.history`. A directory written by etcd or by
-// an older Mainstay version has no such file, so its history is inferred from the store. `elected`
-// is true if the WAL shows that a leader has ever been elected.
+// Loads the history file into `out.history`. The file identifies the cluster's data, so that
+// members from before and after a restore are not mixed (see history_file.h). etcd and older
+// Mainstay versions write no such file, and its contents are then inferred from the store.
+// `elected` is true if the WAL shows that a leader has ever been elected.
 Status LoadHistory(const BootContext& boot, bool elected, BootResult& out) {
   FileSystem& files = boot.env.files;
   const std::shared_ptr<const membership::View> view = out.cluster->view();
   const auto stored = ReadHistory(files, out.dir.member);
   if (stored.ok() && stored->has_value()) {
     out.history = **stored;
-    // `unused` means that the member was restored and has never run in a cluster. Version 0.1.0
-    // does not clear that flag when it runs, so clear it here if the WAL shows an election.
+    // Clear `unused` ("restored, but never ran") if the WAL shows an election, because the member
+    // has then run. The stored flag can be stale, since version 0.1.0 never clears it.
     out.history.unused = out.history.unused && !elected;
     return absl::OkStatus();
   }
   if (!stored.ok()) {
     MS_ASSIGN_OR_RETURN(const auto known, LastKnownMembers(files, out.dir, *out.backend));
     if (known->members.size() < 2) {
-      // A member with peers can get the history ID from them, but this member has none. Refuse to
-      // start, because the alternative of generating a new ID could not be undone.
+      // The history file is unreadable, and there is no peer that could supply the history ID in
+      // it. Refuse to start, because generating a new ID could not be undone.
       return FailedPrecondition(fmt::format(
           "{}. Make {} readable, remove it to continue under a new history ID, or restore a "
           "snapshot",
@@ -310,18 +311,19 @@ Status LoadHistory(const BootContext& boot, bool elected, BootResult& out) {
   if (elected || served || view->members.empty() || out.store->revision() == 1) {
     return absl::OkStatus();
   }
-  // The store has data, but no leader was ever elected and no member has published its client URLs.
-  // So the directory was just restored by a tool that writes no history file: etcdutl or an older
-  // mainstayutl.
+  // Record that the directory was just restored from a snapshot, by etcdutl or by an older
+  // mainstayutl that writes no history file. Nothing else explains a store that has data although
+  // no leader was ever elected and no member has published client URLs.
   out.history.history.start = HistoryStart::kRestored;
   out.history.history.first_revision = out.store->revision();
   out.history.unused = true;
   return WriteHistory(files, out.dir.member, out.history);
 }
 
-// Gives the data directory a new history ID for --force-new-cluster. Call it before writing the
-// Raft entries that remove the other members. In the opposite order, a crash in between would leave
-// the new cluster with the old cluster's history ID.
+// Gives the data directory a new history ID for --force-new-cluster. The ID distinguishes the new
+// cluster's data from the old cluster's. Call this function before writing the Raft entries that
+// remove the other members. Otherwise a crash between the two steps would leave the new cluster
+// with the old ID.
 Status ForceNewHistory(const BootContext& boot, BootResult& out) {
   out.history = {{.id = boot.env.random.Next64() | 1,
                   .parent = out.history.history.id,
@@ -364,9 +366,8 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
 }
 
 // Fails if the data directory was copied from another member, because two processes would then
-// share one member ID. A different --name alone does not prove that, since a member may be renamed.
-// The check fails only if the flags give both the name and the peer URLs of a member other than the
-// directory's owner.
+// share one member ID. A copy is recognized when the flags give both the name and the peer URLs of
+// a different member. A different --name alone is allowed, since a member may be renamed.
 Status CheckNotCloned(const BootContext& boot, const BootResult& out) {
   const Options& options = boot.options;
   if (options.force_new_cluster || out.dir.is_new) {
@@ -389,8 +390,9 @@ Status CheckNotCloned(const BootContext& boot, const BootResult& out) {
   return absl::OkStatus();
 }
 
-// Decides whether this member may vote (`out.log_fault`). Also fills `out.expected_peers` if the
-// membership in the store may be empty or out of date.
+// Sets `out.log_fault`, which keeps the member from voting, if its Raft log is marked as
+// incomplete. Also fills `out.expected_peers` if the membership in the store may be empty or out of
+// date.
 Status DecideStanding(const BootContext& boot, BootResult& out) {
   if (out.dir.log_incomplete && (boot.options.force_vote || boot.options.force_new_cluster)) {
     MS_LOG(kWarn, "this member votes with an incomplete log; acknowledged writes may be lost");
@@ -410,8 +412,8 @@ Status DecideStanding(const BootContext& boot, BootResult& out) {
 }
 
 // Opens the WAL for a member that has no usable store, and returns only the entries after the
-// commit index. The earlier entries are not needed, because the replacement store from another
-// member will already contain their effects.
+// commit index. The member will copy a store from a peer, and that copy will already include the
+// committed entries.
 StatusOr<RecoveredLog> OpenLogAtCommit(const std::string& dir, const LogOpener& open_log) {
   Index commit;
   {
@@ -433,13 +435,13 @@ StatusOr<RecoveredLog> OpenLogAtCommit(const std::string& dir, const LogOpener& 
   return log;
 }
 
-// Starts a member whose store is faulty, with an empty in-memory store as a placeholder. The member
-// does not know the Raft configuration, so it cannot become the leader, but it still receives the
-// leader's messages.
+// Starts a member whose store is unusable, with an empty in-memory store as a placeholder. The
+// member cannot become the leader, because it does not know the Raft configuration. It still
+// receives the leader's messages.
 //
-// The store is marked as faulty on disk only when a leader can supply a replacement
-// (member/repair/store_repair.cc). So if one mistake makes the stores of all members unreadable, no
-// store is marked and the operator can still fix the mistake.
+// This function does not mark the store as faulty on disk. StoreRepair does that later, once a
+// leader can supply a new store. The delay protects against a mistake that makes every member's
+// store unreadable. No store is marked then, and the operator can still fix the mistake.
 Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   const auto& [options, env, open_log, acts_on_damage] = boot;
   out.cluster = std::make_unique<membership::Cluster>(

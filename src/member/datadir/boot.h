@@ -37,22 +37,21 @@ struct BootResult {
   raft::EntryId applied;  // The last entry that the store has applied.
   std::string storage_version;
   bool was_initialized = false;  // True if the member had a WAL before this startup.
-  // If not empty, the store on disk is unusable, and this text says why. `backend`, `store` and the
-  // other in-memory state are then empty placeholders until another member sends a copy of its
-  // store. The placeholders report the WAL's commit index as their applied index.
+  // Why the store on disk is unusable, or empty if the store is fine. With an unusable store,
+  // `backend`, `store` and the other state are empty placeholders until a peer sends a copy of its
+  // store. The placeholders use the WAL's commit index as their applied index.
   std::string store_fault;
-  // If not empty, the Raft log has lost entries that this member acknowledged, and this text says
-  // why. The member must not vote until it has caught up.
+  // Why the Raft log lacks entries that this member acknowledged, or empty if the log is complete.
+  // A member with an incomplete log must not vote until it has caught up.
   std::string log_fault;
-  // Additional peers to connect to. A member that is joining or has lost part of its Raft log needs
-  // them, because the membership in its store may be empty or out of date.
+  // Peers to connect to in addition to the members listed in the store. The store's list may be
+  // empty or out of date if this member is joining or has lost part of its Raft log.
   std::vector<JoinedCluster::Peer> expected_peers;
   // The members that --force-new-cluster removed. The store lists them until their removal entries
   // are applied.
   std::vector<MemberId> forced_out;
-  // If true, the member writes a snapshot record and releases old WAL segments right after startup.
-  // Normally this happens only after many writes, so a member that restarts often might never
-  // release any segment.
+  // If true, the member deletes old WAL segments right after startup. Normally it deletes them only
+  // after many writes, so a member that restarts often might never delete any.
   bool release_log_at_start = false;
   raft::InitialState initial;
 };

@@ -16,9 +16,9 @@ inline constexpr std::string_view kStorageVersionKey = "storageVersion";
 
 // Returns `state` as JSON.
 std::string ConfStateToJson(const raft::ConfState& state);
-// Parses the JSON that ConfStateToJson() or etcd wrote. Returns DataLoss if it is malformed or has
-// an unknown field. An unknown field is not ignored, because it could list voters that would
-// otherwise be overlooked.
+// Parses the JSON that ConfStateToJson() or etcd wrote. Returns DataLoss if the JSON is malformed
+// or has an unknown field. Ignoring an unknown field would be unsafe, because the field could list
+// more voters.
 StatusOr<raft::ConfState> ConfStateFromJson(std::string_view json);
 
 }  // namespace mainstay::server

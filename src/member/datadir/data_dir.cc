@@ -19,14 +19,15 @@
 namespace mainstay::server {
 namespace {
 
-// This file holds one line with the current store's directory name, index and term, separated by
-// single spaces.
+// The file that says which store is in use. Its single line holds the store's directory name, a
+// Raft index and a term, separated by spaces.
 constexpr char kCurrentFile[] = "/store.current";
 constexpr uint64_t kCurrentBytesMax = 4096;
-// This file holds the faulty store's directory name, a space, and a description of the fault.
+// The file that marks a store as damaged or diverged. It holds the store's directory name, a space,
+// and a description of the fault.
 constexpr char kFaultyFile[] = "/store.faulty";
-// This file has one line per member: "members <hex ID> <JSON>", or "members_removed <hex ID>" for a
-// removed member.
+// The file with a copy of the membership. It has one line per member: "members <hex ID> <JSON>", or
+// "members_removed <hex ID>" for a removed member.
 constexpr char kMembersFile[] = "/members.copy";
 constexpr uint64_t kMembersBytesMax = 16 << 20;
 constexpr char kIncompleteFile[] = "/log.incomplete";
@@ -46,8 +47,8 @@ StatusOr<Names> NamesIn(FileSystem& files, const std::string& dir) {
   return names;
 }
 
-// Returns the paths of a store's value log segments, oldest first. They make up nearly all of the
-// store's size.
+// Returns the paths of a store's value log segments (the files that hold the key-values), oldest
+// first. These files make up nearly all of the store's size.
 StatusOr<Names> ValueLogSegmentsIn(FileSystem& files, const std::string& store_dir) {
   MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, store_dir));
   Names paths;
@@ -67,9 +68,9 @@ std::string StoreDirName(uint64_t index, unsigned number) {
   return fmt::format("store-{:016x}-{}", index, number);
 }
 
-// Returns true if `name` is exactly a store directory name that Mainstay generates. The match is
-// strict because startup deletes unused stores, and it must not delete a copy that an operator made
-// under a similar name.
+// Returns true if Mainstay could have generated `name` for a store directory. The match is strict
+// because startup deletes unused stores. An operator's backup copy with a similar name must not be
+// deleted.
 bool IsStoreName(std::string_view name) {
   const std::vector<std::string> parts = Split(name, '-');
   return name == "store" ||
@@ -113,8 +114,8 @@ struct FaultyStore {
   std::string fault{};
   Status disk_error{};  // If not OK, the marker file could not be read.
 };
-// Reads the marker file store.faulty. A damaged marker is treated as absent. That is safe, because
-// the check that found the store's fault the first time will find it again.
+// Reads the file store.faulty, which names a store that must not be used. A damaged file is treated
+// as absent. That is safe, because the store's fault will simply be detected again.
 FaultyStore ReadFaultyStore(FileSystem& files, const std::string& member_dir) {
   const std::string path = member_dir + kFaultyFile;
   const StatusOr<std::string> content = ReadWholeFile(files, path, kCurrentBytesMax);
@@ -132,9 +133,9 @@ FaultyStore ReadFaultyStore(FileSystem& files, const std::string& member_dir) {
   return {content->substr(0, space), content->substr(space + 1)};
 }
 
-// Deletes all stores except the current store and the one that is marked as faulty. `confirmed` is
-// true if the current store is known to match the WAL. If it is false, stores that contain a
-// member.id are kept too, because they were once in use and the operator may still need them.
+// Deletes all stores except the current store and the store that is marked as faulty. Pass
+// `confirmed` as true once the current store is known to match the WAL. Until then, stores that
+// were once in use (those with a member.id file) are also kept, because the operator may need them.
 Status RemoveUnusedStores(FileSystem& files, const DataDir& dir, bool confirmed) {
   const FaultyStore kept = ReadFaultyStore(files, dir.member);
   MS_RETURN_IF_ERROR(kept.disk_error);
@@ -150,9 +151,8 @@ Status RemoveUnusedStores(FileSystem& files, const DataDir& dir, bool confirmed)
   return absl::OkStatus();
 }
 
-// Deletes temporary files and unfinished stores. The disk may be full, so this runs before startup
-// writes anything. For the same reason it calls RemoveTree(), which frees the space immediately,
-// whereas Remove() frees it gradually.
+// Deletes temporary files and unfinished stores, to free space before startup writes anything. It
+// uses RemoveTree() and not Remove(), because only RemoveTree() frees the space immediately.
 Status RemoveLeftovers(FileSystem& files, const DataDir& dir) {
   for (const std::string& directory : {dir.wal, dir.member, dir.store}) {
     const StatusOr<Names> names = NamesIn(files, directory);
@@ -216,8 +216,8 @@ void WarnOfUnknownFiles(FileSystem& files, const std::string& data_dir) {
   }
 }
 
-// Returns true if the WAL is intact and empty, as left by a first startup that stopped before it
-// created the store.
+// Returns true if the WAL is intact and empty. This happens if the member's first startup was
+// interrupted right after it created the WAL.
 bool LogIsBlank(FileSystem& files, const std::string& wal_dir) {
   const StatusOr<wal::Salvaged> log = wal::Salvage(files, wal_dir, Index(0), {});
   return log.ok() && log->damage.empty() && log->entries.empty() && log->hard_state.term == Term(0);
@@ -237,9 +237,9 @@ Status FindStore(FileSystem& files, DataDir* dir) {
       return absl::OkStatus();
     }
     dir->fault = "database file (" + dir->store + ") of the backend is missing";
-    // If member.id exists, the member can start and fetch a new store from a peer. Without
-    // member.id, nothing proves that the WAL belongs to this directory. It could be the WAL of
-    // another member that is still running, so refuse to start.
+    // The store is missing. If the file member.id exists, let the member start, so that it can
+    // fetch a new store from a peer. Otherwise refuse to start. Without member.id, nothing proves
+    // that the WAL belongs to this directory and not to another running member.
     return dir->identity ? absl::OkStatus() : FailedPrecondition(dir->fault);
   }
   const FaultyStore faulty = ReadFaultyStore(files, dir->member);
@@ -256,16 +256,17 @@ Status FindStore(FileSystem& files, DataDir* dir) {
   return absl::OkStatus();
 }
 
-// Returns true if `member_dir`, which contains `names`, has data format 1 or 2.
+// Returns true if the member directory uses on-disk format 1 or 2, which only development builds
+// wrote. `names` lists the files in the directory.
 bool HasUnreleasedFormat(FileSystem& files, const std::string& member_dir, const Names& names) {
-  // Check the member.id in member/, and not the copy inside the store. When a development build
-  // upgraded a directory to format 3, it left the store's copy at format 2.
+  // Read the format from member/member.id, and not from the copy of that file inside the store.
+  // Development builds that upgraded a directory to format 3 left the store's copy at format 2.
   if (HasFile(names, kMemberIdFile)) {
     return HasOldMemberId(files, member_dir);
   }
-  // There is no member.id. Either the directory has format 1, which had no such file, or it has a
-  // later format and has lost the file. Format 1 is recognized by having members.copy and a store,
-  // but none of the files that later formats added.
+  // There is no member.id. Either the directory has format 1, which had no such file, or the file
+  // was lost. Assume format 1 if the directory has members.copy and a store, but none of the files
+  // that later formats added.
   const auto is_from_later_format = [&](const std::string& name) {
     const std::string path = "/" + name;
     return path == wal::kNewestMarkFile || path == wal::kSyncedMarkFile || path == kSnapDir ||
@@ -277,9 +278,9 @@ bool HasUnreleasedFormat(FileSystem& files, const std::string& member_dir, const
 
 }  // namespace
 
-// The errors below are for directories that hold data, or may hold data, in a form that cannot be
-// opened. Treating such a directory as new would start an empty member, which would look like total
-// data loss.
+// This function fails for any directory that may hold data in a form that Mainstay cannot open.
+// Treating such a directory as new would start an empty member, which would look like total data
+// loss.
 StatusOr<DataDir> SurveyDataDir(FileSystem& files, const Options& options) {
   const std::string& root = options.data_dir;
   DataDir dir;
@@ -419,7 +420,7 @@ Status UnmarkStoreFaulty(FileSystem& files, const std::string& member_dir) {
   return files.SyncDir(member_dir);
 }
 
-// The value log segments are truncated instead of deleted. The backend may still have them open,
+// This function truncates the files instead of deleting them. The backend may still have them open,
 // and deleting an open file would not free its space.
 StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
                                      const std::string& member_dir,
@@ -471,8 +472,9 @@ std::string StoreRepairAdvice(FileSystem& files, const DataDir& dir) {
                          dir.member, kCurrentFile);
     }
   }
-  // The operator needs to remove the marker file store.faulty only for a diverged store. For any
-  // other fault, startup removes the marker once it finds the store's files intact.
+  // Advise removing the marker file store.faulty only if the store has diverged from the other
+  // members. For any other fault, startup removes the marker by itself once the store's files are
+  // intact again.
   const bool diverged = dir.store == dir.member + "/" + faulty && !dir.fault_may_have_passed;
   return fmt::format("make {} complete and readable again{}", dir.store,
                      diverged ? " and remove " + dir.member + kFaultyFile : "");
@@ -517,8 +519,8 @@ StatusOr<std::string> NewStoreDir(FileSystem& files, const std::string& member_d
   for (unsigned n = 1;; ++n) {
     const std::string name = StoreDirName(index.value(), n);
     std::string path = member_dir + "/" + name;
-    // Skip names that are taken. The caller deletes the returned directory if building the new
-    // store fails, and that must never delete an existing store.
+    // Skip names that are already in use. If building the new store fails, the caller deletes the
+    // returned directory, so the directory must not belong to an existing store.
     MS_ASSIGN_OR_RETURN(const bool exists, CheckExists(files, path));
     if (!exists && name != faulty.name) {
       return path;

@@ -52,7 +52,8 @@ inline constexpr char kRestoringDir[] = "/member.part";
 // The name of etcd's directory member/snap. Mainstay puts a regular file there to keep etcd from
 // starting.
 inline constexpr char kSnapDir[] = "/snap";
-// The directory inside member/ in which a takeover builds Mainstay's files from etcd's data.
+// The subdirectory of member/ in which Mainstay builds its own files while it converts an etcd data
+// directory.
 inline constexpr char kTakeoverDir[] = "/takeover.part";
 
 // The paths of a data directory, what was found in it, and the locks on it.
@@ -61,15 +62,14 @@ struct DataDir {
   std::string wal;
   std::string store;  // The directory of the current store.
   std::string spool;
-  // If the current store was built from a received snapshot, this is the snapshot's index and term.
-  // Startup uses it to recognize a crash that came after the store was switched but before the WAL
-  // was reset to match it.
+  // The index and term of the snapshot from which the current store was built, if any. Startup uses
+  // this field to detect a snapshot installation that a crash interrupted.
   std::optional<raft::EntryId> installed;
   std::string fault;  // Why the store must not be opened. Empty if it may be opened.
-  // True if the file store.faulty marks the store as damaged or unreadable. Such a fault can be
-  // temporary, so startup verifies all files of the store and clears the fault if they are intact.
-  // It is false for a store that has diverged from the other members, because intact files do not
-  // disprove that.
+  // True if the store's fault may have been temporary. That is the case if the file store.faulty
+  // describes the store as damaged or unreadable. Startup then verifies the store's files, and uses
+  // the store again if they are intact. False if the store has diverged from the other members,
+  // which checking files cannot detect.
   bool fault_may_have_passed = false;
   std::unique_ptr<FileLock> lock;
   // Locks the WAL directory, in case two members are given the same --wal-dir.
@@ -98,21 +98,23 @@ bool HasMember(FileSystem& files, const Options& options);
 // 0700.
 StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options);
 // Writes any missing copies of member.id, and deletes old stores that a snapshot has replaced. Call
-// it only after checking that the current store matches the WAL, because until then an old store
-// may still be needed.
+// this function only after checking that the current store matches the WAL. Until that check has
+// passed, an old store may still be needed.
 Status ConfirmDataDir(FileSystem& files, const DataDir& dir, const LogIdentity& identity);
-// Returns FailedPrecondition if `found`, the identity of the WAL or store at `path`, differs from
-// the identity of the data directory.
+// Checks that a WAL or store belongs to this data directory. `found` holds the member and cluster
+// IDs that were read from `path`. Returns FailedPrecondition if they differ from the directory's
+// IDs.
 Status CheckIdentity(const DataDir& dir, const std::string& path, const LogIdentity& found);
 
-// Durably creates the marker file log.incomplete, which keeps the member from voting because its
-// WAL has lost entries. `reason` is written into the file.
+// Durably creates the marker file log.incomplete, which records that the WAL has lost entries. The
+// member does not vote while this file exists. `reason` is written into the file.
 Status MarkLogIncomplete(FileSystem& files, const std::string& member_dir, std::string_view reason);
 // Durably removes the marker file log.incomplete.
 Status MarkLogComplete(FileSystem& files, const std::string& member_dir);
 
-// Durably records in store.faulty that `store_dir` must not be used but must be kept. Deletes the
-// store that was previously marked as faulty, if it is a different store.
+// Marks the store in `store_dir` as faulty, by durably writing the file store.faulty. A faulty
+// store is not used, but is kept for analysis. Only one such store is kept, so a previously marked
+// store is deleted.
 Status MarkStoreFaulty(FileSystem& files,
                        const std::string& member_dir,
                        const std::string& store_dir,
@@ -120,22 +122,23 @@ Status MarkStoreFaulty(FileSystem& files,
 
 // Durably removes the marker that MarkStoreFaulty() wrote.
 Status UnmarkStoreFaulty(FileSystem& files, const std::string& member_dir);
-// If a store has diverged from the majority, the `fault` text passed to MarkStoreFaulty() must
-// begin with this prefix, as in "another state than the majority's". Startup recognizes a diverged
-// store by finding the prefix in the file store.faulty, so the prefix must never change.
+// The prefix that marks a fault description as divergence, as in "another state than the
+// majority's". Callers of MarkStoreFaulty() must use this prefix for a store that has diverged.
+// Startup looks for the prefix in the file store.faulty, so it must never change.
 inline constexpr char kDivergedFaultPrefix[] = "another ";
 
 // The conditions that ShrinkFaultyStore() tries to meet.
 struct ShrinkGoal {
-  // How many bytes must be free on the disk, in addition to the reserve that CheckFreeSpace()
-  // requires.
+  // Bytes that must be free on the disk, on top of the fixed reserve that CheckFreeSpace() always
+  // demands.
   uint64_t free_bytes = 0;
-  // The faulty store's value log must shrink to at most this many bytes.
+  // The size in bytes to which the faulty store's data files must shrink.
   uint64_t kept_bytes_max = UINT64_MAX;
 };
-// Truncates the value log segments of the store that is marked as faulty, oldest first, until
-// `goal` is met or all are empty. Returns the remaining size of those segments in bytes. Does
-// nothing and returns 0 if no store is marked or the marked store is `spared_dir`.
+// Frees disk space by truncating the data files (value log segments) of the store that is marked as
+// faulty. It truncates the oldest files first, and stops when `goal` is met. Returns the remaining
+// size of the files in bytes. Does nothing and returns 0 if no store is marked, or if the marked
+// store is `spared_dir`.
 StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
                                      const std::string& member_dir,
                                      const std::string& spared_dir,
@@ -145,8 +148,8 @@ StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
 // gigabytes at once can keep the file system busy and delay WAL syncs.
 Status RemoveStore(FileSystem& files, const std::string& store_dir);
 
-// Returns repair advice for the operator of a member that cannot use its store and has no peer to
-// copy a store from.
+// Returns repair advice for the operator. It is meant for a member whose store is unusable and that
+// has no peer from which to copy a store.
 std::string StoreRepairAdvice(FileSystem& files, const DataDir& dir);
 
 // Writes the membership to members.copy, so that a member with a damaged store can still find its
@@ -162,8 +165,8 @@ Status LoadMembersCopy(FileSystem& files,
 // Returns an unused directory path for a store that will be built from a snapshot at `index`. Does
 // not create the directory.
 StatusOr<std::string> NewStoreDir(FileSystem& files, const std::string& member_dir, Index index);
-// Atomically and durably makes `store_dir` the current store. That store must already be durable,
-// and `at` is its applied position.
+// Atomically and durably makes `store_dir` the current store. `at` is the last Raft entry that this
+// store has applied. The store's own files must already be durable.
 Status SetCurrentStore(FileSystem& files,
                        const std::string& member_dir,
                        const std::string& store_dir,

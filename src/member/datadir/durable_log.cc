@@ -34,7 +34,7 @@ class WalLog : public DurableLog {
   StatusOr<std::vector<raft::Entry>> Read(Index from, Index to, size_t bytes_max) const override {
     StatusOr<std::vector<raft::Entry>> entries = writer_->Read(from, to, bytes_max);
     // Retry once, because a disk read can transiently return wrong bytes. Wrong bytes usually cause
-    // DataLoss. If they are zeros, they look like the end of the WAL and cause NotFound.
+    // DataLoss. They cause NotFound if they are zeros, because zeros look like the end of the WAL.
     if (absl::IsDataLoss(entries.status()) || absl::IsNotFound(entries.status())) {
       return writer_->Read(from, to, bytes_max);
     }
@@ -46,29 +46,29 @@ class WalLog : public DurableLog {
   }
 
  private:
-  // Preallocates the next WAL segment on the worker pool, because filling it with zeros is slow.
-  // Sync() calls this and the constructor does not, so that the work does not compete with startup
-  // for CPU time.
+  // Preallocates the next WAL segment. This runs on the worker pool, because filling a segment with
+  // zeros is slow. It is first called from Sync() and not from the constructor, so that it does not
+  // slow down startup.
   void Prepare() {
     if (writer_->wants_next()) {
-      // It is harmless if the pool rejects the job. The next Sync() submits it again, and the
-      // writer creates the segment itself if none is ready in time.
+      // Ignore the result. If the pool is full, the next Sync() submits the job again. If no
+      // segment is ready in time, the writer creates one itself.
       (void)pool_.TrySubmit([this] { writer_->PrepareNext(); });
     }
   }
   // Drops an old WAL segment from the page cache. The work runs on the worker pool.
   void Evict() {
     if (std::string path = writer_->TakeColdSegment(); !path.empty()) {
-      // It is harmless if the pool rejects the job, because the kernel evicts the pages when it
-      // needs the memory.
+      // Ignore the result. If the pool is full, the pages just stay cached until the kernel needs
+      // the memory.
       (void)pool_.TrySubmit([this, path = std::move(path)] { files_.Evict(path); });
     }
   }
 
   const std::unique_ptr<wal::Writer> writer_;
   FileSystem& files_;
-  // The pool's jobs use `writer_` and `files_`. It is declared last so that it is destroyed first,
-  // which waits for those jobs.
+  // Declared last so that it is destroyed first. Its destructor waits for the running jobs, which
+  // use `writer_` and `files_`.
   TrackedPool pool_;
 };
 
@@ -91,8 +91,8 @@ class LazyLog : public DurableLog {
   }
   Status Release(Index index) override { return log_ ? log_->Release(index) : Status(); }
   StatusOr<std::vector<raft::Entry>> Read(Index from, Index to, size_t bytes_max) const override {
-    // Callers read only entries that were appended and synced, and the first Append() has opened
-    // `log_`.
+    // `log_` must be open by now. Callers read only entries that they have appended, and the first
+    // Append() opens `log_`.
     MS_CHECK(log_ != nullptr);
     return log_->Read(from, to, bytes_max);
   }

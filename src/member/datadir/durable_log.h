@@ -24,22 +24,23 @@ class DurableLog {
   // replaces that entry and all later entries. The data is not durable until Sync().
   virtual Status Append(std::span<const raft::Entry> entries,
                         const std::optional<raft::HardState>& state) = 0;
-  // Passes all appended data to the operating system. It then survives a process crash, but not a
-  // power failure.
+  // Passes all appended data to the operating system. The data then survives a process crash, but
+  // not a power failure.
   virtual Status Write() = 0;
   // Makes all appended data durable. A failed sync must not be retried.
   virtual Status Sync() = 0;
   // Writes a snapshot record, which states that the store durably holds all entries up to
   // `meta.index`. Recovery may then start after that index.
   virtual Status MarkSnapshot(const raft::SnapshotMeta& meta) = 0;
-  // Discards all entries, makes the Raft log continue at index `meta.index + 1`, and syncs. It is
+  // Discards all entries and syncs, so that the next entry will have index `meta.index + 1`. It is
   // called when the snapshot `meta` is installed. The store must already hold that snapshot
   // durably.
   virtual Status Restart(const raft::SnapshotMeta& meta, const raft::HardState& state) = 0;
   // Allows the segments that contain only entries below `index` to be deleted.
   virtual Status Release(Index index) = 0;
-  // Returns synced entries from the range [from, to), with at most `bytes_max` bytes of payload but
-  // at least one entry. Unlike the other methods, it may be called from any thread.
+  // Returns entries from the index range [from, to), which must have been synced. The result is
+  // limited to `bytes_max` bytes of payload, but always has at least one entry. This is the only
+  // method that any thread may call.
   virtual StatusOr<std::vector<raft::Entry>> Read(Index from, Index to, size_t bytes_max) const = 0;
   // Stops background work and syncs.
   virtual Status Close() = 0;
@@ -58,9 +59,9 @@ struct RecoveredLog {
   bool has_surplus_segments = false;  // True if the WAL has more segments than --max-wals.
 };
 
-// A function that opens the WAL in `dir`. If `create` is set, it instead creates a new WAL with
-// that identity. `applied` is the last entry that the store has applied. The result may omit the
-// entries up to that one. Returns DataLoss if the WAL is damaged or missing.
+// A function that opens the WAL in `dir`. If `create` is set, the function creates a new WAL with
+// the member and cluster IDs in `create`. The recovered log may omit entries up to `applied`, the
+// store's last applied entry. Returns DataLoss if the WAL is damaged or missing.
 using LogOpener = std::function<StatusOr<RecoveredLog>(
     const std::string& dir, std::optional<LogIdentity> create, raft::EntryId applied)>;
 
@@ -71,8 +72,8 @@ LogOpener WalOpener(const Options& options, const Environment& env);
 // is the Raft index up to which the store is durable. See wal::Shrink().
 Status ShrinkWal(FileSystem& files, const Options& options, const std::string& dir, Index flushed);
 
-// Returns an empty log that touches no file until its first Append() or Restart(). It then calls
-// `open` and forwards all calls to the log that `open` returns.
+// Returns an empty DurableLog that touches no file until the first Append() or Restart(). At that
+// point it calls `open` to get the real log, and from then on forwards all calls to the real log.
 std::unique_ptr<DurableLog> OpenAtFirstWrite(std::function<StatusOr<RecoveredLog>()> open);
 
 }  // namespace mainstay::server

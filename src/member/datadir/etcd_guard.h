@@ -11,8 +11,8 @@
 
 namespace mainstay::server {
 
-// `mainstayutl export --in-place` renames its completed output to this directory in member/, and
-// then moves the files into place. While the directory exists, the export is unfinished and
+// The subdirectory of member/ that holds the output of `mainstayutl export --in-place` until the
+// files are moved to their final places. While this directory exists, the export is unfinished and
 // Mainstay refuses to start.
 inline constexpr char kExportedDir[] = "/export.ready";
 
@@ -20,8 +20,8 @@ inline constexpr char kExportedDir[] = "/export.ready";
 // etcd needs a directory. Does nothing if the file exists. Returns FailedPrecondition if `snap` is
 // a directory.
 //
-// The absence of etcd's database would not be enough. If the WAL begins at index 1, etcd would
-// create an empty database and serve clients from it.
+// Without this file, etcd could start by mistake. If the WAL begins at index 1, etcd would create
+// an empty database and serve clients from it.
 Status KeepEtcdOut(FileSystem& files, const std::string& member_dir);
 
 }  // namespace mainstay::server

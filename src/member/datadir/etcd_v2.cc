@@ -26,15 +26,16 @@ constexpr char kV2Removed[] = "/0/removed_members";
 constexpr char kV2Version[] = "/0/version";
 constexpr char kV2Attributes[] = "/attributes";
 constexpr char kV2RaftAttributes[] = "/raftAttributes";
-// etcd's v2 auth API leaves this key behind even after all v2 users and roles are deleted, so it
-// does not count as client data.
+// A key that etcd's v2 auth API leaves behind even after all v2 users and roles are deleted. The
+// key does not count as client data.
 constexpr char kV2AuthEnabled[] = "/2/enabled";
 // The largest v2 store that is parsed. A limit is needed because parsed JSON can take twelve times
 // as much memory as its text.
 constexpr size_t kV2StoreBytesMax = 16 << 20;
 
-// Field numbers of etcdserverpb.Request, the message of a v2 request. It is parsed by hand because
-// etcd 3.7 no longer defines it. All of its fields that are not listed here are varints.
+// Field numbers of etcdserverpb.Request, the protobuf message of a v2 request. The message is
+// parsed by hand because etcd 3.7 no longer defines it. The fields that are not listed here are all
+// varints.
 constexpr uint32_t kV2IdField = 1, kV2MethodField = 2, kV2PathField = 3, kV2ValueField = 4,
                    kV2DirField = 5, kV2PrevValueField = 6, kV2PrevIndexField = 7,
                    kV2RecursiveField = 12, kV2LastField = 17;
@@ -170,8 +171,8 @@ std::string EncodeV2Store(const membership::View& cluster) {
   if (!cluster.cluster_version.empty()) {
     parts.push_back(V2Key(kV2Version, cluster.cluster_version));
   }
-  // etcd's own JSON also has statistics and an event history. They can be omitted, because etcd
-  // decodes the JSON into an existing store object and keeps its values for missing fields.
+  // Omit the statistics and the event history that etcd's own JSON has. etcd does not need them: it
+  // keeps its existing values for any fields that are missing from the JSON.
   return fmt::format(R"({{{},"CurrentVersion":2}})",
                      V2Directory("/", {V2Directory("/0", parts), V2Directory("/1", {})}));
 }
@@ -244,14 +245,13 @@ V2Request ReadV2Request(std::string_view data) {
     return TranslateV2Put(id, path, value);
   }
   if (method == "POST") {
-    // A POST creates a key below `path` and names it after the v2 store's current index. That index
-    // is not known here, so "*" stands in for the name.
+    // A POST creates a key below `path`, and etcd names the new key after the v2 store's current
+    // index. This function does not know the index, so it uses "*" as the name.
     return {.kind = V2Request::Kind::kClientData, .path = std::string(path) + "/*"};
   }
-  // The other valid methods store no data, so they are translated to an empty Range, which has no
-  // effect. This includes QGET, which etcd proposes for each health check when it runs with
-  // --enable-v2. It also includes a PUT that only creates a directory, since other PUTs were
-  // handled above.
+  // The remaining valid methods store no data, so translate them to an empty Range request, which
+  // has no effect. One example is QGET, which etcd proposes for each health check under
+  // --enable-v2. A PUT gets here only if it just creates a directory.
   if (method != "QGET" && method != "SYNC" && method != "DELETE" && method != "PUT") {
     return {};
   }
@@ -275,7 +275,7 @@ bool DecodeAnyEntry(std::string_view data, DecodedEntry* out) {
   }
   const bool decoded = DecodeEntry(v2.translation.view(), out);
   if (out->rewritten.empty()) {
-    // Keep the buffer alive, because `out->request` points into it.
+    // `out->request` points into the translated entry, so let `out` own that buffer.
     out->rewritten = std::move(v2.translation);
   }
   return decoded;

@@ -45,7 +45,8 @@ struct V2Request {
   // For kTranslated: the equivalent v3 entry, an encoded InternalRaftRequest with the same request
   // ID.
   Buffer translation{};
-  std::string path{};  // The key that is stored (kClientData) or removed (see `removes`).
+  // For kClientData, the v2 key that is written. For a delete, the v2 key that is removed.
+  std::string path{};
   // What the request deletes: nothing, the key `path`, or the whole tree below `path`. A
   // conditional DELETE is reported as kNothing, because its condition may have failed.
   enum class Removes : uint8_t { kNothing, kKey, kTree } removes = Removes::kNothing;

@@ -11,8 +11,8 @@
 namespace mainstay::server {
 namespace {
 
-// If --force-new-cluster has to add this member to the membership and the flags give no peer URL
-// for it, this URL is used. etcd uses the same default.
+// The peer URL that --force-new-cluster uses for this member if neither the membership nor the
+// flags provide one. etcd uses the same default.
 constexpr char kDefaultPeerUrl[] = "http://localhost:2380";
 
 raft::Entry ConfEntry(raft::EntryId at,
@@ -128,8 +128,8 @@ Status WriteLastMember(const membership::View& members,
                        Index applied,
                        const Options& options,
                        RecoveredLog& log) {
-  // Entries that the store has applied also count as committed. The commit index in the WAL can be
-  // lower, because updates of that index alone are not synced.
+  // Count the entries that the store has applied as committed. The commit index in the WAL can be
+  // lower, because the WAL is not synced when only that index changes.
   const Index commit = std::max(log.hard_state.commit, applied);
   std::erase_if(log.entries, [&](const raft::Entry& entry) { return entry.index > commit; });
   MS_ASSIGN_OR_RETURN(const auto standings, StandingsAfter(members, log.entries));
@@ -139,9 +139,9 @@ Status WriteLastMember(const membership::View& members,
         "this member was removed from its cluster and cannot begin a new one; restore a snapshot "
         "instead");
   }
-  // Write the new entries in a new term. The other members may still be running and may have
-  // different entries at the same indexes in the current term. Raft requires that entries with the
-  // same index and term are identical.
+  // Increment the term before writing the new entries. The other members may still be running, and
+  // may have different entries at the same indexes in the current term. Raft requires entries with
+  // the same index and term to be identical.
   log.hard_state.term = log.hard_state.term.Next();
   log.hard_state.vote = log.identity.member;
   std::vector<raft::Entry> entries;
@@ -157,9 +157,9 @@ Status WriteLastMember(const membership::View& members,
     }
   }
   if (entries.empty()) {
-    // There is no configuration change to write, so write an empty entry instead. The uncommitted
-    // entries were dropped above only from memory. Appending an entry at their first index also
-    // discards them in the WAL, so that a later startup does not recover them.
+    // There is no configuration change to write, so write an empty entry instead. Its purpose is to
+    // overwrite the uncommitted entries in the WAL. They were dropped above only from memory, and a
+    // later startup would otherwise recover them.
     raft::Entry& blank = entries.emplace_back();
     blank.term = log.hard_state.term;
     blank.index = commit.Next();
@@ -183,9 +183,9 @@ std::vector<MemberId> ForcedOut(const std::vector<raft::Entry>& entries, Index c
     if (entry.type != raft::EntryType::kConfChange || entry.index > commit) {
       continue;
     }
-    // A removal that --force-new-cluster wrote has the request ID 0, whereas a removal that a
-    // client requested has a nonzero ID. An entry that fails to decode is skipped here, because the
-    // applier reports it later.
+    // Recognize the removals of --force-new-cluster by their request ID of 0. A removal that a
+    // client requested has a nonzero ID. Skip entries that fail to decode, because the applier
+    // reports them later.
     const StatusOr<raft::ConfChange> change = raft::DecodeConfChange(entry.data);
     if (change.ok() && change->type == raft::ConfChangeType::kRemoveNode && change->id == 0) {
       out.push_back(change->node_id);

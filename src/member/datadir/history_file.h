@@ -19,27 +19,27 @@
 namespace mainstay::server {
 
 inline constexpr char kHistoryFile[] = "/history";
-// Version 0.1.0 stored History::origin, the description of where the data came from, in this
-// separate file. Later versions read the file but do not write it.
+// A file that describes where the member's data came from (History::origin). Only version 0.1.0
+// wrote this file, but later versions still read it.
 inline constexpr char kOriginFile[] = "/origin";
 
 struct StoredHistory {
   History history;
-  // True if this member was restored from a snapshot and has not yet published its client URLs, so
-  // it has never served clients. If a peer remembers this member serving clients, that peer must
-  // still belong to the cluster from before the restore.
+  // True if this member was restored from a snapshot and has not served clients since. The flag
+  // helps to detect peers that were not restored. A peer that remembers this member serving clients
+  // must belong to the cluster from before the restore.
   bool unused = false;
 
   friend bool operator==(const StoredHistory&, const StoredHistory&) = default;
 };
 
-// Returns the History for an initial member of a new, empty cluster. Its ID is still 0, and is
-// assigned later by HistoryIdOfEntry().
+// Returns the History record for an initial member of a new, empty cluster. The history ID in the
+// record is still 0. It is assigned later, from HistoryIdOfEntry().
 History BootstrappedHistory();
 
-// Derives the history ID of a new or restored cluster by hashing `entry`. The result is never 0.
-// `entry` is the payload of the cluster's first Raft entry that publishes a member's client URLs.
-// All members apply that same entry, so they derive the same ID. Different clusters get different
+// Returns a nonzero history ID (see the top of this file) for a new or restored cluster, by hashing
+// `entry`. Pass the payload of the first Raft entry in which any member publishes its client URLs.
+// All members apply the same entry, so they derive the same ID. Different clusters get different
 // IDs, because the entry contains a member ID and a wall-clock time.
 uint64_t HistoryIdOfEntry(std::string_view entry);
 
@@ -49,9 +49,9 @@ std::string HistoryToJson(const History& history);
 // malformed.
 std::optional<History> HistoryFromJson(const Json& json);
 
-// Reads the history file, or returns nullopt if it is absent. A file with a wrong checksum is
-// logged and treated as absent, because the member can get the history ID from its peers again.
-// Returns the file system's error if the file cannot be read.
+// Reads the history file, or returns nullopt if it is absent. Returns an error if the file cannot
+// be read. A file with a wrong checksum is logged and treated as absent, because peers can supply
+// its contents again.
 StatusOr<std::optional<StoredHistory>> ReadHistory(FileSystem& files,
                                                    const std::string& member_dir);
 // Replaces the history file atomically. The file is durable when this returns OK.

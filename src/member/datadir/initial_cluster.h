@@ -25,8 +25,8 @@ std::string InitialClusterText(const UrlsByName& cluster);
 // Converts `cluster` to the form that Options::initial_cluster uses.
 std::vector<InitialMember> InitialMembers(const UrlsByName& cluster);
 
-// Checks the flags for a new cluster. `cluster` must contain `name`, that member's URLs must match
-// `advertised`, and no URL may appear twice.
+// Checks the flags for a new cluster. `cluster` (from --initial-cluster) must list this member's
+// `name` with the peer URLs in `advertised`. No URL may appear twice.
 Status CheckNewCluster(const std::string& name,
                        const std::vector<std::string>& advertised,
                        const UrlsByName& cluster,

@@ -73,8 +73,9 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
   }
   kept.metadata = dir.identity.value_or(log.metadata);
   plan.damage = log.damage;
-  // If the WAL itself is intact, check that it matches the store. Skip the check if a snapshot
-  // installation was interrupted, because startup resolves that mismatch.
+  // If the WAL itself is intact, check that it matches the store. Skip the check if a crash
+  // interrupted a snapshot installation. A mismatch is then expected, and the next startup fixes
+  // it.
   if (plan.damage.empty() &&
       !PredatesInstall(dir, applied, log.before.index, log.hard_state.commit)) {
     plan.damage =
@@ -84,9 +85,9 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
   kept.snapshot.index = applied.index;
   kept.snapshot.term = applied.term;
   const Index commit = std::max(log.hard_state.commit, applied.index);
-  // Keep the readable entries only if they match the store and something is committed. If nothing
-  // is committed, the entries are from an interrupted bootstrap, and they are useless without the
-  // hard state that commits them.
+  // Keep the readable entries only if they match the store and the commit index is nonzero. A
+  // commit index of 0 means that bootstrapping was interrupted, and the entries of an unfinished
+  // bootstrap are useless.
   if (commit > Index(0) && CheckLogFitsStore(log.before, log.entries, Index(0), applied).ok()) {
     kept.entries = std::move(log.entries);
   }
@@ -101,10 +102,11 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
   const std::vector<MemberId> voters = plan.members->Voters();
   plan.has_other_voters = std::any_of(voters.begin(), voters.end(),
                                       [&](MemberId id) { return id != kept.metadata.member; });
-  // The damage may have destroyed the record of this member's vote. Record a vote for the member
-  // itself, so that it cannot vote for a second candidate in this term. The exception is a sole
-  // voter that has no entries left: its hard state stays empty, so that startup bootstraps the
-  // cluster again.
+  // Record that this member voted for itself in `term`. The damage may have destroyed the record of
+  // its real vote, and it must not vote twice in one term.
+  //
+  // Skip this for a sole voter that has no entries left. Its hard state stays empty, so that
+  // startup bootstraps the cluster again.
   if (plan.has_other_voters || last.index > Index(0)) {
     kept.hard_state = {term, kept.metadata.member, std::min(commit, last.index)};
   }

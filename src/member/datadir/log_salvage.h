@@ -29,32 +29,32 @@ struct LogSalvage {
   std::string wal_dir;
   wal::Contents kept;  // The contents of the new WAL, which starts after the store's applied index.
   Index last_kept;
-  // The last index that was synced to the WAL before the damage, according to the files log.synced
-  // and log.newest. Unset if those files are missing or unreadable.
+  // The last Raft index that was synced to the WAL before the damage. It is read from the marker
+  // files log.synced and log.newest, and is unset if they are missing or unreadable.
   std::optional<Index> last_synced;
   std::shared_ptr<const membership::View> members;  // The last known membership.
   bool has_other_voters = false;
 };
 
 // Checks that a Raft log and a store belong together, and returns DataLoss if they do not. The log
-// consists of `entries`, and `before` is the entry that precedes them. The store's last applied
-// entry, `applied`, must be `before` or one of `entries`. The log must also extend at least to
-// index `commit`.
+// must contain the store's last applied entry (`applied`), or start right after it. The log must
+// also reach the commit index (`commit`). `entries` is the log, and `before` is the entry just
+// before its start.
 Status CheckLogFitsStore(raft::EntryId before,
                          const std::vector<raft::Entry>& entries,
                          Index commit,
                          raft::EntryId applied);
 
-// Returns true if a crash interrupted a snapshot installation: the store is already the snapshot,
-// but the WAL is still the one from before it. A mismatch between the store and the WAL is then
-// expected and is not damage.
+// Returns true if a crash interrupted a snapshot installation halfway: the store has been replaced
+// by the snapshot, but the WAL has not been reset yet. A mismatch between the store and the WAL is
+// then expected and is not damage.
 //
 // `applied` is the store's last applied entry. `before` is the index that precedes the WAL's first
 // entry, and `commit` is the WAL's commit index.
 bool PredatesInstall(const DataDir& dir, raft::EntryId applied, Index before, Index commit);
 
-// Returns the membership from members.copy. Falls back to the membership in `store`, which may lag
-// behind the WAL.
+// Returns the membership from the file members.copy. If that file is unusable, returns the
+// membership in `store`, which may be out of date.
 StatusOr<std::shared_ptr<const membership::View>> LastKnownMembers(FileSystem& files,
                                                                    const DataDir& dir,
                                                                    const backend::Backend& store);

@@ -31,9 +31,9 @@ StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::
   uint64_t cluster = 0, member = 0, instance = 0;
   words >> std::hex >> label >> cluster >> label >> member >> label >> instance;
   const LogIdentity identity{MemberId(member), ClusterId(cluster), instance};
-  // A higher format number may just be a damaged digit. To find out, rebuild the line with the
-  // current format number. If the file's checksum matches that line, the file is damaged and was
-  // not written by a newer version.
+  // Report a newer format only if the format number itself is not damaged. To test for damage,
+  // rebuild the line with this version's format number. If the rebuilt line has the checksum that
+  // is stored in the file, then only the number was corrupted.
   const std::string own = MemberIdText(identity);
   if (newer && !text->ends_with(own.substr(own.rfind(' ')))) {
     return FailedPrecondition(

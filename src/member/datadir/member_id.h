@@ -20,7 +20,8 @@
 namespace mainstay::server {
 
 inline constexpr char kMemberIdFile[] = "/member.id";
-// The only format that this version reads and writes. Formats 1 and 2 were never released.
+// The version number of the data directory's format. Mainstay reads and writes only this format.
+// Formats 1 and 2 were never released.
 inline constexpr unsigned kDataDirFormat = 3;
 
 using LogIdentity = wal::Metadata;

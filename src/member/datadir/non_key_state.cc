@@ -51,8 +51,8 @@ StatusOr<std::unique_ptr<lease::Lessor>> LoadLessor(const backend::Backend& back
 
 StatusOr<std::vector<std::string>> LoadAlarmKeys(const backend::Backend& backend) {
   std::vector<std::string> out;
-  // Validate the keys by loading them into a throwaway Alarms object. A received snapshot with an
-  // invalid key is thereby rejected before it replaces the current store.
+  // Validate the keys by loading them into a throwaway Alarms object. This rejects a received
+  // snapshot with an invalid alarm before the snapshot replaces the current store.
   MetricRegistry unused;
   Alarms checked(unused);
   MS_RETURN_IF_ERROR(backend::ForEachBucketEntry(

@@ -27,7 +27,7 @@ StatusOr<std::unique_ptr<membership::Cluster>> LoadCluster(const backend::Backen
                                                            ClusterId cluster,
                                                            const Options& options,
                                                            const backend::Snapshot* at = nullptr);
-// Loads the leases and attaches the leased keys of `store` to them.
+// Loads the leases from `backend`, and attaches each key in `store` that has a lease to its lease.
 StatusOr<std::unique_ptr<lease::Lessor>> LoadLessor(const backend::Backend& backend,
                                                     const mvcc::Store& store,
                                                     const Options& options,
@@ -44,8 +44,8 @@ StatusOr<snapshot::BucketEntries> LoadNonKeyBuckets(const backend::Backend& back
                                              const backend::Snapshot* at,
                                              raft::EntryId applied);
 
-// Replaces the membership in `backend` with that of `cluster`, sets the cluster version if
-// `cluster` has one, and flushes. The store must not be in use yet.
+// Overwrites the members stored in `backend` with those in `cluster`, and flushes the backend. Also
+// overwrites the cluster version if `cluster` has one. The store must not be in use yet.
 Status ReplaceMembers(backend::Backend& backend, const membership::View& cluster);
 
 }  // namespace mainstay::server

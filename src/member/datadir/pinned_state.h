@@ -20,8 +20,8 @@ struct PinnedState {
   Term applied_term;
   raft::ConfState conf_state;
   std::shared_ptr<const membership::View> members;
-  // The backend, and a snapshot of it taken at the same moment as `view`. The snapshot is used to
-  // read all buckets other than "key".
+  // The backend (RocksDB), and a read snapshot of it that was taken together with `view`. All of
+  // etcd's buckets except "key" are read from this snapshot.
   std::shared_ptr<const backend::Backend> backend;
   std::shared_ptr<const backend::Snapshot> backend_snapshot;
 };

@@ -82,9 +82,9 @@ StatusOr<RestorePaths> FindRestorePaths(FileSystem& files, const Options& member
   return out;
 }
 
-// Removes the WAL and the store that an interrupted restore left behind. The directory member.part
-// itself is kept. It marks the restore as unfinished, and without it a server could start here as a
-// new, empty member.
+// Removes the WAL and the store that an interrupted restore left behind. Keeps the directory
+// member.part, which marks the restore as unfinished. Without that marker, a server could start on
+// the data directory as a new, empty member.
 Status ClearAttempt(FileSystem& files, const RestorePaths& paths) {
   if (files.Exists(paths.wal)) {
     MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(paths.wal));
@@ -162,9 +162,8 @@ Status MakeLog(FileSystem& files,
                const RestorePaths& paths) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<wal::Writer> log,
                       wal::Writer::Create(files, paths.wal, who.ids, paths.log_options));
-  // Every restored member records a vote for the same member, the first voter, in term 1. The
-  // restored entries have term 1, and these votes ensure that no other member can be elected in
-  // that term.
+  // Record a vote for the first voter in term 1. Every restored member records the same vote, so no
+  // other member can be elected in term 1, the term of the restored entries.
   const raft::HardState state{kFirstTerm, meta.conf_state.voters.front(), meta.index};
   MS_RETURN_IF_ERROR(log->Append(entries, state));
   MS_RETURN_IF_ERROR(log->SaveSnapshot(meta));

@@ -24,9 +24,9 @@ namespace mainstay::server {
 
 struct RestoreOptions {
   std::string snapshot;
-  // If set, the restore calls this function to create the file `snapshot`. The call comes after the
-  // data directory is marked as an unfinished restore, so no member can start on the directory if
-  // the call is interrupted.
+  // An optional function that creates the file `snapshot`. The restore calls it after marking the
+  // data directory as unfinished. So if the function is interrupted, no member can start on the
+  // directory.
   std::function<Status()> make_snapshot = nullptr;
   // Describes the new member: its name, data_dir, wal_dir, initial_cluster and
   // initial_cluster_token.
@@ -35,11 +35,11 @@ struct RestoreOptions {
   // If nonzero, the store's revision is raised by this amount, and all earlier revisions are marked
   // as compacted.
   uint64_t bump_revision = 0;
-  // The history ID (see history_file.h) of the cluster that the snapshot was taken from, or 0 if
-  // unknown.
+  // The history ID of the cluster that the snapshot was taken from, or 0 if unknown. A history ID
+  // identifies a cluster's data between restores (see history_file.h).
   uint64_t parent_history = 0;
-  // Turns authentication off in the restored store, so that a restore drill can read the data
-  // without a password.
+  // Turns authentication off in the restored store, so that a test restore of a backup can read the
+  // data without a password.
   bool disable_auth = false;
 };
 

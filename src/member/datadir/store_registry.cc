@@ -9,8 +9,8 @@
 namespace mainstay::server {
 namespace {
 
-// Returns true if nothing outside the registry refers to the retired store. The result cannot
-// change back to false, because no new references to a retired store are handed out.
+// Returns true if nothing outside the registry refers to this retired store (a store that awaits
+// deletion). The store then stays unused, because the registry hands out no new references to it.
 bool IsUnused(const StoreRegistry::OpenStore& open_store) {
   return open_store.backend.use_count() == 1 &&
          (open_store.store == nullptr || open_store.store->open_views() == 1);
@@ -75,9 +75,9 @@ void StoreRegistry::Reap(WorkPool& pool) {
     kept = kept_;
   }
   for (OpenStore& open_store : unused) {
-    // Hold the store in a shared_ptr instead of moving it into the job. If the pool rejects the
-    // job, the store can then be queued again. Otherwise destroying the rejected job would close
-    // the store on this thread.
+    // Share the store with the job instead of moving it into the job. If the pool rejects the job,
+    // the store is then still available to be queued again. A moved store would be destroyed with
+    // the rejected job, and so be closed on this thread.
     auto shared = std::make_shared<OpenStore>(std::move(open_store));
     const bool keep = shared->dir == kept;
     if (!pool.TrySubmit(

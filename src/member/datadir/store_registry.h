@@ -27,11 +27,11 @@ class StoreRegistry {
   struct OpenStore {
     std::string dir;
     std::shared_ptr<backend::Backend> backend;
-    // Set only for a retired store. The mvcc::Store of the current store is owned by the member and
-    // not by this registry.
+    // Set only after the store has been retired (queued for deletion). While a store is in use, the
+    // member owns its mvcc::Store.
     std::unique_ptr<mvcc::Store> store;
-    // The leases of a retired store, which are freed together with that store. Null for the current
-    // store.
+    // The store's leases. Set only after the store has been retired (queued for deletion), so that
+    // they are freed together with the store.
     std::unique_ptr<lease::Lessor> lessor = nullptr;
   };
   StoreRegistry(FileSystem& files, OpenStore current) : files_(files), current_(std::move(current)) {}
@@ -40,8 +40,9 @@ class StoreRegistry {
   std::shared_ptr<backend::Backend> backend() const;
   // Returns the directory of the current store.
   std::string dir() const;
-  // Makes `next`, which is stored in `dir`, the current backend and retires the previous backend.
-  // `old` and `old_leases` are the previous store's in-memory state, which views may still read.
+  // Switches to a new store, whose directory is `dir` and whose backend is `next`. The previous
+  // store is queued for deletion by Reap(). `old` and `old_leases` are its in-memory state, which
+  // is kept alive because readers may still use it.
   void Replace(std::string dir,
                std::shared_ptr<backend::Backend> next,
                std::unique_ptr<mvcc::Store> old,
@@ -49,10 +50,10 @@ class StoreRegistry {
   // Queues a store for removal by Reap().
   void Retire(OpenStore open_store);
   // Makes Reap() close the store in `dir` without deleting its files, so that an operator can
-  // inspect a faulty store. Only one store is kept: each call replaces the previous `dir`.
+  // inspect a damaged store. Only the `dir` of the latest call is kept.
   void Keep(std::string dir);
-  // Closes and deletes, on `pool`, the retired stores that are no longer in use. Call it
-  // periodically.
+  // Closes and deletes the retired (replaced or unwanted) stores that are no longer in use. The
+  // work runs on `pool`. Call this method periodically.
   void Reap(WorkPool& pool);
 
  private:
