@@ -51,7 +51,8 @@ StatusOr<DatabaseHead> ReadDatabaseHead(FileSystem& files, const std::string& pa
     if (bucket != server::kMetaBucket) {
       return absl::OkStatus();
     }
-    // A value of the wrong length is ignored here, because importing the database rejects it later.
+    // Ignore an index or term of the wrong length. The import of the database reports that error
+    // later.
     if (key == "consistent_index" && value.size() == sizeof(uint64_t)) {
       head.applied.index = Index(LoadBE64(value.data()));
     } else if (key == "term" && value.size() == sizeof(uint64_t)) {
@@ -107,8 +108,8 @@ Status ReplayOnCluster(const raft::Entry& entry, membership::Cluster& cluster) {
     MS_ASSIGN_OR_RETURN(const raft::ConfChange logged, raft::DecodeConfChange(entry.data));
     const membership::Change change{static_cast<membership::ChangeType>(logged.type),
                                     logged.node_id, logged.context.view()};
-    // An invalid change is committed like any other entry but has no effect, so skip it as etcd
-    // did.
+    // Apply the change only if it is valid. Raft also commits invalid changes, and etcd ignores
+    // them when it applies the entry.
     if (cluster.Validate(change) == Error::kOk) {
       cluster.Apply(change, unused);
     }
@@ -153,9 +154,9 @@ StatusOr<membership::View> ClusterAfter(const membership::View& before,
   return *cluster.view();
 }
 
-// Checks whether etcd still holds keys of v2 clients, which Mainstay cannot take over. It starts
-// from `keys` and replays the v2 writes and committed v2 deletes in `entries`. If any key remains,
-// it fails or only logs a warning, depending on `policy`.
+// Checks for keys written through etcd's v2 API, which Mainstay cannot convert. `keys` holds the v2
+// keys from before `entries`, and the function replays the v2 writes and committed v2 deletes on
+// top. If any key remains, `policy` decides between an error and a warning.
 Status CheckV2Data(std::set<std::string> keys,
                    std::span<const raft::Entry> entries,
                    Index commit,
@@ -234,9 +235,9 @@ Status CheckCanServe(const membership::View& cluster, const EtcdLog& log, const 
     return FailedPrecondition("the WAL in " + log.dir +
                               " was written by Mainstay and not by etcd; check --wal-dir");
   }
-  // Detect a --wal-dir that points to another member's WAL. etcd's database does not record which
-  // member owns it, so use --name instead: fail if that name belongs to a member other than the
-  // WAL's owner.
+  // Detect a --wal-dir that points to another member's WAL. The WAL records its owner's member ID,
+  // but etcd's database does not. So compare the WAL's owner with --name, and fail if --name
+  // belongs to a different member.
   const membership::Member* const self = cluster.Find(log.identity.member);
   for (const auto& [id, member] : cluster.members) {
     if (self != nullptr && self->IsStarted() && self->name != name && member.name == name) {
@@ -272,9 +273,9 @@ StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
   out.cluster = head.cluster;
   std::set<std::string> v2_keys;
   if (!head.has_storage_version) {
-    // The database was written by etcd 3.5, where it may still list removed members or miss
-    // promotions. In 3.5 the v2 store has the correct membership. Rebuild it from the last .snap
-    // file and the entries that were applied since.
+    // etcd 3.5 wrote this database, so its member list is unreliable: it may include removed
+    // members or miss promotions. Rebuild the membership from the v2 store in the last .snap file,
+    // and from the entries applied since.
     membership::View at_snapshot;
     if (log.snapshot.index > Index(0)) {
       MS_ASSIGN_OR_RETURN(const Buffer v2_store, ReadSnapFile(files, snap_dir, log.snapshot.id()));
@@ -282,9 +283,9 @@ StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
     }
     MS_ASSIGN_OR_RETURN(out.cluster, ClusterAfter(at_snapshot, stored, options));
   }
-  // Look for keys of v2 clients that the takeover would lose. For etcd 3.5, check all entries. etcd
-  // 3.6 and later can no longer read v2 keys that were already applied, so for them check only the
-  // unapplied entries.
+  // Look for v2 API keys, which the conversion would lose. For etcd 3.5, check all entries. For
+  // etcd 3.6 and later, check only the unapplied entries, because those versions have already lost
+  // access to older v2 keys.
   MS_RETURN_IF_ERROR(CheckV2Data(std::move(v2_keys), head.has_storage_version ? pending : entries,
                                  std::max(log.hard_state.commit, applied.index), v2_data));
   // Compare the membership with the Raft configuration in the WAL's snapshot record. Skip this if
@@ -304,9 +305,9 @@ StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
   // Raise the commit index to the database's applied index. The value in the WAL may be stale,
   // because etcd does not sync the WAL when only the commit index changes.
   out.log.hard_state.commit = std::max(log.hard_state.commit, applied.index);
-  // etcd writes entries before it writes the hard state, so a crash can leave entries whose term is
-  // newer than the hard state's term. Make the two consistent again. This is safe, because etcd had
-  // not acknowledged those entries yet.
+  // If the last entry has a newer term than the hard state, make the two consistent again. A crash
+  // can cause this, because etcd writes entries before the hard state. The repair is safe, since
+  // etcd had not acknowledged those entries yet.
   if (!entries.empty() && entries.back().term > log.hard_state.term) {
     if (out.log.hard_state.commit == Index(0)) {
       // Nothing is committed, so these entries are from an interrupted bootstrap. Startup will

@@ -29,9 +29,9 @@ StatusOr<uint64_t> EndOfTornFrame(const File& file, uint64_t offset) {
   return offset + word.size() + (LoadLE<uint64_t>(word.data()) & kLengthMask);
 }
 
-// Checks that a WAL segment ends cleanly at `offset` and that no data follows. This is stricter
-// than etcd, which treats the first zeroed sector as the end of its WAL and so can silently drop
-// acknowledged entries after it.
+// Checks that a WAL segment ends cleanly at `offset` and that no data follows. etcd is less strict:
+// it treats the first zeroed sector as the end of its WAL, and can silently drop acknowledged
+// entries after that sector.
 Status CheckSegmentEnd(const File& file, uint64_t offset, wal::FrameResult end, bool is_last) {
   if (end == wal::FrameResult::kBad || (end == wal::FrameResult::kTorn && !is_last)) {
     return DataLoss("walpb: crc mismatch");
@@ -129,17 +129,16 @@ StatusOr<std::vector<raft::Entry>> ReadEtcdEntries(
   Term term_at_base = base.term;
   const RecordVisitor visit = [&](const wal::FrameView& record) -> Status {
     if (record.type == wal::kState) {
-      // A commit index beyond the snapshot shows that the entries read so far follow the snapshot.
-      // Setting `term_at_base` to the snapshot's term keeps the snapshot record below from
-      // discarding them. This is needed because etcd 3.5 may write those entries before it writes
-      // the snapshot record.
+      // If the commit index is past the snapshot `base`, the entries read so far are valid and must
+      // be kept. etcd 3.5 may write the snapshot record after such entries. Reset `term_at_base`,
+      // so that the next branch does not discard the entries when that record is read.
       MS_ASSIGN_OR_RETURN(const raft::HardState state, raft::DecodeHardState(record.data));
       term_at_base = state.commit > base.index ? base.term : term_at_base;
     } else if (record.type == wal::kSnapshot) {
       MS_ASSIGN_OR_RETURN(const raft::SnapshotMeta meta, wal::DecodeSnapshotRecord(record.data));
       if (meta.id() == base && std::exchange(term_at_base, base.term) != base.term) {
-        // The Raft log had a different term at the snapshot's index, so the leader's snapshot
-        // replaced all entries read so far.
+        // Discard the entries read so far. They conflict with this snapshot from the leader,
+        // because the log had a different term at the snapshot's index.
         entries.clear();
       }
     }
@@ -149,8 +148,8 @@ StatusOr<std::vector<raft::Entry>> ReadEtcdEntries(
     MS_ASSIGN_OR_RETURN(raft::Entry entry, raft::DecodeEntry(Buffer::Static(record.data)));
     if (entry.index <= base.index) {
       term_at_base = entry.term;
-      // In a WAL, an entry replaces all earlier-written entries with higher indexes, and that
-      // includes all of `entries`.
+      // Discard the entries collected so far, which all have higher indexes than this entry.
+      // Writing an entry to a WAL replaces all entries with the same or a higher index.
       entries.clear();
       return absl::OkStatus();
     }

@@ -1,10 +1,9 @@
 // Reads etcd's WAL without modifying it, and reads and writes etcd's .snap files.
 //
-// Role        Mainstay's own wal::Recover() cannot be used on etcd's WAL, for two reasons. First,
-//             etcd writes the record of a leader's snapshot before the hard state that commits it,
-//             so a crash can leave snapshot records that must be ignored. Second, wal::Recover()
-//             tells a torn last write from lost data by means of files that record the synced
-//             position, and etcd does not write those files.
+// Role        Mainstay's own wal::Recover() cannot read etcd's WAL, for two reasons. First, a crash
+//             can leave uncommitted snapshot records in etcd's WAL, and those must be ignored.
+//             Second, wal::Recover() needs marker files that record how far the WAL was synced, and
+//             etcd does not write them.
 // Threads     All functions run on the caller's thread and do disk I/O.
 // Errors      Damage is reported as DataLoss with the file and offset. Only the very last WAL
 //             record may be torn.

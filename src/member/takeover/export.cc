@@ -42,9 +42,9 @@ struct ExportPlan {
   snapshot::BucketEntries buckets;
 };
 
-// Returns the part of the WAL that follows the store's applied index. Fails if the WAL is damaged
-// or has lost entries, using the same checks as Mainstay's startup. etcd would not notice the loss
-// in the exported WAL, and would vote with an incomplete Raft log.
+// Returns the WAL entries after the store's applied index. Fails if the WAL is damaged or has lost
+// entries. Exporting such a WAL would be unsafe, because etcd would not notice the loss and would
+// vote with an incomplete Raft log.
 StatusOr<wal::Contents> LogAfterStore(FileSystem& files,
                                        const server::DataDir& dir,
                                        const backend::Backend& store) {
@@ -77,11 +77,12 @@ StatusOr<wal::Contents> LogAfterStore(FileSystem& files,
   return log;
 }
 
-// Rewrites a normal entry if etcd `version` would panic on it or interpret it differently. Returns
-// true if the rewrite lowers the cluster version.
+// Rewrites a normal Raft entry if the given etcd version would panic on the entry or interpret it
+// differently from Mainstay. Returns true if the rewrite lowers the cluster version.
 bool AdaptEntry(Version version, raft::Entry* entry) {
-  // etcd 3.5 understands v2 requests, so do not translate them to v3. The 3.5 member that proposed
-  // such a request may be waiting for it, and needs the entry in its original form.
+  // When exporting for etcd 3.5, leave v2 requests as they are instead of translating them to v3.
+  // The 3.5 member that proposed a v2 request may still be waiting for it, and needs the entry in
+  // its original form.
   if (version == server::kEtcd35 &&
       server::ReadV2Request(entry->data.view()).kind == server::V2Request::Kind::kTranslated) {
     return false;
@@ -104,8 +105,8 @@ bool AdaptEntry(Version version, raft::Entry* entry) {
       static_cast<server::RequestKind>(request.kind) == server::RequestKind::kDowngradeInfoSet &&
       wire::Parse(request.request, &set) && set.enabled() &&
       ParseServerVersion(set.ver()) > version) {
-    // Drop a downgrade request whose target is newer than `version`, because that etcd would refuse
-    // to start.
+    // Blank out a downgrade request whose target is newer than the etcd version being exported for.
+    // etcd would refuse to start with such a target.
     entry->data = {};
     return true;
   }
@@ -115,9 +116,9 @@ bool AdaptEntry(Version version, raft::Entry* entry) {
   return false;
 }
 
-// Changes `plan` so that etcd `version` can run on the exported data. In particular it lowers the
-// cluster version if necessary, because etcd refuses to start if the cluster version is newer than
-// its own. Returns true if the cluster version had to be lowered.
+// Changes `plan` so that the given etcd version can run on the exported data. etcd refuses to start
+// if the cluster version is newer than its own, so the cluster version is lowered if necessary.
+// Returns true if it was lowered.
 bool AdaptPlan(Version version, ExportPlan* plan) {
   std::string& cluster_version = plan->cluster.cluster_version;
   bool lowered = ParseServerVersion(cluster_version) > version;
@@ -212,9 +213,10 @@ Status ExportTo(FileSystem& files,
   return files.SyncDir(output_dir);
 }
 
-// Performs the first half of an in-place export: writes etcd's files into temporary subdirectories,
-// and marks them as complete with one rename. FinishExport() then moves them into place. member/
-// and the WAL directory themselves are never renamed, because they may be mount points.
+// Performs the first half of an in-place export. It writes etcd's files into temporary
+// subdirectories, and marks them as complete with one rename. FinishExport() later moves the files
+// into place. The export never renames member/ or the WAL directory, because they may be mount
+// points.
 Status ExportInPlace(FileSystem& files,
                      backend::Backend& store,
                      const ExportPlan& plan,
@@ -230,9 +232,9 @@ Status ExportInPlace(FileSystem& files,
   return files.Rename(part, dir.member + server::kExportedDir);
 }
 
-// Moves Mainstay's files into the subdirectory files.mainstay. If an earlier takeover preserved
-// etcd's original files (snap.etcd and wal.etcd), they are moved away too, because a later takeover
-// needs those names again.
+// Moves Mainstay's files into the subdirectory files.mainstay. Also moves snap.etcd and wal.etcd,
+// which hold etcd's original files if this directory was once converted from etcd. A future
+// conversion will need those two names again.
 Status PutOwnFilesAside(FileSystem& files,
                         const std::string& member_dir,
                         const std::string& wal_dir) {

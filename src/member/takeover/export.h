@@ -31,8 +31,8 @@ struct ExportOptions {
   // place, and the caller must then call FinishExport().
   std::string output_dir;
   Version version;  // The etcd version that will run on the result.
-  // True if the operator stops all members and exports each of them for the same etcd version. In a
-  // cluster with several members, only then may the export lower the cluster version.
+  // True if the operator has stopped all members and exports each of them for the same etcd
+  // version. This flag is required to lower the cluster version of a cluster with several members.
   bool whole_cluster = false;
 };
 
@@ -42,9 +42,9 @@ Status ExportEtcdDir(FileSystem& files,
                      backend::Backend& store,
                      const ExportOptions& options);
 
-// Completes an in-place export after ExportEtcdDir() has succeeded. It moves Mainstay's files into
-// subdirectories, where they are preserved, and moves the exported files into their place. It can
-// be called again after a crash. REQUIRES: the store and the data directory are closed.
+// Completes an in-place export after ExportEtcdDir() has succeeded. Moves Mainstay's files aside
+// into subdirectories, and puts the exported etcd files in their place. This function can be called
+// again after a crash. REQUIRES: the store and the data directory are closed.
 Status FinishExport(FileSystem& files, const server::Options& member);
 
 }  // namespace mainstay::takeover

@@ -30,8 +30,8 @@ Status SwapLogs(FileSystem& files, const std::string& wal_dir, const std::string
     for (const wal::Segment& segment : old) {
       MS_RETURN_IF_ERROR(MoveDurably(files, "/" + segment.name, wal_dir, kept));
     }
-    // An earlier process may have been killed after it moved the last old segment but before it
-    // synced `kept`.
+    // Sync `kept` even if the loop above moved nothing. An earlier process may have moved all old
+    // segments and been killed before its sync.
     MS_RETURN_IF_ERROR(files.SyncDir(kept));
     MS_RETURN_IF_ERROR(MoveDurably(files, "/" + waiting.front().name, aside, wal_dir));
   }

@@ -30,8 +30,8 @@ class Takeover {
   Takeover(const server::Options& options, const TakeoverTools& tools, const server::DataDir& dir)
       : options_(options), tools_(tools), files_(tools.files), dir_(dir) {}
 
-  // Returns true if a takeover has passed its point of no return, the rename of etcd's snap
-  // directory, but is not finished yet.
+  // Returns true if an unfinished takeover can no longer be undone, because etcd's snap directory
+  // has already been renamed.
   StatusOr<bool> IsCommitted() const {
     MS_ASSIGN_OR_RETURN(const bool converted, CheckExists(files_, new_member_));
     return converted ? CheckExists(files_, kept_snap_) : false;
@@ -48,9 +48,9 @@ class Takeover {
     MS_ASSIGN_OR_RETURN(EtcdMember etcd, ReadEtcdDir(files_, dir_, options_, v2_data));
     etcd.log.metadata.instance = tools_.random.Next64();
     if (Status status = MakeAndCommit(etcd); !status.ok()) {
-      // Delete the new files, but only if etcd's snap directory is still in place. The final rename
-      // of that directory may have taken effect although it reported an error, and the new files
-      // are then needed.
+      // Clean up the new files, unless etcd's snap directory has already been renamed. That rename
+      // is the last step of MakeAndCommit(), and it can take effect even if it reports an error.
+      // After the rename, the new files are needed to finish the takeover.
       if (const Status cleared = files_.Exists(snap_) ? Clear() : Status(); !cleared.ok()) {
         MS_LOG(kWarn, "failed to remove the files of the takeover").Error(Message(cleared));
       }
@@ -81,9 +81,9 @@ class Takeover {
     MS_ASSIGN_OR_RETURN(const bool guard_waits,
                         CheckExists(files_, new_member_ + server::kSnapDir));
     if (guard_waits) {
-      // Put the regular file `snap`, which keeps etcd from starting, into place. First remove any
-      // directory of that name. etcd creates one, with an empty database, if it is started after
-      // Convert().
+      // Create `snap` as a regular file, which keeps etcd from starting, by moving the prepared
+      // file into place. First remove any directory of that name. Such a directory exists if
+      // someone tried to start etcd after Convert().
       MS_RETURN_IF_ERROR(files_.RemoveTree(snap_));
       MS_RETURN_IF_ERROR(MoveDurably(files_, server::kSnapDir, new_member_, dir_.member));
     }
@@ -101,9 +101,8 @@ class Takeover {
   }
 
  private:
-  // Locks etcd's database, and fails if etcd is running. It deliberately does not wait for the
-  // lock. A waiting process would get the lock whenever etcd next restarts, and would take over the
-  // directory at a time that nobody chose.
+  // Locks etcd's database, and fails at once if etcd is running. Waiting for the lock would be
+  // dangerous, because the directory would then be converted unexpectedly at etcd's next restart.
   StatusOr<std::unique_ptr<FileLock>> LockOutEtcd() {
     const std::string database = snap_ + kEtcdDatabase;
     // Check that the file exists, because Lock() would create it.
@@ -116,9 +115,9 @@ class Takeover {
     if (absl::IsUnavailable(lock.status())) {
       return InUse(database);
     }
-    // Getting the database lock does not prove that etcd is stopped, because etcd briefly releases
-    // that lock during defragmentation. etcd always keeps its WAL segments locked, so check those
-    // too.
+    // Also check the locks on the WAL segments, which a running etcd always holds. The database
+    // lock alone does not prove that etcd is stopped, because etcd briefly releases it during
+    // defragmentation.
     MS_ASSIGN_OR_RETURN(const auto segments, wal::ListSegments(files_, dir_.wal));
     for (const wal::Segment& segment : segments) {
       const std::string path = dir_.wal + "/" + segment.name;
@@ -144,8 +143,8 @@ class Takeover {
     return absl::OkStatus();
   }
 
-  // Removes the files that a failed or interrupted Convert() left behind. REQUIRES:
-  // CheckNothingIsKept() has succeeded, so that `kept_log_` holds none of etcd's WAL segments.
+  // Removes the files that a failed or interrupted Convert() left behind. CheckNothingIsKept() must
+  // have succeeded first. Otherwise this could delete etcd's WAL segments from `kept_log_`.
   Status Clear() {
     for (const std::string& path : {fence_, kept_log_, new_log_, new_member_}) {
       MS_RETURN_IF_ERROR(files_.RemoveTree(path));
@@ -213,8 +212,8 @@ class Takeover {
     return absl::OkStatus();
   }
 
-  // Loads the converted store in the same way as startup does. Invalid data is thereby rejected
-  // now, while etcd's directory is still unchanged.
+  // Test-loads the converted store in the same way as startup does. This detects invalid data while
+  // etcd's directory is still unchanged.
   Status TryStore(backend::Backend& backend) {
     MetricRegistry unused;
     MS_ASSIGN_OR_RETURN(
@@ -243,10 +242,10 @@ class Takeover {
     }
   }
 
-  // Checks that the WAL directory is as Convert() left it. Two things can go wrong if a later
-  // process resumes the takeover. That process may have a different --wal-dir, which shows as a
-  // different identity in the WAL. Or the directory `fence_`, which keeps etcd from starting, may
-  // have been removed, and etcd may have written to its WAL since.
+  // Checks that the WAL directory is as Convert() left it, in case a later process resumes the
+  // takeover. Two things can have gone wrong:
+  //   - The later process has a different --wal-dir, so the WAL's member or cluster ID differs.
+  //   - Someone removed `fence_`, the directory that blocks etcd, and etcd may have run since.
   Status CheckWalDir() {
     const bool id_is_moved = !files_.Exists(new_member_ + server::kMemberIdFile);
     MS_ASSIGN_OR_RETURN(const auto own,

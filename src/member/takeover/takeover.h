@@ -30,7 +30,8 @@
 
 namespace mainstay::takeover {
 
-// A takeover preserves etcd's files in these subdirectories of member/ and of the WAL directory.
+// The subdirectories in which etcd's original files are preserved after the conversion. The first
+// is inside member/, and the second is inside the WAL directory.
 inline constexpr char kKeptSnapDir[] = "/snap.etcd";
 inline constexpr char kKeptLogDir[] = "/wal.etcd";
 // The name of an empty directory that is placed among the WAL segments to keep etcd from starting.
@@ -38,7 +39,7 @@ inline constexpr char kKeptLogDir[] = "/wal.etcd";
 inline constexpr char kLogFence[] =
     "/ffffffffffffffff-ffffffffffffffff.wal.taken-over-by-mainstay.wal";
 
-// The dependencies of a takeover.
+// The dependencies of TakeOverEtcdDir().
 struct TakeoverTools {
   FileSystem& files;
   const Clock& clock;
@@ -49,14 +50,14 @@ struct TakeoverTools {
   std::function<StatusOr<bool>(const std::string& path)> has_record_lock;
 };
 
-// Takes over `options.data_dir` if it belongs to etcd, or completes an interrupted takeover. Does
-// nothing if the directory is new or already belongs to Mainstay.
+// Converts `options.data_dir` to Mainstay's format if it is an etcd data directory, or completes an
+// interrupted conversion. Does nothing if the directory is new or already belongs to Mainstay.
 Status TakeOverEtcdDir(const server::Options& options,
                        const TakeoverTools& tools,
                        V2Data v2_data = V2Data::kRefuse);
 
-// Builds the error which tells the operator that the takeover was refused because of `reason`, and
-// that etcd's directory is unchanged.
+// Returns the error for an etcd data directory that cannot be converted. The message gives
+// `reason`, and tells the operator that the directory is unchanged.
 Status RefuseTakeover(const server::Options& options, std::string_view reason);
 
 }  // namespace mainstay::takeover
