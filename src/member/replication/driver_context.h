@@ -36,8 +36,8 @@ struct DriverContext {
   const MemberId self;
   raft::Core core;
   raft::ConfState conf_state;
-  // The client replies and the work for the applier that the current RaftDriver::RunOnce() call has
-  // produced. RaftDriver sends both before that call returns.
+  // Output collected during the current RaftDriver::RunOnce() call: replies to clients, and work
+  // for the applier. RunOnce() sends both before it returns.
   ReplyBatch replies = {};
   std::vector<ApplyItem> to_apply = {};
 };

@@ -21,7 +21,8 @@ bool LeaderTransfers::Run() {
 
 void LeaderTransfers::Begin(Transfer& transfer) {
   const MemberId wanted = transfer.to;
-  // A follower may only request a transfer to itself, and only if there is a leader.
+  // A follower may request a transfer only to itself, and only if there is a leader. Reject any
+  // other request on a follower.
   if (c_.core.role() != raft::Role::kLeader &&
       (transfer.to != c_.self || c_.core.leader() == raft::kNoMember)) {
     return c_.replies.Add(transfer.responder, Error::kNotLeader);
@@ -49,12 +50,13 @@ void LeaderTransfers::Begin(Transfer& transfer) {
   running_.push_back(std::move(transfer));
 }
 
-// If the Raft core abandons a transfer, the request fails immediately. This differs from etcd,
-// which keeps the request waiting until its deadline.
+// Unlike etcd, this method fails a request as soon as the Raft core abandons the transfer. etcd
+// keeps the request waiting until its deadline.
 bool LeaderTransfers::Settle(MonoTime now) {
   const size_t settled = std::erase_if(running_, [&](Transfer& transfer) {
-    // Read the leader from the shared state and not from the Raft core. Status requests read the
-    // shared state too, so a client that has received this reply is sure to see the new leader.
+    // Read the leader from `c_.shared` and not from the Raft core, because the Status RPC also
+    // reads `c_.shared`. A client that calls Status after a successful transfer is then sure to see
+    // the new leader.
     const bool done = c_.shared.leadership.leader() == transfer.to;
     const bool given_up =
         c_.core.role() == raft::Role::kLeader && c_.core.transferee() != transfer.to;
@@ -73,8 +75,8 @@ bool LeaderTransfers::Settle(MonoTime now) {
   return settled > 0;
 }
 
-// Returns the connected voter that lacks the fewest entries, or kNoMember if no voter is connected.
-// Ties go to the voter that has been connected longest.
+// Returns the connected voter whose Raft log is most up to date, or kNoMember if no voter is
+// connected. Ties go to the voter that has been connected longest.
 MemberId LeaderTransfers::BestTransferee() const {
   MemberId best = raft::kNoMember;
   std::tuple<uint64_t, MonoTime> best_rank{};

@@ -45,17 +45,17 @@ void PendingProposals::HoldForwarded(std::vector<raft::Entry> entries) {
   for (const raft::Entry& entry : entries) {
     if (held_.size() < kForwardedHeldMax && bytes < kForwardedHeldBytesMax) {
       bytes += entry.data.size();
-      // Copy the data. `entry.data` shares its buffer with the whole network message, so keeping it
-      // would keep that message in memory.
+      // Copy the data instead of sharing it. `entry.data` points into the buffer of the whole
+      // network message, and would keep that buffer in memory.
       held_.push_back({entry.type, Buffer::Copy(entry.data.view()), {.deadline = deadline}});
     }
   }
 }
 
 bool PendingProposals::Run() {
-  // Take new proposals from the inbox only after the Raft core has accepted all earlier ones. The
-  // inbox has a size limit and `held_` does not, so this bounds memory use while the core accepts
-  // nothing.
+  // Move new proposals from `inbox_` to `held_` only when the Raft core has accepted all earlier
+  // ones. `inbox_` has a size limit and `held_` does not, so this bounds memory use while the core
+  // accepts nothing.
   if (held_.empty()) {
     retry_ = inbox_.PopAll(&held_);
   }
@@ -110,10 +110,12 @@ void PendingProposals::Await(PendingProposal& proposal) {
 std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry) {
   const bool opens_term = std::exchange(last_committed_term_, entry.term) != entry.term;
   if (entry.data.empty()) {
-    // An empty entry in the middle of a term is a configuration change that the leader dropped,
-    // because an earlier change was not applied yet. If this member has a change outstanding,
-    // propose it again at the next tick. (etcd would leave the client waiting.) The dropped change
-    // may really have been another member's. This member's change then appears in the Raft log
+    // If the leader dropped a configuration change, propose this member's pending change again at
+    // the next tick. A leader drops a change while an earlier change is unapplied, and appends an
+    // empty entry instead. So an empty entry that is not the first of its term signals a drop.
+    // (etcd does not retry, and the client times out.)
+    //
+    // The dropped change may have been another member's. This member's change is then proposed
     // twice, which is harmless because the second copy has no effect.
     repeat_conf_change_ = repeat_conf_change_ || (!opens_term && !conf_changes_.empty());
     return std::nullopt;
@@ -135,9 +137,9 @@ std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry) {
 void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
   FailLostWithLeader(now);
   std::vector<Waiter> expired;
-  // Without a leader, fail requests before their deadlines. A request that the Raft core has
-  // accepted may still commit after an election, so it waits for two election timeouts. A request
-  // that is still in `held_` waits for only one (see below).
+  // Fail the requests whose deadline has passed. If there has been no leader for two election
+  // timeouts, fail all requests. The wait is this long because these requests are already proposed,
+  // and may still commit after an election.
   if (leaderless >= 2 * c_.options.election_timeout) {
     waiters_.TakeAll(&expired);
   } else {
@@ -159,18 +161,19 @@ void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
     held_.push_back({raft::EntryType::kConfChange, oldest.data, {.deadline = oldest.deadline}});
     std::rotate(conf_changes_.begin(), conf_changes_.begin() + 1, conf_changes_.end());
   }
-  // Offer the held proposals again on every tick. They may have been blocked by a leadership
-  // transfer that another member requested, and nothing else reports the end of such a transfer.
+  // Retry the proposals in `held_` on every tick. A leadership transfer that another member
+  // requested may have blocked them, and no event signals the end of such a transfer.
   Retry();
 }
 
 // Fails the requests that were probably lost in a leader change, so that their clients do not wait
 // for the full timeout.
 //
-// A proposal that was forwarded to the old leader can be dropped without notice. If it did reach
-// the Raft log, it commits before the first entry of the new term. So a request from before the
-// leader change counts as lost if it still waits after that entry has committed and an election
-// timeout has passed. The error is a timeout, because the request could still be applied.
+// A proposal that was forwarded to the old leader can be dropped without notice. A proposal that
+// survives commits before the first entry of the new term. So this function waits until an entry of
+// the new term has committed and an election timeout has passed. It then fails the remaining
+// requests from before the leader change. The error is a timeout, because a request could still be
+// applied.
 void PendingProposals::FailLostWithLeader(MonoTime now) {
   const Leadership& leadership = c_.shared.leadership;
   if (!unsettled_leader_since_ || !leadership.has_leader() ||

@@ -29,19 +29,21 @@ class PendingProposals {
  public:
   PendingProposals(DriverContext& context, MetricRegistry& metrics);
 
-  // Moves `proposals` into the inbox. Those that do not fit fail with kTooManyRequests.
+  // Queues `proposals` for the raft thread. Proposals that do not fit in the queue fail with
+  // kTooManyRequests.
   void Submit(std::span<PendingProposal> proposals);
-  // Keeps proposals that another member forwarded, so that Run() can pass them to the Raft core
-  // later. It is called while the core would drop them, because there is no leader or leadership is
-  // being transferred. If too many proposals are waiting already, the new ones are dropped.
+  // Buffers proposals that another member forwarded, until Run() can pass them to the Raft core.
+  // This is needed while there is no leader or leadership is being transferred, because the core
+  // would drop them. If the buffer is full, the new proposals are dropped.
   void HoldForwarded(std::vector<raft::Entry> entries);
   // Passes the waiting proposals to the Raft core. Those that the core cannot accept now stay in
   // `held_`. Returns true if there were any proposals to pass.
   bool Run();
-  // Makes the next Run() pass the proposals that the Raft core rejected earlier to the core again.
-  // Call it when the reason may be gone, for example after a leader was elected.
+  // Makes the next Run() retry the proposals that the Raft core could not accept earlier. Call this
+  // method when the core may accept them again, for example after an election.
   void Retry() { retry_ = !held_.empty(); }
-  // Removes and returns the request on this member that waits for the committed `entry`, if any.
+  // Looks up the local request that is waiting for the committed `entry`. Removes and returns that
+  // request, or returns nullopt if there is none.
   std::optional<Waiter> OnCommitted(const raft::Entry& entry);
   // Records that the leader has changed.
   void OnNewLeader(MonoTime now) { unsettled_leader_since_ = now; }
@@ -63,10 +65,11 @@ class PendingProposals {
     MonoTime deadline;
   };
 
-  // Fails, with kNotLeader, each proposal in `held_` that is restricted to one term (`only_term`)
-  // if this member is not the leader of that term.
+  // Fails, with kNotLeader, the proposals in `held_` that require this member to lead a term that
+  // it does not lead (see PendingProposal::only_term).
   void RefuseFenced();
-  // Moves the waiter of a proposal that the Raft core has accepted into the wait table.
+  // Called when the Raft core has accepted `proposal`. Moves the proposal's waiting request into
+  // `waiters_`, where it stays until the entry commits.
   void Await(PendingProposal& proposal);
   void FailLostWithLeader(MonoTime now);
   Error TimeoutError(const Waiter& waiter) const;

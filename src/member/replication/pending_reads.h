@@ -25,14 +25,14 @@ class PendingReads {
 
   // Queues a read, or fails it with kTooManyRequests if too many reads are waiting.
   void Submit(Responder responder);
-  // Collects the queued reads into a new group and requests its read index. Returns true if there
-  // were any reads.
+  // Puts all queued reads into one group, and sends a single ReadIndex request for the group.
+  // Returns true if there were any reads.
   bool Run();
-  // Sends a ReadIndex request for every group of reads that has none in flight. Does nothing if
-  // there is no leader.
+  // Sends a ReadIndex request for each group of waiting reads that does not have a request in
+  // flight yet. Does nothing if there is no leader.
   void RequestReadIndexes();
-  // Handles the result of a ReadIndex request. On success, it passes the reads that waited for the
-  // result to the applier.
+  // Handles the result of a ReadIndex request. On success, the reads that shared the request are
+  // passed to the applier.
   void OnResult(const raft::ReadResult& result);
   // Fails the reads that have timed out. `leaderless` is the time since the last leader was lost,
   // or 0 while there is a leader.
@@ -54,8 +54,8 @@ class PendingReads {
   Counter& failed_total_;
   Inbox<PendingRead> inbox_{c_, kReadsPendingMax};
   uint64_t next_token_ = 1;
-  // Keyed by the token that identifies the group's ReadIndex request. Tokens increase, so the
-  // oldest group is first.
+  // The waiting reads, grouped by ReadIndex request. The key is the request's token. Tokens
+  // increase, so the oldest group is first.
   std::map<uint64_t, Group> groups_;
 };
 

@@ -44,8 +44,8 @@ void Proposer::RaiseNoSpace() {
       .Hex("local-member-id", p_.self.value())
       .Num("quota-size-bytes", p_.options.quota_bytes())
       .Num("store-used-bytes", p_.shared.store_used_bytes.load());
-  // The result of this proposal is ignored. If it fails, the next request that exceeds the quota
-  // proposes the alarm again.
+  // Ignore the result of this proposal. If the proposal fails, the next request that exceeds the
+  // quota proposes the alarm again.
   ProposeOwn(RequestKind::kAlarm,
              EncodeAlarmRequest({p_.self, AlarmType::kNoSpace}, /*active=*/true), Term(0), {});
 }
@@ -71,8 +71,8 @@ Error Proposer::Admit(const Proposal& proposal) {
 }
 
 ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
-  // Reject a user name that is not valid UTF-8. No such user can exist, and the name must not get
-  // into the Raft entry, because an etcd member would exit when it applied that entry.
+  // Reject a user name that is not valid UTF-8. No such user can exist. The name must also stay out
+  // of the Raft log, because an etcd member would crash when applying the entry.
   if (!ValidUtf8(proposal.info.username)) {
     return Error::kPermissionDenied;
   }
@@ -97,9 +97,10 @@ ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
   header.id = out.waiter.id;
   header.username = proposal.info.username;
   header.auth_revision = proposal.info.auth_revision;
-  // Check --max-request-bytes now, before the header fields that only Mainstay writes are set, so
-  // that the same requests fit as in etcd. A step of a live migration is exempt, because it wraps a
-  // put that may already have the maximum size. Only the gRPC message limit applies to such a step.
+  // Enforce --max-request-bytes before Mainstay's extra header fields are added, so that the limit
+  // admits the same requests as in etcd. Requests from `mainstayctl migrate` are exempt, because
+  // they wrap puts that may already have the maximum size. Only the gRPC message limit applies to
+  // them.
   if (EncodedEntrySize(header, out.waiter.kind, proposal.request.view()) >
           p_.options.max_request_bytes &&
       proposal.kind != RequestKind::kMigrate) {

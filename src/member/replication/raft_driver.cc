@@ -10,12 +10,13 @@
 namespace mainstay::server {
 namespace {
 
-// If the driver falls behind by more than this many ticks, as after a pause of the whole process,
-// it skips the missed ticks. Running them all at once would make Raft's election timers expire
-// before any heartbeat had a chance to arrive.
+// If the driver falls behind by more than this many ticks, it skips the missed ticks. This happens
+// when the whole process is paused. Running the missed ticks at once would expire Raft's election
+// timer before any heartbeat could arrive.
 constexpr int kRaftTicksLateMax = 1;
-// If at most this many requests and messages are waiting, RunOnce() takes only a few microseconds.
-// cost() then allows it to run inline on the calling thread.
+// The most requests and messages that may be waiting for cost() to rate RunOnce() as cheap. A cheap
+// RunOnce() takes a few microseconds, so the thread that queued the work may run it instead of
+// waking the raft thread.
 constexpr size_t kShortMax = 8;
 
 size_t EntryBytesOf(const raft::Message& message) {
@@ -158,9 +159,10 @@ bool RaftDriver::Tick(MonoTime now) {
   for (const raft::LogRequest& request : std::exchange(log_reads_refused_, {})) {
     ReadLog(request);
   }
-  // `leaderless` makes waiting requests fail before their deadlines. A member that has lost its
-  // leader is probably partitioned, and an early error lets clients try another member. Right after
-  // startup it is normal to have no leader, so `leaderless` stays 0 until the first leader is seen.
+  // Compute how long there has been no leader, so that waiting requests can fail before their
+  // deadlines. A member without a leader is probably partitioned, and an early error lets clients
+  // try another member. Use 0 until the first leader is seen, because having no leader is normal at
+  // startup.
   const auto leaderless =
       seen_leader_ ? c_.shared.leadership.LeaderlessFor(now) : std::chrono::nanoseconds(0);
   proposals_.Tick(now, leaderless);
@@ -200,8 +202,9 @@ bool RaftDriver::PollPersisted() {
   }
   MS_CHECK_GT(seq, last_persisted_seq_);
   last_persisted_seq_ = seq;
-  // Pass newly persisted snapshots to the applier before notifying the Raft core. The core may then
-  // release the entries that follow a snapshot, and the applier must get the snapshot first.
+  // Queue any newly persisted snapshot for the applier before calling Persisted(). That call can
+  // make the Raft core hand out the entries after the snapshot, and the applier must get the
+  // snapshot first.
   snapshots_.OnPersisted(seq);
   c_.core.Persisted(seq);
   return true;
@@ -209,8 +212,8 @@ bool RaftDriver::PollPersisted() {
 
 bool RaftDriver::PollApplied() {
   bool any = conf_requests_.Drain([this](const ConfRequest& request) {
-    // A sole voter serves linearizable reads without the ReadIndex protocol. Turn that shortcut
-    // off, because this change may add a second voter.
+    // Stop serving linearizable reads without ReadIndex. That shortcut is safe only for a sole
+    // voter, and this change may add a second voter.
     c_.shared.leadership.SetSoleVoterFrom(Index(0));
     // An error is ignored here, because the applier detects and reports an invalid change itself.
     if (auto state = c_.core.ApplyConfChange(request.index, request.change); state.ok()) {
@@ -228,9 +231,9 @@ bool RaftDriver::PollApplied() {
     if (was_recovering && !c_.core.recovering()) {
       c_.shared.repair.Advance(RepairEvent::kLogCaughtUp);
     }
-    // Try again to start an election. Raft does not campaign while a committed configuration change
-    // is unapplied, as is the case at a member's first startup. The applier may just have applied
-    // that change.
+    // Retry starting an election, because the applier may just have applied a configuration change.
+    // Raft refuses to campaign while a committed configuration change is unapplied, which is the
+    // case at a member's first startup.
     CampaignIfAlone();
     MaybeShortenElectionTimeout();
     any = true;
@@ -284,8 +287,8 @@ void RaftDriver::OnLogRead(LogRead& read) {
     c_.core.LogRead(read.request, *std::move(read.entries));
   } else if (read.request.reader == c_.self &&
              read.request.first <= c_.core.GetStatus().compacted.index) {
-    // The read failed because a snapshot replaced these entries in the meantime, so they are no
-    // longer needed.
+    // The read failed because a snapshot has replaced these entries in the meantime. They are no
+    // longer needed, so report an empty result.
     c_.core.LogRead(read.request, {});
   } else if (read.request.reader == c_.self) {
     // This member cannot read committed entries from its own WAL, so it cannot continue.
@@ -316,10 +319,10 @@ void RaftDriver::HandleOutput(raft::Output output) {
   if (c_.shared.fatal.raised()) {
     return;
   }
-  // Publish the new commit index to the other threads before sending any message. Once followers
-  // learn the index, they can apply the entries and reply to clients long before this member has
-  // applied them. Code on this member, such as lease renewal, compares the commit index with the
-  // applied index to notice that it is behind.
+  // Publish the new commit index to this member's other threads before sending any message.
+  // Followers that learn the index may apply the entries and respond to clients before this member
+  // does. Code such as lease renewal must then see that this member's applied index lags its commit
+  // index.
   c_.shared.commit_index.store(c_.core.commit_index().value(), std::memory_order_release);
   if (output.soft_state) {
     HandleSoftState(*output.soft_state);
@@ -401,9 +404,9 @@ void RaftDriver::HandlePersist(raft::Output& output) {
   // the next write that needs a sync, or until the next tick.
   wal_is_behind_ = !output.must_sync;
   if (output.must_sync) {
-    // Publish the number of proposals in flight, from which WalTask::cost() decides whether the
-    // sync may run inline. `proposals_` counts only this member's proposals, so use the number of
-    // entries if that is larger.
+    // Publish the current load. WalTask::cost() uses it to decide whether the calling thread may do
+    // the sync itself instead of waking the wal thread. `proposals_` counts only proposals made on
+    // this member, so use the number of entries if that is larger.
     c_.shared.proposals_waiting.store(std::max(proposals_.size(), entries));
     c_.shared.wal.Wake();
   }

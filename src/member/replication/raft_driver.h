@@ -60,8 +60,8 @@ class RaftDriver : public Task {
     // Called when a follower needs a snapshot. The callee must later call snapshots().Send(), or
     // Report() with kSnapshotFailed. Must not block.
     std::function<void(MemberId)> need_snapshot = nullptr;
-    // Called when a peer's message reveals that some member has lost durable Raft data. It returns
-    // the fatal error with which this member stops.
+    // Called when a peer's message reveals that some member has lost durable Raft data. The
+    // callback returns the fatal error with which this member stops.
     std::function<Status(raft::Conflict)> on_conflict = nullptr;
   };
   explicit RaftDriver(Params params);
@@ -75,8 +75,8 @@ class RaftDriver : public Task {
   LeaderTransfers& transfers() { return transfers_; }
   SnapshotTraffic& snapshots() { return snapshots_; }
 
-  // Asks the Raft core to apply a committed configuration change. The applier calls this when it
-  // reaches the change's entry, and is woken when the core is done.
+  // Asks the Raft core to apply a committed configuration change. The applier calls this method
+  // when it reaches the change's entry. RaftDriver wakes the applier when the core is done.
   void Configure(ConfRequest request);
   // Returns true, exactly once, after the Raft core has applied the change passed to Configure().
   bool ConsumeConfigured() { return configured_.exchange(false); }
@@ -85,8 +85,8 @@ class RaftDriver : public Task {
   // Queues a message from another member, which the transport has authenticated. Returns false if
   // the inbox is full.
   bool Step(raft::Message message);
-  // Queues a report about a peer. If the inbox is full, a kUnreachable report is dropped, which is
-  // harmless because the transport repeats it.
+  // Queues a report about a peer. If the queue is full, a kUnreachable report is dropped. Dropping
+  // it is harmless, because the transport sends such reports repeatedly.
   void Report(PeerReport report);
   // Returns true if a WAL sync has been outstanding for an election timeout.
   bool disk_stalled() const { return disk_stalled_.load(); }
@@ -147,8 +147,8 @@ class RaftDriver : public Task {
   Inbox<raft::Message> messages_{c_, kMessagesPendingMax};
   std::atomic<size_t> message_bytes_{0};  // Total size of the entries in `messages_`.
   Inbox<PeerReport> reports_{c_, kMessagesPendingMax};
-  // Results of WAL reads that ran on the worker pool. At most one read is outstanding for each
-  // member.
+  // Results of WAL reads that ran on the worker pool. The queue needs no limit, because at most one
+  // read is outstanding for each member.
   Inbox<LogRead> log_reads_{c_};
   Inbox<ConfRequest> conf_requests_{c_, 1};
   std::atomic<bool> configured_{false};
@@ -160,8 +160,8 @@ class RaftDriver : public Task {
   uint64_t last_persisted_seq_ = 0;
   uint64_t last_applied_ = 0;
   uint64_t compacted_to_ = 0;
-  // True if the WAL queue holds a write that needs no sync, for which the wal thread has not been
-  // woken yet. The next tick wakes it.
+  // True if the WAL queue holds a write for which the wal thread has not been woken. Writes that
+  // need no sync are left in the queue until the next tick.
   bool wal_is_behind_ = false;
   bool seen_leader_ = false;  // True once any leader has been known since startup.
   // Requests to read entries from the WAL that could not start because the worker pool was full.

@@ -25,9 +25,9 @@ Status LoadImported(const PrepareParams& params,
                     ", but its Raft message is at index " +
                     std::to_string(out->meta.index.value()));
   }
-  // A snapshot without a storage version comes from etcd 3.5, whose database may list stale
-  // members. In 3.5 the v2 store has the correct membership, so overwrite the imported members with
-  // those from the v2 store.
+  // If the snapshot comes from etcd 3.5 (it has no storage version), replace the imported members
+  // with those in the v2 store. In 3.5 only the v2 store is reliable, and the database may list
+  // stale members.
   if (imported.storage_version.empty() && !v2_store.empty()) {
     std::set<std::string> v2_keys;
     MS_ASSIGN_OR_RETURN(const membership::View members, DecodeV2Store(v2_store, &v2_keys));
@@ -69,8 +69,8 @@ class PinnedSnapshotStream : public ByteStream {
 
  private:
   const std::shared_ptr<const backend::Backend> backend_;
-  // The stream reads from `backend_`. It is declared after `backend_` so that it is destroyed
-  // first.
+  // Declared after `backend_` so that it is destroyed first, because the stream reads from the
+  // backend.
   const std::unique_ptr<ByteStream> stream_;
   const std::function<Status()> on_read_;
 };
@@ -141,9 +141,9 @@ Status ArrivingStore::Begin(transport::SnapshotFormat form) {
   options.position = backend::AppliedPosition{made_->meta.index, made_->meta.term};
   options.entries = {{std::string(kMetaBucket), std::string(kConfStateKey),
                    ConfStateToJson(made_->meta.conf_state)}};
-  // Limit the size of one imported key-value. A key-value is no larger than the request that wrote
-  // it, but that request may have been accepted under a higher --max-request-bytes. So allow at
-  // least four times this member's setting.
+  // Raise the size limit for one imported key-value to at least four times --max-request-bytes. The
+  // margin is needed because the key-value may have been written under a higher setting of that
+  // flag.
   options.entry_bytes_max =
       std::max(options.entry_bytes_max,
                4 * std::min<uint64_t>(params_.options.max_request_bytes, UINT32_MAX / 4));

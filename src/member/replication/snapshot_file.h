@@ -34,23 +34,24 @@
 
 namespace mainstay::server {
 
-// Returns a stream that generates a snapshot file of `state` while the stream is read. Opening the
-// stream scans the store, and `control` can cancel that scan. The signature matches
-// rpc::SnapshotOpener.
+// Returns a stream that produces a snapshot file of `state`. The bytes are generated on demand, as
+// the stream is read. This call scans the store, and `control` can cancel the scan. The signature
+// matches rpc::SnapshotOpener.
 StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state,
                                                    const WorkControl& control = {});
-// Like OpenSnapshot(), but returns two streams, one for each format that a peer may accept: etcd's
-// database file and Mainstay's entry stream. `on_read` is called before each read, and an error
-// from it fails that read. The streams keep a copy of `on_read` until they are destroyed.
+// Like OpenSnapshot(), but returns one stream for each snapshot format that a peer may accept:
+// etcd's database file and Mainstay's own format. The streams call `on_read` before each read, and
+// fail the read if it returns an error. They keep a copy of `on_read` until they are destroyed.
 StatusOr<transport::SnapshotSource> OpenSnapshotForPeer(PinnedState state,
                                                        const WorkControl& control,
                                                        const std::function<Status()>& on_read);
-// Returns the data field for the Raft snapshot message. If the cluster version is 3.6 or lower, it
-// is the JSON of etcd's v2 store, which etcd members of those versions read. Otherwise it is empty.
+// Returns the contents of the `data` field of the Raft snapshot message. For cluster versions up to
+// 3.6, this is the JSON of etcd's v2 store, which those etcd versions read. For later versions the
+// result is empty.
 StatusOr<Buffer> SnapshotData(const PinnedState& state);
 
-// A store that is ready to replace the current store, together with the in-memory state loaded from
-// it.
+// A store that was built from a received snapshot and is ready to replace the current store. The
+// struct also holds the leases, membership, alarms and users that were loaded from the new store.
 struct PreparedStore {
   std::string dir;
   raft::SnapshotMeta meta;
@@ -72,9 +73,9 @@ struct PrepareParams {
   std::string spool_dir;
 };
 
-// Builds a new store in `member_dir` from a snapshot while the snapshot arrives. Only one instance
-// may exist at a time. An unfinished store is removed by the destructor or at the next startup. The
-// object must not be used after an error.
+// Builds a new store from a snapshot while the snapshot's data is still arriving. Only one instance
+// may exist at a time, and it must not be used after an error. An unfinished store is removed by
+// the destructor or at the next startup.
 class ArrivingStore {
  public:
   // `params` must outlive this object. `sent` is the snapshot in the sender's Raft message.

@@ -10,8 +10,8 @@ namespace mainstay::server {
 namespace {
 
 constexpr uint64_t kSpaceCheckBytes = 16 << 20;
-// When a faulty store is shrunk to make space for its replacement, this many bytes of it are kept
-// for analysis, unless the disk runs out of space.
+// A damaged or diverged store is kept for analysis, but is truncated to make space for the incoming
+// snapshot. At least this many bytes of it are kept, unless the disk is full.
 constexpr uint64_t kFaultyBytesKept = 1 << 30;
 
 Status Superseded() {
@@ -95,10 +95,10 @@ StatusOr<std::unique_ptr<transport::SnapshotSink>> SnapshotReceiver::Begin(raft:
   return std::make_unique<ArrivalSink>(*this, Arrival{last_number_, std::move(message), form});
 }
 
-// Returns true if the snapshot's data must be imported. That is normally the case only if the
-// snapshot is beyond this member's commit index. For an older snapshot the data is discarded, and
-// the Raft core just tells the leader how far this member is. A member that waits to replace a
-// faulty store also needs an older snapshot, as long as it is not behind the applied index.
+// Returns true if this member needs the snapshot's data. There are two such cases:
+//   - The snapshot is ahead of this member's commit index.
+//   - This member's store is damaged or diverged, and the snapshot is not behind the applied index.
+// In any other case the data is discarded, and only the Raft message is processed.
 bool SnapshotReceiver::Wanted(const Arrival& arrival) const {
   const uint64_t index = arrival.message.snapshot->meta.index.value();
   const bool for_parked =
@@ -139,8 +139,9 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
   return absl::OkStatus();
 }
 
-// Makes space for the new store, and then checks that `bytes` more can be written. Space is gained
-// by truncating the files of a faulty store, if there is one, until two goals are met:
+// Frees disk space for the store that is being built from the snapshot, and checks that `bytes`
+// more can be written. Space is freed by truncating the old store if it is marked as faulty.
+// Truncation has two goals:
 //   - The disk has space for `bytes` plus a quarter of the new store, which will grow once in use.
 //   - Both stores together are at most 1.5 times the faulty store's original size. This goal never
 //     shrinks the faulty store below kFaultyBytesKept.
@@ -157,9 +158,9 @@ Status SnapshotReceiver::EnsureFreeSpace(uint64_t bytes) {
     MS_LOG(kWarn, "failed to delete files of the faulty store").Error(Message(kept.status()));
   }
   faulty_bytes_ = std::max(faulty_bytes_, kept.value_or(0));
-  // Do not require free space while the new store is still small. A small store cannot take much
-  // space away from the WAL, and replacing a large store with it may be the only way to free the
-  // disk.
+  // Skip the free-space check while the store being built is still small. A small store takes
+  // little space away from the WAL. Also, replacing a large store with a small one may be the only
+  // way to free a full disk.
   return stored_bytes_ < kSpaceCheckBytes ? absl::OkStatus()
                                          : CheckFreeSpace(p_.prepare.files, member_dir, bytes);
 }
@@ -171,9 +172,9 @@ StatusOr<std::unique_ptr<PreparedStore>> SnapshotReceiver::FinishStore(const Arr
   if (begun_ != arrival.number) {
     out = InvalidArgument("the snapshot has no data");
   } else if (store_) {
-    // A snapshot in etcd's database format has so far only been written to a temporary file.
-    // Finish() imports that file into the store, which needs the same amount of space again. An
-    // entry stream is already imported and needs no more space.
+    // Check that there is space for Finish(). A snapshot in etcd's database format is still in a
+    // temporary file, and importing that file takes the same amount of space again. A snapshot in
+    // Mainstay's own format (kEntryStream) was imported as it arrived, and needs no more space.
     const Status space = EnsureFreeSpace(arrival.form == transport::SnapshotFormat::kEntryStream ? 0 : stored_bytes_);
     out = space.ok() ? store_->Finish() : space;
   }

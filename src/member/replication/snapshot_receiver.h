@@ -45,7 +45,8 @@ class SnapshotReceiver {
     SharedState& shared;
     RaftDriver& driver;
     StoreRegistry& stores;
-    // Returns an error if the store sent by `from` must not replace the current store.
+    // Vets a snapshot that the member `from` has sent. Returns an error if the snapshot must not
+    // replace the current store.
     std::function<Status(MemberId from, Index index, int64_t revision)> admit;
   };
   explicit SnapshotReceiver(Params params) : p_(std::move(params)) {}
@@ -87,16 +88,18 @@ class SnapshotReceiver {
   std::atomic<bool> loading_{false};
   // ---- Used only by jobs on the worker pool. They hold `mu_` during disk I/O.
   Mutex mu_;
-  // Bytes imported since `heard_at_`, the time of the last recorded progress, was updated.
+  // Bytes imported since `heard_at_` was last updated. The transfer counts as making progress each
+  // time this reaches kProgressBytes.
   uint64_t fed_bytes_ ABSL_GUARDED_BY(mu_) = 0;
-  uint64_t stored_bytes_ ABSL_GUARDED_BY(mu_) = 0;  // Bytes of this snapshot imported so far.
-  // The size in bytes that the faulty store had when this snapshot began to arrive, or 0 if there
-  // is no faulty store.
+  // Bytes of the current snapshot imported so far.
+  uint64_t stored_bytes_ ABSL_GUARDED_BY(mu_) = 0;
+  // The size in bytes of the old store that is marked as faulty, measured when this snapshot began
+  // to arrive. 0 if there is no such store.
   uint64_t faulty_bytes_ ABSL_GUARDED_BY(mu_) = 0;
   // The sequence number (Arrival::number) of the snapshot that `store_` is built from.
   uint64_t begun_ ABSL_GUARDED_BY(mu_) = 0;
-  // The store that is being built. It is empty if this member does not need the arriving snapshot's
-  // data.
+  // The store that is being built from the arriving snapshot. Unset if this member does not need
+  // the snapshot's data.
   std::optional<ArrivingStore> store_ ABSL_GUARDED_BY(mu_);
 };
 

@@ -18,9 +18,9 @@ bool ContainsMember(const raft::ConfState& conf, MemberId peer) {
   return in(conf.voters) || in(conf.learners) || in(conf.voters_outgoing);
 }
 
-// Records the progress of a snapshot that is being sent. The snapshot's streams own this object.
-// Its destructor therefore runs when the streams are destroyed, and marks the transfer as ended
-// whether it succeeded or was abandoned.
+// Records the progress of a snapshot that is being sent. The destructor marks the transfer as
+// ended. The snapshot's byte streams own this object, so the destructor runs whether the transfer
+// succeeded or was abandoned.
 class SnapshotInFlight {
  public:
   SnapshotInFlight(Clock& clock, std::shared_ptr<FollowerProgress> need)

@@ -38,14 +38,14 @@ namespace mainstay::server {
 class SnapshotSender {
  public:
   struct Limits {
-    // The WAL is retained for a follower that catches up from a snapshot. These two fields say how
-    // long that follower may make no progress before the retention ends. `stalled_max` applies
-    // while the snapshot is being sent, and `after_sent` applies afterwards.
+    // Old WAL entries are kept for a follower that is catching up from a snapshot, but only while
+    // the follower makes progress. These two fields limit the time without progress. `stalled_max`
+    // applies while the snapshot is being sent, and `after_sent` applies afterwards.
     std::chrono::nanoseconds stalled_max = std::chrono::hours(1);
     std::chrono::nanoseconds after_sent = std::chrono::seconds(30);
-    // The retention of the WAL for a follower also ends when the WAL has grown too much since the
-    // snapshot was taken. The allowed growth is `log_bytes_min` plus four times the snapshot's
-    // size. It is capped at `log_bytes_max`, or at the snapshot's size if that is larger.
+    // Limits on how much the WAL may grow while old entries are kept for a follower that was sent a
+    // snapshot. The allowed growth is `log_bytes_min` plus four times the snapshot's size. It is
+    // capped at `log_bytes_max` or the snapshot's size, whichever is larger.
     uint64_t log_bytes_min = 256 << 20;
     uint64_t log_bytes_max = uint64_t{4} << 30;
     std::chrono::nanoseconds retry_min = std::chrono::seconds(1);
@@ -65,17 +65,19 @@ class SnapshotSender {
 
   // Prepares a Raft snapshot for `peer` in the background.
   void Request(MemberId peer) { Enqueue({peer, false}); }
-  // Prepares a snapshot for a member that has lost its store but still has its Raft log. The
-  // snapshot is sent outside the Raft protocol. A failure is not reported, because that member
-  // repeats its request.
+  // Prepares a snapshot for a peer whose store is unusable but whose Raft log is intact. The
+  // snapshot is sent outside the Raft protocol. Failures are not reported, because the peer keeps
+  // requesting a snapshot until it gets one.
   void RequestStore(MemberId peer) { Enqueue({peer, true}); }
   // Records whether the snapshot for `peer` was delivered. A failure lengthens the delay before the
   // next snapshot for that peer, and a success removes the delay.
   void Sent(MemberId peer, bool ok);
-  // Makes all snapshots that are being sent fail at their next read. It is called when this
-  // member's store turns out to have diverged, so that the wrong data does not spread.
+  // Aborts all snapshots that are being sent, by making their next read fail. Call this method when
+  // this member's store has diverged from the other members, so that the wrong data does not
+  // spread.
   void CancelSnapshots() { ++*cancellations_; }
-  // Returns the Raft index from which the WAL must be retained, or nullopt if no follower needs it.
+  // Returns the lowest Raft index that must stay in the WAL for followers that are catching up from
+  // a snapshot. Returns nullopt if there are no such followers.
   std::optional<Index> HoldFrom();
 
  private:
@@ -104,8 +106,8 @@ class SnapshotSender {
   void DropOldHolds() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
 
   const Params p_;
-  // Counts the calls to CancelSnapshots(). It is shared with the snapshot streams, which may
-  // outlive this object.
+  // Counts the calls to CancelSnapshots(). A snapshot stream fails when it sees this counter
+  // change. It is a shared_ptr because the streams may outlive this object.
   const std::shared_ptr<std::atomic<uint64_t>> cancellations_ =
       std::make_shared<std::atomic<uint64_t>>(0);
   Mutex mu_;

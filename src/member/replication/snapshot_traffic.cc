@@ -32,14 +32,15 @@ bool SnapshotTraffic::RunOutgoing(Index applied) {
   return early_.size() < waiting;
 }
 
-// Sends a snapshot to a member that needs to replace its faulty store (see
-// member/repair/store_repair.h). This bypasses the Raft core. The receiver's Raft log is intact, so
-// the core considers it up to date and would not send it a snapshot.
+// Sends a snapshot directly through the transport, bypassing the Raft core. This is for a peer that
+// must replace a damaged or diverged store (see member/repair/store_repair.h). The peer's Raft log
+// is intact, so the core sees no reason to send a snapshot.
 void SnapshotTraffic::SendOutsideRaft(OutgoingSnapshot snapshot) {
   raft::Message message;
   message.type = raft::MessageType::kSnap;
   message.to = snapshot.peer;
-  // `message.term` is left at 0, because this member need not be the leader.
+  // Leave `message.term` at 0. This message is not part of the Raft protocol, and its sender need
+  // not be the leader.
   message.from = c_.self;
   message.snapshot = raft::Snapshot{.meta = snapshot.meta};
   MS_LOG(kInfo, "sending a snapshot to replace the faulty store of another member")
@@ -56,9 +57,9 @@ void SnapshotTraffic::Offer(OutgoingSnapshot snapshot) {
   const raft::CoreStatus status = c_.core.GetStatus();
   const raft::PeerStatus* const at = FindFollower(status, peer);
   if (at == nullptr || sources_.contains(peer)) {
-    // Drop the snapshot if `peer` is no longer a follower of this member, or if another snapshot
-    // for `peer` is about to be sent. `sources_` holds one stream per peer, so a second stream
-    // would be sent with the first snapshot's message.
+    // Drop the snapshot if `peer` is no longer a follower of this member. Also drop it if another
+    // snapshot for `peer` is about to be sent, because `sources_` can hold only one snapshot's data
+    // per peer.
     return;
   }
   if (at->match > Index(0) && at->match >= status.compacted.index && !unreadable_for_.erase(peer)) {
@@ -109,13 +110,13 @@ bool SnapshotTraffic::RunIncoming() {
 }
 
 void SnapshotTraffic::Step(IncomingSnapshot& incoming) {
-  // Process the Raft core's pending output first, so that earlier entries do not end up in the same
-  // WalItem as this snapshot.
+  // Process the Raft core's pending output first. Otherwise Raft entries from before the snapshot
+  // could be queued for the WAL in the same WalItem as the snapshot.
   handle_output_();
   raft::Message& message = incoming.message;
-  // The leader may have changed while the snapshot was being loaded, and the Raft core would ignore
-  // a message from an old term. A snapshot holds only committed state and so stays valid. Rewrite
-  // the message as if the current leader had sent it.
+  // If the leader changed while the snapshot was being loaded, rewrite the message as if the new
+  // leader had sent it. The Raft core would otherwise ignore the message because of its old term.
+  // The rewrite is safe, because a snapshot holds only committed state.
   if (message.term < c_.core.term() && c_.core.leader() != raft::kNoMember &&
       c_.core.leader() != c_.self) {
     message.term = c_.core.term();
@@ -145,10 +146,12 @@ void SnapshotTraffic::OnPersisted(uint64_t seq) {
   }
 }
 
-// Starts replacing this member's faulty store with the store in `incoming`, a snapshot that the
-// Raft core did not install. Returns true if the replacement has started. Returns false if the
-// applier is not waiting for a new store, if another snapshot is being installed, or if the
-// snapshot does not fit the Raft log.
+// Starts replacing this member's damaged or diverged store with the store built from `incoming`.
+// This is for snapshots that the Raft core ignored, because the Raft log is not behind. Returns
+// true if the replacement has started. Returns false in these cases:
+//   - The applier is not waiting for a new store.
+//   - Another snapshot is being installed.
+//   - The snapshot does not match the Raft log (see raft::Core::FitsStore()).
 bool SnapshotTraffic::SwitchStore(IncomingSnapshot& incoming) {
   const bool another_comes =
       !installing_.empty() || c_.shared.installs.load(std::memory_order_acquire) != installs_sent_;
@@ -172,8 +175,9 @@ bool SnapshotTraffic::FinishSwitch() {
   }
   IncomingSnapshot done = *std::exchange(switching_, std::nullopt);
   const raft::SnapshotMeta& meta = done.prepared->meta;
-  // AdoptStore() requires FitsStore(meta), which SwitchStore() checked. It still holds, because the
-  // applier has been stopped since then and no other snapshot has arrived.
+  // The precondition of AdoptStore() is FitsStore(meta), which SwitchStore() checked earlier. The
+  // precondition is still true, because no entry was applied and no other snapshot arrived in
+  // between.
   c_.core.AdoptStore(meta);
   c_.conf_state = meta.conf_state;
   PassToApply(std::move(done.prepared));

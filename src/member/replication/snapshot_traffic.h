@@ -33,7 +33,7 @@ struct FollowerProgress {
   // The follower needs the Raft log from this index on.
   std::atomic<uint64_t> log_from{0};
   std::atomic<uint64_t> snapshot_bytes{0};
-  std::atomic<bool> in_flight{true};  // True until the snapshot's streams are destroyed.
+  std::atomic<bool> in_flight{true};  // True while the snapshot is still being prepared or sent.
   // When the follower last received snapshot data or acknowledged later entries.
   std::atomic<MonoTime> progress_at{MonoTime{0}};
 };
@@ -42,8 +42,9 @@ struct FollowerProgress {
 struct OutgoingSnapshot {
   MemberId peer;
   raft::SnapshotMeta meta;
-  // True if the receiver has its Raft log and needs only a store. The snapshot is then sent outside
-  // the Raft protocol, and replication to the receiver continues meanwhile.
+  // True if the receiver has an intact Raft log and only needs to replace its unusable store. The
+  // snapshot is then sent outside the Raft protocol, and log replication to the receiver is not
+  // paused.
   bool store_only = false;
   std::shared_ptr<FollowerProgress> need;
   transport::SnapshotSource source{};
@@ -52,7 +53,7 @@ struct OutgoingSnapshot {
 
 class SnapshotTraffic {
  public:
-  // `handle_output` must carry out all pending output of the Raft core.
+  // `handle_output` is a callback that processes all pending output of the Raft core.
   SnapshotTraffic(DriverContext& context, std::function<void()> handle_output)
       : c_(context), handle_output_(std::move(handle_output)) {}
 
@@ -60,8 +61,8 @@ class SnapshotTraffic {
   //
   // Queues a snapshot for the next RunOutgoing().
   void Send(OutgoingSnapshot snapshot) { outgoing_.Post(std::move(snapshot)); }
-  // Passes the queued snapshots to the Raft core for sending. A snapshot stays queued while its
-  // index is beyond `applied`, the applied index that the core knows of. Returns true if any
+  // Passes the queued snapshots to the Raft core for sending. `applied` is the applied index that
+  // the core has been told so far. A snapshot with a higher index stays queued. Returns true if any
   // snapshot left the queue.
   bool RunOutgoing(Index applied);
   // Removes each kSnap message from `messages` and sends it together with its snapshot data.
@@ -72,8 +73,8 @@ class SnapshotTraffic {
   // Updates the FollowerProgress of each follower that was sent a snapshot, and stops tracking the
   // followers that have caught up.
   void Tick(MonoTime now);
-  // Records that the entries for `peer` could not be read from the WAL. The peer then gets a
-  // snapshot even if its next entry has not been compacted.
+  // Records that the Raft entries that `peer` needs could not be read from the WAL. The peer is
+  // then sent a snapshot, even though those entries have not been compacted.
   void OnLogUnreadable(MemberId peer) { unreadable_for_.insert(peer); }
 
   // ---- Incoming snapshots
@@ -82,15 +83,16 @@ class SnapshotTraffic {
   void Install(IncomingSnapshot snapshot) { incoming_.Post(std::move(snapshot)); }
   // Passes the queued snapshots to the Raft core. Returns true if there were any.
   bool RunIncoming();
-  // Called when the Raft core has accepted a received snapshot. Returns the instruction that makes
-  // the wal thread install the snapshot. `seq` is the sequence number of the WalItem that will
-  // carry that instruction.
+  // Called when the Raft core has accepted a received snapshot. Returns the WalItem::Install that
+  // tells the wal thread to install the snapshot. The caller must put it into the WalItem with
+  // sequence number `seq`.
   WalItem::Install OnAccepted(const raft::SnapshotMeta& meta, uint64_t seq);
-  // Called when the wal thread has persisted all WalItems up to sequence number `seq`. Passes the
-  // stores that those items installed to the applier.
+  // Called when the wal thread has persisted all WalItems up to sequence number `seq`. If any of
+  // those items installed a snapshot, this method hands the snapshot's store to the applier.
   void OnPersisted(uint64_t seq);
-  // Completes the replacement of a faulty store once the wal thread has made the new store current.
-  // Returns true if it completed a replacement.
+  // Finishes what SwitchStore() started: the replacement of a damaged or diverged store. Once the
+  // wal thread has switched to the new store on disk, this method hands that store to the applier.
+  // Returns true if it did so.
   bool FinishSwitch();
 
  private:
@@ -107,7 +109,8 @@ class SnapshotTraffic {
   DriverContext& c_;
   const std::function<void()> handle_output_;
   Inbox<OutgoingSnapshot> outgoing_{c_};
-  // Outgoing snapshots that must wait until the Raft core's applied index has reached their index.
+  // Outgoing snapshots that cannot be sent yet, because their index is ahead of the applied index
+  // that the Raft core knows.
   std::vector<OutgoingSnapshot> early_;
   std::map<MemberId, transport::SnapshotSource> sources_;
   std::map<MemberId, std::shared_ptr<FollowerProgress>> catching_up_;
@@ -117,11 +120,11 @@ class SnapshotTraffic {
   // The store built from a received snapshot. It is set only while the Raft core decides whether to
   // accept that snapshot.
   std::shared_ptr<PreparedStore> offered_;
-  // Stores that the Raft core has accepted and that the wal thread has not yet made current on
-  // disk.
+  // Stores built from snapshots that the Raft core has accepted. Each waits here until the wal
+  // thread has recorded it on disk as the current store.
   std::deque<Installing> installing_;
-  // The received snapshot that is replacing a faulty store, from SwitchStore() until
-  // FinishSwitch(). Unlike a normal Raft snapshot, it leaves the WAL unchanged.
+  // The received snapshot that is replacing this member's damaged or diverged store. It is set from
+  // SwitchStore() until FinishSwitch(). Unlike a normal Raft snapshot, it leaves the WAL unchanged.
   std::optional<IncomingSnapshot> switching_;
   uint64_t installs_sent_ = 0;  // Number of stores passed to the applier.
 };

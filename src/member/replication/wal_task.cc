@@ -8,9 +8,9 @@
 namespace mainstay::server {
 namespace {
 
-// The longest WAL queue that cost() still treats as a single write. One item is the write's entry.
-// The other is the commit index update of the previous write, which stayed in the queue because it
-// needs no sync.
+// The longest WAL queue that cost() still treats as a single client write. The limit is 2 because
+// the queue usually also holds the previous write's commit index update. That update needs no sync,
+// so it stays queued until the next write.
 constexpr size_t kFewItems = 2;
 
 }  // namespace
@@ -38,8 +38,8 @@ Status WalTask::Write(const WalItem& item, bool* must_sync) {
   return absl::OkStatus();
 }
 
-// Installs a snapshot in two steps: makes its store the current store, and then resets the WAL to
-// continue after the snapshot's index. If the process crashes between the steps, the next startup
+// Installs a snapshot in two steps. First the snapshot's store becomes the current store, and then
+// the WAL's old entries are discarded. If the process crashes between the steps, the next startup
 // performs the second step (see FinishInstall() in member/datadir/boot.cc).
 Status WalTask::Install(const WalItem::Install& install, const raft::HardState& state) {
   MS_RETURN_IF_ERROR(
@@ -47,9 +47,9 @@ Status WalTask::Install(const WalItem::Install& install, const raft::HardState& 
   return p_.log.Restart(install.meta, state);
 }
 
-// If only one write is in flight, return kMayBlock. That allows the thread that queued the write to
-// run this task inline, which saves the latency of waking the wal thread. Under higher load the
-// task runs on the wal thread.
+// Returns kMayBlock if only one write is in flight. The thread that queued the write may then run
+// this task itself, which saves the latency of waking the wal thread. Under higher load the task
+// runs on the wal thread.
 Cost WalTask::cost() const {
   return p_.shared.wal_queue.size() <= kFewItems && p_.shared.proposals_waiting.load() <= 1
              ? Cost::kMayBlock
@@ -77,8 +77,8 @@ bool WalTask::RunOnce() {
     }
   }
   if (status.ok()) {
-    // If no sync is needed, still write the data to the file. The latest commit index then survives
-    // if the process is killed. That matters for --force-new-cluster, which drops all entries
+    // Even if no sync is needed, write the data to the file, so that the latest commit index
+    // survives a process crash. --force-new-cluster relies on this, because it drops all entries
     // beyond the commit index.
     status = must_sync ? p_.log.Sync() : p_.log.Write();
   }
