@@ -15,12 +15,12 @@
 namespace mainstay::server {
 namespace {
 
-// After a compaction step, the next step is delayed by this multiple of the step's duration.
-// Compaction thus uses at most a quarter of the apply thread's time.
+// The pause after each compaction step, as a multiple of the step's duration. With a factor of 3,
+// compaction uses at most a quarter of the apply thread's time.
 constexpr int kCompactionRest = 3;
 constexpr std::chrono::nanoseconds kCompactionRestMin = std::chrono::milliseconds(1);
-// Compaction cannot remove revisions that a reader's view still needs. If a step is blocked in this
-// way, the next step is tried after this delay.
+// The delay before retrying a compaction step that made no progress. A step makes no progress while
+// a reader still needs the revisions that the step would remove.
 constexpr std::chrono::nanoseconds kCompactionRetry = std::chrono::milliseconds(20);
 
 }  // namespace
@@ -52,19 +52,18 @@ MonoTime Applier::NextWake() const {
   return compacting_ && p_.shared.repair.may_lead_and_apply() ? next_compaction_step_ : kNever;
 }
 
-// If only one request is in flight, allow the thread that queued it to run this task inline, which
-// saves the latency of waking the apply thread. The cost is kMayBlock and not kCpuOnly, because a
-// RocksDB write may block. Under higher load the task runs on the apply thread, which is then awake
-// anyway.
+// Returns kMayBlock if only one request is in flight. The thread that queued the request may then
+// run this task itself, which saves the latency of waking the apply thread. The cost is not
+// kCpuOnly, because a RocksDB write may block. Under higher load the task runs on the apply thread.
 Cost Applier::cost() const {
   return p_.shared.apply_queue.size() <= 1 && p_.shared.proposals_waiting.load() == 0
              ? Cost::kMayBlock
              : Cost::kUnbounded;
 }
 
-// Applies at most one batch per call. The event loop that sends the batch's replies may be
-// scheduled to run inline on this thread after the call returns, so applying more batches would
-// delay those replies.
+// Applies at most one batch per call, so that the batch's replies go out promptly. The network
+// event loop that sends the replies may run on this same thread, and can then run only after this
+// call returns.
 bool Applier::RunOnce() {
   if (p_.shared.fatal.raised()) {
     return false;
@@ -130,12 +129,11 @@ void Applier::HandleLeadership(bool leads, Term term) {
 }
 
 // Starts the lease expiry timers if this member is the leader of `term`. It is called when the
-// empty entry that opens the term is applied, so all entries of earlier terms have been applied by
-// then.
+// term's first (empty) entry is applied. All entries of earlier terms have been applied by then.
 //
 // The timers get a grace period, because the previous leader may keep renewing leases until it
-// notices that it was deposed. During a live migration the timers stay off, because the source
-// cluster decides when leases expire.
+// notices that it was deposed. The timers stay off while `mainstayctl migrate` copies another
+// cluster into this one, because the source cluster decides when leases expire.
 void Applier::StartOfTerm(Term term) {
   if (term == leads_term_ && p_.state.lessor.primary_term() != std::optional(term) &&
       !p_.state.cluster.migrating()) {
@@ -163,8 +161,9 @@ void Applier::HandleEntry(ApplyItem&& item) {
     batch_.set_last_entry({item.entry.index, Crc32c(item.entry.data.view())});
   }
   if (p_.shared.fatal.raised()) {
-    // Do not advance the applied index. After a restart, a newer version that supports this entry
-    // can then apply it.
+    // Applying the entry caused a fatal error, for example because the request type is unknown. Do
+    // not advance the applied index, so that a newer Mainstay version can apply the entry after a
+    // restart.
     return;
   }
   last_ = item.entry.id();
@@ -175,9 +174,8 @@ void Applier::HandleEntry(ApplyItem&& item) {
   }
 }
 
-// Stops the member with the fatal error `why`, because it cannot apply the entry in `item`.
-// Skipping the entry is not an option: this member's state would diverge from that of the members
-// that do apply it.
+// Stops the member with the fatal error `why`, because the entry in `item` cannot be applied.
+// Skipping the entry would make this member diverge from the members that do apply it.
 void Applier::StopAt(ApplyItem& item, Status why) {
   p_.shared.fatal.Raise(std::move(why));
   if (item.waiter) {
@@ -227,9 +225,9 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   if (item.waiter) {
     reply.times = {item.waiter->appended, item.waiter->committed, start, took};
     if (item.waiter->kind != entry.kind) {
-      // The entry has the waiter's request ID but a different request type, so another member must
-      // have generated the same ID. The outcome of the waiter's own request is unknown, so report a
-      // timeout.
+      // Report a timeout, because the outcome of the waiting request is unknown. This entry has the
+      // same request ID but a different request type, so another member must have generated the
+      // same ID.
       reply = {.error = Error::kTimeout};
     }
     reply.raft_term = item.entry.term.value();
@@ -240,8 +238,8 @@ bool Applier::ApplyRequest(ApplyItem& item) {
 }
 
 void Applier::AfterMigrationStep(const ApplyEffects& effects, Term term, MonoTime now) {
-  // Mark the batch as full so that it ends here. mvcc::Store::Import(), which a migration step
-  // calls, must not share a batch with other writes.
+  // End the write batch after this entry, by marking the batch as full. A migration step calls
+  // mvcc::Store::Import(), which must not share a batch with other writes.
   batch_entries_ = kBatchEntriesMax;
   if (!std::exchange(compacting_, p_.state.store.compacting())) {
     compaction_began_ = now;
@@ -333,8 +331,8 @@ void Applier::PublishProgress() {
                            std::memory_order_release);
   if (p_.shared.applied_term.load() != last_.term.value()) {
     p_.shared.applied_term.store(last_.term.value(), std::memory_order_release);
-    // Some periodic tasks wait until an entry of the current term is applied, so let them check
-    // again.
+    // Wake the timer thread, because some of its periodic tasks wait for an entry of the current
+    // term to be applied.
     p_.shared.timer.Wake();
   }
   p_.shared.applied_index.store(last_.index.value(), std::memory_order_release);
@@ -427,9 +425,9 @@ PinnedState Applier::Pin() const {
       PinnedState out{p_.state.store.View(), pinned_applied_.index,   pinned_applied_.term,
                       *pinned_conf_,         p_.state.cluster.view(), backend,
                       backend->NewSnapshot()};
-      // The applier may have written a batch to the backend without publishing it to readers yet.
-      // The backend snapshot is then newer than the MVCC view. Return only if both are at the same
-      // index, and otherwise retry.
+      // Return only if the backend snapshot and the MVCC view are at the same Raft index, and
+      // otherwise retry. The backend is ahead if the applier has written a batch but has not yet
+      // made it visible to readers.
       if (backend->applied().index == pinned_applied_.index) {
         return out;
       }
@@ -489,7 +487,8 @@ void Applier::FailAll(Error error) {
   FailWaiting(error);
 }
 
-// Fails the requests that wait for their batch to be written, for a compaction or for a read index.
+// Fails three kinds of waiting request with `error`: writes whose batch is not written yet,
+// physical compactions that are still running, and linearizable reads.
 void Applier::FailWaiting(Error error) {
   for (std::vector<PendingReply>* replies : {&pending_replies_, &physical_waiting_}) {
     for (PendingReply& pending : *replies) {

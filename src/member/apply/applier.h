@@ -63,8 +63,7 @@ class Applier : public Task {
     std::function<void(std::string_view)> before_publish;
     std::function<void()> members_changed;
     std::function<void()> removed;  // Called when this member is removed from the cluster.
-    // Called with the error when a write to the backend fails, just before that error stops the
-    // member.
+    // Called when a write to the backend fails, just before the member stops with that error.
     std::function<void(const Status&)> store_failed;
     std::function<void()> faulty_store_replaced;
   };
@@ -75,16 +74,17 @@ class Applier : public Task {
   bool HasMore() const override { return !pending_.empty() && !conf_wait_; }
   Cost cost() const override;
 
-  // Returns a consistent view of the state as of the last batch that is visible to readers. The
-  // view stays valid while later entries are applied.
+  // Returns a consistent view of the member's whole state, as readers currently see it. The view
+  // stays valid and unchanged while later entries are applied.
   PinnedState Pin() const;
   bool is_learner() const { return is_learner_.load(std::memory_order_relaxed); }
   // Returns the term and the Raft configuration as of `index`. Returns nullopt if a snapshot with a
   // higher index has replaced the store. `index` must not exceed the applied index, and must not be
   // lower than in the previous call. Only one thread may call this at a time.
   std::optional<raft::SnapshotMeta> MetaAt(Index index);
-  // Returns the samples of the state hash (see state_hash.h), as of the last batch that is visible
-  // to readers.
+  // Returns the checksums of this member's state at recent Raft indexes, which members compare to
+  // detect divergence (see state_hash.h). The result covers all changes that are visible to
+  // readers.
   HashSamples hash_samples() const;
   // Fails all requests that are waiting in the applier with `error`.
   void FailAll(Error error);
@@ -114,8 +114,9 @@ class Applier : public Task {
   void HandleLeadership(bool leads, Term term);
   void HandleEntry(ApplyItem&& item);
   void StartOfTerm(Term term);
-  // Applies a normal entry that is not empty. Returns true if the entry disarmed a CORRUPT alarm.
-  // The caller must then discard the earlier samples of the state hash.
+  // Applies a normal, non-empty Raft entry. Returns true if the entry disarmed a CORRUPT alarm. The
+  // caller must then call StateHash::Forget(), so that the old mismatch does not raise the alarm
+  // again.
   bool ApplyRequest(ApplyItem& item);
   void AfterMigrationStep(const ApplyEffects& effects, Term term, MonoTime now);
   void WarnOfSlowApply(const DecodedEntry& entry, Index index, std::chrono::nanoseconds took);
@@ -131,7 +132,8 @@ class Applier : public Task {
   bool Park();
   void Unpark();
 
-  // Writes the current batch to the backend, publishes it and sends its replies.
+  // Writes the current batch to the backend, makes its changes visible to readers and watchers, and
+  // sends its replies.
   void Commit();
   bool Write(raft::EntryId at);
   void Publish();
@@ -142,8 +144,8 @@ class Applier : public Task {
   void FailWaiting(Error error);
   void CompactStep(MonoTime now);
   bool Full() const;
-  // Updates everything derived from the membership. Called at startup, after a membership change
-  // and after a snapshot.
+  // Updates the learner flag, the metrics and other state that is derived from the membership.
+  // Called at startup, after a membership change, and after a snapshot is installed.
   void OnClusterChanged();
 
   // ---- Constant or thread-safe
@@ -159,14 +161,14 @@ class Applier : public Task {
   // The last entry applied. Its changes may still be in `batch_` and not yet in the backend.
   raft::EntryId last_;
   raft::EntryId written_;  // The last entry written to the backend.
-  StateHash hash_;  // The state hash as of `last_`.
-  // Committed entries that arrived while the store was faulty. They are applied after the store has
-  // been replaced.
+  StateHash hash_;  // The running checksum of all changes up to and including the entry `last_`.
+  // Committed entries that arrived while the store was damaged or diverged. They are applied once
+  // the store has been replaced by a peer's copy.
   std::deque<ApplyItem> parked_;
   Term leads_term_;  // The term in which this member is the leader, or 0 if it is not the leader.
-  // True if the cluster has had more than one voter at any time since startup. While it is false,
-  // no deposed leader can still be renewing leases, so StartOfTerm() gives the lease timers no
-  // grace period.
+  // True if the cluster has had more than one voter at any time since startup. If not, there is no
+  // previous leader that could still be renewing leases, and StartOfTerm() needs no grace period
+  // for lease expiry.
   bool saw_other_voters_ = false;
   backend::WriteBatch batch_;
   size_t batch_entries_ = 0;
@@ -189,9 +191,9 @@ class Applier : public Task {
   raft::EntryId pinned_applied_ ABSL_GUARDED_BY(pin_mu_);
   StateHash pinned_hash_ ABSL_GUARDED_BY(pin_mu_);
   std::shared_ptr<const raft::ConfState> pinned_conf_ ABSL_GUARDED_BY(pin_mu_);
-  // The term and the Raft configuration at past indexes, for MetaAt(). A map gets a new element
-  // whenever a batch changes its value, and the key is the last Raft index of that batch. The maps
-  // are never empty.
+  // The history of the term and of the Raft configuration, for MetaAt(). When a batch changes
+  // either value, the new value is stored under the last Raft index of that batch. The maps are
+  // never empty.
   std::map<uint64_t, Term> term_starts_ ABSL_GUARDED_BY(pin_mu_);
   std::map<uint64_t, std::shared_ptr<const raft::ConfState>> conf_history_ ABSL_GUARDED_BY(pin_mu_);
 };

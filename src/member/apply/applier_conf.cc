@@ -21,9 +21,9 @@ void Applier::BeginConf(ApplyItem&& item) {
   wait.item = std::move(item);
   const raft::Entry& entry = wait.item.entry;
   if (entry.type == raft::EntryType::kConfChange) {
-    // DecodeChangeOf() above has already parsed this entry, so decoding cannot fail.
-    // `change->context` points into the entry's data and so stays valid after `change` is
-    // destroyed.
+    // Decoding cannot fail, because DecodeChangeOf() above has already parsed this entry. It is
+    // safe to keep a view of `change->context` below, because those bytes belong to the entry and
+    // not to `change`.
     StatusOr<raft::ConfChange> change = raft::DecodeConfChange(entry.data);
     MS_CHECK(change.ok());
     wait.has_change = true;
@@ -45,9 +45,9 @@ bool Applier::FinishConf() {
   }
   ConfWait wait = *std::move(conf_wait_);
   conf_wait_.reset();
-  // Compute the new Raft configuration from the applier's own `conf_state_` instead of taking it
-  // from the Raft core. The core's configuration may be newer than this entry, because the core may
-  // have accepted a snapshot that the applier has not installed yet.
+  // Compute the new Raft configuration from the applier's own `conf_state_`, and not from the Raft
+  // core's configuration. The core may already have moved on to the configuration of a later
+  // snapshot, which the applier has not installed yet.
   const StatusOr<raft::ConfState> state = raft::ChangeConfState(conf_state_, wait.effect);
   const size_t changes_before = batch_.count();
   if (state.ok() && wait.refusal == Error::kOk) {
@@ -67,8 +67,9 @@ bool Applier::FinishConf() {
     const bool removes = wait.has_change && wait.change.type == membership::ChangeType::kRemoveNode;
     reply.error = state.ok() ? wait.refusal : removes ? Error::kLastVoter : Error::kInternal;
     if (wait.item.waiter->kind != 0) {
-      // The waiter is not waiting for a configuration change, so another member must have generated
-      // the same request ID. The outcome of the waiter's own request is unknown.
+      // Report a timeout, because the outcome of the waiting request is unknown. That request is
+      // not a configuration change, so this entry is not its own. Another member must have
+      // generated the same request ID.
       reply.error = Error::kTimeout;
     }
     reply.raft_term = last_.term.value();

@@ -1,5 +1,5 @@
 // The part of Applier that replaces the store with one built from a snapshot. Client connections
-// stay open, and watchers continue on the new store unless the old store was faulty.
+// stay open. Watchers continue on the new store, unless the old store was damaged or had diverged.
 #include <iterator>
 #include <utility>
 
@@ -10,20 +10,23 @@
 
 namespace mainstay::server {
 
-// Runs instead of the normal apply loop while a faulty store awaits replacement. It saves committed
-// entries in `parked_`, to be applied to the new store later. Clients that wait for those entries
-// get a timeout error, because the results are not known yet. Returns true if it did any work.
+// Runs instead of the normal apply loop while a damaged or diverged store waits to be replaced.
+// Committed entries are saved in `parked_`, and are applied to the new store later. Clients that
+// wait for those entries get a timeout error, because the results are not known yet. Returns true
+// if any work was done.
 bool Applier::Park() {
   bool any = !p_.shared.repair.apply_stopped();
   if (any) {
-    // Every applied entry must already be written and published.
+    // Check that no batch is open: every applied entry must already be visible to readers.
     MS_CHECK_EQ(last_.index.value(), p_.shared.applied_index.load());
     p_.shared.repair.Advance(RepairEvent::kApplyStopped);
     p_.shared.timer.Wake();
-    // Fetching a replacement store can take minutes, so end all watch streams and let the clients
-    // reconnect to another member. If this store has diverged, the events that it has already sent
-    // may be wrong. In that case, first cancel the watches with a "compacted" error, which makes
-    // the clients read the current state again instead of resuming.
+    // End all watch streams, so that the clients reconnect to another member. Copying a new store
+    // from a peer can take minutes.
+    //
+    // If this store has diverged, the watchers may have received wrong events. In that case, first
+    // cancel the watches with a "compacted" error. That error makes clients reread the current
+    // state instead of resuming.
     if (p_.shared.repair.store_diverged()) {
       p_.hub.CancelAllAsCompacted(p_.state.store.revision());
     }
@@ -59,8 +62,8 @@ bool Applier::Park() {
   return any;
 }
 
-// Resumes applying after a faulty store was replaced. The entries that Park() saved are queued
-// again, except for those that the new store already includes.
+// Resumes applying entries after a damaged or diverged store was replaced. Requeues the entries
+// that Park() saved, except for those that the new store already includes.
 void Applier::Unpark() {
   std::erase_if(parked_, [this](const ApplyItem& item) { return item.entry.index <= last_.index; });
   parked_.insert(parked_.end(), std::make_move_iterator(pending_.begin()),
@@ -72,7 +75,7 @@ void Applier::Unpark() {
 void Applier::Install(PreparedStore& prepared) {
   const bool was_parked = p_.shared.repair.apply_stopped();
   if (!was_parked) {
-    // Finish the open batch on the old store, and send its replies, before the store is replaced.
+    // Write the current batch to the old store and send its replies, before that store is replaced.
     Commit();
   }
   if (p_.shared.fatal.raised()) {
@@ -89,14 +92,14 @@ void Applier::Install(PreparedStore& prepared) {
   {
     MutexLock lock(pin_mu_);
     // Replace the users and roles before the data, so that old permissions never grant access to
-    // new data. Also drop all simple tokens, because the entries that the snapshot skips over may
-    // have invalidated some of them.
+    // new data. Also drop all simple auth tokens. This member never applies the entries that the
+    // snapshot covers, and those entries may have invalidated some tokens.
     p_.state.users.Adopt(std::move(prepared.users));
     p_.state.logins.Clear();
-    // Switch to the new store. The callback tells the watch hub the new revision before readers can
-    // see it, as Publish() does. Otherwise a client could read at the new revision and then create
-    // a watch that starts at an older one. Existing watchers keep their revisions and read the
-    // events they missed from the new store.
+    // Switch to the new store. The callback passes the new revision to the watch subsystem
+    // (`p_.hub`) before readers can see that revision. Otherwise a client could read at the new
+    // revision, and then create a watch that starts at an older one. Existing watchers read the
+    // events that they missed from the new store.
     std::unique_ptr<mvcc::Store> old = p_.state.store.Exchange(
         std::move(prepared.store), [this](int64_t revision) { p_.hub.Reset(revision); });
     backend_ = std::move(prepared.backend);
@@ -109,9 +112,9 @@ void Applier::Install(PreparedStore& prepared) {
     term_starts_ = {{meta.index.value(), meta.term}};
     conf_history_ = {{meta.index.value(), pinned_conf_}};
   }
-  // If the old store had diverged, watchers may have received wrong events, so cancel them as
-  // compacted. A new revision that is lower than the old one also proves divergence, even if no
-  // hash comparison detected it.
+  // If the old store had diverged, cancel all watches with a "compacted" error, because they may
+  // have delivered wrong events. The old store must also have diverged if its revision is higher
+  // than the new store's.
   if (p_.shared.repair.store_diverged() || p_.state.store.revision() < old_revision) {
     p_.hub.CancelAllAsCompacted(p_.state.store.revision());
   }

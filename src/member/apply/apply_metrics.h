@@ -23,7 +23,7 @@ class ApplyMetrics {
   void ObserveApply(uint32_t kind, bool success, double seconds) {
     Observe(apply_, kind, success, seconds);
   }
-  // Records the time from a request's admission to its reply.
+  // Records the time from when a request was accepted for proposal until its reply was sent.
   void ObserveRequest(uint32_t kind, bool success, double seconds) {
     Observe(request_, kind, success, seconds);
   }
@@ -64,9 +64,9 @@ class ApplyMetrics {
     }
     slots[2 * kind_slot + (success ? 1 : 0)]->Observe(seconds);
   }
-  // Registers the histograms for one request type. The constructor calls it for the types with
-  // scope kKeys or kCluster. The many other types, such as auth requests, are registered on first
-  // use.
+  // Registers the histograms for one request type. The constructor does this for the common types
+  // (RequestScope::kKeys and kCluster). The many other types, such as auth requests, are registered
+  // on first use.
   void AddKind(size_t kind_slot);
 
   MetricRegistry& registry_;

@@ -23,9 +23,9 @@ class CompactionHashes {
  public:
   static constexpr size_t kKept = 10;
 
-  // Adds `hash`. `generation` is the value that generation() returned when the compaction started.
-  // If Clear() has been called since then, the hash describes a store that has been replaced, and
-  // it is discarded.
+  // Stores the hash of a compaction. Pass the value that generation() returned when the compaction
+  // started. If Clear() has been called since, the hash is discarded, because it belongs to a store
+  // that has been replaced.
   void Store(const mvcc::ReadView::KvHash& hash, uint64_t generation) {
     MutexLock lock(mu_);
     if (generation != generation_) {
@@ -41,7 +41,8 @@ class CompactionHashes {
     MutexLock lock(mu_);
     return generation_;
   }
-  // Discards all hashes and starts a new generation. Called when a faulty store has been replaced.
+  // Discards all hashes and increments generation(). Called when a damaged or diverged store has
+  // been replaced.
   void Clear() {
     MutexLock lock(mu_);
     ++generation_;
@@ -69,8 +70,8 @@ class CompactionHashes {
   uint64_t generation_ ABSL_GUARDED_BY(mu_) = 0;
 };
 
-// A compaction whose request has been applied and is visible to readers, but which has not removed
-// any revisions from the backend yet.
+// A compaction that has just started. Readers already see the new compact revision, but no old
+// revisions have been removed from the backend yet.
 struct CompactionBegun {
   int64_t revision = 0;
   int64_t previous = -1;  // The compact revision before this compaction.

@@ -36,9 +36,9 @@ bool IsWellFormed(const migrationpb::Change& change) {
       change.sub() > kImportedSubMax) {
     return false;
   }
-  // Two kinds of change must have no fields other than the key: a tombstone, and the placeholder
-  // with an empty key that `snapshot restore --bump-revision` writes. Comparing the encoded sizes
-  // checks that all other fields are unset.
+  // A change without a value must have no fields other than the key. Comparing the encoded sizes
+  // checks this. Such a change is either a tombstone, or the placeholder with an empty key that
+  // `snapshot restore --bump-revision` writes.
   if (change.deleted() || kv.key.empty()) {
     return mvcc::EncodedSize(kv) == mvcc::EncodedSize(mvcc::Record{.key = kv.key});
   }
@@ -47,8 +47,8 @@ bool IsWellFormed(const migrationpb::Change& change) {
          kv.version <= kImportedNumberMax;
 }
 
-// Validates and applies one step. Each action method returns the reason for rejecting the step, or
-// an empty string on success.
+// Validates and applies one request from `mainstayctl migrate`. There is one method per action.
+// Each returns the reason for rejecting the request, or an empty string on success.
 class MigrationStep {
  public:
   MigrationStep(const StateMachine& machine, const StepRequest& step, mvcc::WriteContext& context)
@@ -86,9 +86,10 @@ class MigrationStep {
     if (step_.action() != StepRequest::UNSEAL && sealed != (step_.action() == StepRequest::OPEN)) {
       return sealed ? "the copy is sealed" : "the copy is not sealed";
     }
-    // A step must carry the secret key of the current session, with three exceptions. BEGIN and
-    // UNSEAL start a new session with a new key. OPEN changes no data, and may come from a later
-    // run of `mainstayctl migrate` that does not know the key.
+    // Check that the step carries the secret key of the current session (one run of `mainstayctl
+    // migrate`). BEGIN and UNSEAL are exempt, because they start a new session with a new key.
+    // OPEN, which makes the cluster writable, is also exempt. It changes no data, and may come from
+    // a later run that does not know the key.
     const bool needs_key = step_.action() != StepRequest::BEGIN &&
                            step_.action() != StepRequest::UNSEAL &&
                            step_.action() != StepRequest::OPEN;
@@ -141,8 +142,9 @@ class MigrationStep {
     state_.set_session_key_hash(SessionKeyHash());
     state_.set_source_cluster_id(step_.source_cluster_id());
     state_.set_phase(std::min(state_.phase(), MigrationState::FOLLOWING));
-    // Drop the leases that earlier sessions imported. The loop is deterministic: lease timers are
-    // off during a migration, so Leases() is sorted by ID on every member, including the leader.
+    // Drop the leases that earlier runs of `mainstayctl migrate` imported. All members drop them in
+    // the same order, because Leases() is sorted by ID while lease timers are off, as they are
+    // during a migration.
     for (const LeaseId id : s_.lessor.Leases()) {
       DropLease(id);
     }
@@ -204,8 +206,8 @@ class MigrationStep {
     return {};
   }
 
-  // Removes a lease without deleting its keys. The migration copies the source cluster's deletions
-  // of those keys separately.
+  // Removes a lease without deleting its keys. If the source cluster has deleted those keys, the
+  // migration copies the deletions separately.
   void DropLease(LeaseId id) {
     if (s_.lessor.Exists(id)) {
       MS_CHECK(s_.lessor.Revoke(id, context_.batch).ok());

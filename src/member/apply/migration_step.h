@@ -28,8 +28,8 @@ struct MigrationOutcome {
   std::string cluster_version = {};  // If not empty, the caller must set this cluster version.
 };
 
-// Applies `step`, and returns the new migration state or the reason why the step was rejected.
-// REQUIRES: the sender has been authorized.
+// Applies one request from `mainstayctl migrate`. Returns the new migration state, or the reason
+// why the request was rejected. REQUIRES: the caller has checked the sender's permissions.
 MigrationOutcome ApplyMigrationStep(const StateMachine& state,
                                     const migrationpb::StepRequest& step,
                                     mvcc::WriteContext& context);

@@ -10,13 +10,13 @@
 namespace mainstay::server {
 namespace {
 
-// Backend keys that start with this byte are revision entries (see store/mvcc/entries.h). Each one
-// points to a key-value in the value log and holds its checksum, so hashing the revision entry
-// covers the key-value.
+// The first byte of the backend keys that store one revision of a user key (see
+// store/mvcc/entries.h). The key-value itself is in a separate file, and the backend entry holds
+// its checksum. Hashing the backend entry therefore covers the key-value.
 constexpr char kRevisionSpace = 'r';
-// How many bytes of a revision entry's value are hashed. These bytes hold the checksum and the
-// length of the key-value. The user key that follows them need not be hashed, because the checksum
-// covers it.
+// The number of leading bytes that are hashed from the backend entry of a revision. These bytes
+// hold the key-value's checksum and length. The rest of the entry is the user key, which the
+// checksum already covers.
 constexpr size_t kRevisionEntryHeaderBytes = 8;
 
 uint64_t Mix(uint64_t hash, uint64_t word) {
@@ -42,8 +42,8 @@ uint64_t Mix(uint64_t hash, std::string_view bytes) {
   return Mix(hash, LoadLE<uint64_t>(last));
 }
 
-// Scrambles `hash` so that every output bit depends on every input bit. The digests of entries are
-// added together, and without this step two differences could easily cancel out in the sum.
+// Scrambles `hash` so that every output bit depends on every input bit. The state hash is a sum of
+// per-entry hashes, and without scrambling, two differences could easily cancel out in the sum.
 uint64_t Finish(uint64_t hash) {
   hash = (hash ^ (hash >> 33)) * 0xFF51AFD7ED558CCD;
   hash = (hash ^ (hash >> 33)) * 0xC4CEB9FE1A85EC53;
@@ -129,9 +129,10 @@ HashSamples StateHash::samples() const {
 
 // ---- Exchanging and comparing hashes
 
-// The encoding is a sequence of big-endian 64-bit words: the version, the number of samples, the
-// index and sum of each sample, and then the revision, previous compact revision and hash of each
-// compaction.
+// The encoding is a sequence of big-endian 64-bit words:
+//   - the hash version and the number of samples
+//   - for each sample: its Raft index and its sum
+//   - for each compaction: its revision, the previous compact revision, and its hash
 std::string EncodeHashSummary(const HashSummary& summary) {
   std::string out;
   AppendBE64(&out, StateHash::kVersion);
@@ -180,8 +181,9 @@ std::optional<HashSummary> DecodeHashSummary(std::string_view bytes) {
 
 namespace {
 
-// A table of the members' hash samples. It has one column for each member's report, and one row for
-// each Raft index that at least two members have sampled.
+// A table for comparing the members' state hashes. It has one column per member and one row per
+// Raft index. A cell is the member's running hash sum at that index. Only indexes that at least two
+// members reported get a row.
 class Table {
  public:
   explicit Table(std::span<const HashReport> reports) : reports_(reports) {
@@ -203,9 +205,9 @@ class Table {
   size_t size() const { return rows_.size(); }
   Index index(size_t row) const { return rows_[row].index; }
 
-  // Returns true if no two members disagree. Two members agree if their sums grew by the same
-  // amount between the indexes that both have sampled, which means that the difference between
-  // their sums is constant.
+  // Returns true if all members agree. Two members agree if the difference between their hash sums
+  // is the same at every Raft index that both reported. A constant difference means that both made
+  // the same changes between those indexes.
   bool AllGrewAlike() const {
     for (size_t a = 0; a < reports_.size(); ++a) {
       for (size_t b = a + 1; b < reports_.size(); ++b) {
@@ -224,9 +226,9 @@ class Table {
     }
     return true;
   }
-  // Groups the members' reports by how much their sums grew from row `after` to row `to`. Members
-  // in the same group made the same changes in that range. A report that lacks either sample is
-  // left out.
+  // Groups the members by how much their hash sums grew from row `after` to row `to`. Members in
+  // the same group made the same changes between those two Raft indexes. A member that has no sum
+  // in either row is left out.
   std::map<uint64_t, std::vector<const HashReport*>> Growth(size_t after, size_t to) const {
     std::map<uint64_t, std::vector<const HashReport*>> out;
     for (size_t r = 0; r < reports_.size(); ++r) {
@@ -261,9 +263,9 @@ HashVerdict CompareStateHashes(std::span<const HashReport> reports, size_t quoru
   }
   out.kind = HashVerdict::Kind::kUndecided;
   std::set<MemberId> wrong;
-  // Compare the members over every range of rows (after, to]. The earliest and narrowest range
-  // comes first, so that the verdict locates the divergence as precisely as possible. Do not stop
-  // at the first difference, because other members may be wrong in a later range.
+  // Compare the members over every range (after, to] of table rows. Start with the earliest and
+  // narrowest range, to locate the divergence as precisely as possible. Continue after the first
+  // difference, because other members may have diverged in a later range.
   for (size_t to = 1; to < table.size(); ++to) {
     for (size_t after = to; after-- > 0;) {
       const auto groups = table.Growth(after, to);

@@ -37,7 +37,8 @@
 
 namespace mainstay::server {
 
-// The value of the running sum after the entry at `index` was applied.
+// One sample of the state hash: the value of the running checksum right after the Raft entry at
+// `index` was applied.
 struct HashSample {
   Index index;
   uint64_t sum = 0;
@@ -52,37 +53,39 @@ class StateHash {
   static constexpr uint64_t kVersion = 1;
 
   StateHash() : StateHash(backend::AppliedPosition{}) {}
-  // Resumes the hash from `found.metadata`, which metadata() produced and the backend stored with
-  // its applied index. Starts a new sum if that metadata is absent or has a different hash version.
+  // Restores the hash after a restart. `found.metadata` is the result of an earlier metadata()
+  // call, which the backend has stored. If it is absent or has a different hash version, the hash
+  // starts from scratch.
   explicit StateHash(const backend::AppliedPosition& found);
 
-  // Adds the applied Raft entry `id` to the hash. The backend changes that this entry made are
-  // those in `batch` from position `from` to the end.
+  // Adds one applied Raft entry to the hash. `id` is the entry's index and term. The entry's writes
+  // are the changes in `batch` from position `from` to the end.
   void Add(raft::EntryId id, const backend::WriteBatch& batch, size_t from);
-  // Discards all samples except the one for the last applied entry. Comparisons then no longer
-  // detect differences that arose before that entry. All members must call this at the same entry.
+  // Discards all samples (checksums at past Raft indexes) except the one for the last applied
+  // entry. Earlier differences between members are then no longer detected. All members must call
+  // this method at the same entry.
   void Forget();
 
-  // Returns the hash state that the backend stores together with its applied index. After a
-  // restart, the constructor resumes from that state.
+  // Returns the part of this object's state that must survive a restart. The backend stores it
+  // together with the applied index, and the constructor restores it.
   backend::AppliedMetadata metadata() const;
-  // Returns all known samples.
+  // Returns the checksums that are still remembered for past Raft indexes, in index order.
   HashSamples samples() const;
 
  private:
   static constexpr size_t kLevels = 6;
   static constexpr int kLevelBits = 6;
   static constexpr size_t kSlots = 8;
-  // Level L samples the sum at Raft indexes that are multiples of 64^L. metadata() persists the
-  // newest sample of this level and the next two. The samples of lower levels are lost on restart.
+  // The lowest sampling level that survives a restart. Level L records the checksum at Raft indexes
+  // that are multiples of 64^L. metadata() saves the newest sample of levels 2, 3 and 4.
   static constexpr size_t kKeptFrom = 2;
 
-  // Records the current sum as the sample for index `last_`, in each level L for which `last_` is a
-  // multiple of 64^L.
+  // Saves the current checksum (`sum_`) as the sample for Raft index `last_`. The sample goes into
+  // every level L for which the index is a multiple of 64^L.
   void RecordSample();
-  // The most recent samples of each level. The sample at Raft index `n * 64^level` is in
-  // sums_[level][n % kSlots]. The value 0 marks an empty slot. A real sum is 0 with a chance of 1
-  // in 2^64, and that sample is then simply not compared.
+  // The checksums at recent Raft indexes, with one ring buffer per level. The checksum at index `n
+  // * 64^level` is in sums_[level][n % kSlots]. The value 0 marks an empty slot, so the very rare
+  // checksum that really is 0 is never compared.
   std::array<std::array<uint64_t, kSlots>, kLevels> sums_{};
   Index last_;
   uint64_t sum_ = 1;
@@ -91,8 +94,8 @@ class StateHash {
 // The hashes that a member reports to its peers.
 struct HashSummary {
   HashSamples samples{};
-  // The HashKV results at the most recent compactions (see compaction_hashes.h). `samples` covers
-  // only what recent Raft entries wrote, whereas these hashes also cover old data.
+  // The HashKV results at the most recent compactions (see compaction_hashes.h). These hashes cover
+  // all stored data, whereas `samples` covers only recent writes.
   std::vector<mvcc::ReadView::KvHash> compactions{};
 };
 // Serializes `summary` for the peer protocol.
@@ -111,8 +114,8 @@ struct HashReport {
 // The result of comparing the members' state hashes.
 struct HashVerdict {
   enum class Kind : uint8_t {
-    kSame,  // No difference was found among the comparable samples.
-    kFound,  // The members in `wrong` differ from a quorum of voters that agree.
+    kSame,  // No difference was found at the Raft indexes that could be compared.
+    kFound,  // A quorum of voters agrees, and the members in `wrong` differ from that quorum.
     // The members differ, but no quorum of voters agrees, so it is unknown which members are wrong.
     kUndecided,
   };
@@ -122,11 +125,12 @@ struct HashVerdict {
   Index after{};
   Index to{};
 };
-// Compares the samples in `reports`. `quorum` is the number of voters that form a majority.
+// Compares the members' state hashes in `reports`, and determines which members have diverged.
+// `quorum` is the number of voters that form a majority.
 HashVerdict CompareStateHashes(std::span<const HashReport> reports, size_t quorum);
-// Checks whether this member's compaction hashes (`own`) are wrong. Returns the revision of a
-// compaction for which at least `quorum` voters in `others` report the same hash, and that hash
-// differs from this member's. Returns nullopt if there is no such compaction.
+// Checks this member's compaction hashes (`own`) against those of its peers (`others`). Returns the
+// revision of a compaction at which this member is outvoted, or nullopt if there is none. The
+// member is outvoted if at least `quorum` voters agree on a different hash.
 std::optional<int64_t> OutvotedAtCompaction(const HashSummary& own,
                                             std::span<const HashReport> others,
                                             size_t quorum);

@@ -192,18 +192,18 @@ class Execution : private mvcc::LeaseLookup {
     return reply;
   }
 
-  // Applies a compaction. Unlike other writes, it has no permission check here, because members
-  // also propose compactions on their own (auto-compaction). A client's permission is checked
-  // before its request is proposed.
+  // Applies a compaction. There is no permission check here, because members also propose
+  // compactions themselves (auto-compaction). For a client's request, the permission was checked
+  // before the request was proposed.
   Reply Compact(const etcdserverpb::CompactionRequest& request) {
     const int64_t previous = s_.store.compact_revision();
     const Error error = s_.store.Compact(request.revision(), batch_);
     if (error == Error::kOk) {
       effects_.compaction = CompactionBegun{request.revision(), previous, {}};
     }
-    // If the request has `physical` set, its reply waits until the old revisions are removed. As in
-    // etcd, this also applies if the request fails with kCompacted while an earlier compaction is
-    // still running.
+    // If the request has `physical` set, delay its reply until the old revisions are removed. As in
+    // etcd, the reply is also delayed if the request fails with kCompacted while an earlier
+    // compaction is still running.
     effects_.awaits_removal = request.physical() && s_.store.compacting() &&
                               (error == Error::kOk || error == Error::kCompacted);
     return {.error = error};
@@ -270,8 +270,8 @@ class Execution : private mvcc::LeaseLookup {
         }
         break;
       default:
-        // An unknown action has no effect. It can get here because etcd members propose whatever
-        // action a client sends.
+        // Ignore an unknown alarm action. One can reach the Raft log because etcd members propose
+        // whatever action a client sends.
         break;
     }
     return {.body = std::move(result)};
@@ -326,8 +326,9 @@ class Execution : private mvcc::LeaseLookup {
     ReattachLeasedKeys();
     effects_.migration_step = outcome.result.refusal.empty();
     effects_.cluster_changed = was_migrating != s_.cluster.migrating();
-    // When the migration completes, set this cluster's version to that of the source cluster. The
-    // operator can then still replace the members, one at a time, with that version of etcd.
+    // When the migration completes, adopt the cluster version of the source cluster. This keeps a
+    // rollback possible: the operator can replace the members, one at a time, with the etcd version
+    // that the source ran.
     if (!outcome.cluster_version.empty()) {
       membershippb::ClusterVersionSetRequest version;
       version.set_ver(outcome.cluster_version);
@@ -363,7 +364,7 @@ class Execution : private mvcc::LeaseLookup {
   mvcc::WriteContext context_{batch_, *this, lease_changes_};
 };
 
-// Returns the error for a write to keys or leases that an active alarm forbids, and otherwise kOk.
+// Returns kCorrupt or kNoSpace if an active alarm forbids the write in `entry`, and otherwise kOk.
 Error ForbiddenBy(const Alarms& alarms, const DecodedEntry& entry) {
   if (alarms.corrupt()) {
     return Error::kCorrupt;
@@ -381,9 +382,9 @@ Reply StateMachine::Apply(const DecodedEntry& entry,
                           ApplyEffects* effects) const {
   MS_CHECK(entry.supported);
   const RequestScope scope = FindRequestKind(entry.kind)->scope;
-  // While a live migration fills this cluster, only migration steps may change keys, leases and
-  // users. Reject all other such requests except logins. This includes the cluster's own
-  // auto-compaction.
+  // Reject changes to keys, leases and users while `mainstayctl migrate` is copying another cluster
+  // into this one. Only the migration's own requests may change that data, so even auto-compaction
+  // is rejected. Logins are still allowed.
   if (cluster.migrating() && (scope == RequestScope::kKeys || scope == RequestScope::kAuth) &&
       entry.kind != static_cast<uint32_t>(RequestKind::kAuthenticate)) {
     return {.error = Error::kUnhealthy, .revision = store.revision()};
@@ -394,10 +395,10 @@ Reply StateMachine::Apply(const DecodedEntry& entry,
   }
   const bool over = RequestOverQuota(quota_bytes, store.logical_bytes(), entry.kind, entry.request);
   Reply reply = Execution(*this, entry, index, now, batch, effects).Run();
-  // A request that exceeded the quota has still been applied above. Members may have different
-  // quotas, so skipping the request would make their states diverge. Only its reply changes to
-  // kNoSpace, and the applier raises the NOSPACE alarm, which blocks later requests on all members.
-  // etcd does the same in server/etcdserver/apply/quota.go.
+  // If the request exceeded the quota, report kNoSpace even though the request was applied above.
+  // Skipping it would make the members diverge, because their quotas may differ. The applier then
+  // raises the NOSPACE alarm, which blocks later writes on all members. etcd does the same in
+  // server/etcdserver/apply/quota.go.
   if (over && reply.error == Error::kOk) {
     effects->over_quota = true;
     reply = {.error = Error::kNoSpace};

@@ -25,13 +25,13 @@
 
 namespace mainstay::server {
 
-// Consequences of a request that the Applier must handle, in addition to the writes and the reply.
+// The follow-up work that Applier must do after a request was applied.
 struct ApplyEffects {
   bool over_quota = false;
   bool cluster_changed = false;
   bool migration_step = false;
-  // True if the request disarmed a CORRUPT alarm. The applier then resets the state hash, so that
-  // the old difference does not raise the alarm again.
+  // True if the request disarmed a CORRUPT alarm. The applier then discards the past checksums in
+  // StateHash. Otherwise the mismatch that raised the alarm would be detected again.
   bool corruption_cleared = false;
   bool awaits_removal = false;  // The reply must wait until the compacted revisions are removed.
   std::optional<CompactionBegun> compaction;
@@ -58,9 +58,9 @@ struct StateMachine {
   int64_t quota_bytes;
 };
 
-// Logs a malformed Raft entry and returns the error reply for it. Skipping the entry is safe: it
-// passed the WAL's checksum, so every member has the same bytes and skips it too. Treating it as
-// fatal would stop all members, and would stop them again after every restart.
+// Logs a malformed Raft entry and returns the error reply for it. Skipping the entry is safe. The
+// entry passed the WAL's checksum, so every member has the same bytes and skips it too. A fatal
+// error instead would stop all members, again after every restart.
 Reply SkipMalformed(const DecodedEntry& entry, Index index);
 
 }  // namespace mainstay::server
