@@ -21,9 +21,9 @@ namespace mainstay::server {
 namespace {
 
 // Returns the initial members with which to bootstrap the cluster, or an empty list if this member
-// must not bootstrap. It is called for a WAL that has no hard state yet. Such a WAL belongs either
-// to an unfinished bootstrap or to a member that is joining a running cluster. The flags decide: it
-// is a bootstrap if they describe a new cluster with the WAL's member ID and cluster ID.
+// must not bootstrap. `log` has no hard state yet, so the member is either bootstrapping or joining
+// a running cluster. The member is bootstrapping if the flags describe a new cluster with the same
+// member ID and cluster ID as `log`.
 std::vector<membership::Member> InitialMembersOf(const RecoveredLog& log, const Options& options) {
   StatusOr<NewMember> who = NewMemberFrom(options);
   if (!who.ok() || who->ids.member != log.identity.member ||
@@ -390,9 +390,9 @@ Status CheckNotCloned(const BootContext& boot, const BootResult& out) {
   return absl::OkStatus();
 }
 
-// Sets `out.log_fault`, which keeps the member from voting, if its Raft log is marked as
-// incomplete. Also fills `out.expected_peers` if the membership in the store may be empty or out of
-// date.
+// Sets `out.log_fault` if the member's Raft log is marked as incomplete, which keeps the member
+// from voting. Also fills `out.expected_peers` if the membership in the store may be empty or out
+// of date.
 Status DecideStanding(const BootContext& boot, BootResult& out) {
   if (out.dir.log_incomplete && (boot.options.force_vote || boot.options.force_new_cluster)) {
     MS_LOG(kWarn, "this member votes with an incomplete log; acknowledged writes may be lost");
