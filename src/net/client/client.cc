@@ -275,7 +275,10 @@ void Exchange::Connection::Serve(Exchange& user) {
   for (const Buffer& part : request.body) {
     out_.Add(part);
   }
-  user.request_.body.clear();
+  // Keep the body of a GET request, because Lose() may send the request again.
+  if (request.method != "GET") {
+    user.request_.body.clear();
+  }
   parser_.StartResponse(request.method);
   WantFlush();
 }
@@ -419,7 +422,7 @@ void Exchange::Write(const Buffer& bytes) {
 }
 
 size_t Exchange::unsent_bytes() const {
-  return request_.body.size() + (connection_ != nullptr ? connection_->unsent_bytes() : 0);
+  return connection_ != nullptr ? connection_->unsent_bytes() : request_.body.size();
 }
 
 void Exchange::Begin() {

@@ -4,6 +4,8 @@
 
 #include <gtest/gtest.h>
 
+#include <thread>
+
 #include "tests/integration/net/fixture.h"
 
 namespace mainstay::net {
@@ -53,6 +55,19 @@ class Record : public ResponseSink {
 
 std::string HowEnded(Ended::Kind kind) {
   return "ended " + std::to_string(static_cast<int>(kind));
+}
+
+// Returns a socket that is bound to a free loopback port but does not listen yet. Sets `url` to it.
+int BindLoopback(std::string* url) {
+  const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  sockaddr_in address{};
+  address.sin_family = AF_INET;
+  address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
+  socklen_t length = sizeof address;
+  EXPECT_EQ(::bind(fd, reinterpret_cast<sockaddr*>(&address), length), 0);
+  ::getsockname(fd, reinterpret_cast<sockaddr*>(&address), &length);
+  *url = "http://127.0.0.1:" + std::to_string(ntohs(address.sin_port));
+  return fd;
 }
 
 class ClientTest : public NetTest {
@@ -114,6 +129,55 @@ TEST_F(ClientTest, ReusesConnectionsWhenAllowed) {
   EXPECT_EQ(RoundTrip(url(), {.path = "/d", .reuse = true}), "200 /d");
 }
 
+// Plays a server that closes an idle connection just as the client reuses it. It responds to the
+// first request, closes the connection upon the second, and then responds to the retry. Each
+// response repeats the request's one-byte body, or is "-" if the request had no body.
+void CloseOnSecondRequest(int listener) {
+  const auto accept = [listener] {
+    const int fd = ::accept4(listener, nullptr, nullptr, SOCK_CLOEXEC);
+    const timeval timeout{20, 0};
+    ::setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
+    return fd;
+  };
+  const auto read_request = [](int fd) {
+    std::string head;
+    for (char c = 0; !head.ends_with("\r\n\r\n") && ::read(fd, &c, 1) == 1;) {
+      head += c;
+    }
+    char body = 0;
+    return head.find("Content-Length: 1\r\n") != std::string::npos && ::read(fd, &body, 1) == 1
+               ? std::string(1, body)
+               : "-";
+  };
+  const auto echo = [&](int fd) {
+    const std::string response = "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n" + read_request(fd);
+    EXPECT_EQ(::write(fd, response.data(), response.size()), std::ssize(response));
+  };
+  const int first = accept();
+  echo(first);
+  read_request(first);
+  ::close(first);
+  const int second = accept();
+  echo(second);
+  ::close(second);
+}
+
+// GET /members/hashkv carries the revision to hash in its body.
+TEST_F(ClientTest, ARetriedGetKeepsItsBody) {
+  std::string target;
+  const int listener = BindLoopback(&target);
+  ASSERT_EQ(::listen(listener, 10), 0);
+  std::jthread peer(CloseOnSecondRequest, listener);
+  for (const std::string body : {"a", "b"}) {
+    ClientRequest request{.reuse = true};
+    request.body.Append(Buffer::Copy(body));
+    EXPECT_EQ(RoundTrip(target, std::move(request)), "200 " + body);
+  }
+  ::shutdown(listener, SHUT_RDWR);  // Wakes the peer if the client never retried.
+  peer.join();
+  ::close(listener);
+}
+
 TEST_F(ClientTest, StreamsLargeBodiesInBothDirections) {
   Serve({.loops = 1});
   EXPECT_EQ(RoundTrip(url(), {.method = "POST", .path = "/p", .body_bytes = 5000000}, 50), "200 /p");
@@ -123,14 +187,8 @@ TEST_F(ClientTest, StreamsLargeBodiesInBothDirections) {
 }
 
 TEST_F(ClientTest, DistinguishesKindsOfFailure) {
-  const int listener = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  sockaddr_in address{};
-  address.sin_family = AF_INET;
-  address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-  socklen_t length = sizeof address;
-  ASSERT_EQ(::bind(listener, reinterpret_cast<sockaddr*>(&address), length), 0);
-  ::getsockname(listener, reinterpret_cast<sockaddr*>(&address), &length);
-  const std::string silent = "http://127.0.0.1:" + std::to_string(ntohs(address.sin_port));
+  std::string silent;
+  const int listener = BindLoopback(&silent);
   EXPECT_EQ(RoundTrip(silent, {}), HowEnded(Ended::Kind::kRefused));
   ASSERT_EQ(::listen(listener, 10), 0);
   EXPECT_EQ(RoundTrip(silent, {.timeout = milliseconds(50)}), HowEnded(Ended::Kind::kTimeout));
