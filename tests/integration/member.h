@@ -96,6 +96,8 @@ class TestMember {
     rpc::SnapshotOpener open_snapshot;
     rpc::StreamFn snapshot_handler = nullptr;
     int loops = 2;
+    // The pool that produces large responses. If it is null, the member uses its read pool.
+    WorkPool* long_response_pool = nullptr;
   };
   static Config DefaultConfig() {
     Config config;
@@ -103,7 +105,8 @@ class TestMember {
     config.server.election_timeout = std::chrono::milliseconds(200);
     config.server.initial_cluster = {{"default", {"http://127.0.0.1:2380"}}};
     config.server.advertise_client_urls = {"http://127.0.0.1:2379"};
-    // Serve a fake snapshot of slightly more than two chunks. The real exporter has its own tests.
+    // Replace the real snapshot, which has its own tests, with a fake one. The fake is slightly
+    // larger than two response messages of 32 KiB.
     config.open_snapshot = [](const auto&, const auto&) {
       return std::make_unique<TextStream>(std::string(2 * 32768 + 512, 's'));
     };
@@ -119,6 +122,7 @@ class TestMember {
   TestMember& operator=(const TestMember&) = delete;
   ~TestMember() { Stop(); }
 
+  // Starts the member with the current config(), on the data of its previous run if there was one.
   void Start() {
     MS_CHECK(server_ == nullptr);
     metrics_ = std::make_unique<MetricRegistry>();
@@ -139,7 +143,8 @@ class TestMember {
     net_->Accept();
   }
 
-  // Shuts down gracefully, from the network inward. Does nothing if the member is stopped.
+  // Shuts the member down gracefully: first the listeners, and then the server. Does nothing if the
+  // member is already stopped.
   void Stop() {
     if (server_ == nullptr) {
       return;
@@ -179,7 +184,8 @@ class TestMember {
  private:
   void StartFront() {
     services_ = std::make_unique<rpc::Services>(
-        rpc::Services::Params{config_.services, *server_, SystemClock(), *pool_, *pool_,
+        rpc::Services::Params{config_.services, *server_, SystemClock(), *pool_,
+ config_.long_response_pool != nullptr ? *config_.long_response_pool : *pool_,
                               *maintenance_pool_, *metrics_, config_.open_snapshot});
     grpc_front_ = std::make_unique<TestFront>(*services_, config_.snapshot_handler);
     http_front_ = std::make_unique<http::HttpFront>(*services_, config_.http);

@@ -45,16 +45,16 @@ void ResponseStreamer::Start(size_t held_bytes) {
   }
 }
 
+Error ResponseStreamer::Rejection(Error error) const {
+  return limit_.error == Error::kTimeout ? Error::kTimeout : error;
+}
+
 bool ResponseStreamer::CountHeld(size_t bytes) {
   if (bytes == 0 || call_.ended() || call_.memory().Reserve(bytes)) {
     return true;
   }
   done_ = true;
-  // The error is normally kOverloaded. But if this is the response of a transaction that has
-  // already been applied, kOverloaded would wrongly tell the client that the write did not happen.
-  // Such a caller sets `limit_.error` to kTimeout, which leaves the outcome open, so use that.
-  call_.FinishUnread(
-      ToStatus(limit_.error == Error::kTimeout ? Error::kTimeout : Error::kOverloaded));
+  call_.FinishUnread(ToStatus(Rejection(Error::kOverloaded)));
   return false;
 }
 
@@ -124,7 +124,7 @@ void ResponseStreamer::Kick() {
       call_.shared_from_this());
   if (!taken) {
     done_ = true;
-    call_.Finish(ToStatus(Error::kTooManyRequests));
+    call_.Finish(ToStatus(Rejection(Error::kTooManyRequests)));
   }
 }
 

@@ -86,6 +86,10 @@ class ResponseStreamer {
   // Reserves `bytes` in the connection's memory budget. If they do not fit, ends the call and
   // returns false.
   bool CountHeld(size_t bytes);
+  // Returns the error for a call that is rejected for lack of resources, which is normally `error`.
+  // But clients take a rejection as proof that a write did not happen. So the response of an
+  // applied transaction, whose `limit_.error` is kTimeout, fails with kTimeout instead.
+  Error Rejection(Error error) const;
   void ScheduleProgressCheck();
   void CheckProgress();
   // Starts the next step, unless a step is running or too much output is buffered.

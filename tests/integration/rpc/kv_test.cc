@@ -170,7 +170,8 @@ TEST_F(KvTest, LargeRangesInAWriteTxnSeeTheStateAtTheirPosition) {
     pb::TxnResponse response;
     ASSERT_EQ(Txn(txn, &response), kOkOutcome);
     ASSERT_EQ(response.responses_size(), 6);
-    const int before = kKeys + round;  // The key "long/new" exists after the first round.
+    // The number of keys before the transaction. The first round adds the key "long/new".
+    const int before = kKeys + round;
     const auto check = [&](const pb::RangeResponse& r, int kvs, int count, bool more) {
       ASSERT_EQ(r.kvs_size(), kvs);
       EXPECT_EQ(r.count(), count);
@@ -191,6 +192,39 @@ TEST_F(KvTest, LargeRangesInAWriteTxnSeeTheStateAtTheirPosition) {
     EXPECT_EQ(response.responses(4).response_range().kvs(0).value(), "");
     check(response.responses(5).response_range(), 100, kKeys + 1, true);
   }
+}
+
+// A member whose pool for large responses always has a full queue.
+class FullResponsePoolTest : public RpcTest {
+ protected:
+  FullResponsePoolTest() : RpcTest(WithFullPool()) {}
+
+ private:
+  struct FullPool : WorkPool {
+    bool TrySubmit(absl::AnyInvocable<void()>) override { return false; }
+  };
+  static TestMember::Config WithFullPool() {
+    static FullPool pool;
+    TestMember::Config config = TestMember::DefaultConfig();
+    config.long_response_pool = &pool;
+    return config;
+  }
+};
+
+// Clients treat "too many requests" as proof that a write was not applied. So a transaction that
+// was applied, but whose response cannot be produced, must fail with a timeout instead.
+TEST_F(FullResponsePoolTest, AnAppliedTxnIsNotReportedAsRejected) {
+  for (int i = 0; i < 300; ++i) {
+    Put("long/" + std::to_string(i), std::string(3000, 'a'));
+  }
+  pb::TxnRequest txn;
+  pb::RangeRequest* range = txn.add_success()->mutable_request_range();
+  range->set_key("long/");
+  range->set_range_end("long0");
+  txn.add_success()->mutable_request_put()->set_key("written");
+  pb::TxnResponse response;
+  EXPECT_EQ(Txn(txn, &response), Outcome(StatusCode::UNAVAILABLE, "etcdserver: request timed out"));
+  EXPECT_EQ(Get("written").count(), 1);
 }
 
 TEST_F(KvTest, AReadOnlyTxnTakesNoRevision) {
