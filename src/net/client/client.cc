@@ -422,7 +422,7 @@ void Exchange::Write(const Buffer& bytes) {
 }
 
 size_t Exchange::unsent_bytes() const {
-  return connection_ != nullptr ? connection_->unsent_bytes() : request_.body.size();
+  return request_.body.size() + (connection_ != nullptr ? connection_->unsent_bytes() : 0);
 }
 
 void Exchange::Begin() {
