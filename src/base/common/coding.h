@@ -96,16 +96,18 @@ constexpr uint32_t BytesTag(uint32_t field) {
   return WireTag(field, WireType::kBytes);
 }
 
-// Returns the encoded size of a varint field, including its tag. In this function and the
-// ...FieldSize() and Put...Field() functions below, a zero or empty value is omitted, as in proto3.
-// The Put...() functions write at `to` and return a pointer past the last byte written.
+// Returns the encoded size of a varint field, including its tag. The size is 0 if `v` is 0, because
+// proto3 omits zero values.
 inline size_t VarintFieldSize(uint32_t field, uint64_t v) {
   return v == 0 ? 0 : VarintSize(WireTag(field, WireType::kVarint)) + VarintSize(v);
 }
+// Returns the encoded size of a length-delimited field, including its tag. The size is 0 for an
+// empty value, which proto3 omits.
 inline size_t BytesFieldSize(uint32_t field, size_t length) {
   return length == 0 ? 0
                      : VarintSize(WireTag(field, WireType::kBytes)) + VarintSize(length) + length;
 }
+// Writes a varint field at `to`, unless `v` is 0. Returns a pointer past the written bytes.
 inline char* PutVarintField(char* to, uint32_t field, uint64_t v) {
   return v == 0 ? to : PutVarint(PutVarint(to, WireTag(field, WireType::kVarint)), v);
 }
@@ -113,6 +115,8 @@ inline char* PutVarintField(char* to, uint32_t field, uint64_t v) {
 inline char* PutBytesHead(char* to, uint32_t field, size_t length) {
   return PutVarint(PutVarint(to, WireTag(field, WireType::kBytes)), length);
 }
+// Writes a length-delimited field at `to`, unless `bytes` is empty. Returns a pointer past the
+// written bytes.
 inline char* PutBytesField(char* to, uint32_t field, std::string_view bytes) {
   if (bytes.empty()) {
     return to;
@@ -223,9 +227,9 @@ class WireReader {
   std::string_view bytes_;
 };
 
-// Calls `add(uint64_t)` for each value of the repeated varint field at which the reader `field` is
-// positioned. The values may be packed or unpacked. Returns false as soon as `add` returns false or
-// a value is malformed. If the field has another wire type, `add` is not called.
+// Calls `add(uint64_t)` for each value of a repeated varint field, whether packed or unpacked.
+// `field` is a reader that is positioned at the field. Returns false as soon as `add` returns false
+// or a value is malformed. A fixed-width field or a group yields no values.
 template <class Add>
 bool ForEachVarint(const WireReader& field, Add add) {
   if (field.type() == WireType::kVarint) {

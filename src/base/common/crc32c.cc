@@ -92,10 +92,10 @@ uint32_t MultiplySoftware(uint32_t a, uint32_t b) {
 }
 
 #if defined(__x86_64__)
-// Computes the same result as MultiplySoftware() with the CPU's carry-less multiplication. The
-// 64-bit product must then be reduced modulo kPolynomial. Because the bit order is reversed, the
-// terms x^32 and above are in the low half. The CRC32 instruction reduces that half, and the result
-// is added (XORed) to the high half.
+// Computes the same result as MultiplySoftware(), but uses the CPU's carry-less multiplication. The
+// 64-bit product must then be reduced modulo kPolynomial. In reversed bit order, the product's low
+// half holds the terms x^32 and above. The CRC32 instruction reduces the low half, and the
+// remainder is XORed with the high half.
 __attribute__((target("sse4.2,pclmul"))) uint32_t MultiplyHardware(uint32_t a, uint32_t b) {
   const __m128i product = _mm_clmulepi64_si128(_mm_cvtsi64_si128(static_cast<int64_t>(a)),
                                                _mm_cvtsi64_si128(static_cast<int64_t>(b)), 0);
@@ -138,8 +138,8 @@ uint32_t Crc32cExtend(uint32_t crc, std::string_view bytes) {
 
 uint32_t Crc32cCombine(uint32_t crc_a, uint32_t crc_b, uint64_t length_b) {
   // A CRC is linear, so crc(A followed by B) = crc(A) * x^(8 * length_b) XOR crc(B), modulo
-  // kPolynomial. This holds even with CRC-32C's initial and final inversion, which cancel out. The
-  // loop does the multiplication with one precomputed power of x for each set bit of length_b.
+  // kPolynomial. The loop computes the product, using one precomputed power of x for each set bit
+  // of length_b. CRC-32C's initial and final bit inversions cancel out in this formula.
   static const std::array<uint32_t, 64> powers = MakePowers();
   for (size_t i = 0; length_b != 0; ++i, length_b >>= 1) {
     if (length_b & 1) {

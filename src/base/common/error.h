@@ -91,7 +91,7 @@ enum class Error : uint8_t {
   kInternal,  // An unexpected failure, whose details are in the server log.
   kOverloaded,  // A memory or queue limit was reached.
   kUnknownEnum,  // The request has an undefined enum value.
-  kStoreFault,  // This member is replacing its store with a snapshot from the leader.
+  kStoreFault,  // This member's key-value store is faulty and is being replaced.
   kLastVoter,  // The membership change would leave the cluster without a voter.
   kNameTooLong,  // The user or role name is longer than etcd can store.
   kCount,

@@ -43,8 +43,8 @@ std::string NumberError(std::string_view function, std::string_view text, std::s
   return fmt::format("strconv.{}: parsing {}: {}", function, GoQuote(text), why);
 }
 
-// Removes the base prefix from `digits`, and also its underscores if they are validly placed.
-// Returns the base that the prefix indicates.
+// Removes a prefix such as "0x" from `digits`, and returns the number base that the prefix selects.
+// Also removes underscores, unless one is leading, trailing or doubled.
 int StripNumberPrefix(std::string& digits) {
   int base = 10;
   const bool well_placed =

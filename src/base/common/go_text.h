@@ -49,8 +49,9 @@ struct Parsed {
   std::string error;
   bool ok() const { return error.empty(); }
 };
-// These functions mirror Go's strconv.ParseInt, ParseUint and ParseBool, and time.ParseDuration.
-// Base 0, which flags use, accepts the prefixes 0x, 0o, 0b and 0, and underscores between digits.
+// These functions mirror Go's strconv.ParseInt, ParseUint and ParseBool, and time.ParseDuration. If
+// `base` is 0, as for command-line flags, a prefix (0x, 0o, 0b or 0) selects the base. Underscores
+// between digits are then allowed too.
 Parsed<int64_t> GoParseInt(std::string_view text, int base);
 Parsed<uint64_t> GoParseUint(std::string_view text, int base);
 Parsed<bool> GoParseBool(std::string_view text);

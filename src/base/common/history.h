@@ -14,7 +14,8 @@
 
 namespace mainstay {
 
-// The event that started a cluster's history, that is, its current unbroken sequence of writes.
+// How a cluster's history began. A history is an unbroken sequence of committed writes, and each
+// bootstrap, restore or --force-new-cluster starts a new history.
 enum class HistoryStart : uint8_t {
   // The cluster's data was first written by etcd, or by a version of Mainstay without history IDs.
   kInherited,
@@ -32,19 +33,19 @@ constexpr std::string_view NameOf(HistoryStart start) {
 // Identifies a cluster's history: the unbroken sequence of committed writes since the cluster's
 // last bootstrap, restore or --force-new-cluster.
 struct History {
-  // The history ID, which is the same on all members and is printed as 16 hex digits. It is 0 if
-  // the member does not know it yet.
+  // The ID of this history, which is the same on all members and is printed as 16 hex digits. The
+  // value is 0 until the member has learned the ID.
   uint64_t id = 0;
-  // The history ID that the data had before the restore or --force-new-cluster that started this
-  // history. It is 0 if there is none or if it is unknown.
+  // The ID of the previous history, from which a restore or --force-new-cluster took the data. The
+  // value is 0 if the previous history does not exist or is unknown.
   uint64_t parent = 0;
   HistoryStart start = HistoryStart::kInherited;
-  // The store's revision when this history began. After a restore, this includes the amount given
-  // with --bump-revision. It is 0 if unknown.
+  // The store's revision when this history began, or 0 if unknown. After a restore, the revision
+  // includes the increase from --bump-revision.
   int64_t first_revision = 0;
-  // A text that identifies the data from which this history started, such as the revision and
-  // checksum of a restored snapshot. Members that do not know the history ID yet compare this text
-  // to check that they started from the same data. It is empty if unknown.
+  // Describes the data that the cluster started from, such as the revision and checksum of a
+  // restored snapshot. Empty if unknown. Until members know the history ID, they compare this text
+  // to check that they all started from the same data.
   std::string origin{};
 
   friend bool operator==(const History&, const History&) = default;

@@ -49,8 +49,8 @@ class Json {
  private:
   struct Document;
   Json Child(const boost::json::value* value) const;
-  // Takes the result of a type check and returns it unchanged. If the check failed, ok() returns
-  // false for the whole document from then on.
+  // Marks the whole document as invalid if `right_type` is false, so that ok() returns false from
+  // then on. Returns `right_type`.
   bool Expect(bool right_type) const;
 
   std::shared_ptr<Document> document_;

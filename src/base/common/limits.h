@@ -21,7 +21,8 @@ inline constexpr size_t kReadsPendingMax = 262144;
 inline constexpr std::chrono::nanoseconds kMemberChangeTimeMax = std::chrono::minutes(1);
 // The gRPC server accepts messages of up to --max-request-bytes plus this many bytes, as etcd does.
 inline constexpr size_t kGrpcOverheadBytes = 512 << 10;
-// A Buffer of at least this size is added to an output queue by reference. Smaller ones are copied.
+// When a message is assembled for sending, a Buffer of at least this size is shared instead of
+// copied.
 inline constexpr size_t kReferenceBytesMin = 4096;
 
 }  // namespace mainstay

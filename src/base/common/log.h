@@ -50,7 +50,8 @@ class LogLine {
   LogLine& Num(std::string_view key, int64_t value);
   LogLine& Unsigned(std::string_view key, uint64_t value);
   LogLine& Bool(std::string_view key, bool value);
-  // Adds an ID as an unpadded hex string, as etcd prints IDs. See also log_peers.h.
+  // Adds an ID in unpadded hex, as etcd prints IDs. For a member ID that was registered with
+  // NamePeerInLog(), also adds the member's name and URLs.
   LogLine& Hex(std::string_view key, uint64_t id);
   // Adds a duration in Go's format, such as "1.5s".
   LogLine& Duration(std::string_view key, std::chrono::nanoseconds value);

@@ -164,9 +164,9 @@ std::string MetricRegistry::RenderText() const {
           out += fmt::format("{}_bucket{} {}\n", name,
                              Braced(labels, "le=\"" + Number(bound) + "\""), below);
         }
-        // For the _count line, reuse `below`, the value just printed for the +Inf bucket.
-        // Prometheus expects the two to be equal, and a separate read could differ if another
-        // thread calls Observe() during the scrape.
+        // Print `below`, the count of the +Inf bucket, as the histogram's _count too. Prometheus
+        // expects both values to be equal. Reading `h.count_` instead could give a different value,
+        // because other threads may call Observe() meanwhile.
         out += fmt::format("{}_sum{} {}\n{}_count{} {}\n", name, Braced(labels),
                            Number(h.sum_.load(std::memory_order_relaxed)), name, Braced(labels),
                            below);

@@ -104,7 +104,7 @@ class MetricRegistry {
   struct Family {
     Type type;
     std::string help;
-    // The key is the label list as it appears in the output.
+    // The family's metrics, keyed by their labels in Prometheus text format.
     std::map<std::string, Instrument> by_labels;
   };
   Instrument& Find(std::string_view name,

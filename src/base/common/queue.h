@@ -47,9 +47,9 @@ class BoundedQueue {
     items_.push_back(std::move(item));
     return items_.size() == 1 ? PushResult::kPushedFirst : PushResult::kPushed;
   }
-  // Moves as many items as fit from the front of `items` into the queue, and returns their number.
-  // The remaining items are unchanged. Sets `*first` to true if the queue was empty, in which case
-  // the caller must wake the consumer.
+  // Moves items from the front of `items` into the queue until the queue is full. Returns the
+  // number of items moved, and leaves the others unchanged. Sets `*first` to true if the queue was
+  // empty before, in which case the caller must wake the consumer.
   [[nodiscard]] size_t TryPushSome(std::span<T> items, bool* first) {
     MutexLock lock(mu_);
     *first = items_.empty();
@@ -74,8 +74,8 @@ class BoundedQueue {
     items->clear();
     return first ? PushResult::kPushedFirst : PushResult::kPushed;
   }
-  // Replaces the content of `*out` with all queued items. The queue reuses the old capacity of
-  // `*out`. Returns false if the queue was empty.
+  // Moves all queued items into `*out`, replacing its content. Returns false if the queue was
+  // empty. The two vectors are swapped, so the queue reuses the memory of `*out`.
   bool PopAll(std::vector<T>* out) {
     out->clear();
     MutexLock lock(mu_);

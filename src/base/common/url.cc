@@ -106,9 +106,9 @@ bool GoAcceptsLocation(const UrlParts& parts) {
          (!parts.path.starts_with('/') || HasValidEscapes(parts.path)) && HasValidEscapes(fragment);
 }
 
-// Returns true if an HTTP URL is acceptable in a flag: it has a port, no password, and no query or
-// fragment. A URL with a path passes the last test, so that CheckUrl() can reject it with the more
-// specific error about the path.
+// Returns true if an HTTP URL is acceptable in a command-line flag. The URL must have a port, and
+// no password, query or fragment. A query or fragment is tolerated after a path, because CheckUrl()
+// then rejects the path with a more specific error.
 bool FitsFlag(const UrlParts& parts) {
   return !parts.port.empty() && parts.userinfo.value_or("").find(':') == std::string_view::npos &&
          (parts.query_and_fragment.empty() || !parts.path.empty());

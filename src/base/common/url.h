@@ -50,8 +50,8 @@ struct UrlParts {
 // Splits a URL into its parts. As in Go, a name before the first colon counts as the scheme, so
 // "localhost:2379" has the scheme "localhost".
 UrlParts SplitUrl(std::string_view url);
-// Like SplitUrl(), but also accepts an address such as "localhost:2379". If `text` has no "://", it
-// is read as beginning with the host.
+// Like SplitUrl(), but also accepts an address without a scheme, such as "localhost:2379". Any text
+// without "://" is parsed as such an address.
 UrlParts SplitUrlOrAddress(std::string_view text);
 
 enum class UrlRules : uint8_t {
@@ -63,8 +63,9 @@ enum class UrlRules : uint8_t {
   kFlag,
 };
 
-// Checks that the scheme is http, https, unix or unixs, that an HTTP URL has the form host:port
-// without a path, and that the URL meets `rules`. Returns InvalidArgument with etcd's error text.
+// Validates a member URL, and returns InvalidArgument with etcd's error text if the URL is invalid.
+// The scheme must be http, https, unix or unixs. An HTTP URL must have the form host:port, without
+// a path. `rules` selects additional checks.
 Status CheckUrl(std::string_view url, UrlRules rules);
 
 // Returns `url` with its scheme in lower case and nothing else changed. Member IDs and cluster IDs

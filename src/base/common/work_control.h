@@ -31,9 +31,9 @@ class WorkControl {
 
   // Creates a WorkControl that never cancels or slows down the work.
   WorkControl() = default;
-  // Creates a WorkControl that cancels the work once `canceled` is true. Check() is then cheap
-  // enough to call after every key. Use this constructor if the work includes a RocksDB compaction,
-  // because RocksDB can poll only a flag.
+  // Creates a WorkControl that cancels the work once `canceled` is true. With this constructor,
+  // Check() only reads the flag and is cheap enough for a tight loop. Use this constructor to
+  // cancel a RocksDB compaction, because RocksDB can poll a flag but cannot call a hook.
   explicit WorkControl(std::atomic<bool>& canceled) : canceled_(&canceled) {}
   // Creates a WorkControl whose Check() calls `hook` and returns the hook's result.
   explicit WorkControl(Hook hook) : hook_(std::move(hook)) {}

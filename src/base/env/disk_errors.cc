@@ -139,8 +139,9 @@ Status DiskRetry::Run(absl::FunctionRef<Status()> call) {
     MS_LOG(kWarn, "a disk operation failed; check the disk if this continues")
         .Error(Message(status));
   }
-  // Track the total time slept as a second measure of the timeout. A simulated clock does not
-  // advance during this call, so the clock alone would never end the loop.
+  // Add up the time spent sleeping, and end the retries when either this sum or the clock reaches
+  // kRetryTimeout. The sum is needed in the simulator, whose clock does not advance during this
+  // loop.
   std::chrono::nanoseconds slept{0};
   for (auto pause = kRetryPauseMin; is_transient(status); pause = std::min(2 * pause, kRetryPauseMax)) {
     const MonoTime now = clock_.Now();

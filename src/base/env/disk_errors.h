@@ -1,8 +1,8 @@
 // Recognizes disk errors that may be temporary, and retries the operations that fail with them.
 //
 // A failed system call does not mean that the data on disk is corrupt, so a member first retries
-// the call. If the errors continue, the member fails the request or restarts itself. It discards a
-// file only when another member can supply a replacement (decision D102).
+// the call. If the errors continue, the member fails the request or restarts itself. The member
+// discards a file only when another member can supply a replacement (decision D102).
 #pragma once
 
 #include <atomic>
@@ -28,14 +28,14 @@ namespace mainstay {
 // memory. Such an error says nothing about a file's content, so the caller must not treat the file
 // as corrupt.
 bool IsResourceShortage(std::string_view message);
-// Returns true if `message` reports an error that may go away on a retry. These are resource
-// shortages, and failures of a device or a network file system (EIO, ESTALE and similar). A bad
-// sector is permanent, but also returns true because it is reported as EIO.
+// Returns true if `message` reports an error that may go away on a retry. Such errors are resource
+// shortages, and failures of a device or a network file system (EIO, ESTALE and similar). The
+// function also returns true for a permanently bad sector, because the kernel reports EIO for that
+// too.
 bool IsTransientDiskError(std::string_view message);
 
-// Returns an error status that requests a restart of the member. Use it when the member cannot
-// continue but has found no corruption. On seeing this status, the code that runs the member shuts
-// the member down and starts it again from its data directory.
+// Returns an error status that makes the member shut down and start again from its data directory.
+// Use this status when the member cannot continue but has found no corruption.
 Status RestartNeeded(std::string_view cause);
 // Returns true if `status` was created by RestartNeeded().
 bool IsRestartNeeded(const Status& status);
@@ -50,10 +50,11 @@ class DiskRetry {
   DiskRetry(const Clock& clock, std::function<void(std::chrono::nanoseconds)> sleep)
       : clock_(clock), sleep_(std::move(sleep)) {}
 
-  // Runs `call` and returns its status. If the call fails with a transient disk error, retries it
-  // for up to kRetryTimeout.
-  // Once any call has used up that time, later calls fail without retries, so that a dead disk does
-  // not block every thread. Retries resume when no call has failed this way for kRetryTimeout.
+  // Runs `call` and returns its status. A transient disk error is retried for up to kRetryTimeout.
+  //
+  // If the retries time out, the disk is presumed dead. Later calls then fail without retries, so
+  // that the disk does not block every thread. Retries resume after a period of kRetryTimeout
+  // without a transient error.
   Status Run(absl::FunctionRef<Status()> call);
 
  private:

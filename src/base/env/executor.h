@@ -17,23 +17,23 @@
 
 namespace mainstay {
 
-// The work of one long-lived thread. While that thread sleeps, a thread that calls
-// TaskHandle::Wake() may run the task itself, to save a thread switch (see inline_runner.h). A
-// task's methods are never called concurrently, except for cost().
+// The work of one long-lived thread, split into calls to RunOnce(). A task's methods are never
+// called concurrently, except for cost(). To save a thread switch, the caller of TaskHandle::Wake()
+// may run a sleeping task on the caller's own thread (see inline_runner.h).
 class Task {
  public:
   virtual ~Task() = default;
   // Does the work that is ready now, without waiting for more. Returns true if there was any work.
   // If RunOnce() and HasMore() both return true, the executor calls RunOnce() again immediately.
   virtual bool RunOnce() = 0;
-  // Returns true if the last RunOnce() may have left work undone. Newly arrived work need not be
-  // reported if its sender calls TaskHandle::Wake(), which causes another run anyway.
+  // Returns true if the last RunOnce() may have left work undone. The result may ignore newly
+  // arrived work that comes with a TaskHandle::Wake(), because Wake() causes another run anyway.
   virtual bool HasMore() const { return true; }
   // Returns the time at which RunOnce() must be called even if nothing wakes the task, or kNever.
   virtual MonoTime NextWake() const { return kNever; }
-  // Returns how expensive the pending work is. Unless the result is kUnbounded, a thread that calls
-  // TaskHandle::Wake() may do the work itself instead of waking the task's thread. Must be
-  // thread-safe.
+  // Returns how expensive the task's pending work is. The caller of TaskHandle::Wake() may do cheap
+  // work itself instead of waking the task's thread. kUnbounded forbids that shortcut.
+  // Implementations must be thread-safe.
   virtual Cost cost() const { return Cost::kUnbounded; }
 };
 
@@ -47,8 +47,8 @@ class TaskHandle {
   virtual void Wake() = 0;
 };
 
-// Gives each Task its own thread. As an optimization, when one task wakes another that has only
-// cheap work, the first task's thread may do that work too (see inline_runner.h).
+// Gives each Task its own thread. As an optimization, a task with little work may run on the thread
+// that wakes it (see inline_runner.h).
 class Executor {
  public:
   virtual ~Executor() = default;

@@ -33,18 +33,19 @@ class File {
   // true. Otherwise returns false without blocking, and the caller should use ReadAt().
   // Thread-safe.
   virtual bool ReadCached(uint64_t /*offset*/, std::span<char> /*out*/) const { return false; }
-  // Hints that these bytes will be read soon, so that the kernel can start loading them.
-  // Thread-safe.
+  // Hints that the `length` bytes at `offset` will be read soon, so that the kernel can start
+  // loading them. Thread-safe.
   virtual void Prefetch(uint64_t /*offset*/, size_t /*length*/) const {}
   // Writes `bytes` at `offset`. The data is not durable until DataSync() succeeds.
   virtual Status WriteAt(uint64_t offset, std::string_view bytes) = 0;
   // Makes the file's data durable, along with the metadata needed to read it, like fdatasync().
   virtual Status DataSync() = 0;
-  // Sets the file's size, like ftruncate(). A shorter file is extended with zeros. The new size is
-  // not durable until DataSync() succeeds.
+  // Sets the file's size, like ftruncate(). Growing a file fills the new part with zeros. The new
+  // size is not durable until DataSync() succeeds.
   virtual Status Truncate(uint64_t size) = 0;
-  // Allocates disk blocks for the first `size` bytes, so that later writes need not allocate any. A
-  // shorter file is extended with zeros. Returns ResourceExhausted if the disk is full.
+  // Allocates disk blocks for the first `size` bytes, so that later writes need not allocate any.
+  // If the file is shorter than `size`, it is extended with zeros. Returns ResourceExhausted if the
+  // disk is full.
   virtual Status Preallocate(uint64_t size) = 0;
   // Returns the file's current size in bytes, including preallocated space.
   virtual StatusOr<uint64_t> Size() const = 0;
@@ -65,8 +66,8 @@ class FileLock {
   virtual ~FileLock() = default;
 };
 
-// Opens files and changes directories. A creation, rename or removal is durable only after
-// SyncDir().
+// The interface for opening, renaming and removing files and directories. A creation, rename or
+// removal is durable only after SyncDir().
 class FileSystem {
  public:
   virtual ~FileSystem() = default;
@@ -109,9 +110,9 @@ class FileSystem {
 // Returns the process-wide FileSystem that accesses the real disk.
 FileSystem& PosixFileSystem();
 
-// Returns ResourceExhausted unless the disk that holds `path` has `bytes` free, plus a reserve for
-// the member's next WAL segment and RocksDB flush. Call this before optional work that could fill
-// the disk.
+// Checks that `bytes` can be written to the disk that holds `path`, and returns ResourceExhausted
+// if not. The check keeps a reserve for the member's next WAL segment and RocksDB flush. Call this
+// function before optional work that could fill the disk.
 Status CheckFreeSpace(FileSystem& fs, const std::string& path, uint64_t bytes = 0);
 // Returns the content of a file. Returns NotFound if the file does not exist, and ResourceExhausted
 // if it is larger than `size_max`. The size limit is not enforced for files smaller than 64 KiB.

@@ -1,5 +1,6 @@
-// Two heuristics that LoopThreads (inline_runner.h) uses: when to busy-poll for events, and when to
-// hand the event loop to the standby thread. Only inline_runner.cc and its tests use this header.
+// Two heuristics for an event loop (see LoopThreads in inline_runner.h). AdaptiveSpin decides when
+// to busy-poll for events. HandoffBudget decides when a spare thread may run the loop while the
+// loop's primary thread does blocking work. Only inline_runner.cc and its tests use this header.
 //
 // Threads     Only the primary thread of an event loop uses these classes.
 // Sources     docs/internals/inline-execution.md.
@@ -10,9 +11,9 @@
 
 namespace mainstay {
 
-// Decides whether an event loop thread should briefly busy-poll (spin) for the next event before it
-// sleeps. The thread spins only if each of the last kHitsMin events arrived within kSpinMax. The
-// next event is then likely to arrive as quickly, so little CPU time is wasted.
+// Decides whether an event loop thread should briefly busy-poll (spin) for the next event before
+// sleeping. The thread spins only if each of its last kHitsMin waits was shorter than kSpinMax. The
+// next wait is then likely to be short too, so spinning wastes little CPU time.
 class AdaptiveSpin {
  public:
   // The longest time to spin. This is long enough for a client on the same machine to receive a
@@ -31,14 +32,13 @@ class AdaptiveSpin {
   int hits_ = 0;
 };
 
-// Limits how often an event loop's primary thread hands the loop to its standby thread. The primary
-// thread does such a handoff in order to run a task that may block, without waking the task's own
-// thread. This saves time only if no events arrive meanwhile, so that the standby thread stays
-// asleep.
+// Limits how often an event loop is handed from its primary thread to its standby (spare) thread. A
+// handoff lets the primary thread run a blocking task itself instead of waking the task's thread.
+// The handoff saves time only if the standby thread stays asleep because no events arrive.
 //
-// A handoff during which the standby thread stays asleep adds 1 to a budget. Any other handoff
-// subtracts kDisturbance. When the budget reaches 0, the next kAttemptsMin handoffs are refused.
-// That number doubles each time the budget runs out again, up to kAttemptsMax.
+// The limit is a budget of points. A handoff earns 1 point if the standby thread stays asleep, and
+// costs kDisturbance points otherwise. At 0 points, the next kAttemptsMin handoffs are refused. The
+// number of refusals doubles each time the budget runs out again, up to kAttemptsMax.
 class HandoffBudget {
  public:
   static constexpr int kMax = 64;
@@ -46,8 +46,8 @@ class HandoffBudget {
   static constexpr int kAttemptsMin = 32;
   static constexpr int kAttemptsMax = 4096;
 
-  // Returns true if the event loop may be handed to the standby thread now. If the budget is 0,
-  // counts the refusal, and refills half of the budget after enough refusals.
+  // Returns true if the budget allows handing the event loop to the standby (spare) thread now. An
+  // empty budget refuses `attempts_needed_` calls, and is then refilled to half of kMax.
   bool Allows() {
     if (left_ == 0 && ++attempts_ > attempts_needed_) {
       attempts_ = 0;
@@ -56,8 +56,8 @@ class HandoffBudget {
     }
     return left_ > 0;
   }
-  // Updates the budget after the primary thread has taken the event loop back. `disturbed` is true
-  // if the standby thread had to wake up and run the loop in the meantime.
+  // Updates the budget after the event loop was lent to the standby (spare) thread. `disturbed` is
+  // true if the standby thread had to wake up to handle events, which makes the handoff a loss.
   void Record(bool disturbed) {
     left_ = std::clamp(left_ + (disturbed ? -kDisturbance : 1), 0, kMax);
     if (left_ == kMax) {
@@ -67,7 +67,7 @@ class HandoffBudget {
 
  private:
   int left_ = kMax / 2;
-  int attempts_ = 0;  // The number of handoffs that were refused since the budget reached 0.
+  int attempts_ = 0;  // The number of Allows() calls that were refused since `left_` reached 0.
   int attempts_needed_ = kAttemptsMin;
 };
 

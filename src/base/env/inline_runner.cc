@@ -69,8 +69,9 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
       const InlineRunner inline_runner;
       wait_ms = body_.RunTurn({events.data(), n});
     }
-    // An inactive standby thread does not see events. Activate it, so that Wake() wakes it and it
-    // notices `stop_`.
+    // Shut down the standby thread, which is this event loop's spare thread. It sleeps through all
+    // events until SetStandbyActive(true) is called. After that call, Wake() can wake it, and it
+    // sees `stop_` and exits.
     SetStandbyActive(true);
     body_.Wake();
     standby_.join();
@@ -91,13 +92,14 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
       disturbed_.store(true);
       wait_ms = body_.RunTurn({events.data(), n});
       if (!standby_active_.load()) {
-        // The primary thread took the loop back during this iteration, and may be sleeping with an
-        // outdated timeout. Wake it so that it computes a new one.
+        // Wake the event loop's primary thread so that it recomputes its epoll timeout. That thread
+        // resumed running the loop during the RunTurn() above, so it may be sleeping with an
+        // outdated timeout.
         body_.Wake();
       }
     }
-    // Wake the primary thread again so that it notices `stop_`. This standby thread may have
-    // consumed the wake-up event that Stop() sent.
+    // Wake the event loop's other thread so that it sees `stop_` and exits. Stop() has already sent
+    // a wake-up event, but the current thread may have consumed that event.
     body_.Wake();
   }
 
@@ -108,8 +110,8 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
 
   size_t AwaitAfterHandoff(Events& events) {
     const MonoTime idle_from = clock_.Now();
-    // Compute the timeout again. The standby thread may have run the event loop during the handoff,
-    // which makes the primary thread's earlier timeout outdated.
+    // Recompute the epoll timeout. While this thread was busy with a blocking task, the standby
+    // (spare) thread may have run the event loop and changed its timers.
     const int wait_ms = body_.ReplanSleep();
     for (;;) {
       const bool spins = wait_ms > 0 && spin_.ShouldSpin();
@@ -140,26 +142,28 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
     standby_active_.store(on);
     epoll_event event{};
     event.events = on ? uint32_t{EPOLLIN} : 0;
-    // Make standby_epoll_ start or stop watching epoll_. If epoll_ already has pending events,
-    // starting to watch it wakes the standby thread at once.
+    // Make `standby_epoll_` start or stop watching `epoll_`. The standby (spare) thread sleeps on
+    // `standby_epoll_`, so this decides whether the event loop's events wake that thread. Events
+    // that are already pending wake it at once.
     MS_CHECK(::epoll_ctl(standby_epoll_, EPOLL_CTL_MOD, epoll_, &event) == 0);
   }
 
   const int epoll_;
-  // The standby thread waits on this epoll instance, which watches `epoll_` only while the standby
-  // thread is active.
+  // The epoll instance on which the standby (spare) thread sleeps. This instance watches `epoll_`
+  // only while the standby thread is responsible for running the event loop.
   const int standby_epoll_;
   Clock& clock_;
   Body& body_;
 
-  // Only the primary thread uses these three fields.
+  // Only the thread that executes RunPrimary() uses the next three fields, so they need no lock.
   HandoffBudget budget_;
   AdaptiveSpin spin_;
   bool handed_off_ = false;
 
   std::atomic<bool> stop_{false};
   std::atomic<bool> standby_active_{false};
-  // True if the standby thread has had to run the event loop since the last TakeOver().
+  // True if the standby (spare) thread has woken up and run the event loop since the last
+  // TakeOver().
   std::atomic<bool> disturbed_{false};
   std::thread standby_, primary_;
 };
@@ -172,8 +176,9 @@ InlineRunner::~InlineRunner() {
   if (!outermost_) {
     return;
   }
-  // Run the queued tasks, with the CPU-only tasks first. A task may queue further tasks while it
-  // runs. After kRunsMax tasks, wake the remaining tasks on their own threads instead.
+  // Run the queued tasks on this thread, starting with the tasks that cannot block. A running task
+  // may queue more tasks, so stop after kRunsMax runs. Any remaining tasks are woken on their own
+  // threads.
   for (int runs = 0; !offers.cpu_only.empty() || !offers.may_block.empty(); ++runs) {
     const std::shared_ptr<InlineTask> next =
         PopFront(offers.cpu_only.empty() ? &offers.may_block : &offers.cpu_only);

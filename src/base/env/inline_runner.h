@@ -1,6 +1,6 @@
-// When thread A gives work to a task that belongs to a sleeping thread B, InlineRunner lets A do
-// that work itself ("inline") instead of waking B. This lowers latency, because waking a thread
-// takes longer than handling a single request.
+// InlineRunner lets a thread run another thread's task itself ("inline") instead of waking the
+// other thread. This lowers latency, because waking a thread takes longer than handling a single
+// request.
 //
 // Role        The tasks of an Executor and the network event loops implement InlineTask. Their
 //             threads create an InlineRunner around each unit of work.
@@ -25,12 +25,12 @@
 
 namespace mainstay {
 
-// How expensive a task's pending work is. This decides whether the work may run inline, that is, on
-// the thread that submitted it instead of on the task's own thread.
+// How expensive a task's pending work is. The cost decides whether the thread that submits the work
+// may do it directly, instead of waking the task's own thread.
 enum class Cost : uint8_t {
   kUnbounded,  // The work is large or of unknown size, and must run on the task's own thread.
-  // The work is small but may wait for the disk. The submitting thread runs it only if a standby
-  // thread covers that thread's normal work in the meantime (see InlineRunner::Standby).
+  // The work is small but may wait for the disk. The submitting thread may do such work only while
+  // a spare thread runs the submitter's event loop (see InlineRunner::Standby).
   kMayBlock,
   // The work takes microseconds. It does no disk I/O and takes no lock that is held during I/O.
   kCpuOnly,
@@ -47,9 +47,10 @@ class InlineTask {
   virtual void RunOnOwnThread() = 0;
 };
 
-// While an InlineRunner exists, tasks that the current thread would wake are queued instead (see
-// Offer()). The destructor runs the queued tasks on the current thread. REQUIRES: at destruction,
-// the thread holds no lock that a task may need.
+// Runs other threads' tasks on the current thread, to save the cost of waking those threads.
+// Offer() queues a task during the InlineRunner's lifetime, and the destructor runs the queued
+// tasks.
+// REQUIRES: at destruction, the current thread holds no lock that a task may need.
 class InlineRunner {
  public:
   static constexpr int kRunsMax = 16;
@@ -59,53 +60,57 @@ class InlineRunner {
   InlineRunner(const InlineRunner&) = delete;
   InlineRunner& operator=(const InlineRunner&) = delete;
 
-  // Queues `task` to run on the calling thread when that thread's InlineRunner is destroyed.
-  // Returns false if the calling thread has no InlineRunner or `cost` is too high. The caller must
-  // then wake the task's own thread.
+  // Tries to queue `task` on the calling thread's InlineRunner, whose destructor will run the task.
+  // Returns false if the thread has no InlineRunner or `cost` is too high. In that case, the caller
+  // must wake the task's own thread.
   [[nodiscard]] static bool Offer(std::shared_ptr<InlineTask> task, Cost cost);
 
-  // Controls a standby thread. While an InlineRunner's thread runs tasks that may block, the
-  // standby thread does that thread's normal work, such as running its event loop.
+  // Controls a standby thread, which is a spare thread for an event loop. The standby thread keeps
+  // the event loop running while the loop's usual thread is busy with a task that may block.
   class Standby {
    public:
     virtual ~Standby() = default;
-    // Asks the standby thread to take over the calling thread's normal work. Returns false if the
-    // request is declined.
+    // Asks the standby (spare) thread to run the calling thread's event loop until GiveBack().
+    // Returns false if the request is declined.
     virtual bool TakeOver() = 0;
-    // Ends the takeover. The InlineRunner calls this on its own thread after it has run its tasks.
+    // Reverses TakeOver(), so that the calling thread runs its own event loop again. The
+    // InlineRunner calls this method after running its queued tasks.
     virtual void GiveBack() = 0;
   };
-  // Registers `standby` to cover for the calling thread, for the rest of that thread's life.
+  // Registers `standby` as the calling thread's spare thread. The spare thread runs the caller's
+  // event loop while the caller is busy with a task that may block. The registration lasts until
+  // the calling thread exits.
   static void SetStandby(Standby* standby);
 
  private:
   const bool outermost_;
 };
 
-// The two threads that run one event loop. Normally the primary thread runs each iteration ("turn")
-// of the loop. After a turn, it may use an InlineRunner to run another thread's task. If that task
-// may block, the standby thread runs the loop in the meantime.
+// The two threads of one event loop: a primary thread and a spare "standby" thread. Normally the
+// primary thread runs every iteration of the loop. Between iterations, the primary thread may run
+// another thread's task through an InlineRunner. If that task may block, the standby thread runs
+// the loop in the meantime.
 class LoopThreads {
  public:
-  // The event loop's logic. The primary and the standby thread may call these methods concurrently,
-  // so the implementation must do its own locking.
+  // The event loop's logic. Both threads of LoopThreads may call these methods concurrently, so the
+  // implementation must do its own locking.
   class Body {
    public:
     virtual ~Body() = default;
-    // Runs one iteration of the event loop, which handles `events`. Returns the longest time in
-    // milliseconds that the thread may wait for events before it calls RunTurn() again.
+    // Runs one iteration of the event loop, which handles `events`. Returns the timeout for the
+    // next epoll_wait(), in milliseconds.
     virtual int RunTurn(std::span<const epoll_event> events) = 0;
-    // Returns the longest time in milliseconds that the thread may now wait for events, like
-    // RunTurn() but without handling any events.
+    // Recomputes and returns the timeout for the next epoll_wait(), in milliseconds. Unlike
+    // RunTurn(), this method handles no events.
     virtual int ReplanSleep() = 0;
     // Triggers an epoll event, so that a thread that is waiting for events calls RunTurn().
     virtual void Wake() = 0;
-    // Called once at shutdown, after the last RunTurn(). Runs on the primary thread, after the
-    // standby thread has exited.
+    // Called once at shutdown, after the last RunTurn(). Runs on the event loop's primary thread,
+    // after the second (standby) thread has exited.
     virtual void Finish() = 0;
   };
-  // Starts the primary and the standby thread. They wait on the epoll descriptor `epoll` and pass
-  // its events to `body`.
+  // Starts the event loop's primary thread and its standby (spare) thread. The threads wait on the
+  // descriptor `epoll` and pass its events to `body`.
   static StatusOr<std::unique_ptr<LoopThreads>> Start(const std::string& name,
                                                       int epoll,
                                                       Clock& clock,

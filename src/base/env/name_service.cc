@@ -82,10 +82,11 @@ class DnsNameService : public NameService {
   StatusOr<std::vector<Service>> Services(const std::string& name) override {
     SrvResponse response;
     ares_options options{};
-    // Try each query twice, as glibc does. ARES_OPT_FLAGS below sets the flags to 0, because the
-    // default flags differ between c-ares versions and newer versions would enable EDNS.
+    // Try each DNS query twice, as glibc does.
     options.tries = 2;
     ares_channel channel = nullptr;
+    // Pass ARES_OPT_FLAGS so that c-ares uses `options.flags`, which is 0. The default flags differ
+    // between c-ares versions, and newer versions would enable EDNS.
     const int opened = ares_init_options(&channel, &options, ARES_OPT_TRIES | ARES_OPT_FLAGS);
     const std::unique_ptr<ares_channeldata, void (*)(ares_channel)> owned(channel, ares_destroy);
     if (opened != ARES_SUCCESS ||

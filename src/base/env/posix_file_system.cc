@@ -40,8 +40,9 @@ class Closer {
     static Closer& closer = *new Closer;  // Never destroyed, because its thread never exits.
     return closer;
   }
-  // Takes ownership of `fd`, which refers to a deleted file of size `bytes`. Returns false, leaving
-  // `fd` with the caller, if the queue is full or the thread cannot be started.
+  // Queues a deleted file so that its disk blocks are freed in the background, and takes ownership
+  // of `fd`. `bytes` is the file's size. Returns false if the queue is full or the background
+  // thread cannot be started. The caller then still owns `fd`.
   bool Take(int fd, off_t bytes) {
     MutexLock lock(mu_);
     if (!runs_) {
@@ -65,8 +66,8 @@ class Closer {
   static constexpr size_t kWaitingMax = 200;
   static constexpr off_t kTruncateChunkBytes = 1 << 20;
   static constexpr std::chrono::milliseconds kPause{20};
-  // The target time for freeing all queued files. If pausing for kPause after each chunk would take
-  // longer than this, the pauses are shortened.
+  // The time within which all queued deleted files should be freed. FreeNext() normally sleeps for
+  // kPause after freeing each chunk, but sleeps less if needed to meet this target.
   static constexpr std::chrono::seconds kDelay{20};
 
   static void* Run(void* self) {
@@ -81,11 +82,12 @@ class Closer {
     const int file = ::open(self.c_str(), O_RDWR | O_CLOEXEC);
     ::close(next.fd);
     off_t left = next.bytes;
-    // Shrink the file in steps, but only if no other descriptor has it open, because a reader may
-    // still need the data. The kernel grants a write lease (F_SETLEASE) only in that case, so take
-    // one and release it. If someone opens the file during the lease, the kernel sends this process
-    // a signal. F_SETSIG changes that signal from SIGIO, which would kill the process, to the
-    // harmless SIGURG.
+    // Truncate the deleted file step by step, unless a reader still has it open. To test for
+    // readers, take and release a write lease (F_SETLEASE), which the kernel grants only to a
+    // file's sole user.
+    //
+    // The kernel sends a signal if the file is opened during the lease. F_SETSIG selects the
+    // harmless SIGURG, because the default SIGIO would kill the process.
     if (::fcntl(file, F_SETSIG, SIGURG) == 0 && ::fcntl(file, F_SETLEASE, F_WRLCK) == 0 &&
         ::fcntl(file, F_SETLEASE, F_UNLCK) == 0) {
       while (left > 0) {
@@ -104,19 +106,19 @@ class Closer {
     }
     Forget(left);
   }
-  // Records that `bytes` of the queued files have been freed. Returns the number of bytes that
-  // remain to be freed.
+  // Subtracts `bytes` from the total size of the deleted files that wait to be freed. Returns the
+  // new total.
   off_t Forget(off_t bytes) {
     MutexLock lock(mu_);
     return waiting_bytes_ -= bytes;
   }
-  // Sleeps between two truncations of `file`. `waiting` is the number of bytes that remain to be
-  // freed in all queued files.
+  // Sleeps between two truncations of the deleted file `file`, so that freeing its blocks does not
+  // stall WAL syncs. `waiting` is the number of bytes that remain to be freed in all queued files.
   static void Pause(int file, off_t waiting) {
     struct statvfs disk{};
     if (::fstatvfs(file, &disk) == 0 &&
         disk.f_bavail * disk.f_frsize < 4 * static_cast<uint64_t>(waiting)) {
-      return;  // The disk is short of space, so free the queued files without pausing.
+      return;  // The disk is nearly full, so skip the pause and free the deleted files quickly.
     }
     const off_t chunks = std::max<off_t>(1, waiting / kTruncateChunkBytes);
     std::this_thread::sleep_for(
@@ -210,8 +212,8 @@ class PosixFile : public File {
     return ::ftruncate(fd_, static_cast<off_t>(size)) == 0 ? absl::OkStatus() : Fail("truncate");
   }
   Status Preallocate(uint64_t size) override {
-    // Block SIGPROF during the call. tmpfs undoes the whole allocation when a signal arrives, and
-    // the CPU profiler sends one every 10 ms.
+    // Block SIGPROF, which the CPU profiler sends every 10 ms. On tmpfs, any signal interrupts
+    // posix_fallocate() and undoes the whole allocation.
     sigset_t profiling, before;
     sigemptyset(&profiling);
     sigaddset(&profiling, SIGPROF);
@@ -233,8 +235,8 @@ class PosixFile : public File {
   Status Fail(std::string_view what) const {
     return ErrnoStatus(std::string(what) + " " + path_, errno);
   }
-  // Tells the kernel to start writing this file's dirty pages to disk, after waiting for any
-  // earlier such write to finish. Unlike a sync, this does not make the data durable.
+  // Starts writing this file's dirty pages to disk, after waiting for the previous write-back to
+  // finish. Unlike a sync, a write-back does not make the data durable.
   Status WriteBack() {
     unsynced_ = 0;
     return ::sync_file_range(fd_, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) == 0
@@ -392,7 +394,8 @@ Status CheckFreeSpace(FileSystem& fs, const std::string& path, uint64_t bytes) {
 StatusOr<std::string> ReadWholeFile(FileSystem& fs, const std::string& path, uint64_t size_max) {
   MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, fs.Open(path, OpenMode::kRead));
   std::string out;
-  // Read before checking the size, because files in /proc report a size of 0.
+  // Read the first 64 KiB without asking for the file's size, because files in /proc report a size
+  // of 0.
   MS_RETURN_IF_ERROR(file->ReadAt(0, 64 << 10, &out));
   if (out.size() == 64 << 10) {
     MS_ASSIGN_OR_RETURN(const uint64_t size, file->Size());

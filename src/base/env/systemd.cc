@@ -64,8 +64,8 @@ Status SendToJournal(int priority, std::string_view line) {
   line = line.substr(0, kJournalLineBytesMax);
   std::string entry = "PRIORITY=" + std::to_string(priority) +
                       "\nPACKAGE=mainstay\nSYSLOG_IDENTIFIER=etcd\nMESSAGE\n";
-  // Write the message's length as 8 little-endian bytes. With this form of the journal protocol, a
-  // newline in the message cannot be mistaken for the start of another field.
+  // Put the message's length, as 8 little-endian bytes, before the message. The length prefix keeps
+  // journald from mistaking a newline in the message for the start of another field.
   for (int shift = 0; shift < 64; shift += 8) {
     entry.push_back(static_cast<char>(line.size() >> shift));
   }

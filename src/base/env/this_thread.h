@@ -10,9 +10,9 @@ namespace mainstay {
 // Sets the calling thread's name to the first 15 bytes of `name`.
 void NameThisThread(const std::string& name);
 
-// Asks the Linux scheduler for a short time slice for the calling thread. When the thread wakes up,
-// it can then preempt a running thread instead of waiting up to 4 ms for that thread's slice to
-// end. The calling thread's share of CPU time does not change. Has no effect before Linux 6.12.
+// Asks the Linux scheduler for a short time slice for the calling thread, which lowers its wake-up
+// latency. A thread with a short slice can preempt a running thread instead of waiting up to 4 ms.
+// The thread's share of CPU time does not change. Has no effect before Linux 6.12.
 void UseShortTimeSlice();
 
 // Lowers the calling thread's priority. `nice` ranges from 0 to 19, as in nice(1).
@@ -23,9 +23,9 @@ void SetNice(int nice);
 class YieldWhenPreempted {
  public:
   YieldWhenPreempted();  // Starts measuring the first step of the background work.
-  // Ends the current step of work and begins the next. If the thread was preempted during the step,
-  // other threads need this core. EndStep() then sleeps for as long as the step used the CPU, but
-  // at most 20 ms.
+  // Ends one step of background work, and sleeps if the thread was preempted during the step. A
+  // preemption shows that other threads need this core. The sleep lasts as long as the step's CPU
+  // time, but at most 20 ms.
   void EndStep();
 
  private:

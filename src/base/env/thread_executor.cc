@@ -37,11 +37,12 @@ class Flag {
   static_assert(sizeof(up_) == 4 && std::atomic<uint32_t>::is_always_lock_free);
 };
 
-// Runs one Task, normally on the task's own thread. While that thread sleeps, a thread that calls
-// Wake() may run the task instead.
+// Runs one Task, normally on the task's own thread. While that thread sleeps, the caller of Wake()
+// may run the task instead.
 //
-// A wake-up cannot be lost. The caller of Wake() raises `work_` and then reads `sleeps_`, while the
-// task's thread sets `sleeps_` and then reads `work_`. At least one of them sees the other's write.
+// A wake-up cannot be lost. RunOnOwnThread() raises `work_` and then reads `sleeps_`. Sleep() sets
+// `sleeps_` and then reads `work_`. At least one of the two threads therefore sees the other's
+// write.
 class Runner : public InlineTask, public std::enable_shared_from_this<Runner> {
  public:
   Runner(Task& task, Clock& clock) : task_(&task), clock_(clock) {}
@@ -54,9 +55,9 @@ class Runner : public InlineTask, public std::enable_shared_from_this<Runner> {
     work_.Raise();
     work_.WakeSleeper();
   }
-  // Detaches the task, which may be destroyed afterward. Another thread may still have a
-  // RunInline() call queued, and that call then does nothing. Called after the task's thread has
-  // exited.
+  // Clears `task_`, so that the Task can be destroyed safely. A later RunInline() call from another
+  // thread then does nothing.
+  // REQUIRES: the task's own thread has exited.
   void Forget() {
     std::lock_guard running(running_);
     task_ = nullptr;
@@ -67,7 +68,7 @@ class Runner : public InlineTask, public std::enable_shared_from_this<Runner> {
  private:
   void Sleep(MonoTime until);
 
-  std::mutex running_;  // Held during every call to the task, except for cost().
+  std::mutex running_;  // Held while any method of `task_` runs, except for Task::cost().
   Task* task_;  // Only changed while `running_` is held.
   Clock& clock_;
   std::atomic<bool> stop_{false};
@@ -77,10 +78,13 @@ class Runner : public InlineTask, public std::enable_shared_from_this<Runner> {
 };
 
 void Runner::Wake() {
-  // If the task's thread is asleep, try to queue the task to run on the calling thread instead.
-  // That does not raise `work_`, so another thread can still wake the task's thread if the calling
-  // thread is slow to get to the task. Reading `task_` without the lock is safe, because the
-  // caller's TaskHandle is still alive.
+  // If the task's own thread is asleep, try to run the task on the calling thread, which saves a
+  // wake-up. Offer() queues the task for that purpose. In all other cases, let the task's own
+  // thread do the work.
+  //
+  // Offer() leaves `work_` unset, so a later Wake() can still wake the task's own thread. Reading
+  // `task_` needs no lock, because `task_` is cleared only when the caller's TaskHandle is
+  // destroyed.
   if (!sleeps_.load() || !InlineRunner::Offer(shared_from_this(), task_->cost())) {
     RunOnOwnThread();
   }

@@ -93,9 +93,9 @@ class PprofWriter {
     std::string message, values;
     for (const uintptr_t address : sample.addresses) {
       if (names.at(address).empty()) {
-        // This address is not in any code segment, so the stack walk went wrong here. That happens
-        // when a library uses the frame pointer register for other data. Drop the rest of the
-        // stack.
+        // Drop the rest of the stack, because this address lies outside all loaded code and cannot
+        // be a real frame. Such addresses appear when a library uses the frame pointer register for
+        // other data.
         break;
       }
       AppendVarintField(&message, sample_field::kLocationId, address);

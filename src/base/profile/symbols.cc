@@ -49,7 +49,8 @@ std::vector<Element> ReadElfTable(std::ifstream& file, uint64_t offset, uint64_t
   return elements;
 }
 
-// Resolves all addresses in one pass over each symbol table. absl::Symbolize() would need one pass
+// Looks up the function name of each address in `*names`, using the ELF symbol tables of the
+// segment's file. All addresses are resolved in one pass, whereas absl::Symbolize() needs one pass
 // per address.
 void NameFromSymbolTables(const CodeSegment& segment, FunctionNames* names) {
   std::ifstream file(segment.is_program ? kOwnProgram : segment.path, std::ios::binary);

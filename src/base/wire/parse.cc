@@ -86,8 +86,8 @@ void Merge(std::string_view bytes, pb::Message* out) {
 constexpr int kLegacyDepthMax = 1 + 2 * 128 + 2;
 
 bool MergeLegacy(std::string_view bytes, int depth, pb::Message* out) {
-  // Use CodedInputStream instead of WireReader, because it ignores the bits of a varint beyond 64,
-  // as the decoder of early Mainstay versions did.
+  // Early Mainstay versions ignored the bits of a varint beyond 64. Use CodedInputStream, which
+  // does the same, instead of WireReader, which rejects such varints.
   pb::io::CodedInputStream in(reinterpret_cast<const uint8_t*>(bytes.data()),
                               static_cast<int>(bytes.size()));
   const auto rest = [&] { return bytes.substr(static_cast<size_t>(in.CurrentPosition())); };
@@ -138,9 +138,10 @@ bool Parse(const Schema& schema, std::string_view bytes, pb::Message* out) {
   if (!Readable(form) || bytes.size() > INT_MAX) {
     return false;
   }
-  // Use protobuf's generated parser if the encoding is canonical (see schema.h). That parser is
-  // faster, but is only known to agree with Go on canonical input. Use Merge() for other input, and
-  // if the generated parser fails because the message is nested more than 100 levels deep.
+  // Try protobuf's fast generated parser if the input is canonical, meaning encoded as protobuf's
+  // C++ classes would encode it. On other input, the generated parser may disagree with Go, so use
+  // Merge(). Merge() is also the fallback beyond the generated parser's limit of 100 nesting
+  // levels.
   if (form != Form::kCanonical ||
       !out->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
     out->Clear();

@@ -113,8 +113,8 @@ const Schema* Schema::Child(uint32_t number) const {
   return field != nullptr ? field->child : nullptr;
 }
 
-// Implements Schema::Inspect(). Fields are visited depth-first, in the same order as in Go's
-// decoder. If a message has several errors, both therefore report the same one.
+// Implements Schema::Inspect(). Fields are visited depth-first, as in Go's decoder. For a message
+// with several errors, Inspect() therefore reports the same error as Go.
 class Schema::Inspector {
  public:
   Form Run(const Schema& schema, std::string_view bytes, size_t fields_max) {
@@ -146,8 +146,8 @@ class Schema::Inspector {
     Level(const Schema* of, std::string_view bytes) : schema(of), reader(bytes) {}
     const Schema* schema;
     WireReader reader;
-    // The lowest field number that may come next if the fields are in ascending order, as canonical
-    // encoding requires.
+    // The lowest field number that may come next. Canonical protobuf encoding requires fields in
+    // ascending order.
     uint32_t next_number = 0;
     uint32_t oneofs_seen = 0;
   };
@@ -158,8 +158,8 @@ class Schema::Inspector {
     }
   }
 
-  // Returns true if `value` is within the range of the field type `kind`. A decoder would truncate
-  // any other value, so its encoding is not canonical.
+  // Returns true if `value` is within the range of the field type `kind`. An out-of-range value
+  // makes the message non-canonical, because decoding and re-encoding would change the value.
   static bool Fits(Kind kind, uint64_t value) {
     switch (kind) {
       case Kind::kInt32:

@@ -29,14 +29,15 @@ namespace mainstay::wire {
 
 // The maximum nesting depth that Go's protobuf library accepts, counting the outermost message.
 inline constexpr size_t kGoDepthMax = 10'000;
-// The maximum nesting depth that Mainstay accepts. It is smaller than Go's limit, so that the
-// recursive decoders cannot overflow the stack. It allows 1,024 nested transactions of two messages
-// each, plus two messages for the Raft entry with its outermost transaction and two for the
-// innermost operation.
+// The maximum nesting depth of protobuf messages that Mainstay accepts. The limit is lower than
+// Go's, so that the recursive decoders cannot overflow the stack. The sum counts 2 levels for the
+// Raft entry and its transaction, 2 for each of 1,024 nested transactions, and 2 for the innermost
+// operation.
 inline constexpr size_t kDepthMax = 2 + 2 * 1024 + 2;
 
-// Maximum number of fields in a client request. A field can be as small as two bytes but takes
-// about 0.5 microseconds to decode, so this limits how long one request can block an event loop.
+// The maximum number of protobuf fields in a client request. The limit keeps one request from
+// blocking an event loop for long. A size limit alone is not enough, because a two-byte field takes
+// about 0.5 microseconds to decode.
 inline constexpr size_t kRequestFieldsMax = 1 << 17;
 
 // The maximum length of a symbol name that a client may look up through gRPC reflection. The limit
@@ -49,15 +50,14 @@ enum class Form : uint8_t {
   kIrregular,  // Valid, but encoded differently than protobuf's C++ classes would encode it.
   // Valid, but nested deeper than kDepthMax, or has more fields than the caller allows.
   kTooComplex,
-  // The following values mean that Go's protobuf decoder rejects the message. There is one value
-  // for each error that it can return.
+  // Each of the following values stands for one error with which Go's protobuf decoder rejects a
+  // message.
   kMalformed,
   kInvalidUtf8,
   kRecursionLimit,
 };
 
-// Returns true if a message with this result from Schema::Inspect() is valid and small enough to
-// decode.
+// Returns true if `form` means that the inspected message is valid and simple enough to decode.
 inline bool Readable(Form form) {
   return form == Form::kCanonical || form == Form::kIrregular;
 }

@@ -46,9 +46,9 @@ std::optional<std::string> CanonicalAddress(std::string_view text);
 // trailing dot is allowed.
 bool IsHostName(std::string_view text);
 
-// Returns the host name to verify in the certificate of a server that listens on the Unix socket
-// `path`. etcd names its socket files "host:port", and the result for such a file is the host part.
-// For any other file name, the result is "localhost".
+// Returns the host name that a client should expect in the certificate of the server at the Unix
+// socket `path`. If the socket file is named "host:port", as in etcd, the result is the host part.
+// Otherwise the result is "localhost".
 std::string HostOfSocket(std::string_view path);
 
 }  // namespace mainstay::x509

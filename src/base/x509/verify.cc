@@ -72,9 +72,9 @@ struct ChainSearch {
   const uint32_t usage;  // The acceptable extended key usages, as XKU_* flags.
   const std::time_t now;
 
-  // Verifies the chain against each trusted CA certificate in turn, and accepts it if any attempt
-  // succeeds. While a CA's key is being rotated, two trusted certificates have the same subject
-  // name. Given both at once, OpenSSL would try only the first.
+  // Tries to verify the chain against each trusted CA certificate separately, and accepts the chain
+  // if any attempt succeeds. Separate attempts are needed during a CA key rotation, when two
+  // trusted certificates have the same subject. OpenSSL would try only the first of the two.
   Verdict Run() const {
     if (policy.authorities.empty()) {
       return Try(presented, {});
@@ -130,11 +130,11 @@ struct ChainSearch {
                   *(culprit != nullptr ? culprit : links[0].get()));
   }
 
-  // Verifies a leaf certificate that has the same subject as its issuer `anchor` and no key
-  // identifier. OpenSSL mistakes such a leaf for a self-signed certificate and builds no chain.
-  // This function therefore checks the anchor's signature on the leaf itself, and then has OpenSSL
-  // verify each of the two certificates alone. Name constraints cannot be enforced that way, so an
-  // anchor with name constraints is rejected.
+  // Works around an OpenSSL limitation. OpenSSL mistakes a leaf certificate for self-signed if the
+  // leaf has its CA's subject and no key identifier. This function checks directly that the CA
+  // certificate `anchor` has signed the leaf. OpenSSL then verifies each of the two certificates
+  // separately. A CA with name constraints is rejected, because separate checks cannot enforce
+  // them.
   Verdict TryWithSameSubject(const Certificate& anchor) const {
     X509* const leaf = presented[0].get();
     int bits = 0;
@@ -258,9 +258,9 @@ Verdict VerifyOwn(const Policy& policy, std::span<const Certificate> chain, std:
     const Verdict serials = CheckSerials(policy, chain);
     out = {serials.error, serials.reason, out.valid};
   } else {
-    // Verification failed, but the caller still needs the validity period. Compute the period from
-    // all certificates in `chain`. If the only error was an unknown CA, report invalid dates
-    // instead.
+    // Verification failed, but the caller still needs the period in which all certificates of
+    // `chain` are valid. Compute that period here. If the CA is unknown and a certificate is also
+    // outside its validity dates, report the date error.
     Period valid;
     for (const Certificate& link : chain) {
       valid = Overlap(valid, ValidityOf(*link));

@@ -77,8 +77,9 @@ Verdict Verify(const Policy& policy,
 
 // Checks this process's own certificate chain, which starts with the leaf. Validity dates are
 // always checked. Signatures and revocation are checked only if a CA in `policy` has issued the
-// chain. Names are not checked, and both client and server certificates are accepted.
-// Verdict::valid is set even if the chain is rejected. REQUIRES: `chain` is not empty.
+// chain. Host names are not checked, and both client and server certificates are accepted. The
+// result's `valid` period is set even if the chain is rejected.
+// REQUIRES: `chain` is not empty.
 Verdict VerifyOwn(const Policy& policy, std::span<const Certificate> chain, std::time_t now);
 
 }  // namespace mainstay::x509
