@@ -130,9 +130,9 @@ Status Malformed(std::string_view what) {
   return DataLoss(std::string("raftpb: malformed ").append(what));
 }
 
-// Converts `number` to an enum, and returns false if it is not in [0, max]. Callers convert only
-// after reading the whole message. A field may occur several times, and protobuf uses the last
-// value, so an earlier invalid value must not cause an error.
+// Converts `number` to an enum, and returns false if `number` is not in [0, max]. Call this
+// function only after reading the whole message. In protobuf, a later occurrence of a field
+// overrides an earlier one, so only the last value must be valid.
 template <class Enum>
 bool ToEnum(int32_t number, Enum max, Enum* out) {
   *out = static_cast<Enum>(number);

@@ -22,8 +22,8 @@
 
 namespace mainstay::raft {
 
-// The maximum number of log entries and of members in a decoded list. Limiting the input size is
-// not enough to limit memory, because two bytes of input can decode to a whole struct.
+// The maximum number of log entries, and of member IDs, that a decoded list may hold. These limits
+// bound memory use, because two bytes of input can decode to a much larger struct.
 inline constexpr size_t kDecodedEntriesMax = 1 << 20;
 inline constexpr size_t kDecodedMembersMax = 1024;
 

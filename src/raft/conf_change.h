@@ -45,9 +45,9 @@ Status CheckConfig(const Config& config);
 // Returns the configuration that results from applying `change` to `config`.
 StatusOr<Config> ChangeConfig(const Config& config, const ConfChangeV2& change);
 
-// Like ChangeConfig(), but for a ConfState. The store uses this function to keep its own copy of
-// the configuration, as of its applied index. The store cannot use raft::Core's copy, which jumps
-// ahead as soon as a snapshot arrives.
+// Like ChangeConfig(), but for a ConfState. The store uses this function to track the configuration
+// as of its applied index. The configuration in raft::Core can be newer, because Core adopts a
+// snapshot's configuration before the store has installed the snapshot.
 StatusOr<ConfState> ChangeConfState(const ConfState& state, const ConfChangeV2& change);
 
 // Returns nullopt if `change` does not start joint consensus. Otherwise returns true if the leader

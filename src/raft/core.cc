@@ -40,9 +40,9 @@ Core::Core(const CoreOptions& options, InitialState initial)
   StatusOr<Config> config = FromConfState(initial.conf_state);
   MS_CHECK_MSG(config.ok(), std::string(::mainstay::Message(config.status())));
   config_ = *std::move(config);
-  // Adopt the term of the last log entry if it is higher than the term in the hard state. That can
-  // happen after a crash, because the store may have applied entries before the WAL recorded their
-  // term (see CoreOptions::apply_before_persisted).
+  // Adopt the term of the last log entry if the hard state has a lower term. The hard state can lag
+  // after a crash, because the store may apply entries before the WAL is synced (see
+  // CoreOptions::apply_before_persisted).
   term_ = std::max(term_, log_.last_id().term);
   if (term_ != initial.hard_state.term) {
     vote_ = kNoMember;
@@ -57,8 +57,9 @@ void Core::EnterTerm(Term term) {
   MS_CHECK_GE(term, term_);
   if (term > term_) {
     term_ = term;
-    // A member that is recovering from data loss may have voted in this term and forgotten the
-    // vote. It records a vote for itself, which prevents it from casting a second vote in the term.
+    // A new term normally starts without a vote. However, a member that has lost part of its WAL
+    // may have voted in this term and forgotten the vote. Such a member records a vote for itself,
+    // so that it cannot vote a second time.
     vote_ = recovering() ? options_.id : kNoMember;
   }
 }
@@ -153,18 +154,19 @@ bool Core::StepNewerTerm(const Message& message) {
   if (IsVoteRequest(message.type) && InLease() && message.context.view() != kCampaignTransfer) {
     return false;
   }
-  // Keep the current term if the message is a pre-vote request or a granted pre-vote. Both carry
-  // the term that the candidate would enter, which may not exist yet (Raft thesis 9.6). A rejected
-  // pre-vote is different, because it carries the sender's real term.
+  // Do not adopt the higher term of a pre-vote request or a granted pre-vote. These messages carry
+  // the term that the candidate proposes to start, which may never begin (Raft thesis 9.6). In
+  // contrast, a rejected pre-vote carries the sender's real term.
   const bool pre_vote_grant = message.type == MessageType::kPreVoteResp && !message.reject;
   if (message.type == MessageType::kPreVote || pre_vote_grant) {
     return true;
   }
   const bool led = role_ == Role::kLeader;
   BecomeFollower(message.term, ComesFromLeader(message.type) ? message.from : kNoMember);
-  // A follower that is recovering from data loss deposes the leader on purpose, by responding with
-  // a higher term and the context kCampaignTransfer (see recovery.cc). If that is why this member
-  // just stepped down, it campaigns at once instead of waiting for an election timeout.
+  // Campaign at once if this member was the leader and was deposed by a follower that is recovering
+  // from data loss. Such a follower forces a new election on purpose, and marks its response with
+  // kCampaignTransfer (see recovery.cc). Waiting for an election timeout would only prolong the
+  // outage.
   if (led && message.type == MessageType::kAppResp && message.context.view() == kCampaignTransfer) {
     StartCampaign(/*transfer=*/true);
     return false;
@@ -173,10 +175,10 @@ bool Core::StepNewerTerm(const Message& message) {
 }
 
 void Core::StepOlderTerm(const Message& message) {
-  // If the message comes from a leader of an older term, respond so that the leader learns of this
-  // member's higher term and steps down. With pre-vote or check-quorum enabled, this member's vote
-  // requests would not spread the term, because the other members ignore them. Without this
-  // response, this member could therefore never rejoin the cluster.
+  // Respond to a leader of an older term, so that the leader sees this member's higher term and
+  // steps down. Otherwise this member could never rejoin the cluster, because it ignores that
+  // leader's entries. Campaigning would not help: with pre-vote or check-quorum, the other members
+  // ignore vote requests while they have a leader.
   const bool reveals_term = options_.check_quorum || options_.pre_vote || recovering();
   if (reveals_term && (message.type == MessageType::kHeartbeat || message.type == MessageType::kApp)) {
     Message response = Make(MessageType::kAppResp, message.from);
@@ -223,8 +225,8 @@ void Core::StepAsFollower(Message&& message) {
   if (ComesFromLeader(message.type)) {
     election_elapsed_ = 0;
     if (leader_lost_ || election_timeout_ < options_.election_ticks) {
-      // This member shortened its election timeout because the leader seemed to be down. A leader
-      // has now sent a message, so return to a normal timeout.
+      // Restore the normal election timeout, because a leader has just sent a message. The timeout
+      // had been shortened while the leader seemed to be down.
       ResetTimers();
     }
     SetLeader(message.from);
@@ -333,9 +335,9 @@ void Core::Persisted(uint64_t seq) {
     snapshot_seq_ = 0;
   }
   ReleaseHeld(seq);
-  // A leader writes entries to its own WAL while it replicates them, and may count itself toward
-  // the quorum only for entries that are durable (Raft thesis 10.2.1). So advance the leader's own
-  // match index now, which may commit more entries.
+  // On a leader, advance the leader's own match index to the last durable entry, which may commit
+  // more entries. A leader counts toward the quorum only for entries that are durable in its own
+  // WAL (Raft thesis 10.2.1).
   if (role_ == Role::kLeader && FindProgress(options_.id)->MaybeUpdate(log_.persisted())) {
     MaybeCommit();
   }

@@ -57,28 +57,27 @@ class Core {
   void Step(Message message);
 
   // Proposes a batch of entries. A leader appends the entries to its log (Raft paper 5.3) and
-  // returns kAccepted with their indexes. A follower forwards them to the leader and returns
-  // kForwarded. Neither outcome guarantees that the entries will commit. The whole batch is dropped
-  // if the outcome is kNoLeader, kTransferring or kTooMuchUncommitted.
+  // returns kAccepted with their indexes. A follower forwards the entries to the leader and returns
+  // kForwarded. Neither outcome guarantees that the entries will commit. Any other outcome means
+  // that the whole batch was dropped.
   //
   // As in etcd, the leader replaces a configuration change by an empty entry in two cases: an
   // earlier change is still unapplied, or the change breaks the rules of joint consensus.
   // REQUIRES: `proposals` is not empty.
   ProposeResult Propose(std::vector<Proposal> proposals);
-  // Starts a linearizable read. `token` is the caller's ID for the read. Exactly one ReadResult
-  // with this token appears in a later Output::reads. If the read succeeds, the store reflects
-  // every write that completed before this call once it has applied ReadResult::index. A follower
-  // obtains that index from the leader. The read fails with kNoLeader or kLeaderChanged. Source:
-  // Raft thesis 6.4.
+  // Starts a linearizable read (Raft thesis 6.4). `token` is the caller's ID for the read. A later
+  // Output::reads contains exactly one ReadResult with this token. On success, the caller must wait
+  // until the store has applied ReadResult::index, and may then read from the store. The read can
+  // fail with kNoLeader or kLeaderChanged.
   void ReadIndex(uint64_t token);
   // Starts an election now (Raft paper 5.2), beginning with a pre-vote if that is enabled (Raft
   // thesis 9.6). Does nothing if this member is the leader already or is not eligible to lead. For
   // example, learners and members with an unapplied configuration change are not eligible.
   void Campaign();
-  // Shortens the election timeout to a few ticks if this member is a follower that knows no leader.
-  // Call it when a majority of the members has become reachable, so that the cluster elects a
-  // leader quickly. The voter with the lowest ID waits 3 ticks, and each further voter waits 2
-  // ticks longer. That leaves time for the heartbeat of an existing leader to arrive.
+  // Makes this member campaign within a few ticks if it is a follower without a known leader. Call
+  // this method when a majority of the members has become reachable, so that a leader is elected
+  // quickly. The voter with the lowest ID waits 3 ticks, and each further voter waits 2 ticks
+  // longer. The wait leaves time for an existing leader's heartbeat to arrive.
   void ShortenElectionTimeout();
   // Transfers leadership to `to` as soon as that member's log is up to date (Raft thesis 3.10). The
   // leader abandons the transfer after one election timeout. A follower forwards the request to the
@@ -90,9 +89,9 @@ class Core {
   // member still replicates entries and votes. Pass false when the member's Raft log is intact but
   // its key-value store may be corrupt.
   void SetMayLead(bool may_lead);
-  // Starts the recovery protocol (see recovery.cc). Call it if this member may have lost votes or
-  // acknowledged entries from its WAL. The member neither votes nor campaigns until recovering() is
-  // false again.
+  // Makes this member rejoin the cluster safely after losing part of its WAL (see recovery.cc). The
+  // lost part may have held votes or acknowledged entries. The member therefore neither votes nor
+  // campaigns until it has caught up with a leader.
   void BeginRecovery();
   // Returns true from BeginRecovery() until this member has caught up with a leader.
   bool recovering() const { return recovery_ != Recovery::kNone; }
@@ -105,28 +104,30 @@ class Core {
   // Reports that the store has applied all entries up to `index`. Does nothing if a higher index
   // was already reported. REQUIRES: TakeOutput() has returned the entry or snapshot at `index`.
   void AppliedTo(Index index);
-  // Applies the configuration change of the entry at `index`, and returns the new configuration.
-  // Call this when applying that entry, before AppliedTo(index). To reject a change, set its node
-  // ID to kNoMember, which makes the change a no-op. Returns FailedPrecondition, and changes
-  // nothing, if the change is invalid for the current configuration. Skips a change that a received
-  // snapshot already includes. Source: Raft thesis, chapter 4. As in etcd, and unlike in the
-  // thesis, a change takes effect when it is applied instead of when it is appended.
+  // Applies the configuration change in the entry at `index`, and returns the new configuration.
+  // Call this method when applying the entry, before AppliedTo(index). As in etcd, a change takes
+  // effect when it is applied and not when it is appended (compare Raft thesis, chapter 4).
+  //
+  // Returns FailedPrecondition, and changes nothing, if the change is invalid for the current
+  // configuration. A change is skipped if a received snapshot already includes it. To reject a
+  // change, the caller sets the change's node ID to kNoMember.
   StatusOr<ConfState> ApplyConfChange(Index index, const ConfChangeV2& change);
-  // Returns true if this member can replace its store with a copy whose last applied entry is
-  // `meta`, and still keep its Raft log. That requires `meta` to be a committed entry of this
-  // member's log, at or after the applied index.
+  // Returns true if this member can replace its key-value store with a snapshot and still keep its
+  // Raft log. `meta` identifies the snapshot's last entry. That entry must be in this member's log,
+  // committed, and at or after the applied index.
   bool FitsStore(const SnapshotMeta& meta) const;
-  // Reports that the caller has replaced the store with a copy whose last applied entry is `meta`.
-  // The core then skips the entries up to meta.index instead of returning them to be applied. The
-  // caller must call AppliedTo(meta.index) next. REQUIRES: FitsStore(meta).
+  // Reports that the caller has replaced the key-value store with a snapshot but has kept the Raft
+  // log. The snapshot includes all entries up to meta.index, so Core no longer returns those
+  // entries to be applied. The caller must call AppliedTo(meta.index) next. REQUIRES:
+  // FitsStore(meta).
   void AdoptStore(const SnapshotMeta& meta);
   // Discards the Raft log up to and including `index`. The core will not request these entries from
   // the WAL again. Does nothing if they are already discarded. Source: Raft paper, section 7.
   // REQUIRES: `index` has been applied.
   void CompactLog(Index index);
-  // Gives the core the entries that the caller has read from the WAL for `request`. They must begin
-  // at request.first. If entries that a follower needs are deleted or unreadable, pass an empty
-  // list. The core then requests a snapshot for that follower.
+  // Supplies the entries that the caller has read from the WAL in response to `request`. The
+  // entries must begin at request.first. Pass an empty list if entries for a follower are deleted
+  // or unreadable. Core then requests a snapshot for that follower.
   void LogRead(const LogRequest& request, std::vector<Entry> entries);
 
   // ---- Reports from the transport
@@ -146,13 +147,14 @@ class Core {
   // to the peer until it has found out which entries the peer has. This corresponds to etcd's
   // RawNode.ReportUnreachable().
   void ReportUnreachable(MemberId peer);
-  // Reports a new connection to `peer`. If this member is the leader and is probing for the end of
-  // the peer's log, it sends a new probe now instead of after the next heartbeat.
+  // Reports a new connection to `peer`. A leader may still be probing for the index at which the
+  // peer's log matches. In that case, the leader sends the next probe now instead of waiting for a
+  // heartbeat response.
   void ReportConnected(MemberId peer);
   // Reports that the connection to `peer` was reset or refused. If `peer` is the leader, this
-  // member assumes that the leader is down. It stops ignoring vote requests and campaigns early. To
-  // make split votes rare, the remaining voter with the lowest ID waits 1 tick, and each further
-  // voter waits 2 ticks longer.
+  // member assumes that the leader is down. This member then stops ignoring vote requests and
+  // campaigns early. To avoid split votes, the remaining voter with the lowest ID campaigns after 1
+  // tick, and each further voter 2 ticks later.
   void ReportDisconnected(MemberId peer);
 
   // ---- Results
@@ -292,8 +294,9 @@ class Core {
   SeededJitter jitter_;
   Log log_;
   Config config_;
-  // The log index at which config_ was last loaded as a whole, at startup or from a snapshot.
-  // ApplyConfChange() skips changes up to this index, because config_ already includes them.
+  // The log index of the last complete configuration that was loaded, at startup or from a
+  // snapshot. ApplyConfChange() skips changes up to this index, because `config_` already includes
+  // them.
   Index config_index_;
   Role role_ = Role::kFollower;
   Term term_;
@@ -316,8 +319,8 @@ class Core {
   // State that is used only while this member is the leader.
   std::map<MemberId, Progress> progress_;
   MemberId transferee_;
-  // The index of the latest entry that may be a configuration change. The leader accepts no new
-  // change until it has applied this index.
+  // The index of the last log entry that might be a configuration change. The leader accepts no new
+  // configuration change until this index is applied.
   Index pending_conf_index_;
 
   ReadRounds reads_;
@@ -334,8 +337,9 @@ class Core {
   // A snapshot from the leader that the next TakeOutput() will return.
   std::optional<Snapshot> snapshot_;
   HardState prev_hard_state_;  // The hard state at the last TakeOutput(), kept to detect changes.
-  // Messages passed to SendAfterPersist() since the last TakeOutput(). That method moves them to
-  // held_ if a WAL sync is pending, and sends them otherwise.
+  // Messages that SendAfterPersist() has queued since the last TakeOutput(). If a WAL sync is
+  // pending, TakeOutput() moves these messages to `held_` until the sync finishes. Otherwise
+  // TakeOutput() returns them for sending.
   std::vector<Message> after_persist_;
   std::deque<HeldMessage> held_;
 

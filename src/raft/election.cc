@@ -53,9 +53,9 @@ void Core::StartElection(bool pre_vote, bool transfer) {
   SetLeader(kNoMember);
   ResetTimers();
   if (early) {
-    // The connection to the leader broke. The other members may not have noticed that yet, and
-    // until they do, they ignore this pre-vote. Shorten the election timeout in order to retry
-    // soon.
+    // Shorten the election timeout, so that a failed pre-vote is retried soon. This member is
+    // campaigning because its connection to the leader broke. The other members ignore the pre-vote
+    // until they also notice that the leader is gone.
     const auto soon = static_cast<int>(2 * config_.voters.All().size());
     election_timeout_ = std::min(election_timeout_, soon);
   }
@@ -72,10 +72,10 @@ void Core::StartElection(bool pre_vote, bool transfer) {
     if (transfer) {
       request.context = Buffer::Static(kCampaignTransfer);
     }
-    // Send real vote requests only after the new term and this member's own vote are durable.
-    // Otherwise this member could win, crash, forget the term, and win the same term again. It
-    // could then create two different entries with the same index and term, which violates Raft's
-    // Log Matching property.
+    // Send a pre-vote at once, but send a vote request only after the new term and this member's
+    // own vote are durable. Otherwise this member could win, crash, forget the term, and win the
+    // same term again. Two different entries could then get the same index and term, which violates
+    // Raft's Log Matching property.
     pre_vote ? Send(std::move(request)) : SendAfterPersist(std::move(request));
   }
   if (pre_vote) {
@@ -103,8 +103,8 @@ void Core::HandleVoteRequest(const Message& message) {
     response.reject = true;
     Send(std::move(response));
     if (role_ == Role::kFollower && free_to_vote) {
-      // This member may have a more recent log than the rejected candidate, and so a better chance
-      // to win. Campaign soon instead of waiting for the full election timeout.
+      // Campaign soon instead of waiting for the full election timeout. The candidate was probably
+      // rejected for an outdated log, so this member has a better chance to win.
       Voters rivals = config_.voters.All();
       EraseMember(&rivals, message.from);
       EraseMember(&rivals, leader_);
@@ -112,8 +112,8 @@ void Core::HandleVoteRequest(const Message& message) {
     }
     return;
   }
-  // A granted vote carries the term of the request. This matters for a pre-vote, where the
-  // requested term can be higher than this member's term.
+  // Grant the vote with the request's term instead of this member's term. The two terms can differ
+  // in a pre-vote, and the candidate counts only grants for the term that it requested.
   response.term = message.term;
   if (pre_vote) {
     Send(std::move(response));
@@ -195,9 +195,8 @@ void Core::ShortenElectionTimeout() {
   }
 }
 
-// Makes the election timeout expire in at most `ticks` ticks, plus two ticks for each member of
-// `rivals` whose ID is lower than this member's. The members therefore campaign one after another,
-// which makes split votes rare.
+// Shortens the election timeout so that this member campaigns within `ticks` ticks. To avoid split
+// votes, the member waits two more ticks for each member of `rivals` that has a lower ID.
 void Core::CampaignWithin(int ticks, const Voters& rivals) {
   const auto rank = std::lower_bound(rivals.begin(), rivals.end(), options_.id) - rivals.begin();
   const int soon = election_elapsed_ + ticks + 2 * static_cast<int>(rank);

@@ -43,8 +43,8 @@ std::optional<Term> Log::TermAt(Index index) const {
   if (index < compacted_.index || index > last_) {
     return std::nullopt;
   }
-  // term_runs_ holds the first entry of each term, so find its last element at or before `index`.
-  // Try the newest term first, because most lookups are near the end of the log.
+  // Find the last term that starts at or before `index`. `term_runs_` lists the first entry of each
+  // term. Try the newest term first, because most lookups are near the end of the log.
   if (!term_runs_.empty() && term_runs_.back().index <= index) {
     return term_runs_.back().term;
   }
@@ -147,9 +147,9 @@ void Log::TruncateFrom(Index index) {
   while (!conf_changes_.empty() && conf_changes_.back() > keep) {
     conf_changes_.pop_back();
   }
-  // Unfinished WAL writes may contain the entries that were just deleted, so lower their recorded
-  // last index to `keep`. Otherwise, when such a write finishes, Persisted() would wrongly mark the
-  // new entries at those indexes as durable.
+  // Lower all WAL write positions to `keep`, the last remaining index. A write in progress may
+  // contain the deleted entries. When that write finishes, Persisted() must not mark the
+  // replacement entries at the same indexes as durable.
   in_progress_ = std::min(in_progress_, keep);
   persisted_ = std::min(persisted_, keep);
   for (Write& write : writes_) {
@@ -253,15 +253,15 @@ std::vector<Entry> Log::BeginApply() {
   if (!out.empty()) {
     RecordApplying(out.back().index, bytes);
   }
-  // Evict entries from memory only now. Evicting first could remove entries that this call was
-  // about to return, and they would have to be read back from the WAL.
+  // Evict old entries from memory only after `out` is filled. An earlier Trim() could evict the
+  // entries to apply, which would then have to be read back from the WAL.
   Trim();
   return out;
 }
 
 std::optional<LogRequest> Log::NeededForApply(MemberId self) const {
-  // To avoid many tiny WAL reads, wait until a quarter of apply_bytes_max_ is free or no entries
-  // are being applied.
+  // Avoid many tiny WAL reads. If entries are still being applied, wait until at least a quarter of
+  // `apply_bytes_max_` is available for the next read.
   const bool worth_it = apply_batches_.empty() || budget_left() >= apply_bytes_max_ / 4;
   if (applying_.Next() >= memory_begin() || applying_ >= ApplyLimit() || budget_left() == 0 ||
       !worth_it) {
@@ -332,8 +332,8 @@ void Log::Compact(Index index) {
     tail_bytes_ -= entries_.front().cost_bytes();
     entries_.pop_front();
   }
-  // term_runs_ holds the first entry of each term. Remove the terms whose entries are all
-  // compacted. If a term has entries after `index`, its first entry is now index + 1.
+  // Update `term_runs_`, which lists the first entry of each term. Remove each term whose entries
+  // are all compacted. A partly compacted term now starts at index + 1.
   while (!term_runs_.empty() && term_runs_.front().index <= index) {
     const bool continues_run = last_ > index && *TermAt(index.Next()) == term_runs_.front().term;
     if (continues_run && (term_runs_.size() == 1 || term_runs_[1].index > index)) {

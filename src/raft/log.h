@@ -9,9 +9,8 @@
 //   in_progress   The last entry that was handed to the driver to be written to the WAL.
 //   persisted     The last entry that is durable in this member's WAL.
 //
-// Invariants  I1 compacted <= applying <= committed <= last, and applied <= applying. After a
-//                snapshot is received, compacted is ahead of applied until the store has installed
-//                it.
+// Invariants  I1 compacted <= applying <= committed <= last, and applied <= applying. While the
+//                store is installing a received snapshot, compacted is ahead of applied.
 //             I2 compacted <= persisted <= in_progress <= last.
 //             I3 All entries after min(committed, persisted) are in memory.
 //             I4 The term runs (ranges of entries with the same term) ascend in term and index, and
@@ -64,9 +63,9 @@ class Log {
   // Returns true if a log whose last entry is `other` is at least as up to date as this log (Raft
   // paper 5.4.1).
   bool IsUpToDate(EntryId other) const;
-  // Returns the ID of the last entry at or before `index` whose term is at most `term`. If another
-  // member's log has an entry with this index and term, the two logs cannot match beyond the
-  // returned entry. If that entry is compacted and its term is unknown, the returned term is 0.
+  // Returns the ID of the last entry at or before `index` whose term is at most `term`. The
+  // returned term is 0 if the entry is compacted and its term is unknown. After a rejected append,
+  // this method finds the last index at which the leader's and the follower's logs may match.
   EntryId LastNotAbove(Index index, Term term) const;
 
   // Appends a leader's new entries and assigns their indexes. REQUIRES: terms do not decrease.
@@ -98,13 +97,14 @@ class Log {
   // If the next entries to apply are no longer in memory, returns a request to read them from the
   // WAL. Returns nullopt if no read is needed now.
   std::optional<LogRequest> NeededForApply(MemberId self) const;
-  // Like BeginApply(), but for entries that the caller has read back from the WAL: advances
-  // applying() past `entries`. REQUIRES: the entries directly follow applying().
+  // Records that `entries`, which the caller has read back from the WAL, are being applied.
+  // Advances applying() past them, as BeginApply() does for entries in memory.
+  // REQUIRES: the first entry has the index applying() + 1.
   void BeginApplyLoaded(const std::vector<Entry>& entries);
   // Records that the store has applied all entries up to `index`.
   void AppliedTo(Index index);
-  // Makes BeginApply() skip the entries up to `index`. Used after the store was replaced with a
-  // copy that has already applied them. REQUIRES: index <= committed().
+  // Makes BeginApply() skip the entries up to `index`. Used when the key-value store was replaced
+  // with a snapshot that already includes those entries. REQUIRES: index <= committed().
   void SkipTo(Index index);
   // Returns true if a configuration change is committed but not yet applied.
   bool HasUnappliedConfChange() const {
@@ -133,16 +133,18 @@ class Log {
   const Entry& At(Index index) const;
   void Push(Entry&& entry);
   void TruncateFrom(Index index);
-  // Evicts durable entries from memory once the entries in memory exceed tail_bytes_max_, until
-  // half of that size remains. Entries that still have to be applied are evicted only above
-  // apply_bytes_max_.
-  // Evicting in large, rare steps helps a slow follower that is being sent entries from the WAL. It
-  // has time to catch up with the oldest entry in memory before that entry is evicted too.
+  // Evicts old durable entries from memory if the entries in memory exceed `tail_bytes_max_`.
+  // Eviction continues down to half of the limit. Entries that wait to be applied have a separate
+  // limit, `apply_bytes_max_`.
+  //
+  // Evicting in large, rare steps gives a slow follower time to catch up with the entries in
+  // memory. The leader can then stop reading the WAL for that follower.
   void Trim();
   void TrimTo(size_t bytes, Index evictable_up_to);
   // Returns the highest index that may be applied now.
   Index ApplyLimit() const;
-  // Like ApplyLimit(), but returns applying_ if the next entry to apply is no longer in memory.
+  // Returns the highest index that BeginApply() can return from memory. The result is ApplyLimit(),
+  // or `applying_` if the next entry to apply was evicted from memory.
   Index ApplicableTo() const;
   size_t budget_left() const;
   void RecordApplying(Index last, size_t bytes);
@@ -152,8 +154,8 @@ class Log {
   const bool apply_before_persisted_;
 
   EntryId compacted_;
-  // For each term in the log, the ID of its first entry that is not compacted. This gives the term
-  // of any entry, even one that is no longer in memory.
+  // The ID of the first uncompacted entry of each term. TermAt() uses this list to find the term of
+  // any entry, even an entry that is no longer in memory.
   std::deque<EntryId> term_runs_;
   std::deque<Entry> entries_;  // The entries in memory. The last one has the index last_.
   // Indexes of the configuration changes that are not applied yet.
@@ -165,8 +167,8 @@ class Log {
   Index persisted_;
   Index in_progress_;
   std::deque<Write> writes_;  // WAL writes that are not durable yet.
-  // The batches of entries that were returned to be applied, and that AppliedTo() has not confirmed
-  // yet.
+  // The batches of entries that the store is applying. BeginApply() adds a batch, and AppliedTo()
+  // removes it.
   std::deque<ApplyBatch> apply_batches_;
   size_t applying_bytes_ = 0;
   size_t tail_bytes_ = 0;

@@ -22,7 +22,8 @@ void Core::SetConfig(Config config) {
     return;
   }
   if (!config_.IsVoter(options_.id)) {
-    // A leader steps down once the change that removes or demotes it is committed (Raft paper 6).
+    // Step down, because the new configuration has removed this leader or made it a learner (Raft
+    // paper 6).
     BecomeFollower(term_, kNoMember);
     return;
   }
@@ -47,8 +48,8 @@ void Core::SetConfig(Config config) {
   if (transferee_ != kNoMember && !config_.IsVoter(transferee_)) {
     transferee_ = kNoMember;
   }
-  // The set of voters may have changed, so the acknowledgments received so far may now form a
-  // quorum. Check whether that commits entries or confirms pending reads.
+  // Check whether more entries are now committed or pending reads are now confirmed. With a changed
+  // set of voters, the acknowledgments received so far may be enough for a quorum.
   MaybeCommit();
   MaybeFinishRound();
 }

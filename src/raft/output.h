@@ -65,8 +65,8 @@ struct ReadResult {
 // Core::LogRead(). The core makes this request when it must send or apply entries that are no
 // longer in memory. At most one request is outstanding for each value of `reader`.
 struct LogRequest {
-  // The follower that needs the entries, or this member's own ID if it needs them in order to apply
-  // them.
+  // The ID of the member that needs the entries. This is either a follower to send them to, or the
+  // local member if the entries are to be applied.
   MemberId reader{};
   Index first{};
   Index end{};  // The index after the last requested entry. All requested entries are durable.
@@ -75,8 +75,8 @@ struct LogRequest {
   size_t bytes_max = 0;
 };
 
-// This member's role and term, and the leader that it knows. Output::soft_state reports each change
-// to them.
+// This member's role, its term and its current leader. Output::soft_state reports every change to
+// these values.
 struct SoftState {
   Role role = Role::kFollower;
   MemberId leader{};  // kNoMember if no leader is known.
@@ -134,9 +134,9 @@ struct InitialState {
   // The last entry that was discarded from the log, by compaction or by installing a snapshot. It
   // is {0, 0} if no entry was ever discarded.
   EntryId compacted{};
-  // Describes the older entries that stay in the WAL and are not loaded into `entries`. For each
-  // term among those older entries, this list holds the ID of the first entry. The list is empty if
-  // `entries` begins at compacted.index + 1.
+  // The ID of the first entry of each term, for the older part of the log that is not loaded into
+  // `entries`. This list lets Core know the terms of entries that are only in the WAL. The list is
+  // empty if `entries` holds the whole log.
   std::vector<EntryId> term_starts{};
   // The most recent entries of the log. They must be durable, have consecutive indexes, and include
   // every entry after `applied`. The list may be empty only if the log is empty.
@@ -150,12 +150,12 @@ struct CoreOptions {
   int election_ticks = 10;
   int heartbeat_ticks = 1;
   // Seeds the random election timeouts and the IDs of ReadIndex requests. Use a different seed at
-  // every startup, so that a late response to a request from before a restart is not mistaken for
-  // the response to a new request.
+  // every startup. Otherwise request IDs would repeat, and a late response from before a restart
+  // could match a new request.
   uint64_t seed = 0;
   bool pre_vote = true;  // Hold a pre-vote before each election (Raft thesis 9.6).
-  // A leader steps down if it loses contact with a quorum (Raft thesis 6.2), and followers ignore
-  // vote requests while they hear from a leader (Raft thesis 4.2.3).
+  // If true, a leader steps down when it loses contact with a quorum (Raft thesis 6.2). Followers
+  // also ignore vote requests while they hear from a leader (Raft thesis 4.2.3).
   bool check_quorum = true;
   // The maximum payload of one kApp message. A single larger entry is still sent.
   size_t message_bytes_max = 1 << 20;
@@ -164,23 +164,23 @@ struct CoreOptions {
   size_t inflight_bytes_max = 64 << 20;
   // A leader drops proposals while the payload of its uncommitted entries would exceed this size.
   size_t uncommitted_bytes_max = 256 << 20;
-  // The maximum size of the durable entries that stay cached in memory. When it is exceeded, the
-  // cache shrinks to half this size.
+  // The maximum total size of the recent log entries that stay cached in memory after they are
+  // durable. When the cache exceeds this size, it shrinks to half this size.
   size_t tail_bytes_max = 4 << 20;
-  // The maximum total size of the entries that were returned in Output::committed and not yet
-  // confirmed by AppliedTo(). The same limit applies separately to the committed entries that stay
-  // in memory until they can be returned.
+  // The maximum total size of the entries that the store is applying at one time. An entry counts
+  // from its appearance in Output::committed until Core::AppliedTo(). A second limit of the same
+  // size applies to the committed entries that wait in memory for their turn.
   size_t apply_bytes_max = 64 << 20;
-  // If false, an entry is applied only once it is committed and also durable in this member's WAL.
-  // If true, an entry is applied as soon as it is committed, which is safe because a committed
-  // entry never changes.
-  // With true, the store may be ahead of the WAL after a crash. Startup must then treat the store
-  // as a snapshot: set InitialState::compacted to the store's last applied entry, pass no entries,
-  // and restart the WAL after that entry.
+  // If true, a committed entry may be applied before it is durable in this member's WAL. Applying
+  // early is safe because a committed entry never changes.
+  //
+  // After a crash, the store may then be ahead of the WAL, and startup must treat the store as a
+  // snapshot. To do so, set InitialState::compacted to the store's last applied entry, pass no
+  // entries, and restart the WAL after that entry.
   bool apply_before_persisted = false;
-  // The number of ticks after which a pending WAL sync means that the disk is stalled. A member
-  // with a stalled disk does not campaign, and a leader with a stalled disk steps down unless it is
-  // the only voter. 0 disables this check.
+  // The disk counts as stalled once a WAL sync has been pending for this many ticks. A member with
+  // a stalled disk does not campaign. A leader with a stalled disk steps down, unless it is the
+  // only voter. 0 disables the check.
   int disk_stall_ticks = 0;
 };
 

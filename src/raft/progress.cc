@@ -116,9 +116,9 @@ void Progress::Sent(size_t count, size_t bytes, Index commit) {
     next_ = last.Next();
     window_.Add(last, bytes);
   }
-  // Stop sending while the in-flight window is full. In case the messages in the window were lost,
-  // each heartbeat response lifts the pause for one empty append message. The follower then either
-  // acknowledges or rejects that message, which frees the window.
+  // Pause sending while the window of unacknowledged messages is full. The pause cannot last
+  // forever if those messages are lost, because each heartbeat response allows one empty append
+  // message. The follower's response to the empty message frees the window.
   paused_ = window_.full();
 }
 

@@ -26,9 +26,9 @@ class InflightWindow {
   // A `bytes_max` of 0 means that only the count is limited.
   InflightWindow(size_t count_max, size_t bytes_max)
       : count_max_(count_max), bytes_max_(bytes_max) {}
-  // Records that an append message with `bytes` of payload was sent, whose last entry has the index
-  // `last`. The message is recorded even if it takes the window over its byte limit. REQUIRES:
-  // !full(), and `last` is greater than in the previous call.
+  // Records a sent append message. `last` is the index of the message's last entry, and `bytes` is
+  // its payload size. One message may take the window over its byte limit.
+  // REQUIRES: !full(), and `last` is greater than in the previous call.
   void Add(Index last, size_t bytes);
   // Removes the messages whose entries the follower has acknowledged, up to index `last`.
   void FreeUpTo(Index last);
@@ -68,7 +68,7 @@ class Progress {
       : next_(next), window_(inflight_count_max, inflight_bytes_max) {}
 
   ProgressState state() const { return state_; }
-  // Returns the index of the last entry that the follower has confirmed it shares with the leader.
+  // Returns the follower's match index: the highest log index that the follower has acknowledged.
   Index match() const { return match_; }
   // Returns the index of the next entry to send.
   Index next() const { return next_; }
@@ -78,7 +78,8 @@ class Progress {
   bool paused() const { return state_ == ProgressState::kSnapshot || paused_; }
 
   // Enters the probe state, in which the leader sends one append message at a time to find where
-  // the logs match. The first probe follows match(), or the snapshot if one was just sent.
+  // the logs match. Probing starts after match(), or after the snapshot's index if a snapshot was
+  // just sent.
   void BecomeProbe();
   // Enters the replicate state, in which the leader pipelines the entries after match().
   void BecomeReplicate();
@@ -88,9 +89,9 @@ class Progress {
   // the acknowledged messages from the in-flight window, and resumes sending. Returns false, and
   // does nothing, if `index` is not above match().
   bool MaybeUpdate(Index index);
-  // Lowers next() after the follower has rejected an append message. `rejected` is the index of the
-  // entry that preceded the message's entries. `hint` is the last index at which the logs may
-  // match. Returns false, and does nothing, if the rejection is outdated.
+  // Lowers next() after the follower has rejected an append message. `rejected` is the message's
+  // previous log index (prevLogIndex in the Raft paper). `hint` is the last index at which the logs
+  // may match. Returns false, and does nothing, if the rejection is outdated.
   bool MaybeDecrease(Index rejected, Index hint);
   // Records a sent append message with `count` entries, `bytes` of payload and the commit index
   // `commit`. REQUIRES: !paused(), and `count` is 0 if the window is full.
@@ -104,7 +105,7 @@ class Progress {
 
   // Flags that Core reads and writes directly.
   bool recent_active = false;  // The follower has responded since the last quorum check.
-  bool log_requested = false;  // A LogRequest for this follower is outstanding.
+  bool log_requested = false;  // True while entries for this follower are being read from the WAL.
   // True while the core waits for its caller to create a snapshot for this follower.
   bool snapshot_requested = false;
   PendingSend pending_send = PendingSend::kNone;

@@ -30,9 +30,9 @@ const ReadRound& ReadRounds::Restart() {
   MS_CHECK(round_);
   round_->id = next_id_++;
   round_->age_ticks = 0;
-  // Add the queued reads to the round. This is safe because the round now accepts only a response
-  // to its new ID. The request with that ID has not been sent yet, so the leader will choose the
-  // read index after these reads arrived.
+  // Let the queued reads share the ReadIndex request that is about to be sent. These reads stay
+  // linearizable, because the leader will choose the read index after they arrived. Responses to
+  // earlier requests carry an old ID and are ignored.
   round_->tokens.insert(round_->tokens.end(), tokens_.begin(), tokens_.end());
   tokens_.clear();
   return *round_;

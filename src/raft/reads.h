@@ -31,7 +31,8 @@ struct RemoteRead {
 // all of them with a single round of heartbeats.
 struct ReadRound {
   uint64_t id = 0;
-  Index index;  // On a leader, the commit index when the round started.
+  // On a leader, the commit index at the start of the heartbeat round. It becomes the read index.
+  Index index;
   // The tokens that identify this member's own reads (see Core::ReadIndex()).
   std::vector<uint64_t> tokens;
   std::vector<RemoteRead> remotes;
@@ -44,10 +45,11 @@ class ReadRounds {
  public:
   explicit ReadRounds(uint64_t first_id) : next_id_(first_id) {}
 
-  // Queues a read of this member for the next round.
+  // Queues a linearizable read from this member for the next ReadIndex round. `token` is the
+  // caller's ID for the read.
   void Add(uint64_t token) { tokens_.push_back(token); }
-  // Queues another member's read for the next round. Returns false, and drops the read, if
-  // `count_max` such reads are already queued.
+  // Queues a read that another member has forwarded, for the next ReadIndex round. Returns false,
+  // and drops the read, if `count_max` forwarded reads are already queued.
   bool AddRemote(RemoteRead read, size_t count_max);
 
   bool waiting() const { return !tokens_.empty() || !remotes_.empty(); }
@@ -57,29 +59,29 @@ class ReadRounds {
            (round_ ? round_->tokens.size() + round_->remotes.size() : 0);
   }
 
-  // Starts a round with all queued reads, and returns it. REQUIRES: no round is in progress.
+  // Starts a ReadIndex round for all queued reads, and returns the round. On a leader, `index` is
+  // the current commit index. REQUIRES: no round is in progress.
   const ReadRound& Start(Index index);
-  // Gives the round in progress a new ID, and adds the queued reads to the round. A follower calls
-  // this before it repeats a kReadIndex request that got no response. REQUIRES: a round is in
-  // progress.
+  // Prepares a follower to repeat a ReadIndex request that got no response. Gives the round in
+  // progress a new ID, and adds the queued reads to the round. REQUIRES: a round is in progress.
   const ReadRound& Restart();
   void Tick() {
     if (round_) {
       ++round_->age_ticks;
     }
   }
-  // Records a heartbeat response from `from`. Returns false, and ignores the response, if `context`
-  // does not belong to the round in progress.
+  // Counts a heartbeat response from member `from` toward the quorum of the current ReadIndex
+  // round. Returns false, and ignores the response, if `context` is not the current round's ID.
   bool Ack(MemberId from, const Buffer& context);
-  // Returns true if `context` is the ID of the round in progress.
+  // Returns true if `context` is the ID of the ReadIndex round in progress.
   bool IsOpen(const Buffer& context) const;
-  // Ends the round in progress and returns it. REQUIRES: a round is in progress.
+  // Ends the ReadIndex round in progress and returns it. REQUIRES: a round is in progress.
   ReadRound Finish();
-  // Cancels all reads, whether queued or in progress, and returns the tokens of this member's own
-  // reads. Other members' reads are dropped, and their senders retry.
+  // Cancels all queued and running reads. Returns the IDs (tokens) of this member's own reads, so
+  // that the caller can fail them. Reads from other members are dropped, and their senders retry.
   std::vector<uint64_t> Abandon();
 
-  // Encodes a round ID for use in heartbeats and kReadIndex messages.
+  // Encodes the ID of a ReadIndex round, for use in heartbeats and kReadIndex messages.
   static Buffer ContextOf(uint64_t id);
 
  private:

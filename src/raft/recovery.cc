@@ -47,10 +47,11 @@ void Core::MaybeFinishRecovery() {
   }
 }
 
-// Returns true if an append message conflicts with an entry that this member has committed. That
-// can happen only if a majority has lost data, because a leader otherwise has all committed entries
-// (Raft paper 5.4). Only the last entry that is both committed here and covered by the message is
-// compared. If that entry matches, all earlier entries match too (Log Matching).
+// Returns true if an append message conflicts with an entry that this member has committed. Such a
+// conflict means that a majority has lost data, because a leader otherwise has all committed
+// entries (Raft paper 5.4). The function compares only the message's last entry at or below this
+// member's commit index. By the Log Matching property, a match there covers all earlier entries
+// too.
 bool Core::ContradictsCommitted(const Message& append) const {
   if (append.index > log_.committed()) {
     return false;
@@ -59,9 +60,9 @@ bool Core::ContradictsCommitted(const Message& append) const {
   const EntryId theirs =
       covered == 0 ? EntryId{append.log_term, append.index} : append.entries[covered - 1].id();
   const std::optional<Term> ours = log_.TermAt(theirs.index);
-  // If this member has compacted the entry, its exact term is unknown, but cannot exceed the term
-  // of the last compacted entry. Only a higher term in the message then proves a conflict. A term
-  // of 0 means "unknown" and proves nothing.
+  // Compare the entry's term in the message with its term in the local log. If the local entry is
+  // compacted, only an upper bound is known: the term of the last compacted entry. In that case,
+  // only a term above the bound proves a conflict. A term of 0 means "unknown" and proves nothing.
   const Term bound = ours.value_or(log_.compacted().term);
   return bound != Term(0) && theirs.term != Term(0) &&
          (ours ? theirs.term != bound : theirs.term > bound);

@@ -82,8 +82,8 @@ void Core::BroadcastHeartbeat() {
       continue;
     }
     Message heartbeat = Make(MessageType::kHeartbeat, id);
-    // Send a commit index no higher than the follower's match index. Above the match index, the
-    // follower may hold different entries from an old leader, and must not commit those.
+    // Cap the heartbeat's commit index at the follower's match index. Beyond the match index, the
+    // follower may hold stale entries from an old leader, which must not be committed.
     heartbeat.commit = std::min(progress.match(), log_.committed());
     if (reads_.round()) {
       heartbeat.context = ReadRounds::ContextOf(reads_.round()->id);
@@ -119,13 +119,13 @@ ProposeResult Core::AppendProposals(std::vector<Proposal>&& proposals) {
   for (Proposal& proposal : proposals) {
     entries.push_back({.type = proposal.type, .data = std::move(proposal.data)});
   }
-  // Drop the batch if it would take the pending entries over uncommitted_bytes_max. A batch without
-  // payload is always accepted. So is any batch while no payload is pending, because a batch larger
-  // than the limit could otherwise never be proposed.
+  // Drop the batch if it would push the uncommitted entries over `uncommitted_bytes_max`. A batch
+  // without payload is always accepted. A batch is also accepted if no other payload is waiting,
+  // because an oversized batch could otherwise never be proposed.
   const size_t bytes = PayloadBytes(entries);
-  // An entry counts as pending until it is both committed and durable in the leader's own WAL,
-  // because it must stay in memory until then. If the leader's disk is slow, the followers'
-  // acknowledgments can commit an entry before the leader has synced it.
+  // Apply the limit to entries that the leader has not synced, too, because they must also stay in
+  // memory. Unsynced entries can outnumber uncommitted ones if the followers' disks are faster than
+  // the leader's.
   const size_t before = std::max(log_.uncommitted_bytes(), log_.unpersisted_bytes());
   if (bytes > 0 && before > 0 && before + bytes > options_.uncommitted_bytes_max) {
     return {.outcome = ProposeOutcome::kTooMuchUncommitted};
@@ -148,9 +148,9 @@ ProposeResult Core::AppendProposals(std::vector<Proposal>&& proposals) {
           .term = term_};
 }
 
-// Returns true if the leader may append this configuration change. Only one change may be pending
-// at a time, which ensures that any two majorities in use overlap (Raft thesis 4.1). While the
-// configuration is joint, the only allowed change is the empty change that ends joint consensus.
+// Returns true if the leader may append the configuration change in `entry`. Only one change may be
+// pending at a time, so that the old and new majorities overlap (Raft thesis 4.1). During joint
+// consensus, the only allowed change is the empty change that ends joint consensus.
 bool Core::ConfChangeFits(const Entry& entry) const {
   const StatusOr<ConfChangeV2> change = DecodeChangeOf(entry);
   if (!change.ok() || pending_conf_index_ > log_.applied()) {
@@ -213,9 +213,9 @@ bool Core::SendAppend(MemberId id, Progress* progress, bool even_empty) {
       RequestLogRead(id, progress);
       return false;
     }
-    // The leader is still probing for the index at which the follower's log matches, and the next
-    // entries are no longer in memory. Send the probe without entries, which works just as well and
-    // avoids reading the WAL.
+    // Send an append message without entries, to avoid reading the entries from the WAL. The leader
+    // is only probing for the index at which the follower's log matches, and an empty message is
+    // enough for that.
     entries_ready = false;
   }
   if (entries_ready) {
@@ -276,8 +276,8 @@ void Core::LoadedForPeer(const LogRequest& request, std::vector<Entry>&& entries
   std::vector<Entry> chunk;
   size_t bytes = 0;
   for (Entry& entry : entries) {
-    // Stop at the first entry that differs from the current Raft log. The log may have been
-    // overwritten since these entries were requested from the WAL.
+    // Stop at the first entry from the WAL that does not match the current Raft log. The log may
+    // have changed while the WAL was being read.
     if (entry.index != progress->next() + chunk.size() || !log_.Matches(entry.id())) {
       break;
     }
@@ -338,10 +338,10 @@ void Core::HandleAppendResponse(const Message& message) {
 }
 
 void Core::HandleRejection(const Message& message, Progress* progress) {
-  // reject_hint and log_term identify the follower's last entry that may match the leader's log.
-  // The follower's earlier entries have no higher term than log_term, so leader entries with a
-  // higher term cannot match either. Move the hint back past them. Finding the match then takes
-  // about one round trip per term instead of one per entry (Raft paper 5.3).
+  // Find the last index at which the two logs may match, starting from the follower's hint. Up to
+  // the hint, the follower has no entry with a term above message.log_term. The leader can
+  // therefore skip its own entries with higher terms. Skipping reduces the search to about one
+  // round trip per term instead of one per entry (Raft paper 5.3).
   Index hint = message.reject_hint;
   if (message.log_term > Term(0)) {
     hint = log_.LastNotAbove(hint, message.log_term).index;
@@ -363,8 +363,9 @@ void Core::HandleHeartbeatResponse(const Message& message) {
   progress->recent_active = true;
   progress->Resume();
   if (progress->match() < log_.last_index() || progress->state() == ProgressState::kProbe) {
-    // The follower is not known to be up to date, so append messages to it may have been lost. Send
-    // another append message, even an empty one. The follower rejects it if entries are missing.
+    // Send another append message, even an empty one, because the follower may be behind and
+    // earlier messages may have been lost. If the follower lacks entries, its rejection makes the
+    // leader resend them.
     Raise(&progress->pending_send, PendingSend::kAlways);
   }
   if (reads_.Ack(message.from, message.context)) {
@@ -436,15 +437,15 @@ void Core::ReportSnapshot(MemberId peer, bool ok) {
     return;
   }
   if (progress->snapshot_requested) {
-    // A snapshot was requested for this peer, but SendSnapshot() has not been called yet. If the
-    // snapshot could not be created (`ok` is false), clear the request. The peer's next heartbeat
-    // response then triggers a new request.
+    // The caller was asked for a snapshot but has not called SendSnapshot() yet. If creating the
+    // snapshot failed (`ok` is false), clear the request. The peer's next heartbeat response then
+    // triggers a new request.
     progress->snapshot_requested = ok;
     progress->Pause();
   } else if (progress->state() == ProgressState::kSnapshot) {
-    // The snapshot transfer has ended, so probe the follower's log again once the follower next
-    // responds. Probe from the snapshot's index if the snapshot was delivered, and from the old
-    // match index otherwise.
+    // The snapshot transfer has ended, so return to the probe state and pause until the follower
+    // responds. After a successful transfer, probing starts at the snapshot's index. After a
+    // failure, probing starts at the old match index.
     ok ? progress->BecomeProbe() : progress->SnapshotFailed();
     progress->Pause();
   }
@@ -505,9 +506,9 @@ void Core::HandleAppend(Message&& message) {
 }
 
 void Core::HandleHeartbeat(const Message& message) {
-  // A heartbeat never carries a commit index above the last index that this member has
-  // acknowledged. If this member's log ends before that commit index, the member has lost
-  // acknowledged entries.
+  // Detect whether this member has lost entries. The leader caps a heartbeat's commit index at the
+  // last index that this member has acknowledged. A log that ends before the commit index has
+  // therefore lost acknowledged entries.
   if (message.commit > log_.last_index()) {
     conflict_ = Conflict::kLogIsOlder;
     return;
@@ -537,8 +538,8 @@ bool Core::Restore(Snapshot&& snapshot) {
   if (!config.ok() || !config->Contains(options_.id)) {
     return false;
   }
-  // The log already contains the snapshot's last entry, and by Log Matching all earlier ones. Keep
-  // the log and only advance the commit index.
+  // If the log already contains the snapshot's last entry, ignore the snapshot and only advance the
+  // commit index. By Raft's Log Matching property, the log also has all earlier entries.
   if (log_.Matches(meta.id())) {
     log_.CommitTo(meta.index);
     return false;

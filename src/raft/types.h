@@ -54,8 +54,8 @@ struct HardState {
 };
 
 // The cluster configuration as it is stored in snapshots. Each list is sorted by ID. During joint
-// consensus, voters_outgoing holds the old voters, and learners_next holds those of them that will
-// become learners. Otherwise, both are empty.
+// consensus, `voters_outgoing` holds the old voters, and `learners_next` holds the old voters that
+// will become learners. At other times, these two lists are empty.
 struct ConfState {
   std::vector<MemberId> voters{};
   std::vector<MemberId> learners{};
@@ -175,9 +175,9 @@ struct Message {
   friend bool operator==(const Message&, const Message&) = default;
 };
 
-// The value of Message::context in a vote request that is part of a leadership transfer. A member
-// normally ignores vote requests while it hears from a leader, but not those with this context
-// (Raft thesis 4.2.3).
+// The value of Message::context that marks a vote request as part of a leadership transfer. Members
+// handle such a request even while they hear from a leader, when they would ignore other vote
+// requests (Raft thesis 4.2.3).
 inline constexpr std::string_view kCampaignTransfer = "CampaignTransfer";
 
 enum class Role : uint8_t { kFollower, kPreCandidate, kCandidate, kLeader };
