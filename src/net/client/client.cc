@@ -48,17 +48,15 @@ class Exchange::Connection : public Pollable {
   }
   ~Connection() override = default;
 
-  // ---- Connection lifecycle
-  //
-  // Attaches the exchange `user` to this new connection, and starts the timeout for connecting.
+  // Assigns the request `user` to this new connection, and starts the timeout for connecting.
   void Dial(Exchange& user) {
     user_ = &user;
     user.connection_ = this;
     deadline_.Set(client_.options_.dial_timeout, [this] { Fail(ETIMEDOUT, "i/o timeout"); });
   }
-  // Attaches the exchange `user` to this connection, and sends that exchange's request.
+  // Assigns the request `user` to this connection, and sends the request.
   void Serve(Exchange& user);
-  // Closes the connection. The ResponseSink of the attached exchange is not notified.
+  // Closes the connection without notifying the ResponseSink of the current request.
   void Close();
   bool kept() const { return user_ == nullptr && phase_ == Phase::kOpen; }
   MonoTime idle_since() const { return idle_since_; }
@@ -109,11 +107,11 @@ class Exchange::Connection : public Pollable {
   void Read();
   void Feed(std::string_view input);
   void Complete();
-  // Closes this connection because connecting has failed. The exchange then tries the server's next
+  // Closes this connection because connecting has failed. The request then tries the server's next
   // IP address.
   void Fail(int error, std::string reason);
-  // Closes this connection because it failed after it was established. The attached exchange is
-  // retried if that is safe, and otherwise ends with `kind` and `reason`.
+  // Closes this established connection after an error. Retries the current request if a retry is
+  // safe. Otherwise ends the request with `kind` and `reason`.
   void Lose(Ended::Kind kind, const std::string& reason);
 
   Client& client_;
@@ -129,7 +127,7 @@ class Exchange::Connection : public Pollable {
   bool dirty_ = false;
   bool readable_ = false;
   bool hung_up_ = false;
-  bool reused_ = false;  // True if an earlier exchange has used this connection.
+  bool reused_ = false;  // True if an earlier request has used this connection.
   bool response_started_ = false;  // True once any byte of the current response has arrived.
   bool drained_ = true;
 };
@@ -167,9 +165,9 @@ void Exchange::Connection::Fail(int error, std::string reason) {
 
 void Exchange::Connection::Lose(Ended::Kind kind, const std::string& reason) {
   Exchange* const user = user_;
-  // A reused connection can fail merely because the server closed it for being idle, just as the
-  // request was sent. In that case, retry the request on a new connection, but only if it is a GET,
-  // which is safe to repeat.
+  // Retry a GET request if a reused connection broke before any response arrived. The server may
+  // simply have closed the idle connection at that moment. Other HTTP methods may not be safe to
+  // repeat.
   const bool again = reused_ && !response_started_ && kind == Ended::Kind::kLost && user != nullptr &&
                      user->request_.method == "GET";
   if (user != nullptr && !reused_ && (!response_started_ || kind == Ended::Kind::kBadResponse)) {
@@ -254,8 +252,8 @@ void Exchange::Connection::Serve(Exchange& user) {
   drained_ = false;
   const ClientRequest& request = user.request_;
   std::string head = fmt::format("{} {} HTTP/1.1\r\n", request.method, request.path);
-  // Add a Host header unless the caller has supplied one. The S3 client does so, because its
-  // request signature covers that header.
+  // Add a Host header unless the caller has supplied one. The S3 client supplies its own, because
+  // Host is part of the S3 request signature.
   if (std::none_of(request.headers.begin(), request.headers.end(),
                    [](const auto& field) { return field.first == "host"; })) {
     head += fmt::format("Host: {}\r\n", user.url_.authority());
@@ -348,8 +346,8 @@ void Exchange::Connection::Read() {
 
 void Exchange::Connection::Feed(std::string_view input) {
   response_started_ = true;
-  // Check phase_ in every iteration, because any call into the sink may destroy the exchange, which
-  // closes this connection.
+  // Check in every iteration that the connection is still open. A ResponseSink callback may cancel
+  // the request, and canceling closes this connection.
   while (phase_ == Phase::kOpen) {
     if (user_ == nullptr) {
       // No request is in progress, so any data from the server is a protocol error.

@@ -56,17 +56,17 @@ struct ClientRequest {
   // The request's header fields. The client adds Host and Content-Length.
   std::vector<std::pair<std::string, std::string>> headers{};
   BufferChain body{};
-  // Set this to stream the request body. It is the total size of `body` and of all the bytes that
-  // Exchange::Write() will add later. Leave it 0 if `body` is the whole body.
+  // The total size of a streamed request body: `body` plus all bytes that Exchange::Write() will
+  // add later. Leave it 0 if `body` is the whole body.
   uint64_t body_bytes = 0;
-  // The time limit for the whole exchange, up to the last byte of the response.
+  // The time limit for sending the request and receiving the whole response.
   std::chrono::nanoseconds timeout = std::chrono::nanoseconds::max();
   // If true, the request may reuse an idle connection, and its connection is kept open for later
   // requests.
   bool reuse = false;
 };
 
-// Describes how an exchange ended.
+// Describes how an HTTP request ended.
 struct Ended {
   enum class Kind : uint8_t {
     kComplete,  // The whole response has arrived.
@@ -84,7 +84,8 @@ struct Ended {
   bool never_sent() const { return kind == Kind::kRefused || kind == Kind::kNotReached; }
 };
 
-// Receives the response of an Exchange. Any of these callbacks may destroy the exchange.
+// Receives the response to an HTTP request. Any of these callbacks may destroy the request's
+// Exchange object.
 class ResponseSink {
  public:
   virtual ~ResponseSink() = default;
@@ -145,9 +146,9 @@ class Client {
   // Starts sending `request` to `url`. The response is passed to `sink`, which must outlive the
   // returned Exchange. `sink` is never called before Start() returns.
   std::unique_ptr<Exchange> Start(Url url, ClientRequest request, ResponseSink& sink);
-  // Allows the next request to `url` to connect immediately. After a failure such as a rejected
-  // certificate, the client otherwise backs off: for a while, it fails all requests to that server
-  // with kNotReached without trying to connect.
+  // Clears the backoff for `url`, so that the next request connects immediately. The client backs
+  // off after failures such as a rejected certificate. During a backoff, requests to the server
+  // fail with kNotReached.
   void ResetBackoff(const Url& url) { backoff_.Reset(url.target()); }
 
  private:

@@ -121,8 +121,8 @@ Inflated Gunzip(std::string_view bytes, size_t bytes_max) {
     z.avail_out = kStep;
     const int rc = inflate(&z, Z_NO_FLUSH);
     out.append(block.data(), kStep - z.avail_out);
-    // Track whether zlib is still in the 10-byte gzip header, because GzipError() words errors in
-    // the header differently.
+    // Track whether zlib is still in the 10-byte gzip header, because GzipError() uses a different
+    // text for errors in the header.
     in_head = in_head && z.total_in < 10;
     if (out.size() > bytes_max) {
       result = {
@@ -155,9 +155,8 @@ char* PutPrefix(uint64_t length, char* to) {
 }
 
 // Limits how many bytes an event loop decompresses per iteration, so that compressed requests
-// cannot starve other clients. The limit is kBytesMax plus one message. Connections already limit
-// the bytes that they read per iteration, but that is not enough, because gzip data can expand a
-// thousandfold.
+// cannot starve other clients. The connections' read limits are not enough, because gzip data can
+// expand a thousandfold. The last message of an iteration may take the total above kBytesMax.
 class InflateBudget {
  public:
   static InflateBudget& Of(const Loop& loop) {
@@ -201,8 +200,8 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
     const std::string_view encoding = head.headers.Get("grpc-encoding");
     gzip_ = encoding == "gzip";
     if (!encoding.empty() && encoding != "identity" && !gzip_) {
-      // The client uses an unsupported compression. The gRPC protocol requires this error response
-      // to list the supported encodings, although grpc-go does not do so.
+      // Reject the unsupported compression, and list the supported encodings in a trailer. The gRPC
+      // protocol requires this list, although grpc-go omits it.
       AddTrailer("grpc-accept-encoding", "identity,gzip");
       return Finish(
           GrpcCode::kUnimplemented,
@@ -546,9 +545,9 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
       sink_->OnMessage(std::move(bytes));
     }
   }
-  // Pauses this call briefly, because the event loop has used up its decompression budget for this
-  // iteration. `had_turn` is true if this call has just delivered a message. It then pauses longer,
-  // so that other waiting calls go first.
+  // Pauses this call briefly, because the event loop has reached its decompression limit for this
+  // iteration. If the call has just delivered a message (`had_turn`), the pause is longer so that
+  // other calls go first.
   void WaitForNextTurn(bool had_turn) {
     if (!next_turn_) {
       next_turn_ = std::make_unique<LoopTimer>(loop());
@@ -556,9 +555,9 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
     next_turn_->Set(std::chrono::milliseconds(had_turn ? 2 : 1), [this] { Throttle(); });
     Throttle();
   }
-  // Delivers all complete messages in input_ to the sink. A sink's callback can cause a nested call
-  // to this function. The nested call returns immediately, and the outer call delivers the
-  // remaining messages.
+  // Delivers all complete messages in input_ to the service. If the service causes a reentrant call
+  // to this function, the inner call does nothing, and the outer call delivers the remaining
+  // messages.
   void Deframe() {
     if (std::exchange(deframing_, true)) {
       return;
@@ -598,15 +597,16 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
   const GrpcOptions options_;
   std::optional<Loop::Timer> timer_;
   Loop* timer_loop_ = nullptr;
-  // This timer is armed while the call is paused by WaitForNextTurn().
+  // The timer that resumes this call after a pause for the event loop's decompression limit. See
+  // WaitForNextTurn().
   std::unique_ptr<LoopTimer> next_turn_;
   std::unique_ptr<GrpcSink> sink_;
   InQueue input_;
-  // Request bytes passed to the service since it last sent a response. They count toward the
-  // connection's memory budget, because the service may still hold them.
+  // The size of the requests that the service has received since its last response. These bytes
+  // count toward the connection's memory budget, because the service may still hold them.
   size_t delivered_bytes_ = 0;
   bool delivered_any_ = false;
-  // Bytes of the current response message that SendPart() has yet to receive.
+  // The number of bytes that are still missing from the response message that SendBegin() started.
   uint64_t message_left_ = 0;
   Buffer pending_prefix_;
   std::optional<MonoTime> deadline_;

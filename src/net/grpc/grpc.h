@@ -64,9 +64,9 @@ class GrpcCall {
   // Ends the call with the given status, which is sent after the queued messages. If a message
   // started with SendBegin() is still incomplete, the HTTP/2 stream is reset instead.
   virtual void Finish(GrpcCode code, std::string_view message) = 0;
-  // Like Finish(), but does not wait for a slow client to read the queued responses. If any
-  // response data is still unsent, that data is dropped and the HTTP/2 stream is reset with the
-  // error code that is closest to `code`.
+  // Like Finish(), but does not wait for a slow client to read the queued responses. If responses
+  // are still queued, drops them and resets the HTTP/2 stream with the error that best matches
+  // `code`.
   virtual void FinishUnread(GrpcCode code, std::string_view message) = 0;
   // Ends the call with the HTTP/2 error REFUSED_STREAM. gRPC clients automatically retry a refused
   // call once, even if it is a write. REQUIRES: The request has had no effect, and no response has
@@ -104,8 +104,8 @@ class GrpcRouter {
   // Returns the sink for a new call. Returns null for an unknown method, which fails the call with
   // Unimplemented.
   virtual std::unique_ptr<GrpcSink> OnCall(GrpcCall& call) = 0;
-  // Returns true if `service` exists. When OnCall() returns null, this method decides whether the
-  // client gets the error "unknown method" or "unknown service".
+  // Returns true if `service` exists. For a call that OnCall() did not recognize, the result
+  // selects the error text: "unknown method" if true, and "unknown service" if false.
   virtual bool HasService(std::string_view service) const = 0;
 };
 

@@ -108,9 +108,9 @@ class Stream : public ResponseMemory {
   // Returns the number of bytes from SendBody() that have not yet moved to the socket's output
   // queue.
   virtual size_t unsent_bytes() const = 0;
-  // Pauses or resumes the request body. While it is paused, the stream's flow-control window is not
-  // replenished. Data that the client was already allowed to send (at most kStreamWindow bytes over
-  // HTTP/2) still reaches OnBody(), and the sink must buffer it. Other streams are not affected.
+  // Pauses or resumes receiving the request body. During a pause, the stream's flow-control window
+  // is not replenished. Over HTTP/2, up to kStreamWindow more bytes may still reach OnBody(), and
+  // the handler must buffer them. Other streams are not affected.
   virtual void SetInputPaused(bool paused) = 0;
 
  protected:
@@ -128,8 +128,8 @@ class StreamSink {
   // Returns how many bytes of the request the sink holds in memory. They count toward the
   // connection's memory budget.
   virtual size_t held_bytes() const { return 0; }
-  // Returns true while the sink cannot act until more of the request body arrives. The server times
-  // out a client that stops sending only while this method returns true.
+  // Returns true while the request's handler is waiting for more of the request body. Only in this
+  // state does the server time out a client that stops sending.
   virtual bool mid_message() const { return true; }
   // Returns true if the response may take unlimited time, as for a watch or a lock request. An
   // open-ended request is canceled as soon as the client closes its side of the connection. Other

@@ -22,8 +22,7 @@ constexpr size_t kFieldsMax = 200;
 constexpr int kInterimMax = 10;
 constexpr std::string_view kCrLf = "\r\n";
 
-// The parts of the current HTTP message that the callbacks of Boost.Beast's parser have collected
-// so far.
+// The data that Boost.Beast's parser has extracted from the current HTTP message so far.
 struct Parsed {
   RequestHead head;
   int status = 0;
@@ -228,12 +227,13 @@ class Http1Parser::Impl {
       lines_.clear();
       line_at_ = 0;
     } else if (part_ == Part::kChunkEnd) {
-      // Keep the CRLF that ends a chunk in lines_, because Beast parses it only together with the
-      // next chunk's size line.
+      // Leave the CRLF that ends this chunk in the line buffer. Boost.Beast can parse the CRLF only
+      // together with the next chunk's size line.
       part_ = Part::kChunkSize;
     } else if (part_ == Part::kChunkSize) {
-      // Beast consumes a chunk size line at once, unless it announces the last chunk. For the last
-      // chunk, Put() returns 0 and the trailer must be collected first.
+      // Pass the chunk size line to Boost.Beast. If Beast consumes the line, the chunk's data comes
+      // next. Otherwise this is the final, empty chunk, which Beast parses only together with the
+      // trailer that follows.
       part_ = Part::kTrailer;
       if (Put(lines_) > 0) {
         Expect(Part::kData);
@@ -292,8 +292,8 @@ class Http1Parser::Impl {
   Part part_ = Part::kStartLine;
   std::string lines_;  // Buffered lines that Beast has not consumed yet.
   size_t line_at_ = 0;  // Offset of the incomplete last line in lines_.
-  // Bytes buffered for the current header section or chunk boundary. limits_.head_bytes_max limits
-  // this number.
+  // The number of bytes buffered for the current header section, chunk size line or trailer. It may
+  // not exceed limits_.head_bytes_max.
   size_t collected_ = 0;
   int error_status_ = kHttpBadRequest;
 };

@@ -39,9 +39,9 @@ class Backoff {
   MonoTime until_{};
 };
 
-// Delays reconnecting to servers whose connections fail before the first response, for example
-// because a certificate is rejected or only one side uses TLS. Without a delay, every retry would
-// cost both sides a TLS handshake. Each server, identified by Url::target(), has its own Backoff.
+// Delays reconnecting to a server after a connection has failed without any response, for example
+// because of a rejected certificate. Without a delay, every retry would cost both sides a TLS
+// handshake. Each server has its own delay.
 class DialBackoff {
  public:
   static constexpr size_t kTargetsMax = 1024;

@@ -30,13 +30,12 @@ struct SpareList {
   SpareBlock* first = nullptr;
   size_t capacity_left = 0;
 };
-// This thread's lists of free blocks, one per size class. They have no destructor, so other
-// thread-local objects can still free blocks safely while the thread exits.
+// This thread's lists of free blocks, one per size class. The lists have no destructor, so they
+// remain usable while other thread-local objects are destroyed at thread exit.
 constinit thread_local std::array<SpareList, kBlockSizeCount> spare_lists;
 
-// Manages the lifetime of a thread's spare_lists. The constructor allows the lists to hold blocks.
-// The destructor, which runs when the thread exits, frees the cached blocks and stops further
-// caching.
+// The constructor enables caching in this thread's free lists (spare_lists). At thread exit, the
+// destructor frees the cached blocks and disables caching.
 struct SpareListsOwner {
   SpareListsOwner() { spare_lists.fill({.capacity_left = kCachedBlocksMax}); }
   ~SpareListsOwner() {

@@ -22,13 +22,15 @@ void ReturnBlock(void* block, size_t bytes);
 // Returns the number of blocks in this thread's cache.
 size_t CachedBlockCount();
 
-// Derive a class from this to allocate its objects from the block cache.
+// Base class for objects that are allocated from the per-thread cache of memory blocks (see
+// TakeBlock()).
 struct InCachedBlock {
   static void* operator new(size_t bytes) { return TakeBlock(bytes); }
   static void operator delete(void* block, size_t bytes) { ReturnBlock(block, bytes); }
 };
 
-// An allocator that uses the block cache, for containers and std::allocate_shared().
+// An allocator for containers and std::allocate_shared(). It uses the per-thread cache of memory
+// blocks (see TakeBlock()).
 template <class T>
 struct CachedBlockAllocator {
   using value_type = T;

@@ -4,9 +4,9 @@
 
 namespace mainstay::net {
 
-// reserved_ holds the number of connections that are set aside for each ConnectionKind, in this
-// order: client, peer, metrics, outgoing. The number for peers allows each other member two Raft
-// streams, two health probes and a few POST requests.
+// Sets aside some connections for each ConnectionKind. The order in reserved_ is client, peer,
+// metrics, outgoing. The peer reservation is sized for two Raft streams, two health probes and a
+// few POST requests from each other member.
 ConnectionLimit::ConnectionLimit(size_t connections_max)
     : connections_max_(connections_max),
       reserved_{connections_max / 2,

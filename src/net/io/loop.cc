@@ -15,9 +15,9 @@ namespace mainstay::net {
 namespace {
 constexpr std::chrono::nanoseconds kTick = std::chrono::seconds(1);
 
-// How long LockLoop() spins before it blocks on the loop's mutex. The mutex is typically held by
-// another thread that has just sent a response for this loop. A client on the same machine wakes up
-// on that response and preempts the sending thread for about this long.
+// How long LockLoop() spins on the loop's mutex before it blocks. The mutex is usually free again
+// within this time. Its typical holder has just sent a response, and was briefly preempted by the
+// receiving client on the same machine.
 constexpr std::chrono::nanoseconds kTurnSpin = std::chrono::microseconds(30);
 
 // Each epoll event carries a 64-bit tag that identifies its Pollable. The low 48 bits are the
@@ -51,7 +51,8 @@ Status Loop::Start() {
     return ErrnoStatus("event loop", errno);
   }
   epoll_event event{};
-  event.events = EPOLLIN | EPOLLET;  // Edge-triggered, so the eventfd never has to be read.
+  // With EPOLLET, each write to the eventfd wakes the loop, so no read() is needed.
+  event.events = EPOLLIN | EPOLLET;
   event.data.u64 = 0;
   if (::epoll_ctl(epoll_, EPOLL_CTL_ADD, turn_->event, &event) != 0) {
     return ErrnoStatus("event loop", errno);
@@ -100,16 +101,16 @@ Loop::Turn::~Turn() {
 
 void Loop::Turn::RunOnOwnThread() {
   const uint64_t one = 1;
-  // This write cannot fail by overflowing the eventfd's counter. Nothing resets the counter, but
-  // filling it would take 2^64 wake-ups.
+  // Ignore the result. The write could fail only if the eventfd's counter overflowed, which would
+  // take 2^64 wake-ups.
   [[maybe_unused]] const ssize_t n = ::write(event, &one, sizeof one);
 }
 
 void Loop::Turn::RunInline() {
   const std::unique_lock lock(running, std::try_to_lock);
   if (!lock.owns_lock()) {
-    // Another thread is running the loop, and it may already be past the point where it takes
-    // posted work. Wake the loop so that it runs one more iteration.
+    // Another thread is running the loop, but may miss the newly posted work in its current
+    // iteration. Wake the loop's dedicated thread to run one more iteration.
     RunOnOwnThread();
   } else if (loop != nullptr) {
     loop->RunInline();
@@ -163,8 +164,8 @@ void Loop::MarkDirty(Pollable* item) {
   dirty_.push_back(item);
 }
 
-// Returns how many milliseconds the loop may sleep before the next timer or the next once-a-second
-// OnTick() is due.
+// Returns how many milliseconds the loop may sleep. The loop must wake up for the next timer, and
+// once a second to call OnTick().
 int Loop::PlanSleep() {
   sleeps_until_ = timers_.empty() ? next_tick_ : std::min(next_tick_, timers_.begin()->first);
   if (!dirty_.empty()) {
@@ -242,9 +243,9 @@ void Loop::FinishTurn() {
     }
   }
   removed_.clear();
-  // Run the batch_end_ hook a second time, because the steps above can create more work for it.
-  // OnFlush() may have read more requests, and destroying a connection may have queued work that
-  // undoes one of its requests.
+  // Run the end-of-iteration hook again, because the steps above can queue more work for the hook.
+  // For example, OnFlush() may have read new requests, and a destroyed connection may have left
+  // requests to clean up.
   if (batch_end_) {
     batch_end_();
   }
@@ -281,9 +282,8 @@ std::unique_lock<std::mutex> Loop::LockLoop() {
   return running;
 }
 
-// Destroys all Pollables, timers and posted work when the loop stops. This function runs on the
-// loop's dedicated thread, because the destructors of Pollables may call methods that are not
-// thread-safe.
+// Destroys all Pollables, timers and posted work when the loop stops. Runs on the loop's dedicated
+// thread, because a Pollable's destructor may call methods that are not thread-safe.
 void Loop::Finish() {
   std::lock_guard running(turn_->running);
   turn_->loop = nullptr;

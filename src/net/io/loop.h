@@ -69,9 +69,9 @@ class Loop : LoopThreads::Body {
 
   // Queues `work` to run on the loop's thread.
   void Post(absl::AnyInvocable<void()> work);
-  // Like Post(), but for work that takes only microseconds. To save the cost of waking the loop's
-  // thread, the calling thread may run the work itself, if it has an InlineRunner
-  // (base/env/inline_runner.h). `work` must not call PostShort().
+  // Like Post(), but for work that takes only microseconds. The calling thread may run `work`
+  // itself, to avoid the cost of waking the loop's thread (see base/env/inline_runner.h). `work`
+  // must not call PostShort().
   void PostShort(absl::AnyInvocable<void()> work);
   using Timers = std::multimap<MonoTime, absl::AnyInvocable<void()>>;
   using Timer = Timers::iterator;
@@ -106,9 +106,9 @@ class Loop : LoopThreads::Body {
   size_t timer_count() const { return timers_.size(); }
 
  private:
-  // Lets other threads run this loop inline or wake it. It contains the mutex that a thread must
-  // hold to run the loop. It is owned by a shared_ptr, because an InlineRunner may still refer to
-  // it after the Loop has been destroyed.
+  // A handle through which other threads wake this loop or run an iteration of it themselves. The
+  // handle is held by a shared_ptr, because another thread may still use it after the Loop has been
+  // destroyed.
   struct Turn : InlineTask {
     ~Turn() override;
     void RunInline() override;

@@ -1,5 +1,6 @@
-// LoopGate lets a background thread post its result to an event loop safely, even if the receiver
-// or the loop may have been destroyed by then. The receiver closes the gate in its destructor.
+// LoopGate lets a background thread safely post a result to an object on an event loop, even if the
+// object may be gone by then. The object closes the gate in its destructor, and a closed gate
+// discards all posted work.
 //
 // Threads     Post() is thread-safe. Call Close() on the loop's thread, or on any thread after the
 //             loop has stopped.

@@ -47,8 +47,8 @@ bool MemoryAccount::MustShed() const {
 }
 
 std::string_view MemoryAccount::RecordRefusal(std::string_view address, MonoTime now) {
-  // The error text names the limit that is closer to being exhausted. A connection's limit is half
-  // of the total budget, hence the factor 2.
+  // Choose the error text for the limit that is closer to being exhausted. The comparison doubles
+  // this connection's usage, because a connection's limit is half of the server's.
   const std::string_view text = 2 * used_ >= budget_.used()
                                     ? "mainstay: the memory budget of this connection is used up"
                                     : "mainstay: the memory budget of all connections is used up";

@@ -67,8 +67,8 @@ class MemoryAccount {
            (used_ + headroom <= bytes_max() && budget_.used() + headroom <= budget_.bytes_max());
   }
   bool budget_half_used() const { return budget_.used() > budget_.bytes_max() / 2; }
-  // Counts for how many consecutive seconds this connection has used more than its share of the
-  // budget. MustShed() depends on that count. Call this method once a second.
+  // Updates the number of consecutive seconds in which this connection has exceeded its share of
+  // the memory budget. Call this method once a second. MustShed() uses the result.
   void Tick();
   // Returns true while this connection must cancel requests to free memory for other connections.
   bool MustShed() const;
@@ -94,8 +94,8 @@ class MemoryAccount {
   int ticks_above_share_ = 0;
 };
 
-// Counts the size of one buffer toward a connection's MemoryAccount. Set() updates the size, and
-// the destructor removes it from the account.
+// Counts one buffer toward a connection's memory usage (its MemoryAccount). Set() updates the
+// buffer's size, and the destructor subtracts the size again.
 class MemoryCharge {
  public:
   explicit MemoryCharge(MemoryAccount& account) : account_(account) {}

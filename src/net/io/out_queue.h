@@ -77,8 +77,8 @@ class OutQueue {
       chunks_.pop_front();
     }
     if (chunks_.empty()) {
-      // The queue is empty, so no chunk refers to tail_, the block that Copy() writes into. Reuse
-      // that block from its start.
+      // The queue is empty, so the block that Copy() writes into (tail_) holds no live data. Start
+      // writing at the beginning of the block again.
       tail_used_ = 0;
     }
   }
@@ -96,8 +96,8 @@ class OutQueue {
   struct Chunk {
     Buffer owner;  // Keeps `bytes` alive.
     std::string_view bytes;
-    // True if Copy() wrote these bytes into one of the queue's own blocks. Extend() can then append
-    // to this chunk.
+    // True if Copy() wrote these bytes into a block that the queue owns. Only such a chunk can grow
+    // when more bytes are copied.
     bool in_tail;
   };
   void NewTail() {
@@ -160,10 +160,9 @@ class BodyQueue {
     chunks_.clear();
     first_ = bytes_ = copied_ = seen_ = 0;
   }
-  // Frees memory when a client reads slowly. A small buffer is often a slice of a shared 64 KiB
-  // block. It keeps that whole block alive, although only the slice counts toward the memory
-  // budget. This method therefore replaces each small buffer with a copy, if the buffer was already
-  // queued at the previous call.
+  // Replaces small buffers with copies, to free memory when a client reads slowly. A small buffer
+  // is often a slice of a shared 64 KiB block, and keeps the whole block alive. Only buffers that
+  // have been waiting since the previous call are copied.
   void CopyWaitingSlices() {
     for (size_t i = std::max(first_, copied_); i < seen_; ++i) {
       if (chunks_[i].size() < kSliceBytesMax) {
@@ -177,8 +176,8 @@ class BodyQueue {
   static constexpr size_t kSliceBytesMax = 32 << 10;
   absl::InlinedVector<Buffer, 2> chunks_;
   size_t first_ = 0;
-  // State of CopyWaitingSlices(). It has handled the chunks before index copied_, and the chunks
-  // before index seen_ were already queued at its previous call.
+  // Two indexes into chunks_ for CopyWaitingSlices(). Chunks before copied_ have already been
+  // handled. Chunks before seen_ have been waiting since the previous call of that method.
   size_t copied_ = 0, seen_ = 0;
   size_t bytes_ = 0;
 };

@@ -17,27 +17,27 @@ namespace mainstay::net {
 
 class ResponseMemory {
  public:
-  // Where the data of a response comes from. A response that is built from memory is usually small,
-  // so HasCapacity() lets it go ahead of responses that are waiting to read from disk.
+  // Where the data of a response comes from. HasCapacity() gives priority to responses from memory,
+  // because they are usually small.
   enum class Source : uint8_t { kMemory, kDisk };
 
   virtual ~ResponseMemory() = default;
   // Returns true if the caller may produce more response data now. Returns false while the
-  // connection's unsent responses, together with the reads announced by Expect(), are too large.
+  // connection has too much unsent output, including the output announced with Expect().
   virtual bool HasCapacity(Source) const { return true; }
   // Runs `resume` when the connection can take more response data. If the stream ends first,
   // `resume` never runs. A stream may have only one such callback at a time.
   virtual void WhenCapacityAvailable(absl::AnyInvocable<void()> resume) { resume(); }
-  // Announces that the caller is about to read roughly this many bytes from the store for the
-  // response. HasCapacity() treats these bytes as unsent output, until the stream sends data or
-  // calls WhenCapacityAvailable().
+  // Announces that the caller is about to read roughly this many response bytes from the store.
+  // HasCapacity() counts these bytes as unsent output. The announcement ends when the stream sends
+  // data or waits in WhenCapacityAvailable().
   virtual void Expect(size_t) {}
   // Reserves this many bytes of the connection's memory budget for a response that the caller is
   // about to build. Returns false if they do not fit. The reservation ends when the stream next
   // sends data.
   [[nodiscard]] virtual bool Reserve(size_t) { return true; }
-  // Stops counting this stream's output toward the memory budget. Use it for data that is limited
-  // elsewhere, such as watch events, whose buffers many streams share.
+  // Stops counting this stream's output toward the memory budget. Use this method for data that has
+  // its own memory limit, such as watch events.
   virtual void Exempt() {}
 };
 

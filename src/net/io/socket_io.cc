@@ -28,9 +28,9 @@ IoResult SocketIo::TlsResult(int n) {
   if (error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE) {
     return IoResult::kAgain;
   }
-  // Many TLS implementations close the socket without sending the close_notify alert, which OpenSSL
-  // reports as an unexpected EOF. Treat that as a normal close (error_ = 0), because the HTTP layer
-  // detects truncated messages itself.
+  // Record why the connection ended. An EOF without TLS's close_notify alert counts as a normal
+  // close (error_ = 0), because many TLS implementations omit the alert. The HTTP layer still
+  // detects truncated messages.
   error_ = error == SSL_ERROR_SYSCALL ? saved : error == SSL_ERROR_SSL ? EPROTO : 0;
   if (error == SSL_ERROR_SSL &&
       ERR_GET_REASON(ERR_peek_error()) == SSL_R_UNEXPECTED_EOF_WHILE_READING) {
@@ -80,9 +80,9 @@ IoResult SocketIo::Write(OutQueue& out) {
     } else {
       ERR_clear_error();
       errno = 0;
-      // Copy small buffers together so that they are sent as one TLS record. OpenSSL requires that
-      // a write which would have blocked is retried with the same bytes. That holds here, because
-      // the bytes stay in `out` until they are written.
+      // Combine small buffers so that they are sent as one TLS record. If the write would block,
+      // OpenSSL requires a retry with the same bytes. The retry gets the same bytes, because Peek()
+      // leaves them in `out`.
       static thread_local ScratchBytes<kTlsRecord> record;
       std::string_view front = out.front();
       if (front.size() < record.size() && front.size() < out.size()) {

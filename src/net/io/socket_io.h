@@ -16,9 +16,9 @@
 
 namespace mainstay::net {
 
-// A byte array for thread-local scratch buffers. The 64-byte alignment works around a bug in the
-// mold 1.10 linker: a binary may fail to start if all of its thread-local variables have an
-// alignment of one byte.
+// A byte array for thread-local scratch buffers. The alignment works around a bug in the mold 1.10
+// linker. With that linker, a binary may fail to start if all of its thread-local variables are
+// byte-aligned.
 template <size_t kBytes>
 struct alignas(64) ScratchBytes : std::array<char, kBytes> {};
 

@@ -19,20 +19,20 @@ constexpr std::string_view kHttp2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 // Limits how much one connection reads per loop iteration, so that it cannot starve the others.
 constexpr size_t kReadPerWakeup = 512 << 10;
 // After sending its last byte, a connection reads and discards input for up to this long before it
-// closes. Closing a socket that has unread input sends a TCP reset, which could make the client
-// lose the response.
+// closes. Closing a socket with unread input would send a TCP reset, and the client could lose the
+// response.
 constexpr std::chrono::nanoseconds kLingerMax = std::chrono::seconds(2);
 // A connection is closed if the client reads none of the pending output for this long.
 constexpr std::chrono::nanoseconds kStallMax = std::chrono::minutes(2);
-// After the client has closed its sending side, the server keeps the connection open to finish a
-// response. It closes the connection once it has written nothing for this long.
+// How long a connection may go without writing after the client has closed its sending side. This
+// grace period lets the server finish a response before closing the connection.
 constexpr std::chrono::nanoseconds kHangupGrace = std::chrono::milliseconds(750);
 // After spending this long on input, a connection yields until the next loop iteration.
 constexpr std::chrono::nanoseconds kReadTimePerWakeup = std::chrono::milliseconds(1);
 constexpr size_t kSmallReadBytes = 2 << 10;
 constexpr size_t kBytesPerWrite = 256 << 10;
-// When the ConnectionLimit allows fewer than this many further connections, idle connections are
-// closed to make room for new ones.
+// The server starts closing idle connections when the ConnectionLimit has room for fewer than this
+// many new connections.
 constexpr size_t kFewSlots = 4;
 
 // A session that ignores all requests. It only sends GOAWAY (HTTP/2) or status 503 (HTTP/1.1),
@@ -320,8 +320,8 @@ void Connection::Read() {
       case IoResult::kOk:
         break;
     }
-    // Count each read as at least kSmallReadBytes toward the limit per loop iteration. Otherwise a
-    // client could occupy the loop with many tiny TLS records.
+    // Count each read as at least kSmallReadBytes toward the read limit (kReadPerWakeup). Otherwise
+    // a client could occupy the event loop with many tiny TLS records.
     total += std::max(got, kSmallReadBytes);
     spent += TimedFeed({buffer.data(), got});
     if (spent >= kReadTimePerWakeup) {
@@ -330,9 +330,9 @@ void Connection::Read() {
     if (got >= kSmallReadBytes) {
       CollectOutput();
     }
-    // Without TLS, a read that returns less than was requested has emptied the socket, so stop
-    // reading. The exception is a client that has closed its side: epoll will report no further
-    // event for it, so reading must continue until EOF.
+    // Stop reading after a short read without TLS, because the socket is then empty. If the client
+    // has closed its side, however, keep reading until EOF, because epoll will report no further
+    // event.
     if (io_.ssl() == nullptr && got < wanted && !hung_up_) {
       readable_ = false;
     }
@@ -351,9 +351,9 @@ void Connection::OnHangup() {
 
 void Connection::StartHangupTimer() {
   hangup_timer_.Set(kHangupGrace, [this] {
-    // Keep the connection open if output is still queued, because the client is then only reading
-    // slowly. If the client had closed its socket completely, the output would have caused a TCP
-    // reset, which closes the connection.
+    // Close the connection only if no output is queued. Queued output means that the client is
+    // still there and reads slowly. If the client were gone, earlier output would already have
+    // caused a TCP reset.
     if (out_.empty()) {
       Close();
     }
@@ -489,9 +489,8 @@ void Connection::OnFlush() {
 }
 
 // Returns true if this connection is idle and should be closed because the process is near its
-// connection limit. Any idle connection from a peer or a metrics scraper may be closed, because
-// those reconnect automatically. A client's connection may be closed only if the client has never
-// started to speak HTTP.
+// connection limit. Peers and metrics scrapers reconnect automatically, so all of their idle
+// connections qualify. A client connection qualifies only if it has never sent any HTTP data.
 bool Connection::ShouldYieldSlot() {
   const bool client = options_.kind == ConnectionKind::kClient;
   const bool unused = session_ == nullptr || (!client && session_->idle() && out_.empty());
@@ -531,9 +530,9 @@ void Connection::OnTick(MonoTime now) {
   if (stalled > kStallMax || !session_->OnTick(now)) {
     return Close();
   }
-  // If this connection still uses too much memory and its client has stopped reading, close it.
-  // session_->OnTick() has already canceled what requests it could, and only closing frees the
-  // output that is queued in out_.
+  // Close the connection if it still uses too much memory and the client has stopped reading.
+  // Canceling requests, as session_->OnTick() did above, cannot free the output that is already
+  // queued in out_.
   if (memory_.MustShed() && stalled > std::chrono::seconds(1)) {
     RecordRefusal();
     Close();

@@ -50,10 +50,9 @@ class Connection : public Pollable, public SessionHost {
   MemoryAccount& memory() override { return memory_; }
 
   // Closes the connection gracefully, once the requests in progress have finished. If the client
-  // has not started to speak HTTP yet, the connection is closed immediately.
+  // has not sent any HTTP data yet, closes the connection immediately.
   void Shutdown();
-  // Like Shutdown(), but leaves the connection open if the client has not started to speak HTTP
-  // yet.
+  // Like Shutdown(), but does nothing if the client has not sent any HTTP data yet.
   void ShutdownIfServing();
   // Makes the connection respond with GOAWAY or status 503 without reading any request. Call it
   // before adding the connection to its loop.
@@ -66,12 +65,12 @@ class Connection : public Pollable, public SessionHost {
   enum class Phase { kSniff, kHandshake, kAddressCheck, kPreface, kServing, kLinger };
   bool InputWaits() const;
   void Read();
-  // Passes input to Feed() and returns how long that took. Small inputs are not timed and return
-  // zero.
+  // Calls Feed() to process `bytes`, and returns how long the call took. Returns zero for small
+  // inputs, which are not timed.
   std::chrono::nanoseconds TimedFeed(std::string_view bytes);
-  // Moves finished responses from the session into out_ now, instead of at the end of the loop
-  // iteration. This is an optimization: the objects of the finished requests are freed while they
-  // are still in the CPU cache, and the next connection's requests reuse that memory.
+  // Moves finished responses into the output queue (out_) now, instead of at the end of the loop
+  // iteration. This frees the memory of finished requests early. The next requests can then reuse
+  // the memory while it is still in the CPU cache.
   void CollectOutput();
   // Writes the session's output to the socket. Returns false if the connection has been closed.
   bool Write();
@@ -96,8 +95,7 @@ class Connection : public Pollable, public SessionHost {
   absl::AnyInvocable<void()> on_gone_;
   Peer peer_;
   Phase phase_ = Phase::kSniff;
-  // Brings the result of the asynchronous check of the client's certificate against its IP address
-  // back to the event loop.
+  // Lets the DNS lookup thread of an AddressCheck post its result to this connection's event loop.
   std::shared_ptr<LoopGate> address_check_gate_;
   std::string preface_;  // The first bytes, buffered until they reveal the HTTP version.
   MemoryAccount memory_;
@@ -108,8 +106,8 @@ class Connection : public Pollable, public SessionHost {
   MonoTime linger_since_{};
   // The time since which the socket has accepted no output, or kNever if output is not blocked.
   MonoTime stalled_since_ = kNever;
-  // Identifies, by its Loop::now(), the last loop iteration in which this connection used up its
-  // time for processing input. The connection reads no more in that iteration.
+  // The start time of the last event loop iteration in which this connection used up its time
+  // slice. Read() reads nothing while Loop::now() equals this value.
   MonoTime yielded_at_ = kNever;
   // The number of bytes to request in the next read. It is reduced when processing one read takes
   // too long, so that this connection does not delay the others.

@@ -19,14 +19,15 @@
 namespace mainstay::net {
 namespace {
 
-// While a request of unlimited duration, such as a watch, is running, the session buffers at most
-// this many bytes of later (pipelined) requests. If more arrive, they are discarded, and the
-// connection closes after the current response.
+// The maximum size of the pipelined requests that are buffered behind an endless request, such as a
+// watch. Beyond this size, the pipelined requests are discarded, and the connection closes after
+// the current response.
 constexpr size_t kPipelinedBytesMax = 64 << 10;
-// If an error response is sent before the request body has arrived, up to this much of the body is
-// read and discarded so that the connection can be reused.
+// The maximum number of request body bytes that the server reads and discards after an early error
+// response. If more bytes remain, the server closes the connection instead of reusing it.
 constexpr uint64_t kDiscardBytesMax = 4 << 20;
-// Body chunks smaller than this are concatenated before they are passed to the sink.
+// Request body chunks smaller than this are concatenated before they are passed to the request's
+// handler.
 constexpr size_t kSmallChunkBytes = 1024;
 
 class Http1Session;
@@ -71,8 +72,8 @@ class Http1Session : public Session {
   Http1Session(SessionHost& host, SessionConfig config)
       : host_(host), config_(config), charge_(host.memory()) {
     ExpectRequest();
-    // Start in kHead instead of kIdle, because a session is created only after the first bytes of a
-    // request have arrived.
+    // Start in the state "reading headers" instead of idle, because a session is created only after
+    // the first bytes of a request have arrived.
     state_ = State::kHead;
   }
 
@@ -96,9 +97,8 @@ class Http1Session : public Session {
   }
 
   bool FillOutput(OutQueue* out, size_t bytes_max) override {
-    // If the sink has resumed the input, parse the bytes that were buffered during the pause.
-    // SetInputPaused() cannot parse them itself, because the sink is its caller, and parsing would
-    // call back into the sink.
+    // If the request's handler has resumed the input, parse the bytes that arrived during the
+    // pause. Parsing them directly in SetInputPaused() would call the handler reentrantly.
     if (std::exchange(resume_, false)) {
       ParseQueued();
     }
@@ -117,10 +117,9 @@ class Http1Session : public Session {
     return !(close_ && output_.empty() && stream_ == nullptr) && !aborted_;
   }
 
-  // Reading pauses while the sink has paused the request body, or while a pipelined request waits
-  // for the current response. During a response of unlimited duration, such as a watch, pipelined
-  // input does not pause reading. Otherwise the socket's buffer could fill up, and the server would
-  // never see the client close the connection.
+  // Returns true while the handler has paused the request body, or while a pipelined request waits
+  // for the current response. During an endless response, such as a watch, a pipelined request does
+  // not pause reading. The server must keep reading then to notice when the client disconnects.
   bool input_paused() const override {
     return BodyPaused() || (state_ == State::kResponding && !input_.empty() && !open_ended());
   }
@@ -148,9 +147,8 @@ class Http1Session : public Session {
 
  private:
   friend class Http1Stream;
-  // The progress of the current request. The response can finish before the request body has
-  // arrived. The state is then kBody with a null stream_, and the rest of the body is read and
-  // discarded.
+  // The progress of the current request. If the response finishes before the request body has
+  // arrived, the state stays kBody while the rest of the body is discarded.
   enum class State { kIdle, kHead, kBody, kResponding, kTunnel, kClosed };
 
   StreamSink* sink() const { return stream_ != nullptr ? stream_->sink_.get() : nullptr; }
@@ -341,10 +339,12 @@ class Http1Session : public Session {
   size_t output_bytes_ = 0;
   size_t written_ = 0;
   State state_ = State::kIdle;
-  // The start of the current timeout. In kIdle and kHead, it is when that state began. While a
-  // request body is being read, it is when the last bytes arrived.
+  // The time from which the idle timeout or header timeout is measured. In the states kIdle and
+  // kHead, this is when the state began. During a request body, this is when the last bytes
+  // arrived.
   MonoTime since_{};
-  // True if the sink has resumed the input, so FillOutput() must parse input_.
+  // True if the request's handler has resumed the input. FillOutput() then parses the buffered
+  // input.
   bool resume_ = false;
   bool close_ = false;  // True if the connection must close after the current request.
   bool aborted_ = false;

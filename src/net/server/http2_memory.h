@@ -18,8 +18,8 @@ namespace mainstay::net {
 
 class Http2Memory {
  public:
-  // Returns the allocator for a new nghttp2 session. If the block cache is disabled, returns null,
-  // which makes nghttp2 use malloc().
+  // Returns the allocator for a new nghttp2 session. In builds without the per-thread cache of
+  // memory blocks (net/io/block_cache.h), returns null so that nghttp2 uses malloc().
   static nghttp2_mem* Functions() {
     static nghttp2_mem functions = {nullptr, Malloc, Free, Calloc, Realloc};
     return kCachedBlocksMax > 0 ? &functions : nullptr;

@@ -23,7 +23,7 @@ class Http2Pings {
     ping_sent_.reset();
   }
   // Returns true if the server must send a ping now, because the client has been silent for the
-  // keepalive interval. After that, it returns false until the client has sent more input.
+  // keepalive interval. Returns true only once for each period of silence.
   bool ShouldPing(MonoTime now) {
     const bool enabled =
         options_.keepalive_interval.count() > 0 && options_.keepalive_timeout.count() > 0;
@@ -37,9 +37,8 @@ class Http2Pings {
     return ping_sent_ && now - *ping_sent_ > options_.keepalive_timeout;
   }
 
-  // Records that the server has sent headers or data. AcceptPing() then accepts the client's next
-  // ping however soon it comes, because gRPC clients send a ping after receiving data in order to
-  // estimate the bandwidth.
+  // Records that the server has sent headers or data. The client's next ping is then exempt from
+  // the rate limit, because gRPC clients ping after receiving data to estimate the bandwidth.
   void OnResponseSent() { responded_ = true; }
   // Records a ping from the client. Returns false if the client has repeatedly pinged more often
   // than allowed. The connection must then be closed.

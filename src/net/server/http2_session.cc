@@ -27,9 +27,9 @@ namespace mainstay::net {
 namespace {
 
 constexpr int32_t kConnectionWindow = 8 << 20;
-// The rate limit for stream resets. nghttp2's defaults (a burst of 1,000, then 33 per second) would
-// disconnect a client whose calls all time out at once. These values still stop a rapid reset
-// attack (CVE-2023-44487) early.
+// The rate limit for stream resets by a client. nghttp2's defaults (a burst of 1,000, then 33 per
+// second) would disconnect a client whose calls all time out at once. The higher limits below are
+// still low enough to stop a rapid reset attack (CVE-2023-44487).
 constexpr uint64_t kResetBurst = 20000;
 constexpr uint64_t kResetsPerSecond = 1000;
 
@@ -39,18 +39,18 @@ constexpr size_t kStreamOverheadBytes = 2560;
 // An estimate of the memory that a request handler holds while it is paused in the middle of a
 // large response.
 constexpr size_t kProducerOverheadBytes = 64 << 10;
-// The headers and the body of a typical request are each smaller than this. When memory is short,
-// requests that exceed this size are rejected first.
+// The size up to which a request's headers or body count as small. When memory is short, larger
+// requests are rejected first.
 constexpr size_t kSmallRequestBytes = 4 << 10;
 // The server stops reading from a client while more than this many outgoing frames are queued for
 // that client.
 constexpr size_t kQueuedFramesMax = 16384;
-// Protects against floods of SETTINGS frames, each of which can make nghttp2 iterate over all open
-// streams. The connection is closed if the number of SETTINGS frames in one second, multiplied by
-// the number of open streams, exceeds this limit.
+// Protects against floods of SETTINGS frames. Each such frame can make nghttp2 visit every open
+// stream. The connection is closed if (SETTINGS frames per second) * (open streams) exceeds this
+// limit.
 constexpr size_t kSettingsWorkMax = 1'000'000;
-// A client that does not read its responses can block its own later responses, which wait for
-// memory. After this long without progress, the streams that have unread output are reset.
+// How long a client may read nothing while new responses for that client wait for memory. The
+// server then resets the streams with unread output to free their memory.
 constexpr std::chrono::nanoseconds kUnreadResponseTimeout = std::chrono::seconds(10);
 
 class Http2Session;
@@ -84,8 +84,8 @@ class Http2Stream final : public Stream, public InCachedBlock {
   // session's response_bytes_.
   void Recount();
   void ResetIfOverBudget();
-  // Ends the stream because memory is short, and frees its buffers. REQUIRES: No method of the sink
-  // is running.
+  // Ends the stream because memory is short, and frees the stream's buffers. This method destroys
+  // sink_, so do not call it from a method of sink_.
   void Refuse();
   void FreeHead();
   // Returns the memory that this stream uses apart from its request and response bodies. Header
@@ -107,8 +107,8 @@ class Http2Stream final : public Stream, public InCachedBlock {
   bool reset_ = false;
   bool deferred_ = false;
   bool input_paused_ = false;
-  // Request bytes that were received but not yet credited back to the client's flow-control window
-  // for this stream.
+  // Request bytes that the server has received on this stream but not yet added back to the
+  // stream's flow-control window.
   size_t owed_ = 0;
   bool grpc_ = false;
   bool exempt_ = false;
@@ -145,8 +145,8 @@ class Http2Session : public Session {
     // Make nghttp2 forget closed streams. By default it keeps an unlimited number of them to
     // support stream priorities, which this server does not use.
     nghttp2_option_set_no_closed_streams(option, 1);
-    // Turn off automatic WINDOW_UPDATE frames. OnData() updates the flow-control windows itself, so
-    // that it can withhold the update from a paused stream.
+    // Turn off automatic WINDOW_UPDATE frames. OnData() updates the flow-control windows instead,
+    // and skips paused streams so that the client stops sending on them.
     nghttp2_option_set_no_auto_window_update(option, 1);
     MS_CHECK(nghttp2_session_server_new3(&session_, callbacks, this, option,
                                          Http2Memory::Functions()) == 0);
@@ -171,11 +171,11 @@ class Http2Session : public Session {
   bool OnBytes(std::string_view bytes) override {
     pings_.OnInput(host_.loop().now());
     host_.WantFlush();
-    // A DATA frame on a stream that the client has already ended is a connection error (RFC 9113),
-    // but nghttp2 silently ignores it. This loop therefore scans the frame headers itself. At each
-    // suspect DATA frame, it lets nghttp2 process the input up to that point, and then checks the
-    // stream.
-    // True if the scan has passed a RST_STREAM frame that nghttp2 has not processed yet.
+    // Detect DATA frames on streams that the client has already ended. RFC 9113 requires a
+    // connection error for these frames, but nghttp2 ignores them. At each DATA frame whose stream
+    // may be closed, let nghttp2 process the input so far, and then check the stream. A stream may
+    // also be closed by a RST_STREAM frame that nghttp2 has not processed yet, which `reset`
+    // tracks.
     bool reset = false;
     std::string_view rest = bytes;
     while (const auto head = heads_.Next(&rest)) {
@@ -208,8 +208,8 @@ class Http2Session : public Session {
       out->Copy({reinterpret_cast<const char*>(data), static_cast<size_t>(n)});
     }
     out_ = nullptr;
-    // Tell each sink how many of its bytes were written. This cannot be done from inside nghttp2's
-    // callbacks, because OnWritten() may send more data or end the stream.
+    // Tell each request handler how many of its response bytes were written. Do this only after
+    // nghttp2 has returned, because OnWritten() may call back into nghttp2.
     for (size_t i = 0; i < written_.size(); ++i) {
       if (const auto found = streams_.find(written_[i].first);
           found != streams_.end() && found->second->sink_ != nullptr) {
@@ -274,8 +274,8 @@ class Http2Session : public Session {
 
   static Http2Session& Self(void* user) { return *static_cast<Http2Session*>(user); }
 
-  // Closes the connection if a HEADERS frame reuses an old stream ID: either one that the client
-  // skipped when it opened a higher ID, or one whose stream the client has already ended.
+  // Closes the connection if a HEADERS frame has an invalid stream ID. An ID is invalid if the
+  // client has already ended that stream, or has skipped the ID by opening a higher one.
   static int OnBeginFrame(nghttp2_session* session, const nghttp2_frame_hd* head, void* user) {
     Http2Session& me = Self(user);
     const int32_t id = head->stream_id;
@@ -290,9 +290,9 @@ class Http2Session : public Session {
     return 0;
   }
 
-  // Handles a frame that arrived on the closed stream `id`. If the client itself had ended that
-  // stream, the frame is a protocol error and the connection is closed. If the server had reset the
-  // stream, the frame is tolerated, because the client may have sent it before it saw the reset.
+  // Handles a frame that arrived on the closed stream `id`. Closes the connection with an error if
+  // the client had ended the stream. Ignores the frame if the server had reset the stream, because
+  // the client may not have seen the reset yet.
   void RefuseFinished(int32_t id) {
     if (ids_.WasEndedByPeer(id)) {
       nghttp2_session_terminate_session(session_, NGHTTP2_STREAM_CLOSED);
@@ -305,9 +305,9 @@ class Http2Session : public Session {
       return 0;
     }
     const int32_t id = frame->hd.stream_id;
-    // A client sends the headers of only one request at a time. If the previous request's headers
-    // never completed, they must therefore have been rejected. Free them now, because that
-    // request's stream object stays alive until its RST_STREAM has been sent.
+    // Free the previous request's headers if they are incomplete. A client sends one header block
+    // at a time, so an incomplete block means that the previous request was rejected. Its headers
+    // would otherwise stay in memory until its RST_STREAM is sent.
     const int32_t before = std::exchange(me.last_head_id_, id);
     if (Http2Stream* refused = me.open_heads_ > 0 ? me.Find(before) : nullptr;
         refused != nullptr && !refused->head_received_) {
@@ -368,8 +368,8 @@ class Http2Session : public Session {
     Http2Stream* const stream = me.Find(frame->hd.stream_id);
     if (stream == nullptr) {
       if (frame->hd.type == NGHTTP2_RST_STREAM) {
-        // The stream is already closed, but record that the client has reset it too. Any later
-        // frame on it is then an error.
+        // Record that the client has reset this stream, even though the stream is already closed.
+        // Any later frame on the stream then counts as a protocol error.
         me.ids_.OnEndedByPeer(frame->hd.stream_id);
       }
       return 0;
@@ -407,9 +407,9 @@ class Http2Session : public Session {
       return stream.Reset(NGHTTP2_REFUSED_STREAM);
     }
     stream.Recount();
-    // Refuse a new stream unless it leaves some free memory for the streams that are already open.
-    // The required margin is 1/64 of the connection's memory limit, or 3/4 of that limit if the new
-    // stream has large headers.
+    // Refuse the new stream if too little memory would remain for the open streams. Normally, 1/64
+    // of the connection's memory limit must remain free. If the new stream has large headers, 3/4
+    // must remain free.
     const MemoryAccount& memory = host_.memory();
     const bool large = stream.header_bytes_ > kSmallRequestBytes;
     if (!memory.Fits(large ? memory.bytes_max() / 4 * 3 : memory.bytes_max() / 64)) {
@@ -431,17 +431,17 @@ class Http2Session : public Session {
     return last_found_;
   }
 
-  // Returns the limit for response_bytes_. At or above this limit, no stream may start reading more
-  // response data from disk. The limit is much lower once half of the server's memory budget is in
-  // use.
+  // Returns how many unsent response bytes (response_bytes_) this connection may hold before its
+  // streams must stop reading from disk. The limit is much lower once half of the server's memory
+  // budget is in use.
   size_t ResponseBytesMax() const {
     const MemoryAccount& memory = host_.memory();
     return memory.bytes_max() / (memory.budget_half_used() ? 256 : 8);
   }
 
   void ResumeProducers() {
-    // Resume the streams that wait in WhenCapacityAvailable(). Visit only those that are queued
-    // now, because a resumed stream may add itself to the queue again.
+    // Resume the streams that wait for memory to continue their responses. Limit the loop to the
+    // queue's initial size, because a resumed stream may add itself to the queue again.
     for (size_t n = waiting_.size(); n > 0 && response_bytes_ < ResponseBytesMax(); --n) {
       Http2Stream* const stream = Find(waiting_.front());
       waiting_.pop_front();
@@ -455,7 +455,7 @@ class Http2Session : public Session {
   }
 
   // Cancels streams to free memory, starting with the largest. Streams are canceled in two cases:
-  // - The client has stopped reading, and its unread responses are blocking its other responses.
+  // - The client has stopped reading, so new responses cannot get memory.
   // - This connection uses more than its share of the server's memory budget.
   void ShedStreams(MonoTime now) {
     if (std::exchange(output_progressed_, false) || waiting_.empty()) {
@@ -463,8 +463,8 @@ class Http2Session : public Session {
     }
     if (!waiting_.empty()) {
       std::erase_if(waiting_, [this](int32_t id) { return !streams_.contains(id); });
-      // The flush calls ResumeProducers(). Waiting streams may be able to continue, because other
-      // connections may have freed memory.
+      // Schedule a flush, which retries the streams that wait for memory. Other connections may
+      // have freed enough memory by now.
       host_.WantFlush();
     }
     const bool stuck = now - last_progress_at_ > kUnreadResponseTimeout;
@@ -482,8 +482,9 @@ class Http2Session : public Session {
     std::sort(by_size.begin(), by_size.end(), std::greater<>());
     for (const auto& [bytes, id] : by_size) {
       Http2Stream& stream = *Find(id);
-      // Spare small streams, such as idle watches, unless the connection as a whole uses more than
-      // an eighth of its memory limit.
+      // Decide whether canceling this stream would free enough memory to be worthwhile. Small
+      // streams, such as idle watches, qualify only if the connection uses over an eighth of its
+      // memory limit.
       const bool costly = bytes > 2 * kSmallRequestBytes || memory.used() > memory.bytes_max() / 8;
       if ((stuck && stream.body_.bytes() > 0 && !stream.exempt_) || (costly && memory.MustShed())) {
         stream.Refuse();
@@ -504,9 +505,8 @@ class Http2Session : public Session {
     return 0;
   }
 
-  // Passes request data to the stream's sink. The data is credited back to the connection-level
-  // flow-control window immediately, even if this stream is paused, so that a paused stream does
-  // not block the other streams.
+  // Passes request body data to the request's handler. Replenishes the connection's flow-control
+  // window even if this stream is paused, so that a paused stream cannot block the other streams.
   static int OnData(nghttp2_session* session,
                     uint8_t flags,
                     int32_t id,
@@ -556,9 +556,8 @@ class Http2Session : public Session {
     if (stream->peer_done_) {
       me.ids_.OnEndedByPeer(id);
     }
-    // If this stream's headers never completed, for example because they were too large or
-    // malformed, remove the stream from open_heads_. Otherwise the header timeout would later close
-    // the connection.
+    // If the stream closes before its headers are complete, stop counting it as waiting for
+    // headers. Otherwise the header timeout would later close the whole connection.
     if (!stream->head_received_) {
       --me.open_heads_;
     }
@@ -650,17 +649,18 @@ class Http2Session : public Session {
   nghttp2_session* session_ = nullptr;
   Streams streams_;
   Http2Stream* last_found_ = nullptr;  // Cache for Find(): null or an entry of streams_.
-  // The unsent response bytes of all streams, plus the bytes announced with Expect(). The output of
-  // streams that called Exempt() is not counted.
+  // The unsent response bytes of all streams, plus the bytes that handlers are about to read from
+  // the store (see Expect()). Output that is exempt from the memory budget does not count.
   size_t response_bytes_ = 0;
-  // IDs of the streams that are waiting in WhenCapacityAvailable(), oldest first.
+  // IDs of the streams that wait for memory to continue their responses, oldest first.
   std::deque<int32_t> waiting_;
-  // The stream whose callback ResumeProducers() is currently running, or null.
+  // The stream that ResumeProducers() is resuming right now, or null. HasCapacity() always returns
+  // true for this stream.
   const Http2Stream* resumed_ = nullptr;
   bool output_progressed_ = false;  // True if response data was sent since the last OnTick().
   MonoTime last_progress_at_{};
-  // The number of open streams, summed over all SETTINGS frames since the last OnTick(). See
-  // kSettingsWorkMax.
+  // The cost of the SETTINGS frames received in the current second. Each frame adds the number of
+  // open streams. The connection is closed if the cost exceeds kSettingsWorkMax.
   size_t settings_work_ = 0;
   int32_t last_head_id_ = 0;
   OutQueue* out_ = nullptr;
@@ -730,8 +730,8 @@ void Http2Stream::ResetIfOverBudget() {
 void Http2Stream::FreeHead() {
   const RequestHead freed = std::exchange(head_, {});
   header_bytes_ = 0;
-  // Stop counting this stream toward the memory budget. It now only waits for its last frame to be
-  // sent, and kQueuedFramesMax limits how many streams can be in that state.
+  // Stop counting this rejected stream toward the memory budget. The stream now only waits for its
+  // final frame to be sent, and kQueuedFramesMax already limits the number of such frames.
   charge_.Set(0);
 }
 
@@ -749,8 +749,8 @@ void Http2Stream::Refuse() {
     // response would wrongly suggest that the request had no effect.
     Reset(kHttp2Cancel);
   } else {
-    // Reject the request with headers only, because flow control could delay a response body. gRPC
-    // status 8 is ResourceExhausted.
+    // Send the error in headers only, because flow control could delay a response body. The
+    // grpc-status value 8 means ResourceExhausted.
     RespondHeadOnly(grpc_ ? kHttpOk : kHttpTooManyRequests,
                     {{"content-type", grpc_ ? "application/grpc" : "text/plain"},
                      {"grpc-status", "8"},

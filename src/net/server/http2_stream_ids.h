@@ -19,8 +19,7 @@
 
 namespace mainstay::net {
 
-// Finds the HTTP/2 frame headers in a client's byte stream, regardless of how it is split into
-// reads.
+// Finds the HTTP/2 frame headers in a client's input. A header may be split across several reads.
 class FrameHeads {
  public:
   struct Head {
@@ -52,15 +51,15 @@ class FrameHeads {
   }
 
  private:
-  // Bytes to skip before the next frame header. It starts at 24, the size of the HTTP/2 client
-  // preface. Later it is the rest of the current frame's payload.
+  // The number of bytes to skip before the next frame header: the rest of the current frame's
+  // payload, or initially the 24-byte HTTP/2 client preface.
   size_t skip_ = 24;
   size_t have_ = 0;
   char head_[9];
 };
 
-// Tracks which stream IDs the client has opened, ended, or skipped by opening a higher ID. The IDs
-// of client streams are odd numbers.
+// Tracks which stream IDs the client has opened, ended or skipped. A client uses odd IDs in
+// increasing order, so opening stream 7 right after stream 3 skips ID 5.
 class StreamIds {
  public:
   // Records `id` and returns true if it opens a new stream, that is, if it is higher than all

@@ -105,7 +105,8 @@ struct Server::Impl {
   std::atomic<size_t> next{0};
   std::atomic<bool> stopping{false};
   std::atomic<bool> holding{false};
-  // True after Trickle(), and false after Hold(). It is ignored unless `holding` is true.
+  // While `holding` is true, this flag selects how new connections are treated. If it is true, each
+  // connection may make one request (Trickle()). Otherwise all are rejected (Hold()).
   std::atomic<bool> trickling{false};
   std::atomic<std::chrono::nanoseconds> hold_period{};
   // This field is declared last so that it is destroyed first. Destroying a loop destroys its
@@ -204,9 +205,9 @@ class Server::Impl::Acceptor : public Pollable {
           .Error("too many connections for the limit on open files");
     }
   }
-  // Called when accept() fails for lack of file descriptors. Closes spare_, a descriptor that is
-  // kept open for this purpose, so that one waiting connection can be accepted and closed. That
-  // client then fails fast instead of hanging. Afterward, the listener pauses briefly.
+  // Handles an accept() failure for lack of file descriptors. Briefly gives up a reserved
+  // descriptor (spare_) to accept and close one waiting connection, so that its client fails
+  // instead of hanging. Then pauses the listener for kAcceptPause.
   void Exhausted() {
     MS_LOG(kWarn, "out of file descriptors; refusing connections for a moment")
         .Error(std::generic_category().message(errno));
@@ -236,8 +237,8 @@ void Server::Impl::AssignToLoop(int fd,
                         ConnectionLimit::Slot slot) {
   Loop& loop = *loops[next.fetch_add(1) % loops.size()];
   usage->connections.fetch_add(1);
-  // Construct the Connection here instead of in the posted work. If the loop stops without running
-  // that work, the Connection's destructor still closes the socket and releases `slot`.
+  // Construct the Connection before posting it to the event loop. If the loop stops first, the
+  // Connection's destructor still closes the socket and releases `slot`.
   auto connection = std::make_unique<Connection>(
       fd, loop, options, listener, usage->memory, std::move(address),
       [this, client = std::move(client), slot = std::move(slot)] { Gone(client); });
@@ -305,8 +306,8 @@ Status BindUnix(const ListenerOptions& listener, int* fd) {
     return ListenError(listener, "bind", EINVAL);
   }
   std::memcpy(address.sun_path, listener.address.data(), listener.address.size());
-  // A file left at the socket's path is deleted below. First make sure that no running process is
-  // listening on it.
+  // Fail if a running process is listening on this path, because the unlink() below would delete
+  // that process's socket file.
   if (IsListening(address)) {
     return ListenError(listener, "bind", EADDRINUSE);
   }
@@ -319,8 +320,8 @@ Status BindUnix(const ListenerOptions& listener, int* fd) {
 }
 
 // Opens a TCP socket for `address`. As in Go, both "0.0.0.0" and "[::]" mean all IPv4 and IPv6
-// addresses, provided that the system supports IPv6. In that case, this function opens a dual-stack
-// socket and changes `address` to "[::]".
+// addresses. For these two, opens a dual-stack socket and changes `address` to "[::]", unless the
+// system lacks IPv6.
 int OpenListeningSocket(SocketAddress& address) {
   constexpr int kType = SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC;
   const std::string text = address.text();
@@ -332,8 +333,8 @@ int OpenListeningSocket(SocketAddress& address) {
   SetOption(fd, IPPROTO_IPV6, IPV6_V6ONLY, 0);
   sockaddr_in6 both{};
   both.sin6_family = AF_INET6;
-  // `address` may be IPv4 or IPv6. Reading its port through sockaddr_in works for both, because the
-  // port has the same offset in sockaddr_in6.
+  // Copy the port from `address`. The cast to the IPv4 struct is also valid for an IPv6 address,
+  // because both structs store the port at the same offset.
   both.sin6_port = reinterpret_cast<const sockaddr_in&>(address.storage).sin_port;
   std::memcpy(&address.storage, &both, sizeof both);
   address.length = sizeof both;
@@ -450,8 +451,8 @@ void Server::Impl::StartAcceptors() {
     }
     Loop& loop = *loops[i++ % loops.size()];
     const int fd = std::exchange(listener.fd, -1);
-    // Construct the Acceptor here instead of in the posted work. If the loop stops without running
-    // that work, the Acceptor's destructor still closes the socket.
+    // Construct the Acceptor before posting it to the event loop. If the loop stops first, the
+    // Acceptor's destructor still closes the socket.
     loop.Post([&loop, acceptor = std::make_unique<Acceptor>(*this, fd, *listener.options,
                                                             loop)]() mutable {
       loop.Add(std::move(acceptor));

@@ -46,8 +46,8 @@ struct ServerOptions {
   size_t memory_bytes_max = 512 << 20;
   // The time limit from accepting a connection to receiving its first HTTP bytes.
   std::chrono::nanoseconds handshake_timeout = std::chrono::seconds(10);
-  // The time limit for receiving a request's headers. It is also the longest that a client may
-  // pause in the middle of an HTTP/1.1 request body.
+  // The time limit for receiving a request's headers. The same limit applies to each pause within
+  // an HTTP/1.1 request body.
   std::chrono::nanoseconds header_timeout = std::chrono::seconds(30);
   // How long an HTTP/1.1 connection may be idle between requests. 0 means no limit, although TCP
   // keepalive still detects a dead client.
@@ -92,9 +92,9 @@ class Server {
   // Binds a listening socket. New connections wait in the kernel's backlog until Accept() is
   // called.
   Status Listen(ListenerOptions listener);
-  // Sets the request handlers of all listeners. Use it if the ports must be bound before the
-  // handlers exist. `grpc` is not set on HTTP-only listeners. REQUIRES: Hold(), Trickle() and
-  // Accept() have not been called.
+  // Sets the request handlers of all listeners, for callers that must bind the ports before the
+  // handlers exist. HTTP-only listeners ignore `grpc`. REQUIRES: Hold(), Trickle() and Accept()
+  // have not been called.
   void SetHandlers(Handler* grpc, Handler* http);
   // Returns the bound ports in the order of the Listen() calls. A Unix socket has port 0.
   std::vector<int> ports() const;
@@ -103,14 +103,13 @@ class Server {
   // Keeps clients waiting, without serving any request, until Accept() is called.
   //
   // New connections wait in the kernel's backlog. Every `period`, the server accepts them and
-  // closes them with GOAWAY or status 503. A gRPC client reconnects immediately after a GOAWAY,
-  // whereas failed connection attempts would make it back off for up to two minutes. Clients are
-  // therefore served as soon as Accept() is called.
+  // closes them with GOAWAY or status 503. A gRPC client reconnects immediately after a GOAWAY, so
+  // it is served as soon as Accept() is called. If its connection attempts failed instead, the
+  // client would back off for up to two minutes.
   void Hold(std::chrono::nanoseconds period);
-  // Serves clients slowly until Accept() is called. New connections wait in the kernel's backlog
-  // for up to `period`. Each may then make one request before the server closes it. As a result, a
-  // client that balances over several members rarely uses this member, but a client that knows only
-  // this member still gets a response.
+  // Serves clients slowly until Accept() is called, so that they prefer other members. A client
+  // that knows only this member still gets responses. Each new connection waits in the kernel's
+  // backlog for up to `period`, and is closed after its first request.
   void Trickle(std::chrono::nanoseconds period);
   // Starts accepting connections normally on all listeners, and ends Hold() or Trickle().
   void Accept();

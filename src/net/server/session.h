@@ -1,6 +1,6 @@
 // A Session implements HTTP/1.1 or HTTP/2 for one server connection. It consumes and produces bytes
-// but never touches a socket, so tests and fuzzers can drive it in the same way as Connection does.
-// All methods run on the connection's event loop.
+// but never touches a socket, so tests and fuzzers can run it without a network. All methods run on
+// the connection's event loop.
 #pragma once
 
 #include <memory>

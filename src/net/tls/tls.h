@@ -83,8 +83,8 @@ struct ClientTlsOptions {
   std::string crl_file = {};
   std::string server_name = {};  // Replaces the URL's host for SNI and certificate verification.
   bool skip_verify = false;  // Accepts any server certificate. Used for --peer-auto-tls.
-  // If allowed_names or allowed_common_names is not empty, the server's certificate must match a
-  // name in that list.
+  // If allowed_names is not empty, the server's certificate must have one of these subject
+  // alternative names. allowed_common_names restricts the common name in the same way.
   std::vector<std::string> allowed_names = {};
   std::vector<std::string> allowed_common_names = {};
   std::vector<std::string> cipher_suites = {};

@@ -194,9 +194,9 @@ std::vector<x509::Certificate> PresentedChain(const SSL* ssl) {
 }
 
 // The OpenSSL callback that verifies the remote end's certificate, replacing OpenSSL's built-in
-// verification. It also stores the chain's validity period and the intermediate certificates in the
-// session ticket. They are needed to check a resumed session, for which OpenSSL itself keeps only
-// the leaf certificate.
+// verification. It also stores the chain's validity period and intermediate certificates in the
+// session ticket. Checking a resumed session needs this data, but OpenSSL keeps only the leaf
+// certificate.
 int VerifyOtherEnd(X509_STORE_CTX* store, void*) {
   auto* const ssl =
       static_cast<SSL*>(X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx()));
@@ -227,8 +227,8 @@ int VerifyOtherEnd(X509_STORE_CTX* store, void*) {
 }
 
 // The OpenSSL callback that decides whether a client may resume a TLS session from its ticket. If
-// the certificate chain stored in the ticket has expired, the callback forces a full handshake, in
-// which the client can present a new certificate.
+// the client's certificate chain has expired, the callback forces a full handshake so that the
+// client can present a new certificate.
 SSL_TICKET_RETURN CheckTicket(
     SSL* ssl, SSL_SESSION* session, const unsigned char*, size_t, SSL_TICKET_STATUS status, void*) {
   void* data = nullptr;
@@ -268,8 +268,8 @@ int SelectAlpn(SSL*,
 void RequireCertificate(SSL_CTX* ctx, const x509::Policy& policy) {
   SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nullptr);
   SSL_CTX_set_cert_verify_callback(ctx, VerifyOtherEnd, nullptr);
-  // The rest of this function affects only servers. It installs the check of session tickets, and
-  // lists the acceptable CAs in the request for a client certificate.
+  // Install the check for session tickets, and set the CAs that are listed in a request for a
+  // client certificate. Both settings affect only servers.
   SSL_CTX_set_session_ticket_cb(ctx, nullptr, CheckTicket, nullptr);
   for (const x509::Certificate& authority : policy.authorities) {
     MS_CHECK(SSL_CTX_add_client_CA(ctx, authority.get()) == 1);

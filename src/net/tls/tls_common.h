@@ -29,14 +29,14 @@ std::string LastTlsError();
 // Returns the wall time in seconds since the Unix epoch.
 std::time_t UnixSeconds(const Clock& clock);
 
-// A TlsFactory must be owned by a shared_ptr, because each SSL object that it creates keeps a
-// shared_ptr to the factory.
+// Creates SSL objects from one set of TLS files. The factory must be owned by a shared_ptr, because
+// each SSL object keeps the factory alive.
 class TlsFactory : public std::enable_shared_from_this<TlsFactory> {
  public:
   enum class Side : uint8_t { kServer, kClient };
 
-  // One TLS configuration: the last usable version of each file, and the objects built from those
-  // files. It does not change after Load() has returned it.
+  // One immutable TLS configuration: the last usable version of each file, and the objects built
+  // from those files.
   struct Loaded {
     x509::File cert, key, authorities, revoked;
     x509::KeyPair pair;  // Empty for outgoing connections that use no client certificate.
@@ -45,8 +45,8 @@ class TlsFactory : public std::enable_shared_from_this<TlsFactory> {
     uint64_t trust_version = 0;  // Increases whenever `policy` changes.
   };
 
-  // `options.client_auth` says whether to verify the remote end's certificate. Despite its name, it
-  // also applies to Side::kClient, where the remote end is the server.
+  // `options.client_auth` says whether to verify the remote end's certificate. With Side::kClient,
+  // the option therefore turns on verification of the server, despite its name.
   TlsFactory(Side side, TlsOptions options) : side_(side), options_(std::move(options)) {}
 
   // Loads the files for the first time. If `options.watch.monitor` is set, also registers this
@@ -59,9 +59,8 @@ class TlsFactory : public std::enable_shared_from_this<TlsFactory> {
   // the server's certificate must match. On the server side it must be nullopt.
   StatusOr<SSL*> NewSsl(std::optional<std::string> server_name);
 
-  // Applies the configuration `loaded` to connections that are already open. RecheckTls() then
-  // verifies a connection's certificate again if it was verified against an older CA file or
-  // revocation list.
+  // Makes open connections use the CA file and revocation list in `loaded`. If a connection was
+  // verified against older files, RecheckTls() verifies it again.
   void Enforce(std::shared_ptr<const Loaded> loaded);
   // Returns the configuration from the last Enforce() call, or null. Never blocks on disk I/O.
   std::shared_ptr<const Loaded> enforced() const;
@@ -83,15 +82,15 @@ class TlsFactory : public std::enable_shared_from_this<TlsFactory> {
   // Updates the certificate and the key in `next` from `contents`. If either is unusable, keeps the
   // old pair and returns the error.
   Status UpdatePair(const Contents& contents, Loaded& next) const;
-  // Updates the trusted CAs and the revocation list in `next` from `contents`. If one of the two
-  // files is unusable, keeps its old version and returns the error.
+  // Updates the trusted CAs and the revocation list in `next` from `contents`. If either file is
+  // unusable, keeps the old version of that file and returns the error.
   Status UpdatePolicy(const Contents& contents, Loaded& next) const;
   void ReportReload(const Status& status);
 
   const Side side_;
   const TlsOptions options_;
-  // Held for all of Load(), so that a thread that read older files cannot overwrite a newer
-  // configuration.
+  // Held for all of Load(). Otherwise a slow thread could replace a newer configuration with the
+  // older files that it had read.
   Mutex load_mu_;
   Contents last_read_ ABSL_GUARDED_BY(load_mu_);
   std::shared_ptr<const Loaded> loaded_ ABSL_GUARDED_BY(load_mu_);

@@ -50,9 +50,8 @@ class OpenSslDialer : public TlsDialer {
 StatusOr<std::unique_ptr<TlsDialer>> NewTlsDialer(ClientTlsOptions options) {
   auto dialer = std::make_unique<OpenSslDialer>(options);
   // If a certificate or CA file is configured, load the files now, so that errors appear at
-  // startup. Otherwise only the system's root CAs are needed, and loading them waits until the
-  // first TLS connection. Most members never need them, and loading them would double a small
-  // member's startup time.
+  // startup. Otherwise delay loading until the first TLS connection. Loading the system's root CAs
+  // would double a small member's startup time, and most members never use them.
   if (!options.cert_file.empty() || !options.ca_file.empty()) {
     MS_RETURN_IF_ERROR(dialer->Open());
   }

@@ -112,11 +112,12 @@ class TlsMonitor::Watched {
 
   const std::shared_ptr<TlsFactory> files_;
   LoadedPtr last_read_;
-  // The last configuration whose certificate passed CheckOwnCertificate(), or null. The check is
-  // skipped while this configuration is current and the time is within good_during_.
+  // The last configuration that passed CheckOwnCertificate(), or null. The check is repeated only
+  // when the configuration changes or its validity period (good_during_) ends.
   LoadedPtr checked_;
   x509::Period good_during_;
-  // The most recent certificate of this process that was issued by a CA in the CA file.
+  // This process's most recent certificate that passed verification against the CA file. If the
+  // same certificate later has an unknown issuer, its CA must have been removed from the file.
   x509::Certificate trusted_leaf_;
   // The metric mainstay_tls_certificate_invalid, or null if this process's own certificate is not
   // checked.

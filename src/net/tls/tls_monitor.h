@@ -28,9 +28,9 @@ class TlsMonitor : public Task {
   TlsMonitor(const Clock& clock, MetricRegistry& metrics);
   ~TlsMonitor() override;
 
-  // Starts watching the TLS files of `files`. Also checks this process's certificate among them,
-  // and registers the mainstay_tls_* metrics, labeled with TlsWatch::role. NewTlsContext() and
-  // NewTlsDialer() call this method if TlsWatch::monitor is set.
+  // Starts watching the TLS files that the given factory loads, and registers their mainstay_tls_*
+  // metrics. Also checks this process's own certificate. NewTlsContext() and NewTlsDialer() call
+  // this method if TlsWatch::monitor is set.
   void Add(std::shared_ptr<TlsFactory> files);
   bool empty() const { return watched_.empty(); }
 
