@@ -127,9 +127,9 @@ class Acceptor::CallSink : public net::StreamSink {
           gate->Post([this, response = std::move(response)] { Respond(response); });
         });
   }
-  // Cancels the timeout and any pending response from Host::OnCall(), because both would use the
-  // closed stream. The destructor would do this too late, because this object can outlive its
-  // stream.
+  // Cancels the timeout and discards any later response from Host::OnCall(), because both would
+  // write to the closed stream. This cleanup cannot wait for the destructor, because this object
+  // can outlive the stream.
   void OnClosed() override {
     responded_ = true;
     gate_->Close();
@@ -206,9 +206,9 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
     RespondError(stream, kHttpPreconditionFailed, kClusterMismatch, cluster_);
     return discard();
   }
-  // Reject a sender whose data descends from a different bootstrap or restore (another "history").
-  // Skip this check if the request has no history header, because neither etcd nor a member that is
-  // about to join sends one.
+  // Reject a sender whose data comes from a different cluster bootstrap or backup restore. Skip
+  // this check if the request lacks kHistoryHeader. etcd members and members that are about to join
+  // do not send the header.
   if (!head.headers.Get(kHistoryHeader).empty() && !IsServedToAnyHistory(head.path) &&
       !AdmitHistory(stream)) {
     return discard();

@@ -49,13 +49,12 @@ class Acceptor : public net::Handler {
   // Checks a Raft message that arrived in a POST request. Returns an HTTP error if the sender has
   // been removed from the cluster, or if the message is addressed to another member.
   SnapshotReceiver::Refusal CheckMessage(const raft::Message& message) const;
-  // Checks the sender's version and cluster ID, and calls AdmitHistory(). If a check fails,
-  // responds with an error and returns false. If the sender is not a known member yet, also creates
-  // a link to it, so that Raft can reply.
+  // Returns true if the sender is compatible in version, cluster ID and data origin (see
+  // AdmitHistory()). Otherwise responds with an error and returns false. Also creates a Link to a
+  // sender that is not a known member yet, so that Raft can reply.
   bool Admit(net::Stream& stream);
-  // Returns true if Host::AdmitHistory() accepts the sender, which means that the sender's data
-  // descends from the same bootstrap or restore as this member's. Otherwise responds with an error
-  // and returns false.
+  // Returns true if the sender's data comes from the same cluster bootstrap or backup restore as
+  // this member's data. Otherwise responds with an error and returns false.
   bool AdmitHistory(net::Stream& stream);
 
   Links* links_ = nullptr;

@@ -71,7 +71,8 @@ void OutgoingCall::OnEnd(const net::Ended& ended) {
 }
 
 Caller::~Caller() {
-  // This loop terminates because each callback removes its own entry from calls_.
+  // Fail each unfinished request. The loop terminates because each request's callback removes the
+  // request from calls_.
   while (!calls_.empty()) {
     calls_.begin()->second->ReleaseDone()(Unavailable("the member has stopped"));
   }
@@ -101,8 +102,9 @@ void Caller::SendCall(MemberId to,
       timeout,
       [this, id, slot = std::move(slot),
        done = std::move(done)](StatusOr<UrlResponse> response) mutable {
-        // Remove the entry from calls_ before invoking `done`, because `done` may start another
-        // call. `call_over` keeps the OutgoingCall alive until `done` has returned.
+        // Remove the finished request from calls_ before invoking `done`, because `done` may start
+        // another request. The local variable keeps the finished request alive until `done` has
+        // returned.
         const std::unique_ptr<OutgoingCall> call_over = std::move(calls_[id]);
         calls_.erase(id);
         if (response.ok()) {

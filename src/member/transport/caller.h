@@ -15,14 +15,14 @@
 
 namespace mainstay::transport {
 
-// One HTTP request to another member that is in progress. The request is sent to the first of that
-// member's URLs that can be reached.
+// One unfinished HTTP request to another member. It tries the member's URLs in order until one can
+// be reached.
 class OutgoingCall : public net::ResponseSink {
  public:
   using Done = absl::AnyInvocable<void(StatusOr<UrlResponse>)>;
-  // Starts the request. `done` is called once with the result, never from inside the constructor,
-  // and may destroy this object. Destroying this object earlier cancels the request without calling
-  // `done`.
+  // Starts the request. `done` is called once with the result, after the constructor has returned.
+  // `done` may destroy this object. Destroying this object while the request is unfinished cancels
+  // the request without calling `done`.
   OutgoingCall(net::Loop& loop,
                net::Client& client,
                std::vector<net::Url> urls,
@@ -54,21 +54,21 @@ class OutgoingCall : public net::ResponseSink {
   std::unique_ptr<net::Exchange> exchange_;
 };
 
-// Sends this member's non-Raft HTTP requests ("calls") to other members, and owns them while they
-// are in progress.
+// Sends non-Raft HTTP requests, such as GET /version, to other members. It owns each request until
+// the request ends.
 class Caller {
  public:
-  // Each request in progress counts as one connection toward the limit `connections`. Null means no
-  // limit.
+  // `connections` is the process-wide connection limit, or null for no limit. Each request in
+  // progress counts as one connection.
   Caller(const LinkContext& context, net::ConnectionLimit* connections)
       : context_(context), connections_(connections) {}
   Caller(const Caller&) = delete;
   Caller& operator=(const Caller&) = delete;
   // Fails all unfinished calls with Unavailable.
   ~Caller();
-  // Sends `call` to the member `to` at `urls`, and passes the result to `done`. Fails with
-  // Unavailable if too many calls or connections are open, or if Host::Refuses() returns true for
-  // that member.
+  // Sends the HTTP request `call` to the member `to`, and passes the result to `done`. Fails with
+  // Unavailable if too many requests or connections are open, or if the member is blocked (see
+  // Host::Refuses()).
   void SendCall(MemberId to,
            std::vector<net::Url> urls,
            Call call,

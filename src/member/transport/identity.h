@@ -15,20 +15,20 @@ namespace mainstay::transport {
 struct Identity {
   MemberId self{};
   ClusterId cluster{};
-  // The server version. It must be a valid semantic version, because an etcd peer exits if it
-  // cannot parse it.
+  // The server version. It must be a valid semantic version, because an unparsable version makes an
+  // etcd peer exit.
   std::string version{};
   std::vector<std::string> peer_urls{};  // The URLs at which this member can be reached.
 };
 
 inline constexpr std::string_view kMinClusterVersion = "3.0.0";
-// The header in which the writer of a Raft stream announces its heartbeat interval in milliseconds.
-// The stream is never silent for longer than that, so the reader can detect a dead connection
-// quickly. etcd does not send this header; its interval is a third of its read timeout.
+// The header in which the sender of a Raft stream announces its keepalive interval in milliseconds.
+// The receiver uses the interval to detect a dead connection quickly. etcd does not send this
+// header.
 inline constexpr std::string_view kHeartbeatHeader = "x-mainstay-heartbeat-ms";
-// The header that describes which bootstrap or restore the sender's data descends from (its
-// "history"). The receiver uses it to reject a member with a different history. It is sent with
-// requests, and with the response that opens a Raft stream.
+// The header that says which cluster bootstrap or backup restore the sender's data comes from.
+// Members reject peers whose data has a different origin. The header is sent with requests, and
+// with the response that opens a Raft stream.
 inline constexpr std::string_view kHistoryHeader = "x-mainstay-history";
 
 inline constexpr std::string_view kIncompatibleVersion = "incompatible version";

@@ -133,8 +133,9 @@ void Link::SendHeartbeat() {
 }
 
 std::unique_ptr<net::StreamSink> Link::Attach(StreamType type, net::Stream& stream) {
-  // The peer has just connected successfully, so any problem that made connections to it fail, such
-  // as a bad certificate, has probably been fixed. Reset all backoffs to reconnect immediately.
+  // Reset all backoffs so that this member reconnects to the peer immediately. The peer has just
+  // connected to this member, so an earlier problem, such as a bad certificate, has probably been
+  // fixed.
   for (const net::Url& url : picker_.InOrder()) {
     context_.streams.ResetBackoff(url);
     context_.posts.ResetBackoff(url);
@@ -166,9 +167,9 @@ void Link::OnStreamDown(const char* what, const std::string& reason) {
   UpdateActive(reason);
 }
 
-// Updates whether the peer counts as active, which it does while at least one incoming stream is
-// up. Incoming streams time out when the peer stops sending. Outgoing streams prove nothing,
-// because the peer's kernel can keep them open for hours after the peer's process has frozen.
+// Marks the peer as active if at least one incoming stream is up, and as inactive otherwise.
+// Outgoing streams do not count, because the peer's kernel can keep them open for hours after the
+// peer's process has frozen.
 void Link::UpdateActive(const std::string& reason) {
   const bool active = message_reader_->up() || app_reader_->up();
   if (std::exchange(active_, active) == active) {

@@ -1,9 +1,10 @@
 // Link manages all connections between this member and one peer. It corresponds to `peer` and
 // `remote` in etcd's rafthttp.
 //
-// Role        The link to a cluster member has two streams in each direction, a Pipeline of POST
-//             requests as a fallback, and a Prober. A "remote" is a sender that is not a known
-//             member yet. Its link has only the Pipeline.
+// Role        A link to a cluster member has two Raft streams in each direction, and measures the
+//             round-trip time (Prober). While the streams are down, it sends messages as POST
+//             requests (Pipeline). A link to a server that is not a known member yet (a "remote")
+//             uses only POST requests.
 // Threads     All methods run on the "peer" event loop.
 #pragma once
 
@@ -35,9 +36,12 @@ class Link : private StreamEvents, private ReaderEvents {
   const std::vector<std::string>& urls() const { return urls_; }
   void SetUrls(std::vector<std::string> urls);
 
-  // Queues `message` for the peer. An append message goes on the msgappv2 stream if that stream is
-  // open. Otherwise the message goes on the general message stream or, if that is down too, in a
-  // POST request. If the chosen queue is full, drops the message and calls Host::OnUnreachable().
+  // Queues `message` for the peer, using the first of these routes that is available:
+  // - the msgappv2 stream, for append messages only
+  // - the general message stream
+  // - a POST request
+  //
+  // If the route's queue is full, drops the message and calls Host::OnUnreachable().
   void Send(raft::Message message);
   // Writes the queued messages to the streams. Call it after a batch of Send() calls.
   void Flush();
@@ -46,8 +50,9 @@ class Link : private StreamEvents, private ReaderEvents {
   // Sends a keepalive frame on each idle outgoing stream, so that the peer's read timeout does not
   // expire. Call this method at the interval LinkTimes::heartbeat.
   void SendHeartbeat();
-  // Accepts the peer's HTTP request to open a Raft stream. This member then sends its messages in
-  // the response body. Returns the sink for that request. REQUIRES: kind() == kMember.
+  // Accepts the peer's HTTP request to open a Raft stream. This member then sends its Raft messages
+  // in the response body. Returns the handler for the request's events. REQUIRES: kind() ==
+  // kMember.
   std::unique_ptr<net::StreamSink> Attach(StreamType type, net::Stream& stream);
   UrlPicker& picker() { return picker_; }
 
@@ -73,8 +78,8 @@ class Link : private StreamEvents, private ReaderEvents {
   size_t refused_ = 0;
   // Set when this link calls Host::OnConnected(), and cleared when it calls Host::OnDisconnected().
   bool reported_connected_ = false;
-  // True if Host::OnUnreachable() has been called since the last Flush(). It prevents one call for
-  // every dropped message.
+  // True if Host::OnUnreachable() has been called since the last Flush(). This flag limits the
+  // calls to one per batch of dropped messages.
   bool reported_unreachable_ = false;
   // The number of Raft messages from this peer that were dropped because this member's receive
   // queue was full.
@@ -84,7 +89,7 @@ class Link : private StreamEvents, private ReaderEvents {
   std::map<uint64_t, std::unique_ptr<SnapshotSender>> snapshots_;
   Pipeline pipeline_;
   StreamWriter message_writer_, app_writer_;
-  // The readers and the prober exist only for Kind::kMember.
+  // The readers and the prober exist only if the peer is a known cluster member (Kind::kMember).
   std::optional<StreamReader> message_reader_, app_reader_;
   std::optional<Prober> prober_;
 };

@@ -27,8 +27,8 @@ inline constexpr size_t kStreamQueueMax = 4096;
 inline constexpr size_t kPipelineQueueMax = 64;
 // Maximum number of concurrent POST requests that carry Raft messages to one peer.
 inline constexpr size_t kPipelinePostsMax = 4;
-// Maximum number of snapshots that are sent to one peer at a time. The same limit applies to the
-// snapshots that are received from all peers together.
+// Maximum number of concurrent snapshot transfers. Outgoing snapshots are counted per peer, and
+// incoming snapshots across all peers.
 inline constexpr size_t kSnapshotsMax = 4;
 // Maximum number of links to servers that have contacted this member but are not in its member list
 // yet.
@@ -45,18 +45,18 @@ inline constexpr std::chrono::nanoseconds kProbeInterval = std::chrono::seconds(
 struct LinkTimes {
   // An idle outgoing Raft stream sends a keepalive frame at this interval.
   std::chrono::nanoseconds heartbeat;
-  // An incoming Raft stream counts as broken after this long without data. This timeout applies if
-  // the peer announces its keepalive interval, as Mainstay does.
+  // The read timeout of an incoming Raft stream from a peer that announces its keepalive interval,
+  // as Mainstay members do.
   std::chrono::nanoseconds silence;
-  // An incoming Raft stream counts as broken after this long without data, if the peer does not
-  // announce its keepalive interval. That is the case for etcd.
+  // The read timeout of an incoming Raft stream from a peer that does not announce its keepalive
+  // interval, such as an etcd member.
   std::chrono::nanoseconds read;
   // The timeout for a POST request that carries a Raft message.
   std::chrono::nanoseconds write;
 };
 
-// Records for each peer the time since which it has been continuously active, that is, sending on a
-// Raft stream. This class is thread-safe.
+// Records when each peer became active. A peer is active while a Raft stream from that peer is up.
+// This class is thread-safe.
 class ActiveTable {
  public:
   // Records that `peer` became active at the time `since`. Pass kNever to mark the peer as
@@ -82,8 +82,8 @@ class ActiveTable {
 };
 
 struct LinkContext {
-  // Returns the headers for a request to `peer`. They identify this member, its cluster, and the
-  // bootstrap or restore that its data descends from.
+  // Returns the headers for a request to `peer`. They identify this member and its cluster, and say
+  // which cluster bootstrap or backup restore this member's data comes from.
   RequestHeaders HeadersFor(MemberId peer) const {
     RequestHeaders headers = HeadersOf(identity);
     headers.emplace_back(kHistoryHeader, host.HistoryClaimFor(peer));

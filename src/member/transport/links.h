@@ -26,9 +26,9 @@ class Links {
   // not in the member list yet.
   Link* Find(MemberId id);
   bool IsRemoved(MemberId id) const { return removed_.contains(id); }
-  // Creates a link to the server `id`, which has contacted this member but is not in its member
-  // list yet, so that Raft can reply to that server. Does nothing if `id` already has a link or has
-  // been removed from the cluster, or if kRemotesMax such links exist.
+  // Creates a link to a server that has contacted this member but is not in the member list yet.
+  // The link lets Raft reply to the server. Does nothing if `id` already has a link or is a removed
+  // member, or if kRemotesMax such links exist.
   void AddRemote(MemberId id, std::vector<std::string> urls);
   // Sends each message to the member in its `to` field. A message is dropped if there is no link to
   // that member.

@@ -56,7 +56,8 @@ class NetworkImpl : public Network {
   MonoTime ActiveSince(MemberId peer) const override { return active_.Get(peer); }
 
  private:
-  // The state that exists between Start() and Stop(). It is used only on the "peer" loop.
+  // The state that exists between Start() and Stop(). It is used only on the event loop for peer
+  // traffic.
   struct Running {
     Running(NetworkImpl& network, net::Loop& loop, Host& host, Identity who);
     const Identity identity;
@@ -67,7 +68,7 @@ class NetworkImpl : public Network {
   };
   static net::ServerOptions ServerSettings(const NetworkOptions& options);
   void Drain();
-  // Posts `work` to the "peer" loop. Does nothing before Start() or after Stop().
+  // Posts `work` to the event loop for peer traffic. Does nothing before Start() or after Stop().
   void OnLoop(absl::AnyInvocable<void(Running&)> work);
 
   const NetworkOptions options_;
@@ -79,10 +80,11 @@ class NetworkImpl : public Network {
   ActiveTable active_;
   Acceptor acceptor_;
   net::Server server_;
-  std::unique_ptr<Running> running_;  // Accessed only on the "peer" loop.
+  std::unique_ptr<Running> running_;  // Accessed only on the event loop for peer traffic.
 
   Mutex mu_;
-  // Posts work to the "peer" loop. It is null before Start() and after Stop().
+  // Posts work to the event loop for peer traffic. This pointer is null before Start() and after
+  // Stop().
   std::shared_ptr<net::LoopGate> gate_ ABSL_GUARDED_BY(mu_);
   std::vector<raft::Message> outbox_ ABSL_GUARDED_BY(mu_);
   // The recipients of messages that were dropped because outbox_ was full. Drain() reports them as
@@ -100,12 +102,12 @@ net::ServerOptions NetworkImpl::ServerSettings(const NetworkOptions& options) {
   out.connections = options.connections;
   out.memory_bytes_max = options.memory_bytes_max;
   out.idle_timeout = std::chrono::minutes(5);  // The same as on etcd's peer port.
-  // Set no general limit, because a snapshot can be of any size. The handlers of other requests
-  // enforce their own limits.
+  // Do not limit the size of request bodies, because a snapshot can be of any size. The handlers of
+  // other requests enforce their own limits.
   out.body_bytes_max = SIZE_MAX;
   // Allow sent data to stay unacknowledged for the whole --raft-write-timeout, because a busy peer
-  // may read slowly. This does not delay recovery from a dead Raft stream: the member that reads
-  // the stream has a shorter timeout, and reconnects.
+  // may read slowly. A dead Raft stream is still replaced quickly, because the receiving member has
+  // a shorter timeout and reconnects.
   out.unacked_timeout = options.write_timeout;
   out.reuse_port = options.reuse_port;
   return out;
@@ -284,8 +286,8 @@ void NetworkImpl::SendCall(MemberId to, Call call, std::chrono::nanoseconds time
   const auto shared = std::make_shared<CallDone>(std::move(done));
   const auto refuse = [shared] { (*shared)(Unavailable("the member is not running")); };
   if (!params_.pool.TrySubmit(refuse)) {
-    // `done` should run asynchronously, but the pool's queue is full. Calling it here is better
-    // than never calling it.
+    // The thread pool's queue is full, so report the error on the calling thread. `done` normally
+    // runs asynchronously, but must be called in any case.
     refuse();
   }
 }

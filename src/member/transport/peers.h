@@ -10,9 +10,9 @@
 // because its entries would then be applied twice. A call is an ordinary HTTP request to another
 // member's peer port, such as GET /version. etcd's members send the same requests to each other.
 //
-// A "history" is the lineage of a cluster's data since its bootstrap or restore. Each member sends
-// its peers a description of its history, called a "history claim". This keeps members with
-// different histories from forming one cluster, even if their cluster IDs are equal. See
+// Members form a cluster only if their data comes from the same cluster bootstrap or backup
+// restore. Equal cluster IDs are not enough. This origin of the data is called its "history". Each
+// member describes its history to its peers in a line of text, the "history claim". See
 // docs/backups/histories.md.
 //
 // Sources     The paths and status codes follow etcd's rafthttp. See
@@ -38,18 +38,18 @@
 
 namespace mainstay::transport {
 
-// The path that returns a member's key-value hash. Unlike other requests between members, this one
-// takes longer as the store grows.
+// The HTTP path that returns the hash of a member's key-value store. Unlike other requests between
+// members, this request takes longer as the store grows.
 inline constexpr char kHashKvPath[] = "/members/hashkv";
-// The path at which a member reports its history, that is, which bootstrap or restore its data
-// descends from.
+// The HTTP path at which a member reports which cluster bootstrap or backup restore its data comes
+// from.
 inline constexpr char kHistoryPath[] = "/mainstay/history";
-// The start of the error text that a peer receives if its data descends from a different bootstrap
-// or restore than this member's.
+// The start of the error text for a peer whose data comes from a different cluster bootstrap or
+// backup restore than this member's data.
 inline constexpr char kHistoryMismatch[] = "history mismatch";
-// Returns true if requests for `path` are allowed even between members whose data descends from
-// different bootstraps or restores (different "histories"). Members need these paths to find out
-// whether their histories match.
+// Returns true if `path` may be requested even by a member whose data comes from a different
+// cluster bootstrap or backup restore. Members use these paths to compare the origins of their
+// data.
 inline bool IsServedToAnyHistory(std::string_view path) {
   return path == kHistoryPath || path == "/members";
 }
@@ -70,8 +70,8 @@ struct CallResponse {
   std::string content_type{};
   std::string body{};
 };
-// Receives the result of a call, exactly once. An error (Unavailable or DeadlineExceeded) means
-// that no response arrived, but the peer may still have executed the call.
+// Receives the result of an HTTP request to a peer, exactly once. An error (Unavailable or
+// DeadlineExceeded) means that no response arrived. The peer may still have executed the request.
 using CallDone = absl::AnyInvocable<void(StatusOr<CallResponse>)>;
 
 // The format in which a snapshot is sent. kDatabase is etcd's bbolt file, which every member
@@ -79,46 +79,45 @@ using CallDone = absl::AnyInvocable<void(StatusOr<CallResponse>)>;
 // receiver can import as it arrives.
 enum class SnapshotFormat : uint8_t { kDatabase, kEntryStream };
 
-// A snapshot to send, offered in both formats. The network reads only the stream whose format the
-// peer supports, and keeps that stream open until the peer has responded. Reading a stream may
-// block on the disk.
+// A snapshot to send, as one byte stream per SnapshotFormat. The network reads only the format that
+// the peer supports, and keeps that byte stream open until the peer has responded. Reads may block
+// on the disk.
 struct SnapshotSource {
   std::unique_ptr<ByteStream> database;
   std::unique_ptr<ByteStream> entry_stream;
 };
 
-// Receives the data of an incoming snapshot. Its methods are called on the "peer" event loop, one
-// at a time: the next method is called only after the previous one has reported success through
-// `done`. `done` may be called on any thread. Destroying the sink before Finish() abandons the
-// snapshot. The sink must be destroyed by the time Peers::Stop() returns.
+// Receives the data of an incoming snapshot. The network calls these methods on its event loop, and
+// only after the previous call has reported success through `done`. `done` may be called on any
+// thread. Destroying the sink before Finish() abandons the snapshot. The sink must be destroyed by
+// the time Peers::Stop() returns.
 class SnapshotSink {
  public:
   using Done = absl::AnyInvocable<void(Status)>;
   virtual ~SnapshotSink() = default;
   // Appends the next part of the snapshot. `done` receives OK, or an error that ends the transfer.
   virtual void Write(std::vector<Buffer> chunks, Done done) = 0;
-  // Called after the last Write(). `done` reports whether the store accepted the snapshot, and that
-  // result is returned to the sender.
+  // Called after the last Write(). Pass `done` an error if the store rejects the snapshot. The
+  // network forwards the result to the sending member.
   virtual void Finish(Done done) = 0;
 };
 
-// The callbacks from the network to the member. They all run on the "peer" event loop (or in the
-// simulator's network step) and must not block.
+// The callbacks from the network to the member. They all run on the event loop for peer traffic (or
+// in the simulator), and must not block.
 class Host {
  public:
   virtual ~Host() = default;
-  // Returns this member's "history claim" for `peer`: one line of text that describes which
-  // bootstrap or restore this member's data descends from. The peer passes the text to its
-  // AdmitHistory().
+  // Returns one line of text that says which cluster bootstrap or backup restore this member's data
+  // comes from. The network sends the text to `peer`, which checks it with AdmitHistory().
   virtual std::string HistoryClaimFor(MemberId peer) const = 0;
-  // Checks that the data of `peer` descends from the same bootstrap or restore (the same "history")
-  // as this member's. `claim` is the result of the peer's HistoryClaimFor(), or empty if the peer
-  // sent none. Returns FailedPrecondition if the histories differ, and Unavailable if that cannot
-  // be decided yet. On either error, the network rejects the peer's stream or request.
+  // Checks that the peer's data comes from the same cluster bootstrap or backup restore as this
+  // member's data. `claim` is the text from the peer's HistoryClaimFor(), or empty if the peer sent
+  // none. Returns FailedPrecondition if the origins differ, and Unavailable if the origins cannot
+  // be compared yet. On either error, the network rejects the peer's stream or request.
   virtual Status AdmitHistory(MemberId peer, std::string_view claim) = 0;
-  // Returns true if `peer` is currently rejected by the check in AdmitHistory(). The network then
-  // sends that peer nothing that could change its state, even on streams that are already open.
-  // This method is cheap enough to call for each message.
+  // Returns true if `peer` is blocked because it failed its latest AdmitHistory() check. The
+  // network sends no Raft messages or snapshots to a blocked peer, even on open streams. This
+  // method is cheap enough to call for each message.
   virtual bool Refuses(MemberId peer) const = 0;
   // Delivers a Raft message from another member of this cluster. Returns false if the message was
   // dropped because this member's receive queue is full.
@@ -186,9 +185,10 @@ class Peers {
   // and must not block. While the network is stopped, it may run on any thread, even before this
   // method returns.
   virtual void SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) = 0;
-  // Returns the time since which `peer` has been continuously sending on a Raft stream. Returns
-  // kNever if `peer` has gone silent or is this member. A silent Mainstay peer is detected within
-  // an election timeout, and a silent etcd peer within the read timeout (5 s by default).
+  // Returns the time at which `peer` became active. A peer is active while a Raft stream from that
+  // peer is up. Returns kNever for an inactive peer and for this member. A silent Mainstay peer
+  // becomes inactive within an election timeout, and a silent etcd peer within the read timeout (5
+  // s by default).
   virtual MonoTime ActiveSince(MemberId peer) const = 0;
 };
 

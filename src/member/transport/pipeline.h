@@ -26,9 +26,9 @@ class Pipeline {
   Pipeline(const Pipeline&) = delete;
   Pipeline& operator=(const Pipeline&) = delete;
   ~Pipeline();
-  // Moves `message` into the send queue. Returns false, and leaves `message` unchanged, if the
-  // queue is full, the peer has no URL, or sending is paused because the peer recently responded
-  // with status 412.
+  // Moves `message` into the send queue. Returns false and leaves `message` unchanged if the queue
+  // is full or the peer has no URL. Also returns false during the backoff after the peer has
+  // rejected a message with HTTP status 412.
   bool Offer(raft::Message& message);
 
  private:
@@ -42,8 +42,8 @@ class Pipeline {
   StreamEvents& events_;
   std::deque<raft::Message> queue_;
   std::map<Post*, std::unique_ptr<Post>> posts_;
-  // Pauses sending, for increasing periods, while the peer keeps rejecting messages with status
-  // 412. One cause of that status is a cluster ID mismatch.
+  // Delays sending while the peer keeps rejecting messages with HTTP status 412 (Precondition
+  // Failed), for example because of a cluster ID mismatch.
   net::Backoff mismatches_;
   std::string logged_;  // The last error that was logged, to avoid repeating it.
 };

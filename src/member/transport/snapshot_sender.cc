@@ -13,8 +13,8 @@
 
 namespace mainstay::transport {
 
-// The snapshot and the result of the last read from it. This struct needs no lock: a pool thread
-// accesses it only while disk_.busy() is true, and the event loop only while it is false.
+// The snapshot being sent, and the result of the last read from it. This struct needs no lock. A
+// pool thread uses it only while disk_.busy() is true, and the event loop only at other times.
 struct SnapshotSender::Source {
   std::unique_ptr<ByteStream> snapshot;
   uint64_t size = 0;
@@ -124,9 +124,9 @@ void SnapshotSender::OnBody(std::string_view bytes) {
 }
 
 void SnapshotSender::OnEnd(const net::Ended& ended) {
-  // If this is the response to QueryFormat(), it selects the snapshot format. Status 204 selects
-  // Mainstay's entry stream, and any 4xx status selects etcd's bbolt file. etcd responds with 404,
-  // but a proxy in between may change that to another 4xx status.
+  // If the peer has responded to the request from QueryFormat(), start the transfer. Status 204
+  // means that the peer accepts Mainstay's own snapshot format. Any 4xx status means that the peer
+  // needs a bbolt file: etcd responds with 404, but a proxy may change the code.
   const bool unknown = status_ >= kHttpBadRequest && status_ < kHttpInternalError;
   if (ended.ok() && source_->snapshot == nullptr && (status_ == kHttpNoContent || unknown)) {
     return Begin(status_ == kHttpNoContent ? SnapshotFormat::kEntryStream : SnapshotFormat::kDatabase);

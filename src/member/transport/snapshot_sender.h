@@ -1,6 +1,6 @@
-// SnapshotSender sends one snapshot to a peer. It first sends a GET request to find out whether the
-// peer accepts Mainstay's own snapshot format (the "entry stream") or needs etcd's bbolt file. It
-// then POSTs the Raft message, followed by the snapshot's data.
+// SnapshotSender sends one snapshot to a peer. It first asks the peer, with a GET request, whether
+// to use Mainstay's own snapshot format or etcd's bbolt file. It then POSTs the Raft message,
+// followed by the snapshot's data.
 //
 // Invariants  I1 The request body never exceeds its announced length.
 // Threads     All methods run on the "peer" event loop. The snapshot is read on the work pool.
@@ -57,8 +57,8 @@ class SnapshotSender : public net::ResponseSink {
   const raft::Message message_;
   UrlPicker& urls_;
   Done done_;
-  // The snapshot in both formats. It is cleared once the peer's response to QueryFormat() has
-  // selected one of them.
+  // The snapshot in both formats, Mainstay's and etcd's. This field is cleared once the peer has
+  // said which format it accepts.
   SnapshotSource offered_;
   const std::shared_ptr<Source> source_;
   const std::unique_ptr<SnapshotMetrics> metrics_;

@@ -59,8 +59,8 @@ class MsgAppV2Encoder : public StreamEncoder {
         raft::AppendEntry(&text, entry);
         continue;
       }
-      // Avoid copying a large payload. It is the entry's last field, so encode the other fields and
-      // then append the payload by reference.
+      // Append a large payload by reference instead of copying it. The payload is the entry's last
+      // protobuf field, so it can simply follow the encoding of the other fields.
       raft::AppendEntry(&text, {.term = entry.term, .index = entry.index, .type = entry.type});
       AppendVarint(&text, WireTag(field::entry::kData, WireType::kBytes));
       AppendVarint(&text, entry.data.size());

@@ -92,15 +92,14 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
     return;
   }
   if (!context_.host.AdmitHistory(remote_, headers.Get(kHistoryHeader)).ok()) {
-    // The peer's data may descend from a different bootstrap or restore, and AdmitHistory() has
-    // logged the details. Cancel the request, whose response would otherwise never end, and try
-    // again later.
+    // Cancel the request and retry later, because the peer's data may come from a different cluster
+    // bootstrap or backup restore. AdmitHistory() has already logged the details.
     exchange_ = nullptr;
     return DialAfter(kAfterRefusal);
   }
   // Choose how long the stream may be silent before it counts as broken. If the peer announces its
-  // keepalive interval, allow four intervals, but at least times.silence. Otherwise use the read
-  // timeout.
+  // keepalive interval, allow four intervals or times.silence, whichever is longer. Otherwise use
+  // --raft-read-timeout.
   const std::string_view promise = headers.Get(kHeartbeatHeader);
   uint32_t beat_ms = 0;
   std::from_chars(promise.data(), promise.data() + promise.size(), beat_ms);
@@ -172,8 +171,8 @@ void StreamReader::Refused(const std::string& text) {
         .Hex("local-member-cluster-id", context_.identity.cluster.value())
         .Error(reason);
   }
-  // Wait before reconnecting. The minimum wait is shorter after status 404, which means that the
-  // peer does not know this member yet and is usually temporary.
+  // Wait before reconnecting. Use a shorter minimum wait after status 404, because 404 usually
+  // means that the peer has not yet learned of this member.
   refusals_.Failed(context_.loop.clock().Now());
   DialAfter(std::max(refusals_.pause(), status_ == kHttpNotFound ? kRedialMax : kAfterRefusal));
 }

@@ -19,7 +19,8 @@
 
 namespace mainstay::transport {
 
-// The events that a StreamReader reports to its Link, in addition to StreamEvents.
+// The events that a StreamReader reports to its owner, a Link. The events that are common to
+// readers and writers are in StreamEvents.
 class ReaderEvents {
  public:
   virtual ~ReaderEvents() = default;
@@ -32,8 +33,8 @@ class ReaderEvents {
 
 class StreamReader : public net::ResponseSink {
  public:
-  // Starts connecting to the peer `remote`. `urls` holds the peer's URLs. The Link owns `urls` and
-  // may change them at any time.
+  // Starts connecting to the peer `remote` at one of `urls`. The caller owns `urls` and may change
+  // them at any time.
   StreamReader(const LinkContext& context,
                MemberId remote,
                StreamType type,

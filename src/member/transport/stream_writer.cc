@@ -27,8 +27,8 @@ const char* NameOf(StreamType type) {
   return type == StreamType::kMessage ? "stream Message" : "stream MsgApp v2";
 }
 
-// Forwards the events of the stream's HTTP request to the writer. The connection owns the sink, so
-// the sink may outlive the writer.
+// Forwards the events of the Raft stream's HTTP request to the StreamWriter. The HTTP connection
+// owns this object, which may therefore outlive the StreamWriter.
 class StreamWriter::Sink : public net::StreamSink {
  public:
   explicit Sink(StreamWriter& writer) : writer_(&writer) {}
@@ -71,9 +71,9 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(MemberId reader, net::Stre
   const std::string beat = std::to_string(
       std::chrono::duration_cast<std::chrono::milliseconds>(context_.times.heartbeat).count());
   const std::string claim = context_.host.HistoryClaimFor(reader);
-  // Exempt this stream from the peer port's memory budget, so that other connections that use up
-  // the budget cannot interrupt Raft traffic. The stream's memory is still bounded, because Flush()
-  // limits its unsent output to about kWindowBytes.
+  // Exempt this stream from the peer port's memory budget. Otherwise other connections could use up
+  // the budget and interrupt Raft traffic. Flush() still limits this stream's unsent output to
+  // about kWindowBytes.
   stream.Exempt();
   stream.SendHead(kHttpOk, {{"X-Server-Version", context_.identity.version},
                             {"X-Etcd-Cluster-ID", cluster},
@@ -85,8 +85,8 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(MemberId reader, net::Stre
   encoder_ = NewStreamEncoder(type_);
   events_.OnStreamUp(NameOf(type_));
   if (replaced) {
-    // Report a possible loss, because messages that were already written to the old stream may not
-    // have arrived. The count is 0, because the messages in queue_ will be sent on the new stream.
+    // Report that messages already written to the old stream may have been lost. The number of
+    // dropped messages is 0, because the queued messages will be sent on the new stream.
     events_.OnDropped(0);
     events_.OnStreamDown(NameOf(type_), "the peer has opened a new stream");
   }

@@ -29,9 +29,8 @@ class StreamEvents {
   // Reports that a stream has ended. It is called once for each OnStreamUp().
   virtual void OnStreamDown(const char* what, const std::string& reason) = 0;
   virtual void OnSent(size_t bytes) = 0;
-  // Reports that outgoing messages were lost. `count` is the number of queued messages that were
-  // dropped. It can be 0, because a broken connection may also lose an unknown number of messages
-  // that were already written to the socket.
+  // Reports that outgoing messages may have been lost. `count` is the number of messages dropped
+  // from the queue. It excludes messages lost in a broken connection, so it can be 0.
   virtual void OnDropped(size_t count) = 0;
 };
 
@@ -42,9 +41,9 @@ class StreamWriter {
   StreamWriter& operator=(const StreamWriter&) = delete;
   ~StreamWriter();
 
-  // Accepts the HTTP request with which the peer `reader` opens this stream. From now on, messages
-  // are sent in the response to that request. Closes the previous stream, if any. Returns the sink
-  // for the request.
+  // Accepts the HTTP request with which the peer `reader` opens this stream, and closes any
+  // previous stream. From now on, Raft messages are sent in the response body. Returns the handler
+  // for the request's events.
   std::unique_ptr<net::StreamSink> Attach(MemberId reader, net::Stream& stream);
   bool up() const { return sink_ != nullptr; }
   // Moves `message` into the queue. Returns false, and leaves `message` unchanged, if the queue is
