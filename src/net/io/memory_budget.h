@@ -5,7 +5,7 @@
 //             budget. Every buffer of the connection reports its size through a MemoryCharge. The
 //             HTTP sessions consult the account to decide when to reject requests.
 // Invariants  I1 The budget's total lags behind each account by at most 16 KiB. This way small
-//                requests never write to the counter that all event loops share.
+//                requests rarely write to the counter that all event loops share.
 // Threads     MemoryBudget is thread-safe. An account and its charges are used only on their
 //             connection's event loop.
 // Ownership   The budget must outlive its accounts, and an account must outlive its charges.
