@@ -29,7 +29,8 @@ constexpr uint64_t kSegmentEntriesMax = 1 << 20;
 // object, because escaping can make a string six times as long.
 constexpr size_t kHistoryTextBytesMax = kDocumentBytesMax / 16;
 // The number of the protobuf field that ReplaceRequest() adds to an InternalRaftRequest. The field
-// holds the fingerprint of the original entry. The state machine ignores it.
+// holds a hash that identifies the original entry (see LogPoint::fingerprint). The state machine
+// ignores the field.
 constexpr uint32_t kFingerprintField = 20100;
 constexpr char kLabelTime[] = "%Y%m%dT%H%M%E3SZ";
 
@@ -58,9 +59,9 @@ Status CheckFormat(const std::string& name, const Json& json) {
   return absl::OkStatus();
 }
 
-// Returns the bytes of `entry` that are hashed into a fingerprint. For a request, these are only
-// its ID, time and size. Fingerprints are stored unencrypted, so a hash of the content could be
-// used to guess keys and values.
+// Returns the bytes of `entry` that are hashed into LogPoint::fingerprint. For a request, these are
+// only its ID, time and size. The request's content is left out, because fingerprints are stored
+// unencrypted and could be used to guess keys and values.
 std::string IdentityOf(const raft::Entry& entry) {
   server::DecodedEntry decoded;
   if (IsRequest(entry) && server::DecodeEntry(entry.data.view(), &decoded) &&
@@ -71,8 +72,8 @@ std::string IdentityOf(const raft::Entry& entry) {
   return std::string(entry.data.view());
 }
 
-// Returns the LogPoint fingerprint at a request entry, which depends only on that entry. An entry
-// that ReplaceRequest() has changed carries the fingerprint of the original.
+// Returns the hash that identifies a request entry (see LogPoint::fingerprint). If ReplaceRequest()
+// has changed the entry, returns the hash of the original, which is stored in the entry.
 std::string FingerprintOfRequest(const raft::Entry& entry) {
   for (WireReader reader(entry.data.view()); reader.Next();) {
     if (reader.tag() == BytesTag(kFingerprintField) && reader.bytes().size() == kSha256Bytes) {
@@ -375,8 +376,8 @@ StatusOr<std::vector<Label>> Archive::ListSegments(const Label& after) {
 }
 
 StatusOr<std::vector<TimelineEnd>> Archive::ListTimelineEnds(const std::vector<Label>& backups) {
-  // Shorten the listing by starting at the last full backup of the oldest timeline. A WAL segment
-  // before that backup cannot be the end of a timeline.
+  // List only the WAL segments after the last full backup of the oldest timeline (a gap-free run of
+  // backups and segments). Earlier segments cannot be the end of any timeline.
   Label after;
   for (size_t i = 0; i < backups.size() && backups[i].timeline == backups.front().timeline; ++i) {
     after = backups[i];

@@ -37,8 +37,8 @@ inline constexpr size_t kFrameBytes = 4 << 20;
 // Maximum size of an archived WAL segment. A segment must be able to hold the largest entry that
 // the WAL accepts.
 inline constexpr size_t kArchivedSegmentBytesMax = 520 << 20;
-// Maximum size of a JSON object on the target, which is either a backup's manifest or the backup
-// lease.
+// Maximum size of a JSON file on the backup target. There are two kinds: a backup's manifest, and
+// the backup lease, which elects the member that writes backups.
 inline constexpr size_t kDocumentBytesMax = 16 << 10;
 
 // Formats `time` as RFC 3339 in UTC, with milliseconds.
@@ -51,32 +51,34 @@ std::optional<WallTime> ParseTimeText(const std::string& text);
 bool IsBadObject(const Status& status);
 
 // A position in one particular Raft log. The index alone is ambiguous, because a restored cluster
-// reuses indexes and terms. Request IDs are not reused, so a LogPoint also has a fingerprint of the
-// last request. The fingerprint is a hash of the last request entry at or before `index`, and of
-// any later entries up to `index`.
+// reuses indexes and terms. So a LogPoint also has a fingerprint, which relies on request IDs never
+// being reused. The fingerprint is a hash of the entries from the most recent request up to
+// `index`.
 struct LogPoint {
   uint64_t index = 0;
-  std::string fingerprint{};  // Empty if the entries needed to compute it were not in the WAL.
+  // Empty if the WAL lacked the entries from which the fingerprint is computed.
+  std::string fingerprint{};
   friend bool operator==(const LogPoint&, const LogPoint&) = default;
 };
 // Returns true if `entry` holds a request, as opposed to a configuration change or an empty entry.
 bool IsRequest(const raft::Entry& entry);
-// Returns the Raft log position of the last of `entries`. The first entry must directly follow
-// `point`.
+// Returns the Raft log position that results from appending `entries` to a log that ends at
+// `point`. The first entry must directly follow `point`.
 LogPoint Advance(LogPoint point, std::span<const raft::Entry> entries);
-// Replaces the payload of a request entry, for example to remove a password. The fingerprint of the
-// original entry (see LogPoint) is appended as an extra field, so that Advance() gives the same
-// result for the changed entry as for the original.
+// Replaces the payload of a request entry, for example to remove a password. Also stores the
+// original entry's hash (see LogPoint::fingerprint) in an extra field. Advance() therefore gives
+// the same result for the changed entry as for the original.
 void ReplaceRequest(std::string_view payload, raft::Entry* entry);
 
-// Identifies a full backup or an archived WAL segment. The name of the object on the target
-// contains the label's Text().
+// Identifies a full backup or an archived WAL segment. Text() becomes part of the object's name on
+// the backup target.
 struct Label {
   uint32_t timeline = 0;
   uint64_t index = 0;  // Index of the last Raft entry in the backup or WAL segment.
-  // The entry at `index` had been applied by this time. Always whole milliseconds.
+  // A time by which the entry at `index` had been applied. Always whole milliseconds.
   WallTime time{0};
-  // The store's revision after the entry at `index`. A WAL segment may have 0, which means unknown.
+  // The store's revision after the entry at `index`. For a WAL segment, 0 means that the revision
+  // is unknown.
   int64_t revision = 0;
   uint64_t first = 0;  // Index of a WAL segment's first entry, or 0 for a full backup.
 
@@ -87,11 +89,13 @@ struct Label {
   friend auto operator<=>(const Label&, const Label&) = default;
 };
 
-// The top-level directory that holds one cluster history on a backup target.
+// A top-level directory on a backup target. It holds the backups of one cluster history, that is,
+// of one cluster from its creation or restore until the next restore.
 struct HistoryDir {
   ClusterId cluster{};
-  // The history ID, or a number derived from it (see placement.h). It is 0 if the directory was
-  // created without a history ID, for example by Mainstay 0.1.0.
+  // The second part of the directory's name. It is the ID of the cluster history, or a number
+  // derived from that ID (see placement.h). It is 0 if the directory was created without a history
+  // ID, for example by Mainstay 0.1.0.
   uint64_t suffix = 0;
 
   // Returns "CLUSTER-SUFFIX/", or "CLUSTER/" if the suffix is 0.
@@ -101,23 +105,23 @@ struct HistoryDir {
   friend bool operator==(const HistoryDir&, const HistoryDir&) = default;
 };
 
-// Describes a cluster history. It is stored in the backup lease and in every manifest.
+// Describes a cluster history (one cluster from its creation or restore until the next restore).
+// The record is stored in the backup lease and in every backup's manifest.
 struct HistoryRecord {
   History history{};
   std::string members{};  // The names of the members, separated by commas.
-  // The parent is the history from which this history was restored. This is the time of the
-  // parent's last write to the target, recorded when this history first used the target. A later
-  // time in the parent's directory proves that the parent was still running after the restore. Both
-  // times come from the parent's clocks, so they are comparable.
+  // If this cluster was restored from a backup, the original cluster is its parent. This field is
+  // the time of the parent's last write to the backup target, as first seen by the restored
+  // cluster. Any later write by the parent shows that the parent kept running after the restore.
   WallTime parent_seen{0};
-  // If the parent had already been restored before, this history replaces the history that came
-  // last. `replaced` is that history's ID, and `replaced_seen` is the time of its last write to the
-  // target. Both are 0 for the first restore of the parent.
+  // These two fields are set if the same parent cluster was restored more than once. `replaced` is
+  // the history ID of the previous restored cluster, and `replaced_seen` is the time of its last
+  // write to the target. Both are 0 for the first restore.
   uint64_t replaced = 0;
   WallTime replaced_seen{0};
 
-  // Fills in the fields that are still unknown from `earlier`. Does nothing if `earlier` describes
-  // another history.
+  // Copies from `earlier` the fields that this record does not have yet. Does nothing if `earlier`
+  // describes a different cluster history.
   void Complete(const std::optional<HistoryRecord>& earlier);
 };
 // Returns the record as a JSON object, or "null". Long strings are truncated, so that the result
@@ -147,8 +151,8 @@ struct ArchivedSegment {
   Label label{};
   LogPoint before{};  // The Raft log position just before the segment's first entry.
   WallTime not_before{0};  // None of the entries was acknowledged before this time.
-  // The segment contains every write up to this time: no later entry had been acknowledged yet. 0
-  // if unknown.
+  // All writes that were acknowledged by this time are in this segment or in earlier ones. 0 if
+  // unknown.
   WallTime as_of{0};
   int64_t keys = 0;  // Number of keys at label.revision.
   bool auth_enabled = false;  // True if authentication is known to be enabled after the last entry.
@@ -167,13 +171,13 @@ class Archive {
  public:
   // `target` and `codec` must outlive the archive.
   Archive(Target& target, const FrameCodec& codec, HistoryDir dir);
-  // Returns the history directories that exist on `target`.
+  // Returns the top-level backup directories on `target`. Each holds one cluster history.
   static StatusOr<std::vector<HistoryDir>> ListDirs(Target& target);
 
   Target& target() const { return target_; }
   const FrameCodec& codec() const { return codec_; }
   const HistoryDir& dir() const { return dir_; }
-  // Returns the path of the history's directory, with a trailing slash.
+  // Returns the path of this archive's directory on the target, with a trailing slash.
   const std::string& directory() const { return directory_; }
   // Returns the object name of a full backup's snapshot.
   std::string SnapshotName(const Label& backup) const;
@@ -192,11 +196,11 @@ class Archive {
   // Deletes a backup's manifest and then its snapshot.
   Status RemoveBackup(const Label& backup);
 
-  // Returns the archived WAL segments that end after the label `after`, oldest first. The result
-  // includes the segments of later timelines.
+  // Returns the archived WAL segments that end after the position `after`, oldest first. Does not
+  // stop at a gap: segments of later timelines are included.
   StatusOr<std::vector<Label>> ListSegments(const Label& after);
-  // Returns the end of each timeline, oldest timeline first. `backups` is the result of
-  // ListBackups().
+  // Returns the end of each timeline (a gap-free run of backups and WAL segments), oldest timeline
+  // first. `backups` is the result of ListBackups().
   StatusOr<std::vector<TimelineEnd>> ListTimelineEnds(const std::vector<Label>& backups);
   // Writes a WAL segment and verifies it by reading it back.
   Status WriteSegment(const ArchivedSegment& segment);

@@ -19,20 +19,21 @@ namespace {
 
 constexpr int kValidityRounds = 3;
 constexpr std::chrono::seconds kValidityExtra{1};
-// A less suitable member waits this many extra rounds for each step of RankOf() before it takes a
-// free or expired lease. The delay lets a more suitable member take the lease first.
+// Before taking a free or expired backup lease, a member waits for (RankOf() * kReluctantRounds)
+// extra polling rounds. The delay lets a more suitable member take the lease first.
 constexpr int kReluctantRounds = 2;
-// Write() reports an error after it has seen this many lease updates whose Raft log position is not
-// in this member's WAL. Such updates suggest that another cluster uses the target. A single one
-// proves nothing, because a member's WAL is empty right after it installs a snapshot.
+// Write() reports that another cluster uses the backup target after seeing this many unrecognized
+// lease updates. An update is unrecognized if it names a Raft entry that is not in this member's
+// WAL. One such update proves nothing, because the WAL is empty right after a snapshot is
+// installed.
 constexpr int kForeignChangesMax = 3;
 
-// The value of --backup-log-every that is assumed if the lease does not record it, as with older
-// Mainstay versions. It equals the flag's default.
+// The value of --backup-log-every to assume for a backup lease from an older Mainstay, which did
+// not record the flag. It equals the flag's default.
 constexpr int64_t kAssumedLogEveryMs = 5000;
 
-// Returns how unsuitable the member that wrote `record` is as the lease holder, from 0 (suitable)
-// to 2 (it would leave a gap in the archived WAL).
+// Rates the member that wrote `record` as a holder of the backup lease. Lower is better: 0 is
+// suitable, 1 prefers to hand the lease over, and 2 would leave a gap in the archived WAL.
 int RankOf(const BackupLeaseRecord& record) {
   return record.gap ? 2 : record.offered ? 1 : 0;
 }
@@ -81,8 +82,8 @@ Status BackupLease::Read() {
     document = std::string();
   }
   if (!document.ok()) {
-    // Forget the last read, which restarts the wait for the lease to expire. The holder probably
-    // could not reach the target either, and should get time to renew the lease.
+    // Clear `seen_`, which restarts this member's wait for the lease to expire. The lease holder
+    // probably could not reach the target either, and should get time to renew the lease.
     seen_.reset();
     return document.status();
   }
@@ -97,8 +98,9 @@ Status BackupLease::Read() {
     const StatusOr<BackupLeaseRecord> parsed = ParseBackupLease(archive_, *seen_);
     record_ = parsed.ok() ? std::optional(*parsed) : std::nullopt;
   }
-  // The lease is valid for kValidityRounds rounds, and a round takes longer on a slow target. The
-  // holder makes four requests per round, so add four times the duration of this read.
+  // The lease stays valid for kValidityRounds renewal rounds. A round lasts `round_` plus the time
+  // for the holder's four requests to the target. Use the duration of this read as the estimate for
+  // each request.
   validity_ = kValidityRounds * (round_ + 4 * (clock_.Now() - read_began_)) + kValidityExtra;
   return absl::OkStatus();
 }
@@ -106,7 +108,8 @@ Status BackupLease::Read() {
 Status BackupLease::Write(const BackupLeaseRecord& own, const std::function<bool(const LogPoint&)>& is_own) {
   MS_CHECK(seen_.has_value());
   if (clock_.Now() - read_began_ > validity_) {
-    // The last Read() was too long ago. Another member may have taken over since.
+    // Skip the write, because the last Read() was too long ago. Another member may have taken over
+    // the lease since then.
     return absl::OkStatus();
   }
   if (!held_) {

@@ -23,17 +23,18 @@
 
 namespace mainstay::backup {
 
-// The content of the backup lease, as written by its holder.
+// The content of the backup lease, a small object on the backup target that elects the member that
+// writes backups. The lease holder fills in all fields.
 struct BackupLeaseRecord {
   MemberId member{};
-  // True if the holder wants a more suitable member to take over. The holder sets this if it is the
-  // Raft leader, if its backups keep failing, or if `gap` is set.
+  // True if the lease holder wants another member to take over. That is the case if the holder is
+  // the Raft leader, if its backups keep failing, or if `gap` is true.
   bool offered = false;
   LogPoint point{};  // The Raft log position of the last entry that the holder has applied.
-  // The Raft log up to `point` has every write that was acknowledged by this time.
+  // All writes that were acknowledged by this time are in the Raft log at or before `point`.
   WallTime as_of{0};
   uint32_t timeline = 0;
-  uint64_t saved = 0;  // The Raft index up to which `timeline` is archived on the target.
+  uint64_t saved = 0;  // The index of the last Raft entry that is archived on the backup target.
   bool log_failing = false;  // The holder has repeatedly failed to archive its WAL.
   // True if the holder's WAL lacks the entries right after `saved`, so the archived WAL would get a
   // gap. A member that still has those entries should take over.
@@ -53,12 +54,12 @@ class BackupLease {
   // Read().
   BackupLease(Archive& archive, const Clock& clock, std::chrono::nanoseconds round);
 
-  // Reads the backup lease from the target. Call this at the start of every round. Afterward,
+  // Reads the backup lease from the target. Call this periodically, before each Write(). Afterward,
   // held() says whether this member holds the lease.
   Status Read();
-  // Writes `own` to the target if this member holds the lease, which renews it. Also writes `own`
-  // if the lease is free, expired or offered, which is an attempt to take over. Otherwise does
-  // nothing. `is_own` must return true if the given position is in this member's Raft log.
+  // Renews the lease, or tries to take it, by writing the record `own` to the target. Does nothing
+  // while another member holds the lease and has not offered to hand it over. `is_own` must return
+  // true if the given position is in this member's Raft log.
   // REQUIRES: Read() succeeded, and the member has since caught up with the cluster.
   Status Write(const BackupLeaseRecord& own, const std::function<bool(const LogPoint&)>& is_own);
   // Returns true if this member held the lease at the last successful Read().

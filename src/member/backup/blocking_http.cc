@@ -30,8 +30,8 @@ StatusOr<HttpResponse> BlockingHttp::Call(net::ClientRequest request,
                                         const WorkControl& control) {
   MS_RETURN_IF_ERROR(control.Check());
   if (loop_ == nullptr) {
-    // Otherwise a closed connection would kill the process, because OpenSSL writes without
-    // MSG_NOSIGNAL.
+    // Ignore SIGPIPE. OpenSSL writes without MSG_NOSIGNAL, so a closed connection would otherwise
+    // kill the process.
     std::signal(SIGPIPE, SIG_IGN);
     auto loop = std::make_unique<net::Loop>("backup-io", SystemClock());
     MS_RETURN_IF_ERROR(loop->Start());
@@ -52,7 +52,7 @@ StatusOr<HttpResponse> BlockingHttp::Call(net::ClientRequest request,
     done_ = std::move(done);
     response_ = {};
     body_bytes_max_ = body_bytes_max;
-    // Connect without delay. The caller already waits between its retries.
+    // Reset the client's reconnect backoff, because the caller already waits between its retries.
     client_->ResetBackoff(url_);
     exchange_ = client_->Start(url_, std::move(request), *this);
   });

@@ -46,8 +46,8 @@ class BlockingHttp : private net::ResponseSink {
   const std::unique_ptr<net::TlsDialer> tls_;
   std::unique_ptr<net::Loop> loop_;
 
-  // During a call, only the event loop thread uses the fields below. It hands them back to the
-  // caller by setting `done_`.
+  // During Call(), only the event loop thread uses the fields below. The calling thread may use
+  // them again once `done_` is set.
   std::unique_ptr<net::Client> client_;
   std::unique_ptr<net::Exchange> exchange_;
   size_t body_bytes_max_ = 0;

@@ -55,14 +55,15 @@ Status ReadNewestManifest(Archive& archive, StoredHistory* out) {
 
 // A cluster history that a newer history has superseded, for example through a restore.
 struct Predecessor {
-  const StoredHistory* history = nullptr;  // Null if no predecessor was found on the target.
-  // The time of the predecessor's last write, as recorded when its successor began.
+  const StoredHistory* history = nullptr;  // Null if the predecessor is not on the backup target.
+  // The time of the predecessor's last write to the backup target, as recorded when the newer
+  // history began.
   WallTime seen{0};
 };
 
-// Returns the history that came directly before `successor`. That is the history in
-// HistoryRecord::replaced, if it is on the target. Otherwise it is the parent, from which
-// `successor` was restored.
+// Returns the cluster history that `successor` superseded. Normally that is the parent, whose
+// backup `successor` was restored from. If the parent was restored more than once, it is the result
+// of the previous restore (HistoryRecord::replaced).
 Predecessor PredecessorOf(const Catalog& catalog, const StoredHistory& successor) {
   const HistoryRecord record = successor.record.value_or(HistoryRecord{});
   for (const auto& [id, seen] : {std::pair(record.replaced, record.replaced_seen),
@@ -74,8 +75,8 @@ Predecessor PredecessorOf(const Catalog& catalog, const StoredHistory& successor
   return {};
 }
 
-// Returns `history`, its predecessor, that history's predecessor, and so on, for as long as they
-// are on the target.
+// Returns `history` followed by the chain of older cluster histories that it superseded through
+// restores, newest first. The chain ends at the first history that is not on the backup target.
 Histories LineageOf(const Catalog& catalog, const StoredHistory& history) {
   Histories out;
   for (const StoredHistory* next = &history;
@@ -102,9 +103,8 @@ Status MustChoose(const Histories& candidates, std::string_view why) {
                               why)));
 }
 
-// Sorts the candidate histories, newest first. This succeeds only if they form a single chain in
-// which each history superseded the one before it. Otherwise returns an error that asks the
-// operator to choose.
+// Sorts the candidate cluster histories, newest first. The candidates must form a single chain of
+// restores. If they do not, returns an error that asks the operator to choose one.
 StatusOr<Histories> OrderByLineage(const Catalog& catalog, const Histories& candidates) {
   const auto is_candidate = [&candidates](const StoredHistory* history) {
     return std::find(candidates.begin(), candidates.end(), history) != candidates.end();
@@ -129,8 +129,8 @@ StatusOr<Histories> OrderByLineage(const Catalog& catalog, const Histories& cand
   return MustChoose(candidates, "none of them is known to have replaced all the others");
 }
 
-// Whether the point in time to restore is before, within or after the range that a history's
-// backups cover.
+// Where the requested restore point lies, relative to the range that the backups of one cluster
+// history cover.
 enum class Position { kBefore, kWithin, kAfter };
 
 Position PositionOf(const Moment& moment, const StoredHistory& history, bool has_parent) {
@@ -144,15 +144,15 @@ Position PositionOf(const Moment& moment, const StoredHistory& history, bool has
   if (moment.revision < first) {
     return Position::kBefore;
   }
-  // The history's first revision does not count as kWithin. After a restore without
-  // --bump-revision, the parent history has the same revision with the same keys. Counting it for
-  // both histories would make the choice ambiguous.
+  // Exclude the revision `first`, at which this history was restored, from kWithin. Without
+  // --bump-revision, the history from before the restore also contains that revision. If both
+  // histories matched, the choice between them would be ambiguous.
   return moment.revision > first && moment.revision <= history.highest_revision ? Position::kWithin
                                                                                 : Position::kAfter;
 }
 
-// Returns the history in `lineage` that the cluster was running at `moment`. `lineage` is ordered
-// newest first.
+// Returns the cluster history that was current at `moment`. `lineage` is a chain of histories, each
+// restored from an older one, ordered newest first.
 StatusOr<const StoredHistory*> FindMoment(const Histories& lineage, const Moment& moment) {
   if (!moment.time && moment.revision == 0) {
     return lineage.front();
@@ -322,8 +322,9 @@ StatusOr<Histories> FilterHistories(const Catalog& catalog, const HistoryFilter&
   Histories all, passed;
   for (const StoredHistory& history : catalog) {
     all.push_back(&history);
-    // --history may be a directory's ID or a history ID. A history ID can match several
-    // directories, because copies of a cluster keep the same history ID when they diverge.
+    // The value of --history may be a directory's ID or a history ID. One history ID can match
+    // several directories, because copies of a cluster share that ID but write to separate
+    // directories.
     const bool named = !filter.history || history.dir.id() == *filter.history ||
                        (history.history_id() == *filter.history &&
                         FindHistory(catalog, *filter.history) == nullptr) ||
@@ -373,10 +374,10 @@ StatusOr<int64_t> HighestRelatedRevision(const Catalog& catalog, const StoredHis
   const StoredHistory& root = *LineageOf(catalog, history).back();
   int64_t highest = 0;
   for (const StoredHistory& other : catalog) {
-    // Skip `other` only if it is provably unrelated to `history`. That requires two things. First,
-    // the oldest ancestors of both began as new clusters. Otherwise one could be an unrecorded
-    // restore of the other. Second, their cluster IDs differ. Equal cluster IDs mean equal peer
-    // URLs, and so possibly the same clients.
+    // Skip `other` only if it cannot have had the same clients as `history`. That needs two
+    // conditions. First, both must descend from newly bootstrapped clusters, because otherwise one
+    // could be an unrecorded restore of the other. Second, those clusters must have different IDs,
+    // because equal cluster IDs mean equal peer URLs.
     const StoredHistory& other_root = *LineageOf(catalog, other).back();
     if (bootstrapped(root) && bootstrapped(other_root) &&
         root.dir.cluster != other_root.dir.cluster) {
@@ -395,8 +396,8 @@ StatusOr<int64_t> HighestRelatedRevision(const Catalog& catalog, const StoredHis
 uint64_t BumpAbove(int64_t revision, int64_t highest, uint64_t bump) {
   MS_CHECK(bump > 0);
   if (highest <= revision || bump > INT64_MAX / 2) {
-    // Either `revision` is already high enough, or `bump` is so large that the restore will reject
-    // it anyway.
+    // Return `bump` unchanged. Either `revision` is already high enough, or `bump` is so large that
+    // the restore will reject it anyway.
     return bump;
   }
   const uint64_t needed = static_cast<uint64_t>(highest - revision) + (bump + 1) / 2;

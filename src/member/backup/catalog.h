@@ -24,13 +24,14 @@ namespace mainstay::backup {
 // A summary of one directory on the backup target, which holds the backups of one cluster history.
 struct StoredHistory {
   HistoryDir dir{};
-  // The value of --history that selects this directory. It is normally the history ID. It is
-  // dir.id() if the directory has no history ID, or shares its history ID with another directory.
+  // The ID by which the flag --history selects this directory. Normally this is the ID of the
+  // cluster history. If that ID is missing or another directory shares it, dir.id() is used
+  // instead.
   uint64_t id = 0;
   std::optional<HistoryRecord> record{};  // Absent if an older Mainstay wrote the directory.
   std::optional<BackupLeaseRecord> lease{};  // Absent if the backup lease is missing or unreadable.
   std::vector<Label> backups{};
-  Label end{};  // The last backup or WAL segment. `end.timeline` is 0 if there is none.
+  Label end{};  // The last backup or WAL segment. If there is none, `end.timeline` is 0.
   int64_t highest_revision = 0;  // The highest revision that the history is known to have reached.
   std::optional<int64_t> keys{};
   WallTime last_seen{0};  // The time of the last write to the directory, by the writer's clock.
@@ -45,12 +46,14 @@ using Catalog = std::vector<StoredHistory>;
 // Reads the archive's directory and returns its summary. Fails if the target cannot be reached. A
 // damaged object is not a failure, and is reported in StoredHistory::damage.
 StatusOr<StoredHistory> ReadHistory(Archive& archive);
-// Summarizes every directory that holds a history. Fails only if the target cannot be listed.
+// Returns a summary of each backup directory on `target`. Fails only if the target cannot be
+// listed.
 StatusOr<Catalog> ReadCatalog(Target& target, const FrameCodec& codec);
-// Returns the history with this ID or directory ID, or null if there is none.
+// Returns the catalog entry whose history ID or directory ID equals `id`, or null if there is none.
 const StoredHistory* FindHistory(const Catalog& catalog, uint64_t id);
-// Returns the last history in the chain of restores that began at `history`, or null if `history`
-// was never restored. If there are several chains, returns the end of the longest one.
+// Follows the chain of restores that began with a backup of `history`, and returns the newest
+// cluster history in that chain. If there are several chains, uses the longest. Returns null if
+// `history` was never restored.
 const StoredHistory* NewestSuccessor(const Catalog& catalog, const StoredHistory& history);
 
 // Formats a history ID as 16 hex digits.
@@ -72,23 +75,23 @@ struct HistoryChoice {
   const StoredHistory* history;  // Points into the catalog.
   std::string reason;  // Completes the sentence "It was chosen because ...".
 };
-// Returns the history to restore `moment` from. Returns NotFound if no history matches `filter`. If
-// the choice is ambiguous, returns FailedPrecondition with a list of the candidates for the
-// operator.
+// Chooses the cluster history whose backups should be used to restore the state at `moment`.
+// Returns NotFound if no history matches `filter`. If several could be meant, returns
+// FailedPrecondition with a list of the candidates for the operator.
 StatusOr<HistoryChoice> ChooseHistory(const Catalog& catalog,
                                       const HistoryFilter& filter,
                                       const Moment& moment);
 
-// Returns the highest revision that the clients of `history` may have seen. The same clients may
-// have used other histories on the target, so the result covers every history that is not provably
-// unrelated. Fails if one of those histories is unreadable.
+// Returns the highest revision that clients of the cluster `history` may have seen. The same
+// clients may have used other clusters that have backups on the target. The result therefore covers
+// all those clusters, except provably unrelated ones. Fails if the backups of a covered cluster are
+// unreadable.
 StatusOr<int64_t> HighestRelatedRevision(const Catalog& catalog, const StoredHistory& history);
 
-// Returns the amount to add to `revision` in a restore, so that the restored revision is above
-// `highest`. The amount is the smallest multiple of `bump` for which the restored revision exceeds
-// `highest` by at least `bump` / 2. That margin covers writes that were never archived. Using a
-// multiple of `bump` gives every member the same result, even if they see slightly different values
-// of `highest`. Returns `bump` if `revision` is not below `highest`.
+// Returns the amount to add to `revision` in a restore, so that the new revision exceeds `highest`
+// by at least `bump` / 2. The margin covers writes that were never archived. The amount is rounded
+// up to a multiple of `bump`, so that members with slightly different values of `highest` get the
+// same result. Returns `bump` if `revision` is not below `highest`.
 // REQUIRES: bump > 0.
 uint64_t BumpAbove(int64_t revision, int64_t highest, uint64_t bump);
 

@@ -31,8 +31,8 @@ namespace {
 
 constexpr long kHangingCallsMax = 4;
 constexpr size_t kFileWriteBytes = 256 << 10;
-// AbortUploads() deletes a temporary file of Put() once it is this old, because its writer must
-// have been interrupted.
+// AbortUploads() deletes a temporary file that Put() created once the file is this old. By then,
+// the Put() call must have been interrupted.
 constexpr time_t kStalePartSeconds = 3600;
 
 std::string ParentOf(const std::string& path) {
@@ -171,9 +171,9 @@ class DirectoryTarget : public Target {
   }
 
  private:
-  // An upload into a temporary file. Each Append() opens and closes the file on a helper thread.
-  // Keeping the file open would mean calling close() on the caller's thread, and close() can hang
-  // on a network file system.
+  // An upload into a temporary file. Each Append() opens, writes and closes the file on a helper
+  // thread. The file is not kept open, because the caller's thread would then have to call close(),
+  // which can hang on a network file system.
   class FileUpload : public Upload {
    public:
     FileUpload(DirectoryTarget& target, const std::string& name)
@@ -212,7 +212,8 @@ class DirectoryTarget : public Target {
     std::future<Status> result = promise.get_future();
     MS_RETURN_IF_ERROR(net::RunDetached("backup-io", [root = root_, work = std::move(work),
                                                       promise = std::move(promise)]() mutable {
-      // Do not create the root directory if it is missing. Its volume may simply not be mounted.
+      // Fail if the root directory is missing, instead of creating it. Its volume may simply not be
+      // mounted.
       Status status = ::access(root->c_str(), X_OK) == 0
                           ? work()
                           : Unavailable(Message(ErrnoStatus("open " + *root, errno)));

@@ -21,9 +21,9 @@ namespace {
 
 using namespace std::string_view_literals;
 
-// The first bytes of an unencrypted frame. They begin a zstd "skippable frame", which the zstd tool
-// ignores. Its four-byte payload holds the size of the compressed data that follows. pzstd writes
-// the same format.
+// The first bytes of an unencrypted frame. They are the header of a zstd "skippable frame", which
+// the zstd tool ignores. The next four bytes hold the size of the compressed data. pzstd writes the
+// same format.
 constexpr std::string_view kPlainHead = "\x50\x2A\x4D\x18\x04\0\0\0"sv;
 constexpr std::string_view kEncryptedMagic = "MSE1";
 constexpr size_t kKeyIdBytes = 4;

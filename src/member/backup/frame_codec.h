@@ -36,7 +36,8 @@ class FrameCodec {
 
   bool encrypts() const { return !keys_.empty(); }
 
-  // Compresses and optionally encrypts `plain` as frame `number` of the object `name`.
+  // Compresses and optionally encrypts the plaintext `plain`, and returns it as one frame. `name`
+  // is the object that will contain the frame, and `number` is the frame's position in that object.
   std::string Encode(std::string_view name, uint64_t number, std::string_view plain) const;
   // Returns the total size of a frame, given its first kFrameHeaderBytes bytes.
   static size_t FrameBytes(std::string_view head);

@@ -27,9 +27,8 @@ namespace {
 
 constexpr size_t kStepBytes = 256 << 10;
 constexpr size_t kStepRevisions = 1000;
-// The number of frames that RemoteSnapshot caches during verification. A few are enough, because
-// the file is read almost sequentially: the B-tree's leaf pages are stored in order, and its branch
-// pages are at the end.
+// The number of frames (4 MiB chunks of the snapshot) that RemoteSnapshot caches while it verifies
+// a backup. A few are enough, because the snapshot file is read almost sequentially.
 constexpr size_t kCachedFrames = 4;
 
 struct WrittenFrame {
@@ -39,9 +38,9 @@ struct WrittenFrame {
   bool checked = false;
 };
 
-// Returns the sorted hashes of the keys that have changed since the last compaction. HashSnapshot()
-// needs them to compute etcd's HashKV in a single pass over the snapshot. HashKV skips a key-value
-// at or below the compaction revision if its key was changed later.
+// Returns the sorted hashes of the keys that have changed since the last compaction. etcd's HashKV
+// skips the versions of these keys that are at or below the compaction revision. With this list,
+// HashSnapshot() can do the same in a single pass over the snapshot.
 StatusOr<std::vector<size_t>> ChangedKeys(const mvcc::ReadView& view, const WorkControl& control) {
   std::vector<size_t> out;
   size_t sorted = 0;
@@ -91,8 +90,8 @@ StatusOr<std::vector<WrittenFrame>> UploadSnapshot(Archive& archive,
     sha.Add(step);
     plain += step;
     done += step.size();
-    // `plain` must not grow beyond one frame. It cannot, because the stream returns whole pages in
-    // chunks that end exactly at the frame boundaries.
+    // Check that the buffered data still fits in one frame. This always holds, because the chunks
+    // that the stream returns never cross a frame boundary.
     MS_CHECK(!step.empty() && plain.size() <= kFrameBytes);
     pace.EndStep();
     if (plain.size() == kFrameBytes || done == manifest->size) {
@@ -189,10 +188,11 @@ class RemoteSnapshot : public File {
 StatusOr<uint32_t> HashSnapshot(const File& file,
                              const Manifest& manifest,
                              const std::vector<size_t>& changed) {
-  constexpr size_t kRevisionKeyBytes = 17;  // The key of a tombstone is one byte longer.
+  // Size of a key in bbolt's "key" bucket. A tombstone's key is one byte longer.
+  constexpr size_t kRevisionKeyBytes = 17;
   uint32_t hash = Crc32c("key");
-  // etcd's HashKV has a special case: if the store has no live key, it skips no superseded
-  // key-value. `hash_of_all` is the hash for that case.
+  // Compute a second hash that also includes superseded key-values. etcd's HashKV normally skips
+  // those, but includes them if the store has no live key.
   uint32_t hash_of_all = hash;
   bool any_alive = manifest.keys > 0;
   const auto add = [&](std::string_view bucket, std::string_view key, std::string_view value) {
@@ -213,8 +213,8 @@ StatusOr<uint32_t> HashSnapshot(const File& file,
     if (!compacted || !std::binary_search(changed.begin(), changed.end(),
                                           std::hash<std::string_view>()(record.key))) {
       hash = Crc32cExtend(Crc32cExtend(hash, key), value);
-      // A key-value at or below the compaction revision that was never changed is a live key.
-      // manifest.keys can be 0 even so, because it does not count the empty key that
+      // If this key-value is at or below the compaction revision, its key has not changed since and
+      // is live. Checking manifest.keys is not enough, because that count omits the empty key that
       // --bump-revision writes.
       any_alive = any_alive || compacted;
     }
@@ -234,9 +234,9 @@ Status WriteBackup(Archive& archive,
                    Manifest* manifest) {
   MS_CHECK_EQ(manifest->label.revision, state.view.revision());
   MS_ASSIGN_OR_RETURN(const std::vector<size_t> changed, ChangedKeys(state.view, control));
-  // Hash the store and open the snapshot concurrently. Each of the two needs a read view only
-  // briefly, before its long scan. If they ran one after the other, the second one's view would
-  // stay open during the first scan, and would keep outdated parts of the key index in memory.
+  // Hash the store on a second thread while this thread opens the snapshot. Both steps release
+  // their read view early and then do a long scan. Run in sequence, the second step would hold its
+  // view during the first step's scan, which would keep outdated parts of the key index in memory.
   auto hashing = std::async(std::launch::async, [view = state.view, &hash_control]() mutable {
     return std::move(view).HashKv(0, hash_control);
   });
@@ -265,9 +265,9 @@ Status RemoveLeftovers(Archive& archive, const Label& attempted) {
   MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive.ListBackups(&orphans));
   for (const Label& orphan : orphans) {
     // An orphan is a snapshot without a manifest, usually left by an interrupted backup. Delete it
-    // only if this member wrote it in its last attempt, or if its timeline has an earlier complete
-    // backup. Any other orphan might be a finished backup that lost its manifest, and the only copy
-    // of its data.
+    // if this member's last attempt wrote it, or if an earlier complete backup exists in the same
+    // timeline. Keep any other orphan, because it may be a finished backup that lost its manifest
+    // and holds the only copy of the data.
     const auto first = std::lower_bound(backups.begin(), backups.end(), Label{orphan.timeline});
     if (orphan == attempted || (first != backups.end() && *first < orphan)) {
       MS_RETURN_IF_ERROR(archive.target().Remove(archive.SnapshotName(orphan)));

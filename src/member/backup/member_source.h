@@ -18,8 +18,8 @@ namespace mainstay::backup {
 struct LogHead {
   LogPoint point{};
   // True if the member's WAL contains the entry at `point`. All WAL entries up to `point` are then
-  // known to be committed. The entry can be missing for two reasons: a member may apply an entry
-  // before writing it to its own WAL, and installing a snapshot empties the WAL.
+  // known to be committed. False if the member applied the entry before writing it to its own WAL,
+  // or if installing a snapshot emptied the WAL.
   bool in_log = false;
   int64_t revision = 0;
   int64_t keys = 0;
@@ -56,30 +56,34 @@ class MemberSource {
 // Returns the number of keys in `view`.
 int64_t CountKeys(const mvcc::ReadView& view);
 
-// Returns the LogHead for `state`. Waits up to two seconds for the WAL to contain the last applied
-// entry. `last` is an earlier result, which is reused if nothing has been applied since.
+// Returns the Raft log position of the last entry applied in `state`, with a summary of the store.
+// Waits up to two seconds for that entry to reach the WAL. `last` is the previous result, which is
+// reused if nothing has been applied since.
 StatusOr<LogHead> FindLogHead(const MemberSource& member,
                               const server::PinnedState& state,
                               const LogHead& last,
                               const Clock& clock,
                               const WorkControl& control);
 
-// Returns the Raft log position, with its fingerprint, of the entry at `index` in the member's WAL.
-// The fingerprint is empty if the WAL lacks the entries that are needed to compute it. Returns an
-// error if the disk fails, because it is then unknown whether the WAL has those entries.
+// Returns the Raft log position (index and identifying hash) of the entry at `index` in the
+// member's WAL. The hash is empty if the WAL lacks the entries needed to compute it. Returns an
+// error if reading the disk fails.
 StatusOr<LogPoint> PointAt(const MemberSource& member, uint64_t index);
 
 // Whether a Raft log position that was read from the backup target is part of this member's own
 // Raft log.
 enum class Relation {
   kOwn,  // The member's WAL has the same entry at that position.
-  // The member's WAL has a different entry there, or the cluster has not reached that index.
+  // The member's WAL has a different entry at that position, or the cluster has not reached that
+  // position yet.
   kForeign,
-  // The member's WAL no longer has that entry, or the position has no fingerprint to compare.
+  // No comparison is possible. The member's WAL no longer has the entry, or the position has no
+  // hash (LogPoint::fingerprint).
   kUnknown,
 };
-// Returns whether `point` is part of the member's own Raft log. Fails if PointAt() fails.
-// REQUIRES: The caller read `point` from the target first, and then caught up to `head`.
+// Returns whether `point` is part of the member's own Raft log. Fails if reading the WAL fails.
+// REQUIRES: The caller first read `point` from the backup target, and only then caught up with the
+// cluster and computed `head`.
 StatusOr<Relation> RelationOf(const MemberSource& member,
                               const LogHead& head,
                               const LogPoint& point);
@@ -88,7 +92,7 @@ StatusOr<Relation> RelationOf(const MemberSource& member,
 struct ArchivedEnd {
   LogPoint point{};
   bool auth_enabled = false;  // True only if authentication is known to be enabled at `point`.
-  // Not OK if the backup or segment is unreadable. `point` then has no fingerprint.
+  // Not OK if the backup or WAL segment is unreadable. `point.fingerprint` is then empty.
   Status damage{};
 };
 // Returns the Raft log position at which the backup or WAL segment `label` ends. Fails only if the

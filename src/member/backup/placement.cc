@@ -15,15 +15,16 @@
 namespace mainstay::backup {
 namespace {
 
-// Maximum number of directories for one cluster ID and history ID.
+// Maximum number of backup directories with the same cluster ID and history ID. Each diverged copy
+// of a cluster needs its own directory.
 constexpr int kDirsPerIdMax = 64;
 constexpr std::chrono::seconds kHistoryIdWait{10};
 constexpr int kProofRounds = 6;
 constexpr std::chrono::seconds kProofWaitExtra{2};
 constexpr int kParentFailuresMax = 5;
 
-// Returns all directories that a cluster history with this ID may use. A new directory is always
-// the first unused one in this list.
+// Returns all directories that the cluster history `id` may use on the backup target. NewDir()
+// picks the first unused directory in this list.
 std::vector<HistoryDir> DirsFor(ClusterId cluster, uint64_t id) {
   std::vector<HistoryDir> out = {{cluster, id}};
   for (int number = 2; number <= kDirsPerIdMax; ++number) {
@@ -51,9 +52,9 @@ Placement::Placement(Target& target,
 StatusOr<std::optional<Destination>> Placement::Find(const WorkControl& control) {
   const History history = member_.history();
   MS_ASSIGN_OR_RETURN(std::vector<Candidate> candidates, ReadCandidates(history));
-  // Catch up with the cluster only after reading the target. This member then has every entry that
-  // its own cluster can have archived. If the target has a higher Raft index, it must come from
-  // another history.
+  // Catch up with the cluster after reading the backup target, not before. This member then has
+  // every entry that its own cluster can have archived. So a higher Raft index on the target must
+  // come from a different cluster history.
   if (!member_.CatchUp(control).ok()) {
     return std::nullopt;
   }
@@ -88,8 +89,8 @@ StatusOr<std::vector<Placement::Candidate>> Placement::ReadCandidates(const Hist
   MS_ASSIGN_OR_RETURN(const std::vector<HistoryDir> listed, Archive::ListDirs(target_));
   std::vector<Candidate> out;
   for (const HistoryDir& dir : dirs) {
-    // Skip directories that the listing does not show. The listing may be stale, though, so always
-    // read the two most likely ones: the one named after the history ID, and the one without an ID.
+    // Skip a directory that is missing from the listing. Because the listing may be stale, always
+    // read the two most likely directories anyway. Their suffixes are the history ID and 0.
     if (dir.suffix != history.id && dir.suffix != 0 &&
         std::find(listed.begin(), listed.end(), dir) == listed.end()) {
       continue;
@@ -141,10 +142,10 @@ const Placement::Candidate* Placement::Choose(const std::vector<Candidate>& cand
       with_own_id.push_back(&candidate);
     }
   }
-  // This member's WAL does not prove that any directory is its own. That happens when the WAL no
-  // longer has the last archived entries, for example after a long outage of the target. Fall back
-  // to the directory from the last Confirm() call, or else to the only directory with this history
-  // ID.
+  // No directory has entries that match this member's WAL. That happens if the WAL no longer has
+  // the last archived entries, for example after a long outage of the target. Fall back to the
+  // directory from the last Confirm() call, or else to the only directory with this member's
+  // history ID.
   return confirmed == nullptr && with_own_id.size() == 1 ? with_own_id.front() : confirmed;
 }
 
@@ -157,9 +158,9 @@ bool Placement::ShouldWait(const std::vector<Candidate>& candidates, const Histo
       continue;
     }
     wait = std::max<std::chrono::nanoseconds>(wait, kProofRounds * round_ + kProofWaitExtra);
-    // Restart the wait whenever the directory is written to, if this member's WAL has no request
-    // entry yet. Without one, the member has no fingerprint to compare, so it cannot tell whether
-    // the writer belongs to its own cluster.
+    // Restart the wait if the directory was written to again and this member's WAL contains no
+    // request yet. The member recognizes its own cluster's backups by the requests in them, so it
+    // cannot tell yet who the writer is.
     if (head_.point.fingerprint.empty() && candidate.stored.last_seen > others_seen_) {
       others_seen_ = candidate.stored.last_seen;
       waiting_since_ = now;
@@ -186,8 +187,9 @@ Status Placement::ObserveParent(HistoryRecord* record) {
     return absl::OkStatus();
   }
   MS_ASSIGN_OR_RETURN(Catalog catalog, ReadCatalog(target_, codec_));
-  // Remove this history's own directories from the catalog. Another member may have created one
-  // already, and this history would then appear to be the successor that it replaces.
+  // Remove this cluster's own backup directories from the catalog. Another member may have created
+  // one already, and the code below would mistake it for an earlier restore of the same parent
+  // cluster.
   std::erase_if(catalog, [record](const StoredHistory& other) {
     return other.history_id() != 0 && other.history_id() == record->history.id;
   });
@@ -200,9 +202,10 @@ Status Placement::ObserveParent(HistoryRecord* record) {
     }
     return absl::OkStatus();
   }
-  // The parent history was not found, but it may be in a directory that could not be read. Return
-  // the read error a few times, so that the caller retries. Then give up, so that backups can
-  // start. The only cost of an unknown `parent_seen` is that a restore needs --history.
+  // The backups of the parent cluster (from which this cluster was restored) were not found, but
+  // may be in an unreadable directory. Return the read error a few times, so that the caller
+  // retries. Then give up, so that backups can start. As a result, a later restore will need the
+  // flag --history.
   for (const StoredHistory& history : catalog) {
     if (!history.error.ok() && parent_failures_ < kParentFailuresMax) {
       ++parent_failures_;

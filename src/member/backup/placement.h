@@ -28,7 +28,8 @@ namespace mainstay::backup {
 // history that the member stores there.
 struct Destination {
   HistoryDir dir;
-  // What the member knows about its history, completed with information from the target.
+  // The description of the member's cluster history. Fields that the member does not know are
+  // filled in from the backup target.
   HistoryRecord record;
 };
 
@@ -43,14 +44,13 @@ class Placement {
             const Clock& clock,
             std::chrono::nanoseconds round);
 
-  // Returns the directory to write backups to, or nullopt if the caller should try again later. The
-  // result is nullopt while the cluster has no quorum. It is also nullopt for a limited time before
-  // a new directory is created. During that time the member may still learn its history ID, or
-  // another member may prove that an existing directory is the right one. Errors of Target and
-  // MemberSource::ReadLog() are passed on.
+  // Returns the directory to write backups to, or nullopt if the caller should try again later.
+  // Returns nullopt while the cluster has no quorum. Also returns nullopt for a limited time before
+  // choosing a new directory, in case an existing directory turns out to be the right one. Errors
+  // of Target and MemberSource::ReadLog() are passed on.
   StatusOr<std::optional<Destination>> Find(const WorkControl& control);
-  // Records that `dir` belongs to this member's cluster history. Call this when the member holds
-  // the directory's backup lease, or has found the lease holder's Raft log position in its own WAL.
+  // Records that `dir` holds the backups of this member's cluster. Call this when the member holds
+  // the backup lease in `dir`, or when that lease names an entry in the member's own WAL.
   void Confirm(const HistoryDir& dir);
 
  private:
@@ -62,20 +62,22 @@ class Placement {
     Relation relation = Relation::kUnknown;
   };
 
-  // Reads the non-empty directories on the target whose names are possible for `history`.
+  // Reads the non-empty directories on the backup target that, judging by their names, could belong
+  // to `history`.
   StatusOr<std::vector<Candidate>> ReadCandidates(const History& history);
   // Returns whether the candidate directory belongs to this member's history.
   StatusOr<Relation> Classify(const Candidate& candidate, const History& history) const;
   // Returns the existing directory that this member should keep writing to, or null if no candidate
   // qualifies.
   const Candidate* Choose(const std::vector<Candidate>& candidates, const History& history) const;
-  // Returns true if the member should wait before it creates a new directory. It may still learn
-  // its history ID, or learn that one of the candidates belongs to its history.
+  // Returns true if the member should wait before creating a new directory. By waiting, the member
+  // may learn its history ID, or find that one of the candidates holds its own cluster's backups.
   bool ShouldWait(const std::vector<Candidate>& candidates, const History& history);
   // Returns the first unused directory for `history`.
   StatusOr<HistoryDir> NewDir(const std::vector<Candidate>& candidates, const History& history);
-  // Fills in `parent_seen`, `replaced` and `replaced_seen` of `record` from the target. A later
-  // restore uses them to check that the superseded histories have stopped writing.
+  // For a restored cluster, stores in `record` when the clusters that it superseded last wrote to
+  // the backup target. A later restore uses these times to check that those clusters have stopped
+  // writing.
   Status ObserveParent(HistoryRecord* record);
 
   Target& target_;
@@ -87,7 +89,8 @@ class Placement {
   LogHead head_;
   std::optional<HistoryDir> confirmed_;
   std::optional<MonoTime> waiting_since_;
-  // The time of the latest write that ShouldWait() has seen in a directory whose owner is unknown.
+  // The time of the latest write to a backup directory that may or may not belong to this cluster.
+  // Updated by ShouldWait().
   WallTime others_seen_{0};
   int parent_failures_ = 0;
 };

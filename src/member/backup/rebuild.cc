@@ -30,9 +30,9 @@ namespace {
 
 constexpr std::chrono::seconds kClockSkewMax{5};
 constexpr std::chrono::minutes kTimeDoubtMax{1};
-// A running cluster announces entries in its backup lease before it archives them. Rebuild() waits
-// for those entries for kAnnouncedRounds times --backup-log-every (capped at kAnnouncedRoundMax),
-// plus kAnnouncedWaitExtra.
+// A running cluster reports its applied index in the backup lease before it archives the entries.
+// Rebuild() waits for those entries for up to kAnnouncedRounds * min(--backup-log-every,
+// kAnnouncedRoundMax) + kAnnouncedWaitExtra.
 constexpr int kAnnouncedRounds = 3;
 constexpr std::chrono::seconds kAnnouncedWaitExtra{5};
 constexpr std::chrono::milliseconds kAnnouncedRoundMax{20'000};
@@ -43,13 +43,14 @@ Status Ambiguous(std::string_view why, const Label& one, const Label& other) {
                                         why, one.Text(), other.Text()));
 }
 
-// Fails if `revision` is ambiguous, because a timeline before that of `base` also contains it. That
-// can happen after a restore, when the cluster assigns the same revision numbers again.
+// Fails if `revision` is ambiguous. A restored cluster assigns the same revision numbers again. So
+// `revision` may also occur in an older timeline (a gap-free run of backups and WAL segments) than
+// the one that contains `base`.
 Status CheckRevisionIsUnique(Archive& archive,
                              const std::vector<Label>& backups,
                              const Label& base,
                              int64_t revision) {
-  // Maps each earlier timeline to its newest backup at or below `revision`.
+  // For each timeline older than that of `base`, find the newest backup at or below `revision`.
   std::map<uint32_t, Label> rivals;
   for (const Label& backup : backups) {
     if (backup.timeline < base.timeline && backup.revision <= revision) {
@@ -72,10 +73,10 @@ Status CheckRevisionIsUnique(Archive& archive,
   return absl::OkStatus();
 }
 
-// Fails if the newest timeline may hold a different cluster history than the operator expects.
-// Older Mainstay versions stored all histories of a cluster ID in one directory, each as its own
-// timeline. `identified` is true if a newer version has since confirmed that the newest timeline
-// belongs to the running cluster.
+// Fails if the newest backups may come from a different cluster than the operator expects. Older
+// Mainstay versions wrote the backups from before and after a restore to the same directory, as
+// separate timelines. `identified` is true if a newer version has since confirmed that the newest
+// timeline belongs to the running cluster.
 Status CheckNewestTimeline(Archive& archive, const std::vector<Label>& backups, bool identified) {
   const Label& base = backups.back();
   if (backups.front().timeline == base.timeline) {
@@ -154,9 +155,9 @@ class Rebuilder {
 
   bool base_is_gone() const { return base_is_gone_; }
   StatusOr<Rebuilt> Run() {
-    // Read the backup lease before listing the WAL segments. The lease tells how far the cluster
-    // has come. If it were read later, it could report many entries that were archived only after
-    // the listing, and those entries would appear to be missing.
+    // Read the backup lease, which records the cluster's applied index, before listing the WAL
+    // segments. In the opposite order, the lease could report entries that were archived after the
+    // listing, and those entries would appear to be missing.
     const StatusOr<BackupLeaseRecord> backup_lease = ReadBackupLease(archive_);
     MS_RETURN_IF_ERROR(IsBadObject(backup_lease.status()) ? absl::OkStatus() : backup_lease.status());
     MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive_.ListBackups());
@@ -219,9 +220,9 @@ class Rebuilder {
     MS_ASSIGN_OR_RETURN(std::vector<Label> segments,
                         archive_.ListSegments({base.timeline, point_.index}));
     later_timeline_ = !segments.empty() && segments.back().timeline != base.timeline;
-    // Skip any segment that is damaged or follows a gap. Segments may overlap, so a later one may
-    // still cover the missing entries. A skipped segment never has to be revisited, because that
-    // later segment ends at a higher index.
+    // Skip any segment that is damaged or follows a gap. Segments may overlap, so a later segment
+    // may still supply the missing entries. That later segment also covers all entries of the
+    // skipped segment, so one pass is enough.
     for (size_t i = 0; i < segments.size() && segments[i].timeline == base.timeline && !arrived_; ++i) {
       if (segments[i].index <= point_.index) {
         continue;
@@ -239,16 +240,16 @@ class Rebuilder {
     return absl::OkStatus();
   }
 
-  // Returns true if the backup lease reports writes that have not been replayed yet. Always false
-  // if the cluster does not archive its WAL.
+  // Returns true if the cluster had writes that have not been replayed yet, according to the
+  // applied index in its backup lease. Always false if the cluster does not archive its WAL.
   bool Lacks(const BackupLeaseRecord& lease) const {
     return lease.log_every.count() > 0 && lease.point.index > point_.index &&
            lease.revision != out_.revision;
   }
 
-  // Waits until the entries that the backup lease reports are archived, and replays them. The wait
-  // is needed because the lease holder writes its applied index into the lease before it archives
-  // the entries.
+  // Waits until the cluster has archived its WAL up to the index in `lease`, and replays the new
+  // entries. The wait is needed because a member records its applied index in the backup lease
+  // before archiving the entries.
   Status AwaitAnnouncedEntries(const BackupLeaseRecord& lease) {
     const Clock& clock = SystemClock();
     const auto wait =
@@ -263,8 +264,8 @@ class Rebuilder {
     return absl::OkStatus();
   }
 
-  // Returns a reason to suspect that the cluster had later writes than those that were replayed.
-  // Returns an empty string if there is no such reason.
+  // Returns a message if the cluster may have had writes after the last replayed entry. Otherwise
+  // returns an empty string.
   std::string DoubtAboutEnd(const StatusOr<BackupLeaseRecord>& lease) const {
     if (later_timeline_) {
       return "the target has later WAL segments, but no backup that they follow";
@@ -367,10 +368,10 @@ class Rebuilder {
     return absl::OkStatus();
   }
 
-  // Called when the archived WAL ends before the replay has reached the requested moment. Returns
-  // OK if the final state is still the right result. That is the case if the newest state was
-  // requested and no segment is missing, or if the cluster is known to have been idle until the
-  // requested time.
+  // Called when the archived WAL has ended before the requested moment. Returns OK if the replayed
+  // state is still the right result, which is true in two cases:
+  //    - The newest state was requested, and no segment is missing.
+  //    - A time was requested, and the cluster is known to have been idle until that time.
   Status CheckEndIsWanted(const std::vector<Label>& backups, const BackupLeaseRecord& backup_lease) {
     if (backup_lease.point == point_) {
       known_until_ = std::max(known_until_, backup_lease.as_of);
@@ -417,7 +418,8 @@ class Rebuilder {
   // The replayed entries are known to include every write up to this time.
   WallTime known_until_{0};
   Status obstacle_;  // Why the WAL segments after `point_` cannot be used.
-  // True if the target has WAL segments in a later timeline than that of the base backup.
+  // True if the target has WAL segments that follow a gap (a later timeline), so that they cannot
+  // be replayed on the chosen full backup.
   bool later_timeline_ = false;
   bool arrived_ = false;
   bool base_is_gone_ = false;
@@ -430,8 +432,8 @@ StatusOr<Rebuilt> Rebuild(Archive& archive, const Moment& moment, const std::str
   if (StatusOr<Rebuilt> rebuilt = first.Run(); !first.base_is_gone()) {
     return rebuilt;
   }
-  // The backup has disappeared since it was listed, probably because the running cluster deleted it
-  // as expired. Try once more, which picks another backup.
+  // Try once more with another full backup. The chosen backup has disappeared since it was listed,
+  // probably because the running cluster deleted it as expired.
   MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(path));
   return Rebuilder(archive, moment, path).Run();
 }

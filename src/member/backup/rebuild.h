@@ -40,9 +40,8 @@ struct Rebuilt {
   WallTime time{0};  // The time of the last replayed request, or of the backup if there was none.
   uint32_t hash = 0;
   int64_t keys = 0;
-  // If the newest state was requested but the cluster may have had later writes, this text gives
-  // the reason. Otherwise it is empty. The caller must not use such a result without telling the
-  // operator.
+  // A warning that the cluster may have had later writes than the result contains. Set only if the
+  // newest state was requested. If it is not empty, the caller must show it to the operator.
   std::string doubt{};
 };
 

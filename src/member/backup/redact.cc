@@ -18,13 +18,13 @@ using server::RequestKind;
 
 // The number of the `password` field in both AuthUserAddRequest and AuthUserChangePasswordRequest.
 constexpr uint32_t kPasswordField = 2;
-// The request kind that is archived in place of a kind that this version does not support. No
-// version will ever support this number, so a replay fails at that entry instead of silently
-// skipping the request.
+// When a request has a kind that this version does not support, it is archived with this kind
+// instead. No version will ever support this number, so a replay fails at that entry instead of
+// silently skipping it.
 constexpr uint32_t kUnsupportedKind = 19999;
 
-// Returns an entry to archive in place of the request with `header`. The entry keeps the request's
-// ID and time, but holds an empty Range request, which has no effect.
+// Returns an entry that has no effect, to be archived in place of a real request. The entry holds
+// an empty Range request with the ID and time from `header`.
 Buffer PlaceholderFor(const server::EntryHeader& header) {
   return server::EncodeEntry({.id = header.id, .wall_time_ns = header.wall_time_ns},
                              static_cast<uint32_t>(RequestKind::kRange), "");
@@ -56,7 +56,8 @@ bool NeedsUserAtApply(const server::RequestKindInfo& info) {
 Buffer RedactRequest(std::string_view data, bool* auth_enabled) {
   server::DecodedEntry decoded;
   if (!server::DecodeAnyEntry(data, &decoded)) {
-    // The entry cannot be decoded, so it had no effect in the cluster either.
+    // Archive only a placeholder. The cluster could not decode this entry either, so it had no
+    // effect.
     return PlaceholderFor({});
   }
   const server::EntryHeader& header = decoded.header;
@@ -64,8 +65,8 @@ Buffer RedactRequest(std::string_view data, bool* auth_enabled) {
     return server::EncodeEntry(header, kUnsupportedKind, "");
   }
   const server::RequestKindInfo& info = *server::FindRequestKind(decoded.kind);
-  // A request is anonymous if it has no user name. The auth revision is not a reliable test,
-  // because a client certificate without a common name gives an auth revision but no user.
+  // Treat a request as anonymous if it has no user name. Testing the auth revision would not work,
+  // because a client certificate without a common name yields an auth revision but no user.
   const bool anonymous = header.username.empty();
   // Archive only a placeholder for requests that do not affect a snapshot: logins (tokens are not
   // saved in snapshots), requests that change no state, and anonymous requests that the cluster

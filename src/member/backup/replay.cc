@@ -29,9 +29,9 @@ constexpr size_t kReplayBatchBytes = 1 << 20;
 class StoreReplay : public Replay {
  public:
   Status Load(std::unique_ptr<backend::Backend> store) {
-    // The flags of the original cluster are unknown, so choose options that change the replay as
-    // little as possible. Allow any number of learners. Use a short election timeout, because it
-    // determines the minimum TTL to which leases are raised.
+    // The flags of the original cluster are unknown, so choose options that affect the replay as
+    // little as possible. Allow any number of learners. Use a short election timeout, because the
+    // minimum lease TTL is derived from it.
     options_.learners_max = std::numeric_limits<int>::max();
     options_.election_timeout = options_.heartbeat;
     backend_ = std::move(store);
@@ -92,8 +92,8 @@ class StoreReplay : public Replay {
   }
 
  private:
-  // Applies a membership change. A restore replaces the member list, but the change must still be
-  // replayed, because removing a member also clears its alarms.
+  // Applies a membership change. A restore discards the member list, but the change still matters,
+  // because removing a member also clears that member's alarms.
   Status ChangeMembers(const raft::Entry& entry) {
     MS_ASSIGN_OR_RETURN(const raft::ConfChangeV2 effect, raft::DecodeChangeOf(entry));
     const StatusOr<raft::ConfState> next = raft::ChangeConfState(conf_state_, effect);

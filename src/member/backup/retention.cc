@@ -52,8 +52,8 @@ void KeepLastOfPeriods(std::span<const Label> backups,
 }
 
 // Returns the index in `backups` of the newest backup that is at least `span` old, or 0 if there is
-// none. The archived WAL is kept from that backup on. `span` is the WAL's retention period, and
-// `all` has the labels of all backups and WAL segments.
+// none. `span` is the retention period of the archived WAL, so the WAL must be kept from that
+// backup on. `all` lists all backups and WAL segments.
 size_t OldestBase(WallTime span, const std::vector<Label>& backups, const std::set<Label>& all) {
   auto it = all.rbegin();
   for (WallTime age(0); age < span && std::next(it) != all.rend(); ++it) {
@@ -99,11 +99,13 @@ Expired FindExpired(const Retention& retention,
   for (const Retention::Rule& rule : retention.rules) {
     KeepLastOfPeriods(backups, rule.period, rule.count, &kept);
   }
-  // Find the places where the index or revision goes backward, which means that the cluster was
-  // restored or started empty. That may have been a mistake, so the replaced data must not expire.
-  // Keep the last backup before each such place and the WAL after that backup. Also keep the next
-  // backup, so that later runs find the same place again. `abandoned` maps each replaced timeline
-  // to the index of its last backup.
+  // Keep the data from before each restore or wipe of the cluster, because that step may have been
+  // a mistake. A restore or wipe shows as a drop in the index or revision between two backups. Keep
+  // the earlier backup and the WAL segments that follow it. Also keep the later backup, so that the
+  // next run still sees the drop.
+  //
+  // `abandoned` maps each timeline (gap-free run of backups) that ended this way to the Raft index
+  // of its last backup.
   std::map<uint32_t, uint64_t> abandoned;
   for (size_t i = backups.size() - 1, found = 0; i > 0 && found < kAbandonedHistoriesMax; --i) {
     const Label& last = backups[i - 1];
@@ -117,24 +119,24 @@ Expired FindExpired(const Retention& retention,
       ++found;
     }
   }
-  // `bases` are the backups from which the archived WAL is kept. They always include the second
-  // newest backup, in case the newest backup gets damaged.
+  // `bases` are the recent full backups on top of which the retained WAL can be replayed. They
+  // always include the second newest backup, in case the newest backup gets damaged.
   const auto bases = std::span(backups).subspan(
       std::min(OldestBase(retention.log, backups, all), std::max<size_t>(backups.size(), 2) - 2));
   if (retention.log.count() > 0) {
     KeepLastOfPeriods(bases, WallTime(retention.log) / kLogParts, bases.size(), &kept);
   }
   Expired out;
-  Label reached;  // The last segment so far that a replay from a kept backup can reach.
+  Label reached;  // The latest WAL segment so far that can be replayed on top of a kept backup.
   for (const Label& segment : segments) {
     if (const auto it = abandoned.find(segment.timeline);
         it != abandoned.end() && segment.index > it->second && segment < bases.front()) {
       continue;
     }
     if (segment.timeline != reached.timeline || segment.first > reached.index + 1) {
-      // This segment is the first of its timeline or follows a gap. It can be replayed only on top
-      // of a backup that was taken within its index range. If there is such a backup, keep that
-      // backup too.
+      // This segment does not directly follow the previous one. So it can be replayed only on top
+      // of a full backup that was taken within the segment's index range. If there is such a
+      // backup, keep it.
       const auto base =
           std::lower_bound(bases.begin(), bases.end(), Label{segment.timeline, segment.first - 1});
       if (base != bases.end() && base->timeline == segment.timeline && base->index < segment.index) {
@@ -200,8 +202,9 @@ StatusOr<Expired> ReadExpired(Archive& archive, const Retention& retention, cons
   std::erase_if(segments, [&](const Label& segment) { return unreadable_timelines.contains(segment.timeline); });
   Expired expired = FindExpired(retention, backups, segments);
   if (backups.size() != listed.size()) {
-    // Some backups are unreadable, but may become readable again. Delete only what would also
-    // expire if they were readable, so that the WAL segments after them are kept.
+    // Also compute what would expire if the unreadable backups were readable, and delete only what
+    // expires in both cases. Those backups may become readable again, and would then need the WAL
+    // segments after them.
     KeepCommon(FindExpired(retention, listed, segments), &expired);
   }
   return expired;

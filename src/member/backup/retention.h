@@ -47,8 +47,9 @@ Expired FindExpired(const Retention& retention,
                     const std::vector<Label>& backups,
                     const std::vector<Label>& segments);
 
-// Deletes the expired objects. `verified` is the backup that was just written, and is never
-// deleted. Returns Aborted if another member has started a later timeline.
+// Deletes the expired backups and WAL segments. `verified` is the backup that was just written, and
+// is never deleted. Returns Aborted if another member has taken over and started a newer timeline
+// (run of backups).
 Status Prune(Archive& archive, const Retention& retention, const Label& verified);
 
 }  // namespace mainstay::backup

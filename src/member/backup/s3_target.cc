@@ -22,9 +22,9 @@ namespace mainstay::backup {
 namespace {
 
 constexpr int kAttemptsMax = 5;
-// The number of attempts for a request if the previous request reached the server. It is higher
-// than kAttemptsMax, because the outage is probably brief and giving up could waste a long upload.
-// The pauses between the attempts add up to about 20 seconds.
+// The number of attempts for a request if the previous request reached the server. An outage is
+// then probably brief, and giving up could waste a long upload, so the limit is higher than
+// kAttemptsMax. The pauses between the attempts add up to about 20 seconds.
 constexpr int kAttemptsMidwayMax = 10;
 constexpr size_t kXmlBytesMax = 4 << 20;
 // S3 allows at most 10,000 parts per upload, and each part but the last must have at least 5 MiB.
@@ -43,8 +43,8 @@ constexpr int kRangeNotSatisfiable = 416;
 constexpr int kTooManyRequests = 429;
 constexpr int kInsufficientStorage = 507;
 
-// Converts an S3 error response to a Status. Only the error code is included, because the server's
-// message may quote the request and with it the credentials.
+// Converts an S3 error response to a Status. Includes the error code but not the server's message,
+// which may quote the request's credentials.
 Status S3Error(const S3Request& request,
                const HttpResponse& response,
                const S3Credentials& credentials) {
@@ -154,8 +154,8 @@ class S3Target : public Target {
 
   Status Remove(const std::string& name) override { return Delete({.path = PathOf(name)}); }
 
-  // Aborts only the uploads on the first page of the S3 listing. That is enough, because this
-  // method runs before every backup, so few unfinished uploads can accumulate.
+  // Reads only the first page of the S3 listing of unfinished uploads. One page is enough, because
+  // this method runs before every backup, so few uploads can accumulate.
   Status AbortUploads(const std::string& directory) override {
     const std::string prefix = url_.prefix + directory;
     const std::string root = "/ListMultipartUploadsResult";

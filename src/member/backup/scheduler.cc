@@ -34,8 +34,8 @@ constexpr size_t kAdaptiveSegmentBytesMin = 256 << 10;
 constexpr size_t kAdaptiveSegmentBytesMax = 4 << 20;
 constexpr std::chrono::milliseconds kFastSegmentTime{200};
 constexpr int kRoundsPerRecheck = 12;
-// After this many consecutive failures of WAL archiving or of full backups, the member invites
-// another member to take over the backup lease.
+// After this many consecutive failures of WAL archiving or of full backups, this member invites
+// another member to take over writing the backups.
 constexpr int kFailuresBeforeOffer = 2;
 
 // Returns the operator's next step for a failure, for the "advice" field of the log line.
@@ -133,8 +133,8 @@ struct BackupMetrics {
   AgeGauge age, log_age;
 };
 
-// The state that the "backup-log" thread keeps for the target directory that it writes to. The
-// Session is replaced when the member switches to another directory.
+// The state that the "backup-log" thread keeps for one directory on the backup target. A new
+// Session starts when the member switches to another directory.
 struct Session {
   Session(Target& target, const FrameCodec& codec, const SchedulerParams& p, const Destination& destination)
       : archive(target, codec, destination.dir),
@@ -146,11 +146,11 @@ struct Session {
   BackupLease backup_lease;
   WalArchiver archiver;
   HistoryRecord history;
-  // The index at which the archived WAL ends, if this member could not resume archiving there
-  // because its own WAL lacks the next entries. Otherwise 0.
+  // Nonzero if this member could not resume archiving because its WAL lacks the next entries. The
+  // value is the index of the last archived entry.
   uint64_t gap_index = 0;
-  // The time since which this member has held the backup lease without being able to resume
-  // archiving, because that would leave a gap. Otherwise nullopt.
+  // Set while this member holds the backup lease but cannot resume archiving without leaving a gap.
+  // The value is the time at which that began.
   std::optional<MonoTime> gap_since;
 };
 
@@ -229,9 +229,10 @@ class RunningScheduler : public Scheduler {
         status = RecheckNewest(session_->archive);
       }
       RecordRoundResult(status, began);
-      // The lease holder starts its rounds at fixed intervals. Any other member waits a full
-      // interval after this round ends. It may just have written the lease to take over, and that
-      // write counts only if no competitor overwrites it for a full interval.
+      // Schedule the next round. The holder of the backup lease starts its rounds at fixed
+      // intervals. Other members wait a full interval from now. They may have just written the
+      // lease to take it over, and the takeover counts only if nobody overwrites the lease for a
+      // full interval.
       const bool held = session_ && session_->backup_lease.held();
       const MonoTime next = (held && status.ok() ? began : p_.clock.Now()) + p_.settings.log_every;
       MutexLock lock(mu_);
@@ -254,8 +255,9 @@ class RunningScheduler : public Scheduler {
     }
   }
 
-  // Does one round of the periodic work. It reads the backup lease, catches up with the cluster,
-  // and renews or tries to take the lease. The lease holder then archives the new WAL entries.
+  // Does one round of the periodic work. Reads the backup lease, which elects the member that
+  // writes backups. Then catches up with the cluster, and renews or tries to take the lease. The
+  // lease holder finally archives the new WAL entries.
   Status Round(Placement& placement) {
     MS_RETURN_IF_ERROR(session_ ? absl::OkStatus() : FindDestination(placement));
     if (!session_) {
@@ -301,8 +303,8 @@ class RunningScheduler : public Scheduler {
     return CatchUpResult{began, as_of, current};
   }
 
-  // Finds the target directory for this member's cluster history, and starts a new Session if the
-  // directory has changed. Clears `session_` if the directory is not known yet.
+  // Finds the directory on the backup target that this member should write to. Starts a new Session
+  // if the directory has changed. Clears `session_` if the directory is not known yet.
   Status FindDestination(Placement& placement) {
     if (stopping() || !p_.member->condition().healthy) {
       return absl::OkStatus();
@@ -328,10 +330,9 @@ class RunningScheduler : public Scheduler {
     return absl::OkStatus();
   }
 
-  // Checks that the session's directory still belongs to this member's cluster history. The
-  // directory's backup lease normally proves that. If it does not, this function searches for the
-  // right directory again. Returns false if the caller must end the round, usually because the
-  // directory has changed.
+  // Checks that the current backup directory still belongs to this member's cluster. If the backup
+  // lease in that directory does not prove this, searches for the right directory again. Returns
+  // false if the caller must end the round, usually because the directory has changed.
   StatusOr<bool> CheckDestination(Placement& placement) {
     const std::optional<BackupLeaseRecord>& lease = session_->backup_lease.record();
     MS_ASSIGN_OR_RETURN(lease_relation_,
@@ -360,8 +361,8 @@ class RunningScheduler : public Scheduler {
       destination_.record = s.history;
     }
     MS_ASSIGN_OR_RETURN(const bool gap, WouldLeaveGap(previous.saved));
-    // The lease records how far the WAL is archived. Until this member has listed the archive
-    // itself, it copies the timeline and the archived index from the previous lease.
+    // The backup lease records how far the WAL is archived (`timeline` and `saved`). Until this
+    // member has listed the archive itself, copy both values from the previous lease.
     const bool looked = timeline_ != 0 || s.gap_since;
     const BackupLeaseRecord own{.member = p_.self,
                          .offered = gap || (condition.leads_others && backup_timeline_ == 0) ||
@@ -383,8 +384,8 @@ class RunningScheduler : public Scheduler {
     });
   }
 
-  // Returns true if this member would leave a gap in the archived WAL, which ends at index `saved`,
-  // because its own WAL lacks the entries from there on.
+  // Returns true if archiving by this member would leave a gap after index `saved`, where the
+  // archived WAL ends. That is the case if this member's WAL no longer reaches back to `saved`.
   StatusOr<bool> WouldLeaveGap(uint64_t saved) const {
     if (!archives_wal() || timeline_ != 0 || session_->gap_since || saved == 0) {
       return session_->gap_since.has_value();
@@ -397,8 +398,9 @@ class RunningScheduler : public Scheduler {
   }
 
   // Starts archiving if this member holds the backup lease but is not archiving yet. If this
-  // member's WAL lacks the next entries, archiving would leave a permanent gap. The member then
-  // first invites the other members to take over the lease, and accepts the gap only if none does.
+  // member's WAL lacks the next entries, archiving would leave a permanent gap. In that case, the
+  // member first invites the other members to take over the lease. It accepts the gap only if none
+  // of them does.
   Status ResumeArchive() {
     if (!session_->backup_lease.held() || timeline_ != 0) {
       return absl::OkStatus();
@@ -449,10 +451,11 @@ class RunningScheduler : public Scheduler {
     return complete.status();
   }
 
-  // Archives WAL segments until the archive reaches `head_` or the time is `end`. Returns true if
-  // the archive has reached `head_`.
-  // The segment size adapts to the speed of the target, because this thread cannot renew the backup
-  // lease during an upload. If the lease expired, the running full backup would be canceled.
+  // Archives WAL segments until the archive reaches the last applied entry (`head_`), or until the
+  // deadline `end`. Returns true if the archive has reached `head_`.
+  //
+  // Uses smaller segments on a slow target, because this thread cannot renew the backup lease
+  // during an upload. Losing the lease would cancel any running full backup.
   StatusOr<bool> ArchiveUntil(MonoTime end, WalArchiver& archiver, WallTime as_of) {
     while (true) {
       const MonoTime began = p_.clock.Now();
@@ -469,9 +472,9 @@ class RunningScheduler : public Scheduler {
     }
   }
 
-  // Checks that the newest full backup is still readable. The archived WAL cannot be restored
-  // without a full backup. So if the backup is lost, a new one is made immediately instead of at
-  // the next scheduled time.
+  // Checks that the newest full backup is still readable, and triggers a new full backup if it is
+  // not. Waiting for the next scheduled backup would be risky, because the archived WAL is useless
+  // without a full backup.
   Status RecheckNewest(Archive& archive) {
     std::optional<Label> checked;
     if (MutexLock lock(mu_); timeline_ != 0) {
@@ -491,8 +494,8 @@ class RunningScheduler : public Scheduler {
     return status;
   }
 
-  // Starts writing backups as the lease holder. The next full backup is due --backup-every after
-  // the backup `newest`, or immediately if there is none.
+  // Starts writing backups, now that this member holds the backup lease. The next full backup is
+  // due one --backup-every interval after `newest`, or immediately if there is no backup yet.
   void BecomeLeaseHolder(uint32_t timeline, const std::optional<Manifest>& newest) {
     MS_LOG(kInfo, "this member writes the backups")
         .Str("target", p_.settings.url)
@@ -530,9 +533,9 @@ class RunningScheduler : public Scheduler {
   void RunBackups() {
     NameThisThread("backup");
     SetNice(kBackupNice);
-    // `pause` is the minimum time between two backups. It doubles after each attempt, and is reset
-    // when a backup starts on schedule. Without it, repeated failures or gaps in the archived WAL
-    // would trigger backups nonstop.
+    // `pause` is the minimum time between two backups. It keeps repeated failures, or repeated gaps
+    // in the archived WAL, from triggering backups nonstop. It doubles after each attempt, and is
+    // reset when a backup starts on schedule.
     MonoTime pause = p_.settings.log_every;
     MonoTime earliest(0);
     int failures = 0;
@@ -642,8 +645,8 @@ class RunningScheduler : public Scheduler {
     deadline_ = p_.clock.Now() + p_.settings.timeout;
     const Status status = work();
     if (absl::IsAborted(status)) {
-      // Another member has started a newer timeline. Clearing `timeline_` makes the next round list
-      // the archive again.
+      // Another member has written newer backups in the meantime. Clear `timeline_`, so that the
+      // next round lists the archive again.
       timeline_ = 0;
     } else if (!status.ok() && !absl::IsCancelled(status)) {
       metrics_.prune_failures.Add();
@@ -668,10 +671,10 @@ class RunningScheduler : public Scheduler {
   // These fields are used only by the "backup-log" thread.
   std::unique_ptr<Target> log_target_;
   std::optional<Session> session_;
-  // The member's history ID at the time of the last FindDestination().
+  // The ID of the member's cluster history when FindDestination() last chose a backup directory.
   uint64_t placed_history_id_ = 0;
-  // Whether the Raft log position in the backup lease, as last read, is in this member's own Raft
-  // log.
+  // Whether the Raft entry that the backup lease names is in this member's own Raft log, as of the
+  // last read of the lease.
   Relation lease_relation_ = Relation::kUnknown;
   LogHead head_;
   int archive_failures_ = 0;  // Number of consecutive rounds in which archiving failed.
@@ -685,7 +688,7 @@ class RunningScheduler : public Scheduler {
   MonoTime deadline_{0};
   MonoTime last_began_{0};
   uint64_t backup_session_number_ = 0;
-  Label attempted_;  // The label of the last backup, if that backup failed.
+  Label attempted_;  // Identifies the last attempted backup, if that attempt failed.
 
   // These fields are shared between the threads.
   Mutex mu_;
@@ -694,17 +697,17 @@ class RunningScheduler : public Scheduler {
   std::optional<Label> newest_ ABSL_GUARDED_BY(mu_);
   MonoTime due_ ABSL_GUARDED_BY(mu_){0};
   std::atomic<MonoTime> stop_at_{kNever};
-  // Until this time, the member invites other members to take over the backup lease. It is set
-  // after repeated failures.
+  // Until this time, this member invites other members to take over writing the backups. Set after
+  // repeated failures.
   std::atomic<MonoTime> offer_lease_until_{MonoTime(0)};
-  // Incremented whenever `session_` is replaced. A running full backup is canceled when this number
-  // changes, because it is writing to the old directory.
+  // Incremented whenever the member switches to another backup directory. A change cancels any
+  // running full backup, because that backup is writing to the old directory.
   std::atomic<uint64_t> session_number_{0};
   std::atomic<bool> holds_lease_{false};
-  // The timeline that this member writes to. It is 0 until the member holds the backup lease and
-  // ResumeArchive() has succeeded.
+  // The number of the timeline (gap-free run of backups and WAL segments) that this member appends
+  // to. It is 0 until the member holds the backup lease and ResumeArchive() has succeeded.
   std::atomic<uint32_t> timeline_{0};
-  // The timeline of the running full backup, or 0 if none is running.
+  // The value of `timeline_` when the running full backup started, or 0 if no backup is running.
   std::atomic<uint32_t> backup_timeline_{0};
   std::atomic<bool> round_succeeded_{false};
   std::atomic<bool> stopping_{false};

@@ -27,23 +27,28 @@ class WalArchiver {
 
   struct Resumed {
     bool ready = false;  // True if ArchiveNextSegment() may be called.
-    std::optional<Manifest> newest{};  // The newest full backup of the timeline, if it is readable.
+    // The newest full backup. Absent if it is unreadable, or if a gap separates it from the entries
+    // to be archived.
+    std::optional<Manifest> newest{};
   };
-  // Finds the end of the archive and prepares to archive the entries after it. `leased` holds the
-  // timeline and the archived index that the backup lease reports.
-  // The member's WAL may lack those entries, which would leave a gap. If `accept_gap` is false,
-  // `ready` is then false in the result, and timeline() and archived_index() say where the archive
-  // ends.
-  // REQUIRES: The member has caught up to `head`.
+  // Finds the end of the archived WAL and prepares to archive the entries after it. `leased` is the
+  // end of the archived WAL according to the backup lease.
+  //
+  // If the member's WAL lacks the next entries, archiving would leave a gap. Unless `accept_gap` is
+  // true, the result then has `ready` = false, and timeline() and archived_index() say where the
+  // archive ends.
+  // REQUIRES: The member has caught up with the cluster, and `head` is its last applied entry.
   StatusOr<Resumed> Resume(const LogHead& head, const Label& leased, bool accept_gap);
-  // Archives at most one segment, and returns true if the archive has reached `head`. `as_of` is a
-  // time at which no entry after `head` had been acknowledged yet, or 0 if unknown. Returns
-  // OutOfRange if the member's WAL lacks the next entries. The caller must then call Resume()
-  // again.
+  // Archives at most one WAL segment. Returns true if the archive has reached `head`, the member's
+  // last applied entry. Returns OutOfRange if the member's WAL lacks the next entries, and the
+  // caller must then call Resume() again.
+  //
+  // All writes that were acknowledged by the time `as_of` must be at or before `head`. Pass 0 if no
+  // such time is known.
   // REQUIRES: The last Resume() returned `ready` = true.
   StatusOr<bool> ArchiveNextSegment(const LogHead& head, WallTime as_of, size_t bytes_max);
   uint32_t timeline() const { return timeline_; }
-  // Returns the index of the last Raft entry that is archived in timeline().
+  // Returns the index of the last archived Raft entry.
   uint64_t archived_index() const { return archived_.point.index; }
 
  private:
