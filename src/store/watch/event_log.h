@@ -1,6 +1,6 @@
-// EventLog is an in-memory buffer of the events of the most recent revisions. The hub appends to it
-// and all shards read from it. A watcher that needs an older revision reads it from the store's
-// history instead.
+// EventLog keeps the events of the most recent revisions in memory. Hub::Publish() appends to the
+// log, and the threads that serve watch streams read from it. Older revisions must be read from the
+// MVCC store instead.
 //
 // Threads     Append() and Reset() run on the apply thread. The other methods are thread-safe.
 // Limits      When the log grows beyond `bytes_max`, it evicts its oldest revisions. It always
@@ -51,11 +51,11 @@ class EventLog {
   // Returns the log's current revision, which is the value that was last passed to the constructor,
   // Append() or Reset().
   int64_t revision() const;
-  // Reads the batches that come after revision `after` into `*out`, oldest first. The read stops
-  // once it has `count_max` batches or at least `bytes_max` bytes.
+  // Reads the batches that come after revision `after` into `*out`, oldest first. Stops after
+  // `count_max` batches or once `bytes_max` bytes have been read.
   //
-  // Returns false, with `*out` empty, if revision `after` + 1 has already been evicted. In either
-  // case, sets `*base` to the revision just before the oldest batch in the log.
+  // Returns false, with `*out` empty, if revision `after` + 1 has already been evicted. Always sets
+  // `*base` to the revision just before the oldest batch in the log.
   bool ReadAfter(
       int64_t after, size_t count_max, size_t bytes_max, BatchList* out, int64_t* base) const;
 

@@ -11,7 +11,7 @@
 
 namespace mainstay::watch {
 
-// The result of one history read.
+// The past events that one HistorySource::Read() call returns.
 struct HistoryChunk {
   std::vector<mvcc::EventBatch> batches;  // One complete batch per revision, in ascending order.
   // The chunk holds every event from Request::from through this revision.
@@ -24,8 +24,8 @@ class HistorySource {
     // The first and the last revision to read. REQUIRES: 1 < from <= to.
     int64_t from = 0;
     int64_t to = 0;
-    // The read stops early once its events total this many bytes. It always returns whole
-    // revisions, and at least one.
+    // Size limit for the returned events. The read stops at the end of the revision that reaches
+    // this limit, so at least one revision is returned.
     size_t bytes_max = 0;
     // If true, Event::prev_kv is filled in for every event that does not create its key. Events at
     // the compacted revision are an exception, because compaction has removed their previous

@@ -83,8 +83,9 @@ Hub::Hub(Params params) : impl_(std::make_unique<Impl>(params.options, params.re
 }
 
 Hub::~Hub() {
-  // Disconnect each inbox from its shard. A history read that is still running on the thread pool
-  // will push its result into the inbox, and that push must not wake a destroyed shard.
+  // Clear the thread handle in each Inbox before destroying the threads. A read of past events may
+  // still be running on the thread pool. When that read pushes its result, the Inbox must not try
+  // to wake a destroyed thread.
   for (const auto& shard : impl_->shards) {
     shard->inbox()->SetHandle(nullptr);
   }
@@ -97,7 +98,8 @@ void Hub::Start(Executor& executor) {
     Shard& shard = *impl_->shards[i];
     impl_->handles.push_back(executor.Start("watch-" + std::to_string(i), shard));
     shard.inbox()->SetHandle(impl_->handles.back().get());
-    // Wake the shard once. Messages that were pushed before SetHandle() could not wake it.
+    // Wake the new thread, in case messages were queued before SetHandle(). Those messages did not
+    // trigger a wakeup.
     impl_->handles.back()->Wake();
   }
 }
@@ -127,8 +129,9 @@ void Hub::Publish(std::vector<mvcc::EventBatch> batches, int64_t revision) {
   if (!batches.empty() && impl_->AnyStreamOpen()) {
     impl_->log.Append(std::move(batches), revision);
   } else {
-    // Either no stream is open, or the caller did not collect the events. Empty the event log and
-    // move it to `revision`. A stream that opens later reads these events from the store's history.
+    // Do not keep these events in memory, because no stream is open or the caller passed no events.
+    // Empty the EventLog and advance it to `revision`. A watcher that later needs the events reads
+    // them from the MVCC store.
     impl_->log.Reset(revision);
   }
   impl_->WakeBusyShards();
@@ -154,9 +157,8 @@ void Hub::EndAllStreams(Error error) {
 std::optional<StreamId> Hub::OpenStream(std::shared_ptr<StreamSink> sink, StreamOptions options) {
   const uint64_t number = impl_->next_stream.fetch_add(1);
   const StreamId id{static_cast<uint32_t>(number % impl_->shards.size()), number};
-  // Publish() wakes only the shards whose open_streams() count is positive. Increment the count
-  // here, and not when the shard handles the Open message, so that every later Publish() wakes this
-  // shard.
+  // Count the stream now, before its Shard has handled the Open message. Publish() wakes a Shard's
+  // thread only if open_streams() is positive, so counting later could miss a wakeup.
   Shard& shard = *impl_->shards[id.shard];
   ++shard.open_streams();
   if (!shard.inbox()->TryPush(message::Open{number, std::move(sink), options})) {

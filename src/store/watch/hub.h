@@ -1,9 +1,11 @@
 // watch::Hub implements the Watch API. It delivers each event exactly once and in revision order to
-// every matching watcher. If it cannot, it cancels the watcher or fails the stream.
+// every matching watcher. If an event cannot be delivered, the hub cancels the watcher or fails the
+// stream.
 //
-// Streams are divided among shards (shard.h), and each shard has its own thread. As in etcd, a
-// watcher is "synced" if it receives new events as they are published, and "unsynced" if it must
-// first catch up on older events. See docs/internals/watch.md.
+// The streams are divided among several threads. Each thread, together with its streams, is called
+// a shard (shard.h). As in etcd, a watcher is "synced" if it receives new events as they are
+// published. An "unsynced" watcher must first catch up on older events. See
+// docs/internals/watch.md.
 //
 // Role        The applier passes the events of each revision to Publish(). The RPC layer opens one
 //             stream per gRPC Watch call and forwards the client's requests. The hub posts encoded
@@ -24,15 +26,15 @@
 //             through shard_task(). History is read on the WorkPool if there is one.
 // Ownership   Everything that Params refers to must outlive the hub, and `history` must also
 //             outlive the pool. A shard shares ownership of a sink until the stream is closed.
-// Errors      The hub calls StreamSink::Fail() if a stream's history cannot be read, if too many of
-//             its requests are waiting, or if its client stops reading while all streams together
-//             are over their memory limit.
-// Limits      The event log holds up to `log_bytes_max` bytes. A stream buffers at most
-//             `stream_bytes_max` plus one message. When that buffer is full, the stream's watchers
-//             stop sending and catch up later. All streams together buffer at most
-//             `all_streams_bytes_max`, except that a stream with an empty buffer may always take
-//             one message of new events. A stream with more than `stream_requests_max` waiting
-//             requests fails with kTooManyRequests.
+// Errors      The hub calls StreamSink::Fail() if past events cannot be read, or if too many
+//             requests of a stream are waiting. When memory is short, the hub also fails streams
+//             whose clients have stopped reading.
+// Limits      Up to `log_bytes_max` bytes of recent events are kept in memory. A stream buffers at
+//             most `stream_bytes_max` plus one message. When that buffer is full, the stream's
+//             watchers stop sending and catch up later. All streams together buffer at most
+//             `all_streams_bytes_max`, but a stream with an empty buffer may always take one
+//             message of new events. A stream with more than `stream_requests_max` waiting requests
+//             fails with kTooManyRequests.
 #pragma once
 
 #include <cstdint>
@@ -67,17 +69,17 @@ class HeaderSource {
   virtual uint64_t raft_term() const = 0;
 };
 
-// The sending side of one gRPC Watch call. The RPC layer implements this interface, and only the
-// shard that owns the stream calls it.
+// The interface through which the hub sends responses on one gRPC Watch call. The RPC layer
+// implements it. The hub makes all calls to a given StreamSink from the same thread.
 class StreamSink {
  public:
   virtual ~StreamSink() = default;
-  // Queues one encoded etcdserverpb.WatchResponse behind all earlier messages. Must not block, and
-  // must not call the hub before it returns. The implementation must later report every byte of
-  // `body` to Hub::OnDrained(), once the byte has been written or discarded.
+  // Queues one encoded etcdserverpb.WatchResponse for sending, after all earlier messages. Send()
+  // must not block or call back into the hub. As the bytes of `body` are written or discarded, the
+  // implementation must report them to Hub::OnDrained().
   virtual void Send(BufferChain body) = 0;
-  // Called after the shard has handled one request of the stream. The implementation can use this
-  // to limit the number of requests in flight.
+  // Called each time the hub has handled a create, cancel or progress request of this stream. The
+  // implementation can use this call to limit the number of requests in flight.
   virtual void OnRequestHandled() {}
   // Reports that the stream has failed. No more messages follow. The implementation must end the
   // gRPC call with `error` and call Hub::CloseStream().
@@ -92,8 +94,8 @@ struct StreamId {
 };
 
 struct StreamOptions {
-  // For watchers that set `fragment`, messages are split so that each is smaller than this size,
-  // unless a single event is larger. As in etcd, the value is --max-request-bytes + 512 KiB.
+  // The size limit for a response to a watcher that set `fragment`. Larger responses are split
+  // between events. As in etcd, the value is --max-request-bytes + 512 KiB.
   size_t fragment_bytes = (1536 << 10) + (512 << 10);
 };
 
@@ -116,6 +118,7 @@ struct CreateRequest {
 };
 
 struct HubOptions {
+  // Number of shards. A shard is a thread that serves a subset of the watch streams.
   int shards = 1;
   // The interval between periodic progress notifications (--watch-progress-notify-interval). Zero
   // selects 10 minutes. Other values are raised to at least 100 ms. Each stream adds a random
@@ -127,26 +130,27 @@ struct HubOptions {
   // client.
   size_t stream_bytes_max = 1 << 20;
   // Maximum number of response bytes that all streams together may buffer. Each stream may use an
-  // equal share, but at least 64 KiB. An event that several streams share in memory counts once per
-  // stream.
+  // equal share, but at least 64 KiB. An event counts once for each stream that buffers it, even if
+  // the streams share the memory.
   //
   // While the streams are at this limit, unsynced watchers stop catching up, and each stream may
   // buffer only 64 KiB. Streams that hold a message older than `stalled_max` may also be failed
   // with kTooManyRequests.
   size_t all_streams_bytes_max = 256 << 20;
-  // How long a message may stay buffered before its stream counts as stalled. A stalled stream is
-  // failed only while `all_streams_bytes_max` is reached.
+  // A stream counts as stalled if its client leaves a message unread for this long. Stalled streams
+  // are failed only when the total of all buffers has reached `all_streams_bytes_max`.
   std::chrono::nanoseconds stalled_max = std::chrono::seconds(10);
   // Maximum number of requests that may wait while their stream is blocked by flow control.
   size_t stream_requests_max = 1000;
   // Memory budget for all watchers, including their keys. One stream may use half of the budget.
   // Create requests that would exceed either limit are rejected.
   size_t watcher_bytes_max = 512 << 20;
-  // Maximum number of client requests that may be queued for one shard.
+  // Maximum number of client requests that may be queued for one shard (a thread that serves watch
+  // streams).
   size_t inbox_max = 65536;
-  // Maximum number of revisions that a shard reads at a time for watchers that are catching up.
+  // Maximum number of past revisions to read at a time for watchers that are catching up.
   int64_t chunk_revisions_max = 1000;
-  // Maximum number of bytes that a shard reads at a time for watchers that are catching up.
+  // Maximum number of bytes of past events to read at a time for watchers that are catching up.
   size_t chunk_bytes_max = 1 << 20;
 };
 
@@ -159,48 +163,50 @@ class Hub {
     HeaderSource& header;
     HistorySource& history;
     Clock& clock;
-    Random& random;  // Seeds the shards. Only used by the constructor.
+    // Only used by the constructor, to seed the jitter of the progress notification timers.
+    Random& random;
     MetricRegistry& metrics;
-    // The thread pool that reads past events from `history`. If this is null, each shard reads them
-    // on its own thread.
+    // The thread pool that reads past events from `history`. If this is null, the threads that
+    // serve the watch streams do those reads themselves.
     WorkPool* pool = nullptr;
     int64_t revision = 1;  // The store's current revision.
   };
-  // Creates the shards and registers the watch metrics. No shard runs before Start().
+  // Creates the hub and registers the watch metrics. No thread runs before Start().
   // REQUIRES: params.options.shards > 0.
   explicit Hub(Params params);
   Hub(const Hub&) = delete;
   Hub& operator=(const Hub&) = delete;
-  // Stops the shards' threads and waits for them to exit.
+  // Stops the threads that Start() created and waits for them to exit.
   ~Hub();
 
-  // Starts a "watch-N" thread for each shard. A caller that does not call Start() must run each
-  // shard_task() itself.
+  // Starts the "watch-N" threads, each of which serves one shard (a subset of the streams). Tests
+  // may skip Start() and run each shard_task() themselves.
   void Start(Executor& executor);
-  // Returns the number of shards, which is HubOptions::shards.
+  // Returns the number of shards (threads that serve watch streams), as set by HubOptions::shards.
   int shard_count() const;
-  // Returns the Task of a shard, so that tests and the simulator can run it on their own executor.
+  // Returns the Task that serves one shard (a subset of the streams). Tests and the simulator run
+  // these tasks themselves instead of calling Start().
   // REQUIRES: 0 <= shard < shard_count().
   Task& shard_task(int shard);
-  // Checks all watchers, and aborts the process if a shard's state is inconsistent.
-  // REQUIRES: no shard is running.
+  // Aborts the process if the state of any stream or watcher is inconsistent.
+  // REQUIRES: no shard_task() is running.
   void CheckInvariants() const;
 
   // ---- Methods for the apply thread
   // Publishes the events of the next revisions, up to and including `revision`. Call this before
-  // any client can see `revision`. Otherwise a watch that the client creates next could start too
-  // early.
+  // any client can see `revision`. Otherwise a client's new watch could report changes that the
+  // client has already read.
   //
-  // If has_open_streams() returned false, the caller may pass no batches. A watcher that needs
-  // those events after all reads them from the store's history.
+  // If has_open_streams() returned false, `batches` may be empty. A watcher that later needs the
+  // omitted events reads them from the MVCC store.
   // REQUIRES: the batches have consecutive revisions, and the last one is at `revision`.
   void Publish(std::vector<mvcc::EventBatch> batches, int64_t revision);
   // Returns true if any stream is open. While no stream is open, the caller does not need to
   // collect events for Publish().
   bool has_open_streams() const;
-  // Cancels every watcher with a "compacted" response, which makes its client list the keys again
-  // at `revision` or later. This is used when this member's store has diverged from the rest of the
-  // cluster. In that case the events that the watchers have already received may be wrong.
+  // Cancels every watcher with a "compacted" response, so that clients list their keys again at
+  // `revision` or later. Call this when this member's store has diverged from the rest of the
+  // cluster. The events that clients have already received may then be wrong.
   void CancelAllAsCompacted(int64_t revision);
   // Ends every open stream, so that its client reconnects to another member. Used when this member
   // will not publish events for a while. Each stream stops sending immediately, and fails with
@@ -212,32 +218,31 @@ class Hub {
   void Reset(int64_t revision);
 
   // ---- Methods for the RPC layer
-  // Opens a stream that sends its responses to `sink`. Returns nullopt if the shard that would
-  // serve the stream has too many queued requests. The caller should then end the gRPC call with
-  // kTooManyRequests.
+  // Opens a stream that sends its responses to `sink`. Returns nullopt if too many requests are
+  // already queued. The caller should then end the gRPC call with kTooManyRequests.
   std::optional<StreamId> OpenStream(std::shared_ptr<StreamSink> sink, StreamOptions options = {});
-  // Queues a client's request to create a watcher. The shard later sends a response with `created`
-  // set. That response also has `canceled` set if the shard rejects the request. The reasons are a
-  // failed permission check, a negative start revision, an empty range, a duplicate watch ID and an
-  // exhausted HubOptions::watcher_bytes_max.
+  // Queues a client's request to create a watcher. The hub later sends a response with `created`
+  // set. If the hub rejects the request, the response also has `canceled` set. The possible reasons
+  // are a failed permission check, a negative start revision, an empty range, a duplicate watch ID,
+  // or reaching HubOptions::watcher_bytes_max.
   //
-  // Returns false if the stream's shard has too many queued requests. The caller should then end
-  // the gRPC call with kTooManyRequests.
+  // Returns false if too many requests are already queued. The caller should then end the gRPC call
+  // with kTooManyRequests.
   [[nodiscard]] bool Create(StreamId stream, CreateRequest request);
-  // Queues a client's request to cancel a watcher. The shard later sends a response with `canceled`
-  // set. As in etcd, an unknown `watch_id` gets no response. Returns false in the same case as
-  // Create().
+  // Queues a client's request to cancel a watcher. The hub later sends a response with `canceled`
+  // set. As in etcd, an unknown `watch_id` gets no response. Returns false if too many requests are
+  // already queued.
   [[nodiscard]] bool Cancel(StreamId stream, int64_t watch_id);
-  // Queues a client's request for a progress notification. The shard sends the notification with
-  // watch ID -1, once it can report a revision that holds for all watchers of the stream. A stream
-  // without watchers gets no notification. Returns false in the same case as Create().
+  // Queues a client's request for a progress notification. The hub responds with watch ID -1 and a
+  // revision that all watchers of the stream have reached. A stream without watchers gets no
+  // notification. Returns false if too many requests are already queued.
   [[nodiscard]] bool Progress(StreamId stream);
-  // Closes the stream and removes its watchers. This works even if the shard's request queue is
-  // full. Closing is asynchronous, so the shard may still call the sink after this method returns.
+  // Closes the stream and removes its watchers. This works even if the request queue is full.
+  // Closing is asynchronous, so the hub may still call the stream's StreamSink after this method
+  // returns.
   void CloseStream(StreamId stream);
-  // Reports that another `bytes` bytes of the messages passed to StreamSink::Send() have been
-  // written to the client or discarded. This makes space in the stream's buffer, so that the stream
-  // can send more.
+  // Tells the hub that `bytes` more bytes from StreamSink::Send() have been written to the client
+  // or discarded. This frees space in the stream's buffer for further responses.
   void OnDrained(StreamId stream, size_t bytes);
 
  private:

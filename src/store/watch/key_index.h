@@ -46,9 +46,9 @@ struct KeyRange {
 template <class T>
 class KeyIndex {
  public:
-  // Adds `item` under a copy of `range`. The index stores the item's position in `*slot` and keeps
-  // it up to date, so `*slot` must stay valid until Remove(). `slot` may be null if the item will
-  // never be removed.
+  // Adds `item` to the index, for the keys in `range`. `*slot` receives the item's position, which
+  // Remove() needs. The index updates `*slot` whenever the item moves, so the pointer must stay
+  // valid. `slot` may be null if the item will never be removed.
   void Add(const KeyRange& range, T* item, size_t* slot) {
     std::vector<Entry>& list =
         range.kind == KeyRange::Kind::kSingle ? singles_[range.key] : *Insert(range);
@@ -59,8 +59,8 @@ class KeyIndex {
     ++size_;
   }
 
-  // Removes an item. `range` must be the range that was passed to Add(). `slot` must be the item's
-  // current position, which the index keeps in the variable that was passed to Add().
+  // Removes an item. Pass the same `range` as to Add(), and the current value of the `*slot`
+  // variable that was passed to Add().
   void Remove(const KeyRange& range, size_t slot) {
     if (range.kind == KeyRange::Kind::kSingle) {
       const auto at = singles_.find(range.key);
@@ -206,8 +206,9 @@ class KeyIndex {
     return nullptr;
   }
 
-  // Removes the node with these bounds, which must exist. Rotates the node down until it has at
-  // most one child, unlinks it, and updates `greatest` in its ancestors.
+  // Removes the node whose interval equals `bounds` from the subtree `*at`. The node is rotated
+  // down until it has at most one child, and is then unlinked.
+  // REQUIRES: the node exists.
   static void Erase(std::unique_ptr<Node>* at, const BoundsView& bounds) {
     const int c = Compare(bounds, (*at)->interval);
     if (c != 0) {

@@ -72,8 +72,8 @@ size_t EncodedSize(const mvcc::Event& event, bool with_prev_kv) {
 }
 
 BufferChain EncodeEvents(std::span<const EventRef> events, bool with_prev_kv) {
-  // A large key-value, which is not copied into the output buffer `block`. The returned chain
-  // splices `record` in at byte `offset` of `block`.
+  // Describes a large key-value that is referenced instead of being copied into the output buffer.
+  // In the encoded result, `record` is inserted at byte `offset` of that buffer.
   struct Reference {
     size_t offset;
     const Buffer* record;

@@ -48,7 +48,7 @@ struct EventRef {
 };
 
 // Encodes `events` as the repeated `events` field of a WatchResponse. Small key-values are copied
-// into one block. Large key-values are referenced by the returned chain without copying.
+// into one buffer. Large key-values are not copied: the returned BufferChain points to them.
 BufferChain EncodeEvents(std::span<const EventRef> events, bool with_prev_kv);
 // Returns the number of bytes that `event` adds to an encoded WatchResponse.
 size_t EncodedSize(const mvcc::Event& event, bool with_prev_kv);
@@ -60,8 +60,8 @@ class EventEncoder {
   // Returns the encoded events, from the cache if possible. The result is valid until the next
   // call.
   const BufferChain& Encode(const std::vector<EventRef>& events, bool with_prev_kv);
-  // Empties the cache. Must be called before destroying a batch whose events were passed to
-  // Encode(), because the cache identifies events by their batch's address.
+  // Empties the cache. The cache identifies events by the address of their LoggedBatch, so call
+  // Clear() before destroying a batch that Encode() has seen.
   void Clear();
 
  private:
@@ -76,9 +76,9 @@ class EventEncoder {
 
 // Builds the WatchResponse messages that carry a list of events to one watcher.
 //
-// Normally all events go into one message. If `fragment_bytes` is not 0 and the message would reach
-// that size, the events are split greedily into smaller messages, and all but the last have
-// `fragment` set. A single event is never split, even if it exceeds the limit.
+// Normally all events go into one message. If `fragment_bytes` is not 0, a message that would reach
+// that size is split into fragments. All fragments but the last have `fragment` set. A single event
+// is never split, even if it exceeds the limit.
 class EventMessages {
  public:
   EventMessages(ResponseHead head,

@@ -11,12 +11,12 @@
 namespace mainstay::watch {
 namespace {
 
-// DrainLog() reads at most this many revisions from the event log before it sends their events.
+// Maximum number of new revisions that DrainLog() reads before it sends their events.
 constexpr size_t kDrainBatchesMax = 256;
-// DrainLog() reads about this many bytes from the event log before it sends the events.
+// Approximate limit on the bytes of new events that DrainLog() reads before it sends them.
 constexpr size_t kDrainBytesMax = 4 << 20;
-// Target size of a response. Once a watcher has this many bytes of pending events, they are sent
-// before the events of the next revision are added.
+// Target size of a response. Once this many bytes of events have accumulated for a watcher, they
+// are sent, and the next revision starts a new response.
 constexpr size_t kMessageBytesMax = 1 << 20;
 constexpr size_t kStreamBytesMin = 64 << 10;
 constexpr auto kStalledCheckInterval = std::chrono::seconds(1);
@@ -34,7 +34,7 @@ constexpr std::string_view kDuplicateText = "mvcc: duplicate watch ID provided o
 // request. Returns false if the range is empty.
 bool ToRange(CreateRequest* request, KeyRange* out) {
   static const std::string kZero(1, '\0');
-  out->key = request->key.empty() ? kZero : std::move(request->key);
+  out->key = request->key.empty() ? std::string(kZero) : std::move(request->key);
   if (request->range_end.empty()) {
     out->kind = KeyRange::Kind::kSingle;
   } else if (request->range_end == kZero) {
@@ -50,8 +50,8 @@ bool ToRange(CreateRequest* request, KeyRange* out) {
 constexpr std::string_view kWatcherBudgetText =
     "mainstay: the memory budget for watchers is used up";
 
-// Estimates the memory usage of a watcher. The estimate is doubled because the shard's KeyIndex
-// also holds a node of similar size for the watcher, with its own copy of the key range.
+// Estimates the memory usage of a watcher. The factor 2 accounts for the watcher's entry in the
+// KeyIndex, which has a similar size and its own copy of the key range.
 size_t WatcherBytes(const KeyRange& range) {
   return 2 * (sizeof(Watcher) + range.key.size() + range.end.size());
 }
@@ -120,9 +120,9 @@ bool Shard::RunOnce() {
   now_ = p_.clock.Now();
   bool did = CollectDrained();
   did |= inbox_->PopAll(&messages_);
-  // The order matters here: pop the requests, then read the event log, then handle the requests.
-  // Any revision that a client saw before it sent its request is in the log by now. The shard is
-  // therefore never behind that client when it handles the request.
+  // Process new events after popping the requests but before handling them. A client may have seen
+  // revision R before it sent a request. This order ensures that R has been processed by the time
+  // the request is handled.
   did |= DrainLog();
   for (ShardMessage& message : messages_) {
     Handle(std::move(message));
@@ -303,8 +303,8 @@ void Shard::HandleCreate(Stream& stream, CreateRequest request) {
   StartWatcher(watcher);
 }
 
-// Decides how a new watcher starts. It is synced if it only needs future events, unsynced if it
-// needs past events, and canceled if its start revision has been compacted.
+// Sets the initial state of a new watcher. The watcher is synced if it needs only future events,
+// and unsynced if it needs past events. It is canceled if its start revision has been compacted.
 void Shard::StartWatcher(Watcher& watcher) {
   const int64_t start = watcher.start_revision;
   watcher.stream->sent_revision = seen_;
@@ -397,9 +397,9 @@ void Shard::CancelAllAsCompacted(int64_t revision) {
     stream->sent_revision = std::min(stream->sent_revision, revision);
     stream->progress_from = std::min(stream->progress_from, revision);
   }
-  // The diverged store may have been ahead of `revision`, so lower `seen_` to `revision`. Also
-  // discard the current chunk and the result of any running history read, because both come from
-  // the diverged store.
+  // Forget everything that came from this member's old store, which had diverged from the cluster.
+  // Lower `seen_` in case the old store was ahead of `revision`. Discard the past events that were
+  // read, or are being read, from the old store.
   seen_ = std::min(seen_, revision);
   chunk_.reset();
   if (history_read_ == HistoryRead::kRunning) {
@@ -454,9 +454,9 @@ void Shard::EndAllStreams(Error error) {
   }
 }
 
-// Completes EndAllStreams() for one stream: fails the stream once all its buffered messages have
-// been written. Failing it earlier would discard those messages, which may include a watcher's
-// cancel response.
+// Fails a stream that EndAllStreams() has marked for shutdown, but only once its send buffer is
+// empty. Failing the stream earlier would discard buffered messages, such as a watcher's cancel
+// response.
 void Shard::FailIfDrained(Stream& stream) {
   if (stream.ending != Error::kOk && stream.credit.bytes() == 0) {
     FailStream(stream, stream.ending);
@@ -496,8 +496,8 @@ bool Shard::EndStalled() {
   std::vector<Stream*> stalled;
   for (const auto& [number, stream] : streams_) {
     if (stream->stopped && stream->ending == Error::kOk) {
-      // This stream has already failed, and closing it will free its buffer soon. Count those bytes
-      // as freed.
+      // This stream has already failed, so its buffer will be freed soon. Count the buffer as
+      // already freed.
       over -= static_cast<int64_t>(stream->credit.bytes());
     } else if (stream->credit.oldest() <= now_ - p_.options.stalled_max) {
       stalled.push_back(stream.get());
@@ -578,9 +578,9 @@ bool Shard::DrainLog() {
       continue;
     }
     if (batches_.empty()) {
-      // The apply thread has reset the log to an older revision since `target` was read, so there
-      // is nothing to deliver. That reset is always followed by a CancelAllAsCompacted message,
-      // which also lowers `seen_`.
+      // Stop, because there is nothing to deliver: the apply thread has just reset the EventLog to
+      // an older revision. A CancelAllAsCompacted message always follows such a reset, and will
+      // lower `seen_` to match.
       break;
     }
     // Synced watchers must not skip a revision (invariant I1 in hub.h).
@@ -601,9 +601,9 @@ bool Shard::DrainLog() {
   return true;
 }
 
-// Handles the case that the event log has evicted the revisions up to `base` before this shard has
-// read them. Each synced watcher that needs those revisions becomes unsynced, and later reads them
-// from the store's history.
+// Marks synced watchers as unsynced after the in-memory EventLog has evicted revisions that this
+// thread had not processed yet. `base` is the last evicted revision. The watchers later read the
+// missed events from the MVCC store.
 void Shard::MarkAllUnsynced(int64_t base) {
   const int64_t next = seen_ + 1;
   seen_ = base;
@@ -634,9 +634,9 @@ void Shard::Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event) {
   const bool omit_prev_kv =
       watcher.starts_at_compaction && batch.revision() == watcher.start_revision;
   if (watcher.prev_kv && !omit_prev_kv && !e.is_create && e.prev_kv.empty()) {
-    // The watcher asked for prev_kv, but this event does not carry it, so the watcher must stop
-    // before this revision. A revision is sent completely or not at all. Therefore remove the
-    // events of this revision that are already pending.
+    // The watcher wants prev_kv, but this event lacks it. Stop before this revision, so that the
+    // watcher can reread the revision from the MVCC store. Also drop this revision's events from
+    // `pending`, because a revision is never sent partially.
     while (!watcher.pending.empty() && watcher.pending.back().batch == &batch) {
       watcher.pending.pop_back();
     }
@@ -657,11 +657,11 @@ void Shard::Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event) {
   watcher.pending_bytes += e.kv.size() + (watcher.prev_kv ? e.prev_kv.size() : 0);
 }
 
-// REQUIRES: the batches that each Watcher::pending points into have not been freed.
+// REQUIRES: the batches that hold the watchers' pending events are still alive.
 void Shard::FlushTouched() {
-  // Sort the watchers by the revision of their last pending event, which becomes the revision in
-  // the response header. This keeps the header revisions on a stream from decreasing between the
-  // messages of different watchers.
+  // Sort the watchers so that the header revisions on a stream never decrease from one response to
+  // the next. A response's header carries the revision of its last event, so that revision is the
+  // sort key.
   std::stable_sort(touched_.begin(), touched_.end(), [](const Watcher* a, const Watcher* b) {
     const auto last = [](const Watcher* w) {
       return w->pending.empty() ? 0 : w->pending.back().batch->revision();

@@ -30,9 +30,9 @@
 
 namespace mainstay::watch {
 
-// The counters that the watch metrics report. All shards update the same Stats. A shard subtracts
-// only what it has added itself, so no counter becomes negative. The metric callbacks outlive the
-// hub, so they hold a shared_ptr to this struct.
+// The counters behind the watch metrics, shared by all threads that serve watch streams. Each
+// thread subtracts only what it has added, so no counter becomes negative. The metric callbacks
+// outlive the hub, so they hold a shared_ptr to this struct.
 struct Stats {
   std::atomic<int64_t> streams{0};
   std::atomic<int64_t> watchers{0};
@@ -46,8 +46,8 @@ struct Stats {
   std::atomic<int64_t> ended_unread{0};
 };
 
-// Messages that other threads send to a shard. Each corresponds to a Hub method, except for
-// History, which carries the result of a history read.
+// The messages that other threads send to a Shard's thread. Each message corresponds to a Hub
+// method. The exception is History, which carries past events that the thread pool has read.
 namespace message {
 struct Open {
   uint64_t stream;
@@ -89,35 +89,37 @@ using ShardMessage = std::variant<message::Open,
                                   message::EndAllStreams,
                                   message::History>;
 
-// A drain report. It tells a shard that another `bytes` bytes of a stream's buffered messages have
-// been written to the client or discarded.
+// A flow control report: `bytes` more bytes of a stream's buffered responses have been written to
+// the client or discarded.
 struct Drained {
   uint64_t stream;
   size_t bytes;
 };
 
-// The queue through which other threads send work to a shard. The inbox can outlive its shard,
-// because a history read that runs on the thread pool holds a shared_ptr to it.
+// The queue through which other threads send work to a Shard's thread. An Inbox can outlive its
+// Shard, because a job on the thread pool keeps a shared_ptr to the Inbox until it has pushed its
+// result.
 class Inbox {
  public:
   explicit Inbox(size_t count_max) : queue_(count_max) {}
-  // Queues `message` and wakes the shard. Returns false if the inbox is full.
+  // Queues `message` and wakes the thread that reads this inbox. Returns false if the inbox is
+  // full.
   [[nodiscard]] bool TryPush(ShardMessage message);
   // Like TryPush(), but ignores the size limit. Only for messages whose number is bounded by other
   // means, such as one Close per open stream.
   void Push(ShardMessage message);
   // Moves all queued messages to `*out`. Returns false if there were none.
   bool PopAll(std::vector<ShardMessage>* out) { return queue_.PopAll(out); }
-  // Queues a report that some of a stream's buffered bytes have been written. This wakes the shard
-  // only if the last CollectDrained() call asked for a wakeup.
+  // Queues a report that some of a stream's buffered bytes have been written. Wakes the thread that
+  // reads this inbox only if the last CollectDrained() call set `next_wakes`.
   void Push(Drained drained);
-  // Moves all queued Drained reports to `*out`. If `next_wakes` is true, the next Push() of a
-  // report wakes the shard. Otherwise the reports accumulate until the shard runs for another
+  // Moves all queued Drained reports to `*out`. If `next_wakes` is true, the next report wakes the
+  // thread that reads this inbox. Otherwise, reports accumulate until that thread wakes for another
   // reason.
   void CollectDrained(bool next_wakes, std::vector<Drained>* out);
-  // Wakes the shard's thread. Does nothing if no handle is set.
+  // Wakes the thread that reads this inbox. Does nothing unless SetHandle() has set that thread.
   void Wake();
-  // Sets the handle that Wake() uses. Pass null when the shard stops running.
+  // Sets the thread that Wake() wakes. Pass null before that thread is destroyed.
   void SetHandle(TaskHandle* handle);
 
  private:
@@ -129,7 +131,7 @@ class Inbox {
   bool drained_wakes_ ABSL_GUARDED_BY(drained_mu_) = true;
 };
 
-// A shard's state for one gRPC Watch call.
+// The state of one gRPC Watch call.
 struct Stream {
   uint64_t number = 0;
   std::shared_ptr<StreamSink> sink;
@@ -138,8 +140,8 @@ struct Stream {
   // The watchers by watch ID. A watcher in state kCompacted stays here until the client cancels it.
   absl::btree_map<int64_t, std::unique_ptr<Watcher>> watchers;
   absl::btree_set<int64_t> unsynced;  // IDs of the unsynced watchers.
-  // The start revisions of the watchers that were created with a future revision. A progress
-  // request gets no response until the store has reached all of them.
+  // The start revisions that were still in the future when their watchers were created. The
+  // response to a progress request waits until the store has reached all of these revisions.
   std::multiset<int64_t> future_starts;
   size_t live_watchers = 0;  // Number of watchers that are not in state kCompacted.
   size_t watcher_bytes = 0;
@@ -151,8 +153,8 @@ struct Stream {
   // The highest revision that the client has been sent so far, in an event, a progress notification
   // or a create response.
   int64_t sent_revision = 0;
-  // The shard's revision at the time of the client's pending progress request. The response must
-  // report at least this revision.
+  // The revision that was current when the client requested a progress notification. The
+  // notification must report at least this revision.
   int64_t progress_from = 0;
   // Client requests that arrived while the stream's send buffer was full. They are handled once the
   // buffer has space again.
@@ -177,16 +179,18 @@ class Shard : public Task {
   explicit Shard(Params params);
   ~Shard() override;
 
-  // Handles queued requests, new events and timers, and then lets unsynced watchers catch up by one
-  // chunk of revisions. Returns true if it did any work.
+  // Handles queued requests, new events and timers. Then sends one batch of past events to the
+  // watchers that have fallen behind. Returns true if any work was done.
   bool RunOnce() override;
   MonoTime NextWake() const override;
-  // Aborts the process if the shard's state is inconsistent. REQUIRES: RunOnce() is not running.
+  // Aborts the process if the state of any stream or watcher is inconsistent.
+  // REQUIRES: RunOnce() is not running.
   void CheckInvariants() const;
 
   const std::shared_ptr<Inbox>& inbox() { return inbox_; }
-  // The number of open streams. Hub::OpenStream() increments it, and the shard decrements it when
-  // it closes a stream. Hub::Publish() does not wake a shard that has no streams.
+  // Returns the number of open streams on this Shard. Hub::OpenStream() increments the count, and
+  // HandleClose() decrements it. While the count is 0, Hub::Publish() does not wake this Shard's
+  // thread.
   std::atomic<int64_t>& open_streams() { return open_streams_; }
 
  private:
@@ -216,35 +220,36 @@ class Shard : public Task {
   Header MakeHeader(int64_t revision) const;
   void Post(Stream& stream, BufferChain body, size_t events);
   void PostHead(Stream& stream, const ResponseHead& head);
-  // Subtracts `bytes` from the stream's count of buffered bytes, after they were written to the
-  // client or discarded.
+  // Updates the flow control counters after `bytes` of the stream's buffered bytes were written to
+  // the client or discarded.
   void ReturnCredit(Stream& stream, size_t bytes);
-  // Blocks the stream if it has buffered too many bytes, and unblocks it once enough of them have
-  // been written. While a stream is blocked, its unsynced watchers are kept out of `catch_up_`.
+  // Applies flow control: blocks the stream if its send buffer is full, and unblocks the stream
+  // once the buffer is half empty. The unsynced watchers of a blocked stream are taken out of the
+  // `catch_up_` queue.
   void UpdateBlocked(Stream& stream);
-  // Returns true if the shard should be woken as soon as a stream's buffered bytes have been
-  // written. That is the case if a stream is blocked, if the shard is idle, or if OverByteLimit()
-  // is true. Otherwise the shard is busy, and picks up the Drained reports on its next run.
+  // Returns true if this thread should wake up as soon as buffered bytes have been written to a
+  // client. The wakeup is needed if a stream is blocked, the thread is idle, or OverByteLimit() is
+  // true. A busy thread runs again soon anyway.
   bool WantsDrained() const;
   bool CollectDrained();
   size_t StreamBytesMax() const;
   // Returns true if all streams together have buffered `all_streams_bytes_max` or more.
   bool OverByteLimit() const;
-  // While OverByteLimit() is true, fails streams whose clients have left a message unread for too
-  // long. Returns true if it failed any stream.
+  // Frees memory by failing the streams whose clients have stopped reading. Does nothing unless
+  // OverByteLimit() is true. Returns true if any stream was failed.
   bool EndStalled();
 
   // ---- Delivering new events to synced watchers (shard.cc)
-  // Reads the revisions after `seen_` from the event log, and sends their events to the synced
-  // watchers. Returns false if there are no new revisions.
+  // Reads the newly published revisions from the in-memory EventLog, and sends their events to the
+  // synced watchers. Returns false if there are no new revisions.
   bool DrainLog();
   void MarkAllUnsynced(int64_t base);
-  // Appends the event at index `event` of `batch` to Watcher::pending, unless the watcher filters
-  // it out.
+  // Adds one event of `batch` to the events that will be sent to `watcher`, unless the watcher's
+  // filters exclude the event. `event` is an index into batch.events().
   void Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event);
-  // Sends the pending events of each watcher in `touched_`. If a watcher's stream is blocked by
-  // flow control, its events are dropped, and Watcher::resume_at records the first dropped
-  // revision.
+  // Sends the pending events of each watcher in `touched_`. If flow control blocks a watcher's
+  // stream, the pending events are dropped instead. Watcher::resume_at then records the revision
+  // from which the watcher must catch up.
   void FlushTouched();
   void FlushWatcher(Watcher& watcher);
   void Touch(Watcher& watcher);
@@ -258,13 +263,15 @@ class Shard : public Task {
   // Cancels the watcher and tells its client that the next revision it needs has been compacted.
   // REQUIRES: the watcher is unsynced.
   void MarkCompacted(Watcher& watcher, int64_t compact_revision);
-  // Moves an unsynced watcher's cursor forward, and marks the watcher synced if it has caught up.
+  // Sets the next revision that an unsynced watcher needs to `cursor`. Marks the watcher as synced
+  // if it has now caught up.
   void Advance(Watcher& watcher, int64_t cursor);
-  // Does one step of work for the unsynced watchers: it reads a chunk of past revisions, or
-  // delivers a chunk that was read before. Returns true if it did any work.
+  // Does one step of catching up the unsynced watchers. A step reads a range of past revisions, or
+  // delivers a range that was read earlier. Returns true if any work was done.
   bool CatchUp();
-  // Reads a chunk of revisions from the event log, starting at the cursor of `chosen`, and delivers
-  // it. Returns false if the event log lacks that revision or a prev_kv that `chosen` needs.
+  // Reads past events for the watcher `chosen` from the in-memory EventLog, and delivers them.
+  // Returns false if the EventLog no longer holds the watcher's next revision, or lacks a prev_kv
+  // that the watcher needs.
   bool ReadLog(const Watcher& chosen);
   void ReadHistory(const Watcher& chosen);
   void HandleHistory(message::History message);
@@ -274,9 +281,9 @@ class Shard : public Task {
   void SettleCaughtUp(Watcher& watcher);
 
   // ---- Progress notifications (shard_catch_up.cc)
-  // Returns the revision that a progress notification on this stream may report now. All of the
-  // stream's events up to that revision have already been passed to the sink. Returns nullopt if
-  // the notification must wait.
+  // Returns the revision that a progress notification on `stream` may report now. All of the
+  // stream's events up to that revision have already been sent. Returns nullopt if the notification
+  // must wait.
   std::optional<int64_t> ProgressRevision(const Stream& stream) const;
   void PostProgress(Stream& stream, int64_t watch_id, int64_t revision);
   bool RespondToProgressRequests();
@@ -288,54 +295,57 @@ class Shard : public Task {
 
   SeededRandom random_;
   EventEncoder encoder_;
-  // Memory for the non-event fields of responses (see EncodeHead()). The arena uses small blocks,
-  // because a single buffered message keeps its whole block from being freed.
+  // Memory for encoding all fields of a WatchResponse except the events. The arena's blocks are
+  // small, because one unsent response keeps its whole block allocated.
   BufferArena arena_{4096};
   std::vector<ShardMessage> messages_;
   std::vector<Drained> drained_;
-  // True if the shard has asked its inbox for a wakeup on the next Drained report.
+  // True if `inbox_` was told to wake this thread as soon as buffered bytes have been written to a
+  // client (see WantsDrained()).
   bool drained_wakes_ = true;
-  // The shard counts as idle from this time on. Each message that the shard sends moves the time to
-  // kIdleDelay in the future.
+  // The time at which this thread will count as idle (see WantsDrained()). Sending a response
+  // resets the time to kIdleDelay from now.
   MonoTime idle_at_ = MonoTime::zero();
   size_t blocked_streams_ = 0;
   // The open streams, keyed by Stream::number. The map is ordered so that simulator runs are
   // deterministic.
   absl::btree_map<uint64_t, std::unique_ptr<Stream>> streams_;
-  // Finds the watchers of a key. It contains all watchers except those in state kCompacted.
+  // Maps a key to the watchers whose ranges contain it. Watchers that were canceled by a compaction
+  // are not in the index.
   KeyIndex<Watcher> index_;
   MonoTime now_;  // The time at which the current RunOnce() began.
-  // The shard's current revision: the newest revision that it has processed for its synced
-  // watchers.
+  // The newest revision whose events this thread has processed for its synced watchers.
   int64_t seen_;
-  // The watchers that have matched an event since pending events were last sent.
+  // The watchers that have new matching events, which FlushTouched() will send.
   std::vector<Watcher*> touched_;
-  // The revision to put in the header of a response with events. While unsynced watchers catch up,
-  // this is set to the shard's current revision. While new events are delivered it is unset, and
-  // each header carries the revision of the response's last event.
+  // If set, the revision to put in the header of each response with events. It is set to `seen_`
+  // while past events are sent to unsynced watchers. If unset, each header carries the revision of
+  // the response's last event.
   std::optional<int64_t> flush_revision_;
   BatchList batches_;
 
   CatchUpQueue catch_up_;
   enum class HistoryRead : uint8_t { kNone, kRunning, kObsolete };
-  // Whether a history read is running on the thread pool. kObsolete means that a read is running
-  // but its result will be discarded, because it comes from a store that has diverged.
+  // Whether the thread pool is reading past events for unsynced watchers. kObsolete means that the
+  // result of the running read will be discarded, because the store has diverged from the cluster.
   HistoryRead history_read_ = HistoryRead::kNone;
-  // Unsynced watchers do not start another read before this time.
+  // CatchUp() does not read past events before this time. This delays the retry after a read could
+  // not be done.
   MonoTime retry_at_ = MonoTime::zero();
-  // The time at which EndStalled() next looks for stalled streams. This is kNever while
-  // OverByteLimit() is false.
+  // The time of the next check for streams whose clients have stopped reading (EndStalled()). It is
+  // kNever while the total of all send buffers is below its limit.
   MonoTime stalled_check_at_ = kNever;
-  // A run of past revisions, `from` through `last`, that was read for unsynced watchers. It comes
-  // from the event log or from the store's history.
+  // The events of the past revisions `from` through `last`, read for unsynced watchers. The events
+  // come from the in-memory EventLog or, if `from_history` is true, from the MVCC store.
   struct Chunk {
     int64_t from = 0;
     int64_t last = 0;
     bool from_history = false;
-    bool prev_kv = false;  // True if the history read included previous values.
+    bool prev_kv = false;  // True if the read from the MVCC store included each event's prev_kv.
     BatchList batches;
   };
-  std::optional<Chunk> chunk_;  // The chunk that is being delivered to unsynced watchers, if any.
+  // The past events that are being delivered to unsynced watchers, if any.
+  std::optional<Chunk> chunk_;
 
   // The streams whose clients are waiting for the response to a progress request, by
   // Stream::number.

@@ -1,9 +1,9 @@
 // The parts of Shard that catch up unsynced watchers and send progress notifications.
 //
 // A watcher's cursor is the next revision that it needs. Each catch-up step picks one unsynced
-// watcher and reads a chunk of revisions starting at its cursor. The chunk comes from the event log
-// if possible, and otherwise from the store's history. It is then delivered to every waiting
-// watcher whose cursor lies inside the chunk.
+// watcher and reads a range of revisions (a "chunk") starting at its cursor. The chunk comes from
+// the in-memory EventLog if possible, and otherwise from the MVCC store. Every waiting watcher
+// whose cursor lies inside the chunk then receives the events.
 #include <algorithm>
 #include <utility>
 
@@ -15,14 +15,14 @@
 namespace mainstay::watch {
 namespace {
 
-// Maximum number of watchers that receive a chunk of revisions in one CatchUp() call. The remaining
-// watchers receive it in later calls.
+// Maximum number of watchers that one CatchUp() call sends past events to. Further watchers that
+// need the same events receive them in later calls.
 constexpr size_t kGroupMax = 1024;
-// If a chunk goes to at most this many watchers, DeliverTo() compares each event with each
-// watcher's key range. For more watchers, it is cheaper to build a temporary KeyIndex.
+// For up to this many watchers, DeliverTo() matches events by comparing each event with each
+// watcher's key range. For more watchers, building a temporary KeyIndex is cheaper.
 constexpr size_t kPlainMatchMax = 8;
-// The response to a progress request is delayed while the stream has more unsynced watchers than
-// this. Computing the response visits every unsynced watcher, so the limit bounds that cost.
+// A progress request waits while its stream has more than this many unsynced watchers. The limit
+// bounds the cost of ProgressRevision(), which visits each unsynced watcher.
 constexpr size_t kProgressScanMax = 64;
 constexpr auto kRetry = std::chrono::milliseconds(10);
 constexpr auto kRetryUnreadable = std::chrono::milliseconds(500);
@@ -67,7 +67,8 @@ void Shard::MarkCompacted(Watcher& watcher, int64_t compact_revision) {
 }
 
 void Shard::Advance(Watcher& watcher, int64_t cursor) {
-  // A cursor that moved backward would repeat events (invariant I3 in hub.h).
+  // The cursor (the next revision that the watcher needs) must not move backward, or events would
+  // be sent twice (invariant I3 in hub.h).
   MS_CHECK_GE(cursor, watcher.cursor);
   catch_up_.Remove(watcher);
   watcher.cursor = cursor;
@@ -97,8 +98,8 @@ bool Shard::CatchUp() {
     retry_at_ = p_.clock.Now() + kRetryOverByteLimit;
     return false;
   }
-  // Choose a watcher and read a chunk of revisions starting at its cursor. The chunk also goes to
-  // all other watchers whose cursors lie inside it.
+  // Choose a watcher, and read past events starting at the next revision that it needs. Other
+  // watchers that need the same revisions share the result.
   Watcher& chosen = catch_up_.TakeTurn();
   if (!ReadLog(chosen)) {
     if (chosen.cursor < p_.history.compacted_revision()) {
@@ -120,14 +121,14 @@ bool Shard::ReadLog(const Watcher& chosen) {
                         p_.options.chunk_bytes_max, &chunk.batches, &base)) {
     return false;
   }
-  // The event log may already hold revisions after `seen_`, which the shard has not processed yet.
-  // Drop them, so that no watcher gets ahead of the shard.
+  // Drop the revisions after `seen_`, which DrainLog() has not processed yet. A watcher that is
+  // catching up must not get ahead of the synced watchers.
   while (!chunk.batches.empty() && chunk.batches.back()->revision() > seen_) {
     chunk.batches.pop_back();
   }
   if (chunk.batches.empty()) {
-    // The apply thread has reset the log to an older revision, so there is nothing to read. Wait
-    // for the CancelAllAsCompacted message that always follows that reset.
+    // Try again later, because the apply thread has just reset the EventLog to an older revision. A
+    // CancelAllAsCompacted message always follows such a reset, and will cancel this watcher.
     retry_at_ = p_.clock.Now() + kRetry;
     return true;
   }
@@ -206,9 +207,9 @@ void Shard::HandleHistoryError(const message::History& message) {
     return;
   }
   if (message.error == Error::kInternal) {
-    // The read failed with an I/O error, which may be temporary, so keep the streams open and try
-    // again later. If the member stops using its store because of the error, it ends the streams
-    // with EndAllStreams().
+    // Keep the streams open and try again later, because an I/O error may be temporary. If the
+    // error makes the member stop using its store, the member ends the streams by calling
+    // EndAllStreams().
     retry_at_ = p_.clock.Now() + kRetryUnreadable;
     return;
   }
@@ -281,10 +282,9 @@ void Shard::SettleCaughtUp(Watcher& watcher) {
   watcher.log_lacks_prev_at = lacks_prev ? resume_at : 0;
   Advance(watcher, resume_at != 0 ? resume_at : chunk_->last + (MS_FAULT(kJoinEarly) ? 0 : 1));
   if (lacks_prev && chunk_->from_history && !watcher.stream->credit.blocked()) {
-    // The watcher needs the prev_kv of an event at revision `resume_at`, and even the store's
-    // history does not have it. A compaction must have removed it after the watcher was created, so
-    // cancel the watcher. If the client watches again from the compacted revision, it receives the
-    // event without prev_kv.
+    // Cancel the watcher, because it needs a prev_kv that even the MVCC store no longer has. A
+    // compaction must have removed that value after the watcher was created. If the client watches
+    // again from the compacted revision, it receives the event without prev_kv.
     MarkCompacted(watcher, std::max(resume_at, p_.history.compacted_revision()));
   }
 }
@@ -304,18 +304,18 @@ std::optional<int64_t> Shard::ProgressRevision(const Stream& stream) const {
   if (!stream.future_starts.empty() && *stream.future_starts.rbegin() > covered) {
     return std::nullopt;
   }
-  // Every watcher on the stream has received its events up to `covered`. That revision may be
-  // reported if two conditions hold. First, it has reached the revision at which the client asked.
-  // (Waiting until all watchers are synced could take forever under steady writes.) Second, it is
-  // not below a revision that the client has already been sent, because the client would resume
-  // from it and receive events twice.
+  // Every watcher on the stream has received its events up to revision `covered`. Report `covered`
+  // only if both conditions hold:
+  // - It is at least the revision that was current when the client asked for progress.
+  // - It is at least the highest revision already sent. Otherwise a client that resumes from
+  //   `covered` would receive events twice.
   const bool enough = covered >= stream.progress_from && covered >= stream.sent_revision;
   return enough ? std::optional(covered) : std::nullopt;
 }
 
 void Shard::PostProgress(Stream& stream, int64_t watch_id, int64_t revision) {
-  // A progress notification must be neither behind the events already sent nor ahead of the shard
-  // (invariant I4 in hub.h).
+  // The reported revision must not be lower than a revision already sent, nor higher than the
+  // newest processed revision, `seen_` (invariant I4 in hub.h).
   MS_CHECK(stream.sent_revision <= revision && revision <= seen_);
   stream.sent_revision = revision;
   PostHead(stream, {.header = MakeHeader(revision), .watch_id = watch_id});

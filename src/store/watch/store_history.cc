@@ -17,8 +17,8 @@ ErrorOr<History> ReadView(const mvcc::ReadView& view,
   const auto revisions_max = static_cast<size_t>(to - request.from + 1);
   StatusOr<ErrorOr<History>> read =
       view.ReadHistory(request.from, to, request.bytes_max, revisions_max, prev_kv);
-  // If the read reports corruption, repeat it once. The bytes may have been damaged only in
-  // transit, while the data on disk is intact.
+  // If the read reports corruption, repeat it once. The data on disk may be intact, and only the
+  // copy that was read into memory may be damaged.
   if (absl::IsDataLoss(read.status())) {
     read = view.ReadHistory(request.from, to, request.bytes_max, revisions_max, prev_kv);
   }
@@ -42,9 +42,9 @@ ErrorOr<HistoryChunk> StoreHistory::Read(const Request& request) {
   ErrorOr<History> read = ReadView(view, request, to, request.prev_kv);
   if (read.error() == Error::kCompacted && request.prev_kv &&
       request.from >= view.compact_revision()) {
-    // Revision `from` is not compacted, so the read failed because compaction has removed a
-    // prev_kv. That can happen only to events at the compacted revision itself. Read just that
-    // revision, without prev_kv.
+    // Read only revision `from` again, this time without prev_kv. That revision still exists, so
+    // the first read failed because compaction has removed a previous value. Only events at the
+    // compacted revision itself can lose their previous values.
     read = ReadView(view, request, request.from, false);
   }
   if (!read.ok()) {

@@ -21,8 +21,9 @@ class StoreHistory : public HistorySource {
   // and return the latest view of the current store.
   explicit StoreHistory(std::function<mvcc::ReadView()> view) : view_(std::move(view)) {}
 
-  // Implements HistorySource::Read(). Returns kCompacted as described there, kCorrupt if stored
-  // data is corrupt, and kInternal for any other read failure. The last two errors are logged.
+  // Implements HistorySource::Read(). Returns kCompacted if request.from has been compacted,
+  // kCorrupt if stored data is corrupt, and kInternal for any other failure. The last two errors
+  // are logged.
   ErrorOr<HistoryChunk> Read(const Request& request) override;
   int64_t compacted_revision() const override { return view_().compact_revision(); }
 

@@ -4,7 +4,7 @@
 //
 // Invariants  I1 bytes() is the total size of the undrained parts of all messages.
 //             I2 No more bytes are drained than were posted.
-// Threads     Only the thread of the stream's shard uses this class.
+// Threads     StreamCredit is not thread-safe. Only the thread that serves the stream uses it.
 #pragma once
 
 #include <cstddef>
@@ -18,16 +18,16 @@ namespace mainstay::watch {
 
 class StreamCredit {
  public:
-  // Records that a message was passed to the stream's sink at time `now`. The message has `bytes`
-  // bytes and contains `events` events.
+  // Records that a message was queued for sending at time `now`. `bytes` is the size of the
+  // message, and `events` is its number of events.
   void OnPosted(size_t bytes, size_t events, MonoTime now) {
     posted_ += bytes;
     messages_.push_back({posted_, events, now});
   }
-  // Records that another `drained` bytes were written to the client or discarded. Returns the
-  // number of events in the messages that have thereby left the buffer completely.
+  // Records that `drained` more bytes were written to the client or discarded. Returns the number
+  // of events in the messages that these bytes complete.
   size_t OnDrained(size_t drained) {
-    MS_CHECK_LE(drained, bytes());  // Only bytes that are buffered can be drained (invariant I2).
+    MS_CHECK_LE(drained, bytes());  // More bytes cannot be written than were queued (invariant I2).
     drained_ += drained;
     size_t events = 0;
     for (; !messages_.empty() && messages_.front().end <= drained_; messages_.pop_front()) {
@@ -46,11 +46,10 @@ class StreamCredit {
   // Returns true if the stream has buffered too much to send more. The watchers of a blocked stream
   // send no events, and catch up after it is unblocked.
   bool blocked() const { return blocked_; }
-  // Returns the number of buffered bytes: those that were passed to the sink but not yet written or
-  // discarded.
+  // Returns the number of bytes that were queued for sending and have not been written or discarded
+  // yet.
   size_t bytes() const { return posted_ - drained_; }
-  // Returns the time at which the oldest buffered message was passed to the sink, or kNever if no
-  // message is buffered.
+  // Returns the time at which the oldest unwritten message was queued, or kNever if there is none.
   MonoTime oldest() const { return messages_.empty() ? kNever : messages_.front().posted_at; }
 
  private:

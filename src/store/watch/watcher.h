@@ -1,8 +1,9 @@
 // Watcher holds the state of one watch. CatchUpQueue decides which unsynced watcher is served next.
 // An unsynced watcher is in the queue unless flow control blocks its stream.
 //
-// Invariants  I1 A watcher's cursor does not change while the watcher is in the queue.
-// Threads     Only the thread of the owning shard uses these types.
+// Invariants  I1 Watcher::cursor, the next revision that a watcher needs, does not change while the
+//                watcher is in the queue.
+// Threads     These types are not thread-safe. Only the thread that serves the stream uses them.
 // Ownership   A stream owns its watchers. A watcher must be removed from the queue before it is
 //             destroyed.
 #pragma once
@@ -31,7 +32,8 @@ struct Watcher {
   Stream* stream = nullptr;
   int64_t id = 0;
   KeyRange range;
-  // The watcher's position in the shard's KeyIndex. The index updates this field.
+  // The watcher's position in the KeyIndex that maps keys to watchers. The KeyIndex keeps this
+  // field up to date.
   size_t index_slot = 0;
   bool progress_notify = false;
   bool no_put = false;
@@ -46,10 +48,10 @@ struct Watcher {
   // events of that revision are sent without prev_kv, even if the previous values are still in
   // memory.
   bool starts_at_compaction = false;
-  // The watcher's position in the history. It needs no events from before this revision.
+  // The next revision that the watcher needs. Events of earlier revisions are not sent.
   int64_t cursor = 0;
-  // The watcher's place in line in the CatchUpQueue, where a lower number has waited longer. 0
-  // means that it has no place.
+  // The watcher's place in line in the CatchUpQueue. The watcher with the lowest number has waited
+  // longest. 0 means that no number is assigned.
   uint64_t turn = 0;
   bool queued = false;  // True while the watcher is in the CatchUpQueue.
   bool in_future_starts = false;
@@ -60,12 +62,14 @@ struct Watcher {
   // True while the watcher is in Shard::touched_, the list of watchers that have just matched an
   // event.
   bool touched = false;
-  // True if delivery stopped at `resume_at` because an event there had no prev_kv.
+  // True if sending stopped because an event of revision `resume_at` lacked the prev_kv that the
+  // watcher wants.
   bool lacks_prev = false;
-  // If delivery had to stop, the first revision that was not sent. Otherwise 0.
+  // If some events could not be sent, this is the revision from which the watcher must catch up.
+  // Otherwise it is 0.
   int64_t resume_at = 0;
-  // If not 0, the event log holds this revision without the prev_kv that the watcher needs. The
-  // watcher must then read the revision from the store's history instead.
+  // A revision for which the in-memory EventLog lacks a prev_kv that the watcher needs, or 0 if
+  // there is none. The watcher must read that revision from the MVCC store instead.
   int64_t log_lacks_prev_at = 0;
 };
 
@@ -74,9 +78,9 @@ class CatchUpQueue {
   // Adds the watcher to the queue if `queued` is true, and removes it otherwise. Does nothing if
   // the watcher is already in that state.
   //
-  // Unlike Remove(), this keeps the watcher's place in line (`turn`). All watchers of a stream
-  // leave the queue whenever flow control blocks the stream. If they lost their places each time,
-  // some of them might never be served.
+  // Unlike with Remove(), a removed watcher keeps its place in line (`turn`). Flow control may take
+  // a stream's watchers out of the queue often. If the watchers went to the back each time, some
+  // might never catch up.
   void SetQueued(Watcher& watcher, bool queued) {
     if (std::exchange(watcher.queued, queued) == queued) {
       return;
@@ -86,7 +90,8 @@ class CatchUpQueue {
       by_cursor_.emplace(std::pair(watcher.cursor, watcher.turn), &watcher);
       by_turn_.emplace(watcher.turn, &watcher);
     } else {
-      // The entry must be found, because a queued watcher's cursor does not change (invariant I1).
+      // The erase must find the watcher, because `cursor`, which is part of the map key, does not
+      // change while the watcher is queued (invariant I1).
       MS_CHECK(by_cursor_.erase({watcher.cursor, watcher.turn}) == 1);
       by_turn_.erase(watcher.turn);
     }
@@ -104,8 +109,7 @@ class CatchUpQueue {
   bool empty() const { return by_turn_.empty(); }
   // Returns the watcher with the lowest cursor. REQUIRES: !empty().
   Watcher& furthest_behind() const { return *by_cursor_.begin()->second; }
-  // Returns the watcher to read the next chunk of revisions for. Successive calls alternate between
-  // two choices:
+  // Picks the watcher whose past events are read next. Successive calls alternate between:
   // - The watcher that has waited longest, so that nearly synced watchers do not starve.
   // - The watcher that is furthest behind, so that it reaches the others and can share their reads.
   // REQUIRES: !empty().
