@@ -74,17 +74,17 @@ struct RenewResult {
     kNotPrimary,  // This member is not the leader. Forward the request to the leader.
     // The lease has expired but is not revoked yet. Call WaitSettled(), and then Renew() again.
     kExpiredWaiting,
-    // The renewal is not complete yet. The lease has a checkpoint (a replicated remaining TTL),
-    // which is either applied or still being proposed. A new leader would use that checkpoint and
-    // expire the lease too early. The caller must clear it by committing a checkpoint with a
-    // remaining TTL of 0, and then call Renew() again.
+    // The renewal is not complete, because the lease has an applied or proposed checkpoint (a
+    // replicated remaining TTL). A new leader would use the checkpoint and expire the lease too
+    // early. The caller must commit a checkpoint with a remaining TTL of 0, and then call Renew()
+    // again.
     kClearCheckpoint,
   };
   Outcome outcome = Outcome::kNotFound;
   int64_t granted_ttl_seconds = 0;
-  // Set only with kClearCheckpoint. Pass it as `cleared_round` when calling Renew() again. It
-  // counts the OnCheckpointsProposed() calls so far, and so tells Renew() which checkpoints were
-  // proposed before the caller cleared them.
+  // Set only with kClearCheckpoint. Pass this value as `cleared_round` when calling Renew() again,
+  // so that Renew() knows which checkpoints the caller has cleared. The value is the number of
+  // OnCheckpointsProposed() calls so far.
   uint64_t checkpoint_round = 0;
 };
 
@@ -109,9 +109,9 @@ class Lessor {
   // Attaches `key` to lease `id`. Call this for every live key that has a lease, after loading the
   // leases. If the lease does not exist, a warning is logged and the key never expires.
   void LoadAttachment(std::string_view key, LeaseId id);
-  // Replaces this lessor's leases with those of `loaded`, and demotes this lessor. This is used
-  // when a snapshot replaces the store. `loaded` receives the old leases. Freeing them can take a
-  // long time, so the caller can do that on another thread.
+  // Takes over the leases of `loaded` after a snapshot has replaced the store, and calls Demote().
+  // The old leases are moved into `loaded`. Freeing them can be slow, so the caller may destroy
+  // `loaded` on another thread.
   void Adopt(Lessor& loaded);
 
   // ---- Changing the replicated state (apply thread)
@@ -133,17 +133,17 @@ class Lessor {
   void Detach(std::string_view key, LeaseId from) { Reattach(key, from, LeaseId(0)); }
   // Applies a LeaseCheckpoint Raft entry, which sets the remaining TTL of some leases. Leases that
   // no longer exist are skipped. If `persist` is true, the new values are also written to `batch`.
-  // Set `persist` only at cluster version 3.6 or later.
+  // Pass true only if the cluster version is 3.6 or later.
   void ApplyCheckpoints(const std::vector<Checkpoint>& checkpoints,
                         bool persist,
                         Time now,
                         backend::WriteBatch& batch);
 
   // ---- Expiring and renewing leases on the leader
-  // Makes this lessor the primary for `term`, and gives every lease a deadline of `now` + `extend`
-  // + its TTL. A lease that has a checkpoint uses the checkpoint's remaining TTL instead. If too
-  // many deadlines fall close together, some are postponed, so that revoking the leases takes at
-  // most three quarters of `revokes_per_second_max`.
+  // Makes this lessor the primary when the member becomes leader in `term`. Each lease gets the
+  // deadline `now` + `extend` + its TTL, or its remaining TTL if it has a checkpoint. Deadlines
+  // that fall close together are spread out, so that leases expire at no more than 3/4 of
+  // `revokes_per_second_max`.
   void Promote(Term term, Time extend, Time now);
   // Stops being the primary. Clears all deadlines and runs the WaitSettled() callbacks.
   void Demote();
@@ -159,21 +159,21 @@ class Lessor {
   // Returns up to `max` checkpoints that are due. The caller proposes them through Raft. Returns
   // none unless this lessor is the primary and LessorOptions::checkpoints is set.
   std::vector<Checkpoint> DueCheckpoints(Time now, size_t max);
-  // Call this after the checkpoints from DueCheckpoints() have been proposed or dropped. It ends
-  // the current checkpoint round. Renew() relies on the fact that any later proposal comes after
-  // these checkpoints in the Raft log.
+  // Tells the lessor that the result of the last DueCheckpoints() call has been proposed to Raft or
+  // dropped. Renew() can then assume that any new proposal follows those checkpoints in the Raft
+  // log.
   void OnCheckpointsProposed();
   // Extends the lease's deadline to `now` plus its granted TTL, unless the deadline is already
   // later. On success, returns kRenewed and the granted TTL. RenewResult::Outcome describes the
   // other results.
   //
-  // `cleared_round` is used only to retry after kClearCheckpoint. In that case, commit a checkpoint
-  // with a remaining TTL of 0 and wait until it is applied. Then pass the `checkpoint_round` of the
-  // first result.
+  // If the result is kClearCheckpoint, commit a checkpoint with a remaining TTL of 0 and wait until
+  // it is applied. Then call Renew() again, passing the result's `checkpoint_round` as
+  // `cleared_round`.
   RenewResult Renew(LeaseId id, Time now, uint64_t cleared_round = 0);
-  // Calls `done` once the lease is revoked or this lessor is demoted. `done` runs on the thread
-  // that calls Revoke() or Demote(), or immediately if the lease is already gone or this lessor is
-  // not the primary. Returns false, without calling `done`, if too many callbacks are already
+  // Calls `done` once the lease is revoked or this lessor is demoted, on the thread that calls
+  // Revoke() or Demote(). If the lease is already gone or this lessor is not the primary, `done`
+  // runs immediately. Returns false, without calling `done`, if too many callbacks are already
   // waiting.
   [[nodiscard]] bool WaitSettled(LeaseId id, absl::AnyInvocable<void()> done);
 

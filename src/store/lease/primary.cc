@@ -27,13 +27,13 @@ void Spread(std::vector<std::pair<Time, LeaseId>>* deadlines, size_t per_second)
 }  // namespace
 
 void Lessor::State::Arm(LeaseId id, Lease& lease, Time deadline) {
-  MS_CHECK(term.has_value());  // Only the primary has deadlines (invariant I3 in lessor.h).
+  MS_CHECK(term.has_value());  // Only the leader tracks lease deadlines (invariant I3 in lessor.h).
   lease.deadline = deadline;
   expiries.Add({id, lease.serial}, deadline);
 }
 
 void Lessor::State::ScheduleCheckpoint(LeaseId id, Lease& lease, Time now) {
-  MS_CHECK(term.has_value());  // Only the primary has deadlines (invariant I3 in lessor.h).
+  MS_CHECK(term.has_value());  // Only the leader tracks lease deadlines (invariant I3 in lessor.h).
   if (!options.checkpoints) {
     return;
   }
@@ -78,9 +78,9 @@ void Lessor::Promote(Term term, Time extend, Time now) {
         LeaseId(id));
   }
   std::sort(deadlines.begin(), deadlines.end());
-  // All leases restart their TTLs at this moment, so many of them could expire together. Spread the
-  // deadlines so that these leases use at most three quarters of the revoke rate. The rest stays
-  // available for leases that are granted later.
+  // Spread out the deadlines, because all leases restart their TTLs now and many could expire
+  // together. The existing leases may use 3/4 of the revocation rate limit. The remainder is left
+  // for leases that are granted later.
   Spread(&deadlines,
          static_cast<size_t>(std::max(1, state_->options.revokes_per_second_max * 3 / 4)));
   for (const auto& [deadline, id] : deadlines) {
@@ -103,7 +103,8 @@ void Lessor::Demote() {
       lease.checkpoint_queued = false;
     }
     waiters.swap(state_->waiters);
-    // `waiter_count` includes every queued callback (invariant I4 in lessor.h).
+    // `waiter_count` counts the callbacks that WaitSettled() has queued, so it is 0 exactly if
+    // there are none (invariant I4 in lessor.h).
     MS_CHECK(waiters.empty() == (state_->waiter_count == 0));
     state_->waiter_count = 0;
   }
@@ -200,8 +201,8 @@ RenewResult Lessor::Renew(LeaseId id, Time now, uint64_t cleared_round) {
   // A renewal never shortens the deadline, which Promote() may have extended beyond the TTL.
   lease->deadline = std::max(lease->deadline, After(now, lease->ttl_seconds));
   state_->ScheduleCheckpoint(id, *lease, now);
-  // If the lease has a checkpoint, whether applied or only proposed, the caller must clear it.
-  // Otherwise the next leader would use the old remaining TTL. This applies even if checkpoints are
+  // Ask the caller to clear the lease's checkpoint, if one was applied or proposed. Otherwise the
+  // next leader would use the remaining TTL from before this renewal. Check even if checkpoints are
   // disabled on this member, because an earlier leader may have written one.
   if (lease->remaining_seconds > 0 || lease->checkpoint_round > cleared_round) {
     return {Outcome::kClearCheckpoint, 0, state_->checkpoint_rounds_proposed};

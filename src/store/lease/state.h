@@ -34,8 +34,8 @@ struct Lease {
   // The time at which the lease expires. Only the leader tracks it. Other members keep kForever.
   Time deadline = kForever;
   Time checkpoint_at = kForever;  // When the next checkpoint is due, or kForever if none is needed.
-  // Nonzero if the leader has proposed a checkpoint for this lease since its last renewal. The
-  // value is the number of the round (one DueCheckpoints() call) that produced the checkpoint.
+  // Identifies the DueCheckpoints() call that last returned a checkpoint for this lease. The calls
+  // are numbered from 1. The value is 0 if there was no checkpoint since the last renewal.
   uint64_t checkpoint_round = 0;
   bool checkpoint_queued = false;  // True if State::checkpoints has a timer for this lease.
   absl::btree_set<std::string> keys;
@@ -52,8 +52,8 @@ struct Lessor::State {
   }
   // Sets the lease's deadline and starts its expiry timer. Only called on the primary.
   void Arm(LeaseId id, Lease& lease, Time deadline) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu);
-  // Schedules the lease's next checkpoint, unless checkpoints are disabled or the lease expires
-  // before the checkpoint would be due.
+  // Schedules the lease's next checkpoint. No checkpoint is scheduled if the feature is disabled or
+  // the lease would expire first.
   void ScheduleCheckpoint(LeaseId id, Lease& lease, Time now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu);
   // Handles an expiry timer that has fired. Returns the lease if it has expired. Returns null if
   // the lease was revoked or renewed, and restarts the timer of a renewed lease.
