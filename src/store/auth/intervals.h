@@ -2,10 +2,10 @@
 // read, and the keys that the user may write.
 //
 // Threads     After Build(), the object is immutable and can be read from any thread.
-// Sources     etcd: server/auth/range_perm_cache.go. One case can differ from etcd: a requested
-//             range whose end is before its start key. Cover() checks only the start key of such a
-//             range. etcd does the same if the user has one permission, but with several
-//             permissions its result depends on the shape of its interval tree.
+// Sources     etcd: server/auth/range_perm_cache.go. The result can differ from etcd's if a
+//             requested range ends before its start key. Cover() then checks only the start key.
+//             etcd does the same for a user with one permission. With several permissions, etcd's
+//             result depends on the shape of its interval tree.
 #pragma once
 
 #include <string>
@@ -21,7 +21,8 @@ class Intervals {
   void Add(std::string_view key, std::string_view range_end);
   // Sorts the ranges and merges those that overlap or touch. Call this after the last Add().
   void Build();
-  // Returns true if the union contains every key of [key, range_end). REQUIRES: Build() was called.
+  // Returns true if the added ranges together contain every key of [key, range_end).
+  // REQUIRES: Build() was called.
   bool Cover(std::string_view key, std::string_view range_end) const;
 
  private:

@@ -14,14 +14,14 @@ namespace mainstay::auth {
 namespace {
 
 constexpr size_t kBytesMax = 72;
-// Length of the start of a hash that holds its parameters: a prefix such as "$2b$10$", plus 22
-// characters of salt.
+// Length of the "setting" at the start of a bcrypt hash. The setting consists of the variant and
+// cost, such as "$2b$10$", and 22 characters of salt.
 constexpr size_t kSettingSize = 29;
 constexpr size_t kHashSize = 60;
 
-// Replaces the variant letter in the prefix of a bcrypt hash, for example "$2a$" with "$2b$".
-// Hashes are stored as "$2a$", as in etcd, but are computed as "$2b$". The reason is that
-// libxcrypt's "$2a$" differs from etcd's for some passwords, while its "$2b$" matches.
+// Replaces the variant letter at the start of a bcrypt hash, for example turning "$2a$" into
+// "$2b$". Hashes are stored with "$2a$", as in etcd, but are passed to libxcrypt with "$2b$". Only
+// libxcrypt's "$2b$" variant computes the same hash as etcd for every password.
 std::string WithVariant(std::string text, char variant) {
   text[2] = variant;
   return text;

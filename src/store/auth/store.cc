@@ -320,9 +320,9 @@ Error Store::DeleteRole(std::string_view name, backend::WriteBatch& batch) {
   return Error::kOk;
 }
 
-// A role can end up with two permissions for the same range, exactly as in etcd. The search for a
-// permission to update checks only the first one that has the same start key. If that permission
-// has a different range end, the new permission is added, even if a later one matches exactly.
+// As in etcd, a role can end up with two permissions for the same range. Only the first existing
+// permission with the same start key is compared. If its range end differs, the new permission is
+// added, even if a later permission matches exactly.
 Error Store::GrantPermission(std::string_view role_name,
                              const std::optional<Permission>& permission,
                              backend::WriteBatch& batch) {

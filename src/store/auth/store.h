@@ -60,10 +60,9 @@ class Store {
   Error Enable(backend::WriteBatch& batch);
   // Disables authentication. Does nothing if it is already disabled.
   void Disable(backend::WriteBatch& batch);
-  // Adds a user. `password` is the bcrypt hash of the user's password, or nullopt if the request
-  // had no usable hash. `password` is ignored if `no_password` is true. Fails with kUserEmpty or
-  // kUserAlreadyExist, or with kNoPasswordUser if the user needs a password and `password` is
-  // nullopt.
+  // Adds a user. `password` is the bcrypt hash of the password, or nullopt if the request had no
+  // usable hash. It is ignored if `no_password` is true. Fails with kUserEmpty or
+  // kUserAlreadyExist. Fails with kNoPasswordUser if a required password is missing.
   Error AddUser(std::string_view name,
                 std::optional<std::string> password,
                 bool no_password,
@@ -88,10 +87,10 @@ class Store {
   // Deletes a role and revokes it from all users. Fails with kRoleNotFound. While authentication is
   // enabled, deleting the root role fails with kInvalidAuthMgmt.
   Error DeleteRole(std::string_view name, backend::WriteBatch& batch);
-  // Adds a permission to a role. If the role's first permission with the same start key also has
-  // the same range end, only its type (read, write or both) is changed. As in etcd, the role's
-  // other permissions are not compared. Fails with kPermissionNotGiven or kRoleNotFound, or with
-  // kInvalidAuthMgmt if the range is invalid.
+  // Adds a permission to a role, or changes the type (read, write or both) of an existing
+  // permission for the same range. As in etcd, only the first existing permission with the same
+  // start key is checked for a match. Fails with kPermissionNotGiven, kRoleNotFound or, for an
+  // invalid range, kInvalidAuthMgmt.
   Error GrantPermission(std::string_view role_name,
                         const std::optional<Permission>& permission,
                         backend::WriteBatch& batch);

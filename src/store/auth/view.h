@@ -34,9 +34,10 @@ struct View {
 
   // Returns the account of `user`, or null if there is no such user.
   const Account* Find(std::string_view user) const;
-  // Returns kOk if `user`, who authenticated at auth revision `revision`, may read or write the key
-  // range. Otherwise returns kUserEmpty if `revision` is 0 (an anonymous request), kAuthOldRevision
-  // if `revision` is out of date, or kPermissionDenied.
+  // Returns kOk if `user` may read or write (according to `use`) the key range. `revision` is the
+  // auth revision at which the user authenticated. Fails with kUserEmpty if `revision` is 0 (an
+  // anonymous request), and with kAuthOldRevision if it is out of date. Otherwise a denied request
+  // gives kPermissionDenied.
   Error MayUse(std::string_view user,
                uint64_t revision,
                Use use,
