@@ -44,9 +44,8 @@ std::optional<BoltReader::Meta> BoltReader::ReadMeta(const File& file, uint64_t 
 StatusOr<BoltReader> BoltReader::Open(const File& file) {
   MS_ASSIGN_OR_RETURN(const uint64_t size, file.Size());
   std::optional<Meta> newest = ReadMeta(file, 0);
-  // bbolt has two meta pages, and the second one starts at byte offset `page size`. If the first
-  // meta page is corrupt, the page size is unknown, so look for the second at every possible page
-  // size.
+  // Look for bbolt's second meta page, which starts one page into the file. Try every possible page
+  // size, because the size is unknown if the first meta page is corrupt.
   for (uint64_t at = kPageBytesMin; at <= kPageBytesMax; at *= 2) {
     const std::optional<Meta> second = ReadMeta(file, at);
     if (second && second->page_bytes == at && (!newest || newest->page_bytes == at) &&

@@ -37,9 +37,10 @@ class BoltReader {
   // Opens the database, using the newer of its valid meta pages.
   static StatusOr<BoltReader> Open(const File& file);
 
-  // Calls `bucket` for each bucket in name order, and then `pair` for each of that bucket's entries
-  // in key order. Stops at the first error from a visitor and returns it. A nested bucket is an
-  // error, because etcd has none. The bucket named `skipped` is neither read nor visited.
+  // Visits all buckets in name order, and each bucket's entries in key order. Calls the `bucket`
+  // callback at the start of a bucket, and the `pair` callback for each entry. Stops at the first
+  // error from a callback and returns it. A nested bucket is an error, because etcd has none. The
+  // bucket named `skipped` is not read.
   Status Walk(const BucketVisitor& bucket,
               const PairVisitor& pair,
               std::optional<std::string_view> skipped = std::nullopt);

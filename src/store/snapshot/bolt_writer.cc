@@ -10,8 +10,9 @@
 namespace mainstay::snapshot {
 namespace {
 
-// A leaf is closed only when at most 1/16 of it is unused. If more is unused and the next entry
-// does not fit, the leaf is extended with overflow pages instead. This keeps the database compact.
+// A new leaf page is started only when at most 1/16 of the current leaf is unused. Otherwise, an
+// entry that does not fit extends the current leaf with overflow pages. This keeps the database
+// compact.
 constexpr size_t kUnusedSpaceDivisor = 16;
 constexpr size_t kElementsMax = 65534;
 constexpr size_t kInlineMax = kPageBytes / 4;
@@ -55,8 +56,9 @@ void BoltWriter::AddSizeOnly(std::string_view key, size_t value_bytes) {
   Place(key, value_bytes);
 }
 
-// Records an entry of this size in the current leaf. If the entry does not fit and the leaf is
-// nearly full, first writes that leaf and starts a new one.
+// Reserves space for an entry in the current leaf page, without copying the entry's data. If the
+// entry does not fit and the leaf is nearly full, the leaf is written out first and a new one is
+// started.
 void BoltWriter::Place(std::string_view key, size_t value_bytes) {
   MS_CHECK(!key.empty() && (elements_.empty() || last_key_ < key));
   const size_t size = kElementBytes + key.size() + value_bytes;
@@ -76,9 +78,9 @@ void BoltWriter::Append(std::string_view key, size_t value_bytes) {
   leaf_bytes_ += kElementBytes + key.size() + value_bytes;
 }
 
-// Encodes the body of the current leaf page, appends it to `*out`, and empties the leaf. `out` may
-// be null, in which case nothing is encoded. Entries from AddSizeOnly() have no data, so zeros take
-// its place.
+// Appends the encoded entries of the current leaf page to `*out`, and empties the leaf. If `out` is
+// null, the leaf is only emptied. Entries from AddSizeOnly() have no data, so their keys and values
+// are written as zeros.
 void BoltWriter::TakeLeaf(uint32_t element_flags, std::string* out) {
   if (out != nullptr) {
     size_t data = 0;
@@ -127,9 +129,9 @@ void BoltWriter::AddChild(size_t height, Child child) {
   Level& level = levels_[height];
   level.bytes += kElementBytes + child.first.size();
   level.children.push_back(std::move(child));
-  // If the children no longer fit in one page, write a branch page for all but the last two. Those
-  // two stay behind because every branch page needs at least two children, including the level's
-  // final page.
+  // If the children no longer fit in one page, write a branch page for all but the last two. A
+  // branch page needs at least two children, so keeping two ensures that the next page of this
+  // level has enough.
   if (level.children.size() >= 4 && kHeaderBytes + level.bytes > kPageBytes) {
     FlushBranch(height, level.children.size() - 2);
   }
@@ -216,7 +218,8 @@ std::string BoltWriter::MetaPages(const Layout& layout) {
     AppendLE<uint64_t>(&page, 0);
     AppendLE<uint64_t>(&page, kNoFreelist);
     AppendLE<uint64_t>(&page, layout.pages);
-    // The transaction ID. bbolt uses the meta page with the higher ID, which here is page 0.
+    // Write the transaction ID: 1 in meta page 0, and 0 in meta page 1. bbolt uses the meta page
+    // with the higher transaction ID.
     AppendLE<uint64_t>(&page, 1 - id);
     AppendLE<uint64_t>(&page, Fnv1a(std::string_view(page).substr(kHeaderBytes)));
     page.resize(kPageBytes, '\0');

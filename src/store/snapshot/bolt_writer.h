@@ -34,8 +34,8 @@ class BoltWriter {
   void BeginBucket(std::string_view name);
   // Adds an entry to the current bucket. REQUIRES: keys are not empty and are strictly ascending.
   void Add(std::string_view key, std::string_view value);
-  // Like Add(), but takes only the size of the value. REQUIRES: this writer only measures, which
-  // means that it was created with the default constructor.
+  // Like Add(), but takes only the size of the value.
+  // REQUIRES: this writer was created with the default constructor, so it produces no output.
   void AddSizeOnly(std::string_view key, size_t value_bytes);
   // Ends the current bucket.
   void EndBucket();

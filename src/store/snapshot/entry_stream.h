@@ -24,8 +24,9 @@
 
 namespace mainstay::snapshot {
 
-// Encodes an entry stream (see the top of this file). It has the same methods as BoltWriter, so
-// that export.cc can use either class.
+// Encodes a snapshot as an entry stream, the format that Mainstay members send to each other (see
+// the top of this file). The methods are the same as BoltWriter's, so that export.cc can use either
+// class.
 class EntryStreamWriter {
  public:
   // Creates a writer that appends to `*out`. The caller may remove data from `*out` between calls.
@@ -46,7 +47,8 @@ class EntryStreamWriter {
   uint32_t crc_ = 0;
 };
 
-// Decodes an entry stream incrementally, and calls a visitor for each entry.
+// Decodes a snapshot that arrives in chunks from another member, and calls a visitor for each
+// entry. The top of this file describes the format.
 class EntryStreamReader {
  public:
   using Visitor =

@@ -26,7 +26,8 @@ void AddBucket(Writer& writer,
   writer.EndBucket();
 }
 
-// The content of a snapshot. The bbolt stream and the entry stream of one snapshot share it.
+// The data that goes into a snapshot. When a snapshot is offered in two formats (see
+// SnapshotStreams), both streams share this data.
 struct SnapshotContent {
   BucketEntries entries;
   // The source of the key-values in etcd's "key" bucket. It is released when the snapshot has been
@@ -40,9 +41,9 @@ template <class Writer>
 class SnapshotStream : public ByteStream {
  public:
   using Measured = decltype(Writer().Finish());
-  // The stream consists of `head`, followed by the writer's output. `measured` is the layout or
-  // size that Measure() computed for this content. The real output is checked against it at the
-  // end.
+  // Creates a stream that returns the bytes of `head`, followed by `content` as encoded by a
+  // Writer. `measured` is the result of the dry run in Measure(). At the end of the stream, the
+  // real Writer's result must equal `measured`.
   SnapshotStream(std::shared_ptr<SnapshotContent> content, Measured measured, uint64_t size, std::string head)
       : content_(std::move(content)),
         measured_(measured),
@@ -110,9 +111,9 @@ class SnapshotStream : public ByteStream {
   bool complete_ = false;
 };
 
-// Creates the snapshot's two streams. Each stream must know its size in advance, and the bbolt
-// stream must also know its layout. This function computes them in a dry run of both writers, which
-// produces no output.
+// Creates one stream for each of the two snapshot formats. Each stream must know its size in
+// advance, and the bbolt stream must also know its page layout. To compute these values, this
+// function runs both writers once without output.
 StatusOr<SnapshotStreams> Measure(mvcc::ReadView view,
                              BucketEntries side,
                              const WorkControl& control) {
@@ -133,6 +134,7 @@ StatusOr<SnapshotStreams> Measure(mvcc::ReadView view,
     }
     pages.BeginBucket(name);
     entries.BeginBucket(name);
+    // NOLINTNEXTLINE(bugprone-use-after-move): `view` is moved only once, for the "key" bucket.
     MS_ASSIGN_OR_RETURN(content->revisions, mvcc::RevisionSnapshot::Open(std::move(view), add));
     pages.EndBucket();
   }

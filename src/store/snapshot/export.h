@@ -1,6 +1,6 @@
 // Exports the store as an etcd snapshot: a bbolt database with the ten buckets of etcd 3.7, which
-// etcd and etcdutl can read. The same content can also be exported as an entry stream
-// (entry_stream.h).
+// etcd and etcdutl can read. The same content can also be exported in the format that Mainstay
+// members send to each other (entry_stream.h).
 //
 // Threads     These functions and the returned streams read from disk, so they run on background
 //             threads. A stream is not thread-safe.
@@ -20,9 +20,8 @@
 
 namespace mainstay::snapshot {
 
-// The entries of every etcd bucket except the MVCC bucket "key", indexed by bucket name and then by
-// key. The entries must reflect the same applied Raft index as the ReadView that is exported with
-// them.
+// The contents of all etcd buckets except the MVCC bucket "key", as a map from bucket name to key
+// to value. The entries must be from the same applied Raft index as the exported ReadView.
 using BucketEntries = std::map<std::string, std::map<std::string, std::string>, std::less<>>;
 
 // Returns a stream of the snapshot's bbolt database. The bytes are generated as they are read, so
@@ -39,7 +38,7 @@ StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(
 // receiver wants. The two streams share state, so only one of them may be read.
 struct SnapshotStreams {
   std::unique_ptr<ByteStream> database;  // The bbolt database.
-  std::unique_ptr<ByteStream> entries;  // The entry stream (entry_stream.h).
+  std::unique_ptr<ByteStream> entries;  // Mainstay's member-to-member format (entry_stream.h).
 };
 // Like OpenSnapshot(), but returns the snapshot in both formats.
 StatusOr<SnapshotStreams> OpenSnapshotStreams(mvcc::ReadView view,

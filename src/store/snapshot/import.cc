@@ -28,8 +28,8 @@ constexpr int64_t kCounterMax = int64_t{3} << 61;
 // The limit for the revision that results from --bump-revision. It is well below kCounterMax, so
 // that later snapshots of the restored store can still be imported.
 constexpr int64_t kBumpedRevisionMax = int64_t{1} << 62;
-// Returns true if `version` is newer than the etcd version that Mainstay implements. Returns false
-// if `version` cannot be parsed. The member checks such a version later, when it starts.
+// Returns true if `version` is newer than the etcd version that Mainstay implements. A version that
+// cannot be parsed gives false, and is left for the member to check at startup.
 bool IsNewer(std::string_view version) {
   return ParseServerVersion(version) > ParseServerVersion(kEtcdVersion);
 }
@@ -131,8 +131,8 @@ class Importer {
     if (key == "consistent_index") {
       MS_ASSIGN_OR_RETURN(const uint64_t index, Number(key, value));
       out_.position.index = Index(index);
-      // Do not copy this entry. Finish() stores the index separately, as the backend's applied
-      // position.
+      // Do not copy consistent_index into the new store as an ordinary entry. Finish() writes the
+      // applied index separately.
       return absl::OkStatus();
     }
     if (key == "term") {

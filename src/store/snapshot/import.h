@@ -51,8 +51,8 @@ struct ImportOptions {
   // revision.
   uint64_t bump_revision = 0;
   size_t batch_bytes = 1 << 20;
-  // Maximum size of one entry (key plus value) in an entry stream. An entry is buffered in memory
-  // until it has arrived completely.
+  // Maximum size of one entry (key plus value) for BeginEntryStreamImport(). The limit bounds
+  // memory use, because an entry is buffered until it has arrived completely.
   uint64_t entry_bytes_max = 32 << 20;
   // Called after each batch with the total number of key and value bytes read so far.
   std::function<void(uint64_t bytes)> progress = nullptr;
@@ -92,9 +92,9 @@ class StreamingImport {
   // Completes the import after the last chunk.
   virtual StatusOr<Imported> Finish() = 0;
 };
-// Starts importing a snapshot in the entry stream format (entry_stream.h). Entries are written to
-// `to` as they arrive. The applied Raft index, which makes the store usable, is written only after
-// the stream's checksum has been verified.
+// Starts importing a snapshot in the format that Mainstay members send to each other
+// (entry_stream.h). Entries are written to the backend `to` as they arrive. The store stays
+// unusable until the checksum has been verified, because the applied Raft index is written last.
 StatusOr<std::unique_ptr<StreamingImport>> BeginEntryStreamImport(backend::Backend& to,
                                                         ImportOptions options);
 // Starts importing a snapshot in bbolt format. A bbolt database cannot be read sequentially, so the

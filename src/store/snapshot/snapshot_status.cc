@@ -72,8 +72,8 @@ StatusOr<Newest> FindNewest(BoltReader& reader, int64_t at) {
         }
         return absl::OkStatus();
       }));
-  // The current revision is at least the compacted revision. The "key" bucket alone may suggest a
-  // lower one, because compaction can remove the newest entry if that entry is a tombstone.
+  // Raise the revision to at least the compacted revision. The newest entry in the "key" bucket can
+  // be older than the last compaction, because compaction removes tombstones.
   out.revision = std::max({out.revision, out.compacted, int64_t{1}});
   return out;
 }
