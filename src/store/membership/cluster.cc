@@ -128,8 +128,8 @@ bool View::ReadyToRemoveVoter(MemberId id) const {
 
 bool View::ReadyToPromote(MemberId) const {
   const std::vector<MemberId> voters = Voters();
-  // The first + 1 counts the learner as a started voter, because it is already replicating the Raft
-  // log.
+  // Count the learner as a started voter (hence Started() + 1), because it is already replicating
+  // the Raft log.
   return Started(*this, voters) + 1 >= Quorum(voters.size() + 1);
 }
 

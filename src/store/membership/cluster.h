@@ -68,9 +68,8 @@ struct View {
   // Returns true if `id` is the only voting member. Removing that member must be prevented, because
   // it would make an etcd member panic.
   bool IsOnlyVoter(MemberId id) const { return Voters() == std::vector{id}; }
-  // Returns true if, after adding a voter, the voters that have already started
-  // (Member::IsStarted()) would still form a quorum. This is one of the checks of
-  // --strict-reconfig-check.
+  // Returns true if the started voters (see Member::IsStarted()) would still form a quorum after
+  // one more voter is added. This is one of the checks of --strict-reconfig-check.
   bool ReadyToAddVoter() const;
   // Like ReadyToAddVoter(), but for removing the voter `id`.
   bool ReadyToRemoveVoter(MemberId id) const;

@@ -26,9 +26,9 @@ struct Member {
   friend bool operator==(const Member&, const Member&) = default;
 };
 
-// Computes a member ID as etcd does: the first 8 bytes of the SHA-1 of the sorted peer URLs,
-// `token`, and `unix_seconds` in decimal. At bootstrap, pass the cluster token and no time. For
-// MemberAdd, pass an empty token and the current time.
+// Computes a member ID as etcd does. The ID is the first 8 bytes of a SHA-1 over the sorted peer
+// URLs, `token`, and `unix_seconds` in decimal. At bootstrap, pass the cluster token and no time.
+// For MemberAdd, pass an empty token and the current time.
 MemberId ComputeMemberId(std::vector<std::string> peer_urls,
                          std::string_view token,
                          std::optional<int64_t> unix_seconds = std::nullopt);
