@@ -303,9 +303,8 @@ absl::StatusOr<SnapshotInfo> Client::Snapshot(
         if (info.bytes == 0 && sink_status.ok()) {
           return ended;
         }
-        // The sink has already received data, and a retry would send it the same data again. Return
-        // OK so that Transport does not retry. Any real error reaches the caller through
-        // `sink_status`.
+        // Return OK so that Transport does not retry the download. A retry would pass the same data
+        // to `sink` a second time. Any real error reaches the caller through `sink_status`.
         sink_status.Update(FromGrpc(ended));
         return grpc::Status();
       });

@@ -125,8 +125,8 @@ std::optional<HttpProxy> ChooseProxy(const ProxySettings& settings,
   const std::string name = absl::AsciiStrToLower(std::string(host));
   const std::vector<std::string> entries =
       Split(absl::AsciiStrToLower("localhost,127.0.0.0/8,::1," + settings.no_proxy), ',');
-  // The first entry, "localhost", is compared exactly. Excludes() would also match its subdomains,
-  // which Go does not treat as loopback.
+  // Compare the host with "localhost", the first entry, exactly. Excludes() would also match names
+  // such as "a.localhost", for which Go does use the proxy.
   const bool direct =
       name == entries.front() ||
       std::any_of(entries.begin() + 1, entries.end(),

@@ -85,9 +85,9 @@ class LeaseKeeper::Impl {
         break;
       }
     }
-    // `finished_` means that the lease is gone but the stream still works. Cancel the stream, so
-    // that Finish() does not block. A stream that broke is not canceled, because that could hide
-    // its error.
+    // If the lease is gone (`finished_`), the stream is still open, so cancel the stream to keep
+    // Finish() from blocking. Do not cancel a broken stream, because the cancellation could hide
+    // the real error.
     if (finished_) {
       context.TryCancel();
     }

@@ -17,12 +17,13 @@ namespace mainstay::client {
 
 class MigrationClient {
  public:
-  // Creates a client and calls Login() with the timeout in `login`.
+  // Creates a client and logs in. `login` sets the timeout of the login.
   static StatusOr<MigrationClient> Create(Options options, CallOptions login);
 
   // Logs in and stores the token for later calls. Does nothing if Options::user is empty.
   Status Login(CallOptions call);
-  // Sends one migration step to the member and returns the resulting state of the migration.
+  // Asks the member to perform one step of the migration, and returns the resulting migration
+  // state.
   StatusOr<migrationpb::State> Step(const migrationpb::StepRequest& request, CallOptions call);
   // Reads keys from the migration's target cluster.
   StatusOr<pb::RangeResponse> Range(const pb::RangeRequest& request, CallOptions call);

@@ -66,8 +66,8 @@ class ResponseQueue {
     MutexLock lock(mu_);
     return stopped_;
   }
-  // Appends a response. It takes up `counts_as` of the queue's `count_max` places, so a large
-  // response can count as several.
+  // Appends a response, which counts as `counts_as` responses toward the queue's limit. If the
+  // queue is full, first waits or drops the oldest responses, as selected by WhenFull.
   void Push(Response response, size_t counts_as = 1) {
     MutexLock lock(mu_);
     while (count_ >= count_max_ && !stopped_) {

@@ -101,27 +101,31 @@ bool IsInGrpcLibrary(const void* code) {
 
 // Makes gRPC connections offer the same curves and cipher suites as Go's TLS client.
 //
-// By default gRPC offers only the curve P-256 and AES-GCM, and it has no setting for the curves.
-// With TLS 1.2, that excludes servers with a P-384 or P-521 key (which --auto-tls generates) and
-// some --cipher-suites settings. OpenSSL calls this hook for every new connection in the process.
-// The hook recognizes gRPC's connections by their verify callback and ignores all others.
+// By default, gRPC offers only the curve P-256 and AES-GCM, and it has no setting for the curves.
+// With TLS 1.2, gRPC therefore cannot connect to a server with a P-384 or P-521 key, such as an
+// --auto-tls key. Some --cipher-suites settings fail too.
+//
+// OpenSSL calls this hook for every new connection in the process. The hook recognizes gRPC's
+// connections by their verify callback and ignores all others.
 void OfferWhatGoOffers(void* connection, void*, CRYPTO_EX_DATA*, int, long, void*) {  // NOLINT
   SSL* const ssl = static_cast<SSL*>(connection);
   if (!IsInGrpcLibrary(reinterpret_cast<const void*>(SSL_get_verify_callback(ssl)))) {
     return;
   }
-  // OpenSSL's configuration may reject one of the two lists below, in which case gRPC's own list
-  // stays in effect. ERR_set_mark() and ERR_pop_to_mark() discard the resulting error.
+  // Set the curves and cipher suites, ignoring errors. If OpenSSL's configuration rejects a list,
+  // gRPC's default stays in effect. ERR_set_mark() and ERR_pop_to_mark() remove the error from
+  // OpenSSL's error queue.
   ERR_set_mark();
   SSL_set1_groups_list(ssl, "P-256:X25519:P-384:P-521");
   SSL_set_cipher_list(ssl, "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES+SHA1");
   ERR_pop_to_mark();
 }
 
-// Verifies the server's certificate by the same rules as Go's TLS client. This replaces gRPC's
-// built-in check, which has three drawbacks: it accepts only self-signed CAs as trust anchors, it
-// falls back to the common name when it checks the host name, and it does not say why it rejects a
-// certificate.
+// Verifies the server's certificate by the same rules as Go's TLS client. This class replaces
+// gRPC's built-in check, which has three drawbacks:
+// - It accepts only self-signed CAs as trust anchors.
+// - It falls back to the common name when it checks the host name.
+// - It does not say why it rejects a certificate.
 class ServerVerifier : public grpc::experimental::ExternalCertificateVerifier {
  public:
   using Request = grpc::experimental::TlsCustomVerificationCheckRequest;
@@ -183,9 +187,9 @@ StatusOr<std::shared_ptr<grpc::ChannelCredentials>> TlsCredentials(const TlsOpti
   return e::TlsCredentials(options);
 }
 
-// Sends one Status request on `channel`. gRPC has no API that says why a channel is down. This call
-// therefore does not wait for a connection, so that it fails with the connection error as its
-// message.
+// Sends one Status request on `channel` without waiting for a connection. If the channel is down,
+// the request fails with the connection error as its message. gRPC offers no other way to learn why
+// a channel is down.
 StatusOr<pb::StatusResponse> Probe(const std::shared_ptr<grpc::Channel>& channel,
                                    std::chrono::nanoseconds timeout) {
   grpc::ClientContext context;
@@ -228,8 +232,8 @@ grpc::ChannelArguments Arguments(const Options& options) {
   args.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 100);
   args.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, 1000);
   args.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 3000);
-  // Turn off gRPC's retries. Transport retries calls itself, because only it knows which calls are
-  // safe to repeat.
+  // Turn off gRPC's retries. The Transport class does its own retries, because gRPC does not know
+  // which calls are safe to repeat.
   args.SetInt(GRPC_ARG_ENABLE_RETRIES, 0);
   // Give each channel its own connection. `mainstayctl check perf` relies on opening many
   // connections to the same endpoint.
@@ -247,7 +251,8 @@ void PrepareAnonymous(grpc::ClientContext& context, Transport::TimePoint deadlin
   context.AddMetadata("client-api-version", kEtcdVersion);
 }
 
-// Adds the explanation that a Mainstay server sent with its error, if there is one.
+// Returns `status` with the server's explanation of the error attached. A Mainstay server may send
+// an explanation in the call's trailing metadata.
 absl::Status WithDetail(absl::Status status, const grpc::ClientContext& context) {
   if (status.ok()) {
     return status;
@@ -405,9 +410,9 @@ absl::Status Transport::Login(TimePoint deadline) {
 }
 
 bool Transport::NeedsLogin(std::string_view text) const {
-  // With a fixed Options::token, logging in cannot help, so the result is false. A client that
-  // authenticates with a certificate also has no login, but the result is true for it. Login() then
-  // does nothing, and the request is simply retried.
+  // Return false if the application supplied its own token, because the client cannot renew that
+  // token. A client that authenticates with a certificate can get true. For such a client, Login()
+  // does nothing and the request is simply retried.
   return options_.token.empty() &&
          (text.ends_with("etcdserver: invalid auth token") ||
           text.ends_with("etcdserver: revision of auth store is old") ||
@@ -443,9 +448,8 @@ absl::Status Transport::Unary(bool repeatable, const CallOptions& call, const Se
 
 absl::Status Transport::Retry(const Attempts& how, const Send& send) {
   absl::Status status = RetryWithoutReport(how, send);
-  // Call Options::on_no_response if the error does not show that an etcd server responded. This
-  // includes Unimplemented and Unknown, because gRPC maps the HTTP errors of other kinds of servers
-  // to those codes.
+  // Call Options::on_no_response if the error suggests that no etcd server responded. Unimplemented
+  // and Unknown count too, because gRPC turns errors from a plain HTTP server into these codes.
   if (absl::IsDeadlineExceeded(status) || absl::IsUnavailable(status) ||
       absl::IsUnimplemented(status) ||
       (absl::IsUnknown(status) && !Message(status).starts_with("etcdserver: "))) {
@@ -470,18 +474,18 @@ absl::Status Transport::RetryWithoutReport(const Attempts& how, const Send& send
       return status;
     }
     // Decide whether to log in again. The error "user name is empty" normally means that the token
-    // is missing. If it persists after a login, it refers to the request itself, as in UserAdd(""),
-    // and another login would not help.
+    // is missing. After a login, however, the error means that the request has an empty name, as in
+    // UserAdd(""). Another login would not help then.
     const bool login =
         how.with_token && NeedsLogin(text) && !(logged_in && text.ends_with("is empty"));
-    // The client's own deadline was checked above, so a timeout or cancellation here came from the
-    // server. Like Unavailable, it may go away on a retry.
+    // Treat a timeout or cancellation as temporary, like Unavailable. The client's own deadline has
+    // not passed (see the check above), so the error came from the server.
     const bool transient = absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status) ||
                            absl::IsCancelled(status);
     if (!login && !NeedsOtherEndpoint(text) && !(how.repeatable && transient)) {
       return status;
     }
-    // Pause whenever every endpoint has had another attempt.
+    // Pause after each round of attempts. A round has as many attempts as there are endpoints.
     if (static_cast<size_t>(attempt) % channels_.size() == 0) {
       if (transient && how.deadline == TimePoint::max()) {
         ReportNoResponse(/*still_waits=*/true);

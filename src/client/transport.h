@@ -64,10 +64,10 @@ class Transport {
   // Sets the deadline of `context`, and adds the client API version and the auth token as metadata.
   void Prepare(grpc::ClientContext& context, TimePoint deadline, bool require_leader = false);
 
-  // Decides what to do after a stream has ended with the status `ended`. Returns OK if the caller
-  // should reopen the stream, after logging in again if that was necessary. Otherwise returns the
-  // error to report. `refusals` is the caller's count of rejected attempts since the stream last
-  // worked. This method increments it, and gives up at kAttemptsMax.
+  // Decides whether to reopen a stream that has ended with the status `ended`, and logs in again if
+  // necessary. Returns OK if the caller should reopen the stream, and otherwise the error to
+  // report. `refusals` counts how often in a row the server has rejected the stream. This method
+  // increments the count and gives up at kAttemptsMax.
   absl::Status PrepareReopen(const absl::Status& ended, int& refusals);
   // Returns true if the server's error `text` means that the request had no effect and may succeed
   // after a new login.
@@ -99,9 +99,9 @@ class Transport {
 
   Options options_;
   std::vector<std::shared_ptr<grpc::Channel>> channels_;
-  // True if the last response came from a member that is not ready. Such a member closes every
-  // connection, so it looks unreachable although it is running. This flag suppresses the misleading
-  // Options::on_unreachable report.
+  // True if the last call failed because the member was not ready. While this is set,
+  // Options::on_unreachable is not called. A member that is not ready closes every connection, so
+  // it would wrongly be reported as unreachable.
   std::atomic<bool> refused_as_not_ready_{false};
   // A counter that rotates the calls over `channels_`. Relaxed memory ordering is sufficient.
   std::atomic<size_t> next_{0};

@@ -31,9 +31,9 @@ class Watch::Impl {
   ResponseQueue<WatchResult>& responses() { return responses_; }
 
   void RequestProgress() {
-    // Hold write_mu_, because gRPC allows only one write on a stream at a time. The reader thread
-    // writes the create request without this lock. That is safe because `stream_` is still null
-    // then, so this method does not write.
+    // Hold write_mu_, because gRPC allows only one write on a stream at a time. The background
+    // thread writes the create request without the lock. The two writes cannot overlap, because
+    // `stream_` stays null until the watch has been created.
     MutexLock lock(write_mu_);
     if (stream_ == nullptr) {
       progress_wanted_ = true;
