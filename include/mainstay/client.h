@@ -83,16 +83,14 @@ struct Options {
   int send_bytes_max = 2 << 20;
   // Maximum size of a response message in bytes.
   int receive_bytes_max = INT32_MAX;
-  // Optional diagnostic callback. If a call cannot connect to any endpoint, this is called once for
-  // each endpoint with the reason for the failure. That happens at the call's deadline, or after
-  // two seconds if the call has no deadline. The callback runs on the thread that waits for the
-  // connection.
+  // Optional callback for diagnostics. If a call cannot connect to any endpoint, the callback runs
+  // once per endpoint and receives the reason. It runs at the call's deadline, or after two seconds
+  // if there is no deadline, on the thread that is waiting to connect.
   std::function<void(const std::string& endpoint, const std::string& reason)> on_unreachable{};
-  // Optional diagnostic callback, which is called once for each endpoint in two cases. In the
-  // first, a call has failed with an error that does not reveal the cause, such as a timeout or
-  // Unavailable, and `still_waits` is false. In the second, a call or stream without a deadline
-  // gets no service from any member and keeps retrying, and `still_waits` is true. The callback
-  // runs on the thread that makes the call.
+  // Optional callback for diagnosing why the cluster does not respond. It runs once per endpoint,
+  // on the thread that makes the call, in two cases:
+  // - A call has failed with an unspecific error, such as a timeout. `still_waits` is false.
+  // - A call or stream without a deadline keeps retrying in vain. `still_waits` is true.
   std::function<void(const Options& options, const std::string& endpoint, bool still_waits)>
       on_no_response{};
 };
@@ -114,10 +112,10 @@ struct SnapshotInfo {
   uint64_t bytes = 0;  // Number of bytes received, including the checksum at the end.
 };
 
-// A client of one cluster. The top of this file describes errors, retries and threading. A method
-// that returns a response message sends the etcd RPC that the message belongs to, and etcd's
-// rpc.proto defines the fields. Besides the errors in its comment, a call can fail with
-// DeadlineExceeded, Unavailable or, while authentication is on, PermissionDenied.
+// A client of one cluster. The top of this file describes errors, retries and threading. Most
+// methods send the etcd RPC of the same name, whose fields are documented in etcd's rpc.proto. In
+// addition to the errors listed for each method, any call can fail with DeadlineExceeded,
+// Unavailable or PermissionDenied.
 class Client {
  public:
   // Creates a client. If Options::user is set, this logs in and waits up to `dial_timeout` for the
@@ -199,9 +197,10 @@ class Client {
   // local state, which may be stale.
   absl::StatusOr<pb::MemberListResponse> MemberList(bool linearizable = true, CallOptions = {});
   // Adds a member with the given peer URLs. If `learner` is true, the new member does not vote
-  // until it is promoted. The response contains the new member's ID. Fails with InvalidArgument for
-  // a malformed URL, with FailedPrecondition if a URL is in use or there are too many learners, and
-  // with FailedPrecondition or Unavailable if the change would endanger the quorum.
+  // until it is promoted. The response contains the new member's ID. Fails with:
+  // - InvalidArgument if a URL is malformed.
+  // - FailedPrecondition if a URL is in use or there are too many learners.
+  // - FailedPrecondition or Unavailable if the change would endanger the quorum.
   absl::StatusOr<pb::MemberAddResponse> MemberAdd(const std::vector<std::string>& peer_urls,
                                                   bool learner,
                                                   CallOptions = {});
@@ -240,7 +239,7 @@ class Client {
   // voter.
   absl::StatusOr<pb::MoveLeaderResponse> MoveLeader(uint64_t target, CallOptions = {});
   // Validates, starts or cancels a downgrade of the cluster version. Fails with InvalidArgument
-  // unless the target is one minor version below the cluster version, and with FailedPrecondition
+  // unless the target is one minor version below the cluster version. Fails with FailedPrecondition
   // if a downgrade is already in progress.
   absl::StatusOr<pb::DowngradeResponse> Downgrade(const pb::DowngradeRequest& request,
                                                   CallOptions = {});
@@ -293,7 +292,7 @@ class Client {
   // Deletes `role` and revokes it from all users. Fails with FailedPrecondition if the role does
   // not exist, and with InvalidArgument for "root" while authentication is on.
   absl::StatusOr<pb::AuthRoleDeleteResponse> RoleDelete(std::string_view role, CallOptions = {});
-  // Allows a role to read, write, or read and write a key or a range of keys. Fails with
+  // Grants a role read, write or read-write access to a key or a range of keys. Fails with
   // FailedPrecondition if the role does not exist, and with InvalidArgument if the range is
   // invalid.
   absl::StatusOr<pb::AuthRoleGrantPermissionResponse> RoleGrantPermission(
