@@ -191,8 +191,8 @@ class HandshakeProbe : public net::ResponseSink {
   void OnHead(int, const net::Headers&) override {}
   void OnBody(std::string_view) override {}
   // Reports the result of the probe. Only a timeout or a failure before the request was sent counts
-  // as an error. A later failure is ignored: the probe has no client certificate, so the server may
-  // close the connection after it has presented its own certificate.
+  // as an error. After the handshake, the server may close the connection because the probe has no
+  // client certificate. By then the server's certificate has been verified.
   void OnEnd(const net::Ended& ended) override {
     loop_.Post([this, ended] {
       exchange_.reset();

@@ -27,8 +27,8 @@ namespace {
 
 class ProxyRouter : public net::GrpcRouter {
  public:
-  // `directory` handles MemberList calls. If it is null, those calls are forwarded to a member, so
-  // clients see the real members instead of the proxies.
+  // Creates the router. MemberList calls go to the `directory` service, which lists the proxies. If
+  // `directory` is null, MemberList is forwarded to a member, so clients see the real members.
   ProxyRouter(const ProxyContext& context, ProxyService* directory, bool ordered)
       : context_(context),
         directory_(directory),
@@ -119,9 +119,9 @@ Status CheckProxyFlags(const cli::FlagSet& flags) {
   return net::CheckCipherSuites(flags.Strings("listen-cipher-suites"));
 }
 
-// Returns an error if the client certificate at `path` has a common name. The proxy presents this
-// certificate to the members. A member takes the common name as the user name, so every client
-// without a token would act as that user.
+// Returns an error if the proxy's own client certificate, at `path`, has a common name. A member
+// treats the common name as a user name. Every client that sends no token through the proxy would
+// then act as that user.
 Status CheckNoCommonName(const std::string& path) {
   if (path.empty()) {
     return absl::OkStatus();

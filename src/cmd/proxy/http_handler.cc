@@ -81,8 +81,8 @@ class ProxyHttpHandler::HttpRequest : public net::StreamSink, public net::Respon
   void CheckHealth() {
     const auto done = [this](const StatusOr<Buffer>& response) {
       const std::string error(Message(response.status()));
-      // The probe carries no token, so a cluster with authentication rejects it. That rejection
-      // counts as healthy, because it proves that the member is working.
+      // Treat an authentication error as healthy, because it proves that the member is working. The
+      // health check sends no token, so it gets such an error whenever authentication is on.
       if (response.ok() || absl::IsPermissionDenied(response.status()) ||
           error == "etcdserver: user name is empty") {
         return Respond(kHttpOk, R"({"health":"true","reason":""})");

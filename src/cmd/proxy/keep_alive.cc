@@ -1,6 +1,6 @@
-// The gRPC proxy's LeaseKeepAlive service. Client streams with the same CallerMetadata share one
-// stream to a member. Every request is forwarded, so a response always proves that the lease was
-// renewed after the client sent its request.
+// The gRPC proxy's LeaseKeepAlive service. Client streams with the same auth token and
+// require-leader flag share one stream to a member. Every request is forwarded, so a response
+// always proves that the lease was renewed after the client sent its request.
 #include <cstdint>
 #include <map>
 #include <memory>
@@ -23,7 +23,7 @@ constexpr size_t kSharedRenewalsMax = 1 << 18;
 
 class RenewalCall;
 
-// One stream to a member, and the client streams that share it.
+// One LeaseKeepAlive stream from the proxy to a member, and the client streams that share it.
 struct RenewalStream {
   std::unique_ptr<UpstreamCall> upstream;
   std::map<uint64_t, RenewalCall*> clients;
@@ -101,9 +101,9 @@ void RenewalStream::OnResponse(const Buffer& bytes) {
   }
 }
 
-// Handles the end of the shared stream to the member. A client's call fails if it is waiting for a
-// renewal, or if the member reported that it has no leader. All other calls stay open, and their
-// next request opens a new shared stream.
+// Handles the end of the shared stream to the member. Client calls that are waiting for a renewal
+// fail. If the member has no leader, all client calls fail. The remaining calls stay open, and
+// their next request opens a new shared stream.
 void RenewalStream::OnEnd(const Status& status) {
   upstream.reset();
   waiting.clear();

@@ -51,9 +51,9 @@ std::vector<KeyInterval> EnterNamespace(const std::string& prefix,
     }
     KeyInterval keys{access.GetString(part, key),
                      end != nullptr ? access.GetString(part, end) : ""};
-    // Add the prefix, unless both the key and the range end are empty. The member must reject that
-    // request, and a prefix would make it valid. A watch always gets the prefix, because it may
-    // have an empty key.
+    // Add the prefix, unless both the key and the range end are empty. Such a request is invalid,
+    // and adding the prefix would keep the member from rejecting it. Watch requests always get the
+    // prefix, because an empty key is valid in a watch.
     if (!keys.key.empty() || !keys.end.empty() ||
         part.GetDescriptor() == etcdserverpb::WatchCreateRequest::descriptor()) {
       access.SetString(&part, key, keys.key.insert(0, prefix));

@@ -19,13 +19,13 @@
 namespace mainstay::proxy {
 namespace {
 
-// The size of a response is unknown until it arrives. In the meantime, this estimate is charged to
-// the memory budget of the client's connection.
+// The estimated size of a response that has not arrived yet. The proxy charges this amount to the
+// memory budget of the client's connection until the real size is known.
 constexpr size_t kExpectedResponseBytes = 512 << 10;
 // Maximum number of RangeStream calls that one client connection may have open. Further calls wait.
-// All clients share the proxy's connection to a member, and the member delays every read on that
-// connection once 32 MiB of responses are unread. The limit keeps one slow client from causing that
-// delay.
+// The limit keeps a slow client from stalling the others, since all clients share the proxy's
+// connection to a member. The member delays all reads on a connection that has 32 MiB of unread
+// responses.
 constexpr size_t kStreamsOfConnectionMax = 16;
 // A write invalidates the cached reads that overlap its key ranges. A transaction with more ranges
 // than this clears the whole cache instead, which is cheaper than comparing every range.
@@ -65,8 +65,8 @@ class RelayedCall : public SingleRequestCall {
  public:
   RelayedCall(const IncomingCall& incoming, ReadState& reads)
       : SingleRequestCall(incoming), reads_(reads) {}
-  // If the call ends before the member has responded, its write may still have been applied. The
-  // destructor therefore invalidates the cached reads of the keys that the request changes.
+  // Invalidates the cached reads of the keys that this request writes. This is needed if the call
+  // ends before the member has responded, because the write may have been applied anyway.
   ~RelayedCall() override {
     reads_.cache.Invalidate(changed_);
     if (waiting_ || holds_turn_) {
@@ -122,9 +122,9 @@ class RelayedCall : public SingleRequestCall {
     const MonoTime now = in().context.loop.now();
     const bool cacheable = request.serializable();
     revision_before_ = reads_.revision_seen;
-    // In `ordered` mode, a read must not return an older revision than any earlier response. A
-    // proxy that has just started does not know what it returned before its restart, so it makes
-    // the first read linearizable.
+    // In `ordered` mode, make the read linearizable if the proxy has not seen a revision yet. This
+    // mode promises that revisions never go backward, but a restarted proxy does not know which
+    // revisions it returned before.
     serializable_ = cacheable && !(reads_.ordered && revision_before_ == 0);
     request.set_serializable(false);
     Buffer linearizable = wire::Serialize(request);
@@ -145,8 +145,8 @@ class RelayedCall : public SingleRequestCall {
     Forward(wire::Serialize(request));
   }
 
-  // Sends the request to a member. If the response may contain key-values, it can be large. In that
-  // case, this first waits until the memory budget of the client's connection has capacity.
+  // Sends the request to a member. A request that can return key-values may have a large response.
+  // Such a request first waits until the client's connection has space in its memory budget.
   void Forward(Buffer request) {
     if (ended()) {
       return;
@@ -231,8 +231,8 @@ class RelayedCall : public SingleRequestCall {
 
   void OnUnaryResponse(const StatusOr<Buffer>& response) {
     // Move the saved request into a local variable, so that it is freed when this method returns.
-    // The call object lives until the client has read the response, and the memory budget no longer
-    // accounts for the request during that time.
+    // Otherwise the request would stay in memory, outside any memory budget, until the client has
+    // read the response.
     Buffer linearizable = std::exchange(linearizable_request_, {});
     // Only the response's header is needed. The header has the same field number in every response
     // type, so parse the response as a CompactionResponse, which has no other fields.
@@ -245,8 +245,8 @@ class RelayedCall : public SingleRequestCall {
       reads_.revision_seen = std::max(reads_.revision_seen, revision);
       reads_.cache.Fill(ticket_, *response, revision);
     } else if (!serializable_) {
-      // A linearizable read returned a lower revision than an earlier response, so the cluster must
-      // have been restored from a snapshot. Continue from the lower revision.
+      // Lower `revision_seen` to this response's revision. A linearizable read returned a lower
+      // revision than an earlier response, so the cluster must have been restored from a snapshot.
       reads_.revision_seen = revision;
     } else if (reads_.ordered) {
       // This member returned an older revision than the proxy has already served. Repeat the read
@@ -260,8 +260,8 @@ class RelayedCall : public SingleRequestCall {
   ReadState& reads_;
   std::unique_ptr<UpstreamCall> upstream_;
   std::vector<KeyInterval> changed_;
-  // Set while this call is a RangeStream that waits in its connection's StreamQueue. It holds the
-  // call's position in the queue and the request to send.
+  // Set while this RangeStream call waits because its client connection has too many open streams.
+  // Holds the call's position in StreamQueue::waiting and the request to send later.
   std::optional<std::pair<std::list<RelayedCall*>::iterator, Buffer>> waiting_;
   bool holds_turn_ = false;
   // The remaining fields are used only for Range calls.

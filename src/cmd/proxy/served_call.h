@@ -56,8 +56,7 @@ class ServedCall : public net::GrpcSink {
   const IncomingCall& in() const { return in_; }
   const std::string& address() const { return address_; }  // Returns the client's address.
   // Returns the method and metadata for forwarding this call to a member. The result has no
-  // timeout. None is needed, because the forwarded call is canceled when the client's deadline ends
-  // this call.
+  // timeout, because the forwarded call is canceled anyway when the client's deadline expires.
   UpstreamHead head() const;
 
  private:
@@ -83,8 +82,8 @@ class SingleRequestCall : public ServedCall {
   bool requested_ = false;
 };
 
-// Handles a group of gRPC methods. It creates a ServedCall for each call and owns the state that
-// these calls share.
+// The interface of a proxy component that handles a group of gRPC methods. Serve() creates a
+// ServedCall for each incoming call. The service owns the state that its calls share.
 class ProxyService {
  public:
   virtual ~ProxyService() = default;

@@ -46,8 +46,8 @@ struct GatewayState {
   size_t tunnels_left = 0;
 };
 
-// A socket that calls one callback, `on_event`, whenever it is readable, writable or due to be
-// flushed. The event loop owns the socket.
+// A socket that calls its `on_event` callback whenever it is readable or writable, or the event
+// loop asks it to flush. The event loop owns the socket.
 class GatewaySocket : public net::Pollable {
  public:
   // Adds a socket to `loop` and takes ownership of `fd`. Returns null if epoll rejects it.
@@ -113,8 +113,8 @@ class Tunnel {
   }
 
  private:
-  // Returns the next member that this tunnel has not tried yet, or null if it has tried them all.
-  // Members that failed recently are tried last. They are not skipped, so that a cluster is
+  // Returns the next member to connect this client to, or null if all members have been tried.
+  // Members that failed recently are tried last instead of being skipped. A cluster is therefore
   // reachable as soon as it has recovered.
   GatewayState::Remote* PickRemote() {
     for (const bool any : {false, true}) {
@@ -247,8 +247,8 @@ StatusOr<net::Url> ParseTcpAddress(std::string text, std::string_view default_ho
   return url;
 }
 
-// Resolves the host of `url` synchronously, and returns an empty list on failure. IPv4 addresses
-// come first, because the gateway listens on the first address and etcd's gateway prefers IPv4.
+// Resolves the host of `url` synchronously. Returns an empty list on failure. IPv4 addresses come
+// first, so that the gateway listens on IPv4 if possible, as etcd's gateway does.
 std::vector<SocketAddress> LookUpNow(const net::Url& url) {
   auto out = LookUpHost(url.host, std::to_string(url.port)).value_or(std::vector<SocketAddress>());
   std::partition(out.begin(), out.end(),

@@ -18,9 +18,9 @@ namespace mainstay::proxy {
 namespace {
 
 constexpr size_t kUpstreamCallsMax = 65536;
-// The HTTP/2 flow-control window of each stream to a member. It limits how much gRPC buffers while
-// the proxy's client is not reading. The window is small because no memory budget accounts for
-// those buffers.
+// The HTTP/2 flow-control window of each stream to a member. The window limits how much gRPC
+// buffers for a client that is not reading. It is small because gRPC's buffers do not count toward
+// the proxy's memory limits.
 constexpr int kStreamWindowBytes = 256 << 10;
 constexpr std::chrono::milliseconds kEndpointPoll{50};
 constexpr int kEndpointPollsMax = 100;
@@ -131,9 +131,9 @@ class ChannelPool : public Upstream {
                                  &queue_, new QueueTag(again));
   }
 
-  // Returns the next connected channel, in round-robin order. If no channel is connected, returns
-  // null, unless `any` is true. In that case it returns a disconnected channel, so that the call
-  // fails with gRPC's description of the connection error.
+  // Returns the next connected channel, in round-robin order. If no channel is connected and `any`
+  // is false, returns null. If `any` is true, returns a disconnected channel instead, so that the
+  // call fails with gRPC's connection error.
   std::shared_ptr<grpc::Channel> Pick(bool any) {
     for (size_t i = 0; i < channels_.size(); ++i) {
       const auto place = static_cast<ptrdiff_t>(next_++ % channels_.size());
@@ -242,8 +242,8 @@ class ChannelPool::CallState : public std::enable_shared_from_this<CallState> {
       stream_->Read(&received_, Tag(&CallState::OnRead));
     }
   }
-  // Starts reading even if the call failed to start (`ok` is false). The read then fails too, and
-  // OnRead() responds by fetching the call's final status.
+  // Starts reading even if the call failed to start (`ok` is false). The read then fails too, which
+  // makes OnRead() fetch the call's final status.
   void OnStarted(bool ok) {
     can_read_ = true;
     OnWritten(ok);

@@ -2,13 +2,11 @@
 // one watch stream to a member. That shared stream is called a feed (WatchFeed).
 //
 // Each new watcher starts with a feed of its own, so that the member checks the client's
-// permissions and reports the start revision. Equivalent feeds are merged later: a feed hands its
-// watchers to another feed that has caught up with the store, provided that they will miss no
-// events there.
+// permissions and reports the start revision. Later, the watcher moves to an equivalent feed that
+// has caught up with the store, if the move skips no events.
 //
-// If a client stops reading, its watchers leave their feeds. When it reads again, they get new
-// feeds that start where they stopped. Each watcher tracks the next revision that it needs, so no
-// event is lost or repeated.
+// If a client stops reading, its watchers leave their feeds. When the client reads again, each
+// watcher gets a new feed that starts at the watcher's next revision. No event is lost or repeated.
 #include <algorithm>
 #include <chrono>
 #include <cstdint>
@@ -31,8 +29,8 @@ using etcdserverpb::WatchResponse;
 
 constexpr int64_t kNoWatchId = -1;
 constexpr size_t kWatcherBytesMax = 256 << 20;
-// Maximum number of watch streams to the members. Upstream allows 65,536 calls in total, and the
-// rest are left for other methods.
+// Maximum number of watch streams from the proxy to the members. The proxy makes at most 65,536
+// calls at once, so this limit leaves capacity for other methods.
 constexpr size_t kFeedsMax = 48000;
 constexpr std::chrono::milliseconds kFeedReopenPause{100};
 
@@ -42,20 +40,20 @@ class ProxiedWatchCall;
 struct FeedRegistry {
   Gauge& shared_watchers;
   Counter& shared_events;
-  // The feeds (watch streams to a member) that have caught up with the store. A new feed with the
-  // same WatchFeed::key_ can hand its watchers to one of these.
+  // The watch streams to the members that have caught up with the store, keyed by watch request and
+  // caller metadata. Watchers with the same key can share one of these streams.
   std::multimap<std::string, WatchFeed*> caught_up{};
   size_t watcher_bytes = 0;
   size_t feeds = 0;
-  // What one client connection is using: the memory of its watchers, and their number.
+  // The total memory and the number of the watchers of one client connection.
   struct Share {
     size_t bytes = 0, watchers = 0;
   };
   // The usage of each client connection, keyed by the client's address.
   std::map<std::string, Share> shares{};
 
-  // Returns true if the client connection from `address` may create another watcher. A single
-  // connection may use only half of kWatcherBytesMax and half of kFeedsMax.
+  // Returns true if the client connection from `address` may create another watcher. One connection
+  // may use only half of the proxy's limits on watcher memory and on streams to the members.
   bool HasCapacityFor(const std::string& address) const {
     const auto found = shares.find(address);
     const Share own = found != shares.end() ? found->second : Share();
@@ -86,11 +84,13 @@ struct ProxiedWatcher {
   std::shared_ptr<WatchFeed> feed;
   bool created = false;
   int64_t next = 0;  // All events before this revision have been sent to the client.
-  // The client knows, from an event or a notification, that it has all events up to this revision.
+  // The latest revision that the client knows this watcher has reached, from an event or a progress
+  // notification.
   int64_t reported = 0;
   // The revision in the member's last progress response for this watcher, or 0 if there was none.
   int64_t confirmed = 0;
-  // Estimated memory usage. The estimate includes a WatchFeed, even if the watcher shares one.
+  // Estimated memory usage of this watcher. The estimate always includes a whole stream to a member
+  // (WatchFeed), even if that stream is shared.
   size_t bytes = 0;
 };
 
@@ -123,7 +123,7 @@ class WatchFeed : public std::enable_shared_from_this<WatchFeed> {
   std::set<ProxiedWatcher*> watchers_;
   std::unique_ptr<UpstreamCall> upstream_;
   net::LoopTimer reopen_;
-  int64_t next_ = 0;  // The next revision that this feed expects from the member.
+  int64_t next_ = 0;  // The next revision that the member is expected to send on this stream.
   std::multimap<std::string, WatchFeed*>::iterator listing_;
 };
 
@@ -163,10 +163,10 @@ class ProxiedWatchCall : public ServedCall {
 
   void OnCreated(ProxiedWatcher& watcher, WatchResponse response) {
     if (std::exchange(watcher.created, true)) {
-      // The watcher already exists, so this is the create response of a reopened stream to the
-      // member, and the client must not see it. If the member rejected that stream, the client's
-      // token is outdated. Fail the call with Unavailable, so that the client reconnects with a new
-      // token.
+      // The proxy has reopened its stream to the member for an existing watcher. Do not forward
+      // this second create response to the client. If the member rejected the new stream, the
+      // client's token is outdated. In that case, fail with Unavailable, so that the client
+      // reconnects with a new token.
       return response.canceled() ? Finish(Unavailable(response.cancel_reason())) : void();
     }
     header_ = response.header();
@@ -183,8 +183,8 @@ class ProxiedWatchCall : public ServedCall {
     Reply(response);
   }
 
-  // Sends the events in `response` that `watcher` has not received yet. `encoded` is `response` in
-  // serialized form. It has no watch ID, because several watchers share it.
+  // Sends the events in `response` that `watcher` has not received yet. `encoded` is the serialized
+  // `response`, which several watchers share. It therefore lacks the watcher's ID.
   void OnEvents(ProxiedWatcher& watcher, const WatchResponse& response, Buffer encoded) {
     const auto& events = response.events();
     const int64_t last =
@@ -194,9 +194,9 @@ class ProxiedWatchCall : public ServedCall {
     }
     if (congested() || (!events.empty() && !in().call.memory().Reserve(encoded.size()))) {
       waiting_.insert(watcher.id);
-      // The client cannot take more data, so take the watcher off its feed and give it a new feed
-      // later. Use a timer for that, because there is no callback when the memory budget has
-      // capacity again.
+      // The client cannot take more data, so detach the watcher from its stream to the member.
+      // ResumeSoon() opens a new stream for the watcher after a pause. A timer is needed because
+      // the memory budget does not signal when space becomes free.
       ResumeSoon(kFeedReopenPause);
       return WatchFeed::Remove(watcher);
     }
@@ -225,9 +225,9 @@ class ProxiedWatchCall : public ServedCall {
     Send(std::move(message));
   }
 
-  // Records the member's progress response for `watcher`. Once every watcher of this call has such
-  // a response, sends the client one progress notification with the lowest of their revisions. As
-  // in etcd, nothing is sent if a watcher is behind a revision that the client has already seen.
+  // Records that the member has reported progress up to `revision` for `watcher`. Once all of the
+  // client's watchers have reported, sends one progress notification with the lowest revision. As
+  // in etcd, the notification is skipped if the client has already seen a higher revision.
   void OnProgress(ProxiedWatcher& watcher, int64_t revision) {
     if (unconfirmed_.erase(watcher.id) == 0) {
       return;
@@ -318,9 +318,9 @@ class ProxiedWatchCall : public ServedCall {
     }
   }
 
-  // After `pause`, opens new feeds for the watchers in `waiting_` and resumes reading the client's
-  // requests. The work runs from a timer even without a pause. The caller may be a feed that is
-  // iterating over its watchers, and a client request could remove one of them.
+  // After `pause`, opens new streams to a member for the watchers in `waiting_`, and resumes
+  // reading the client's requests. A timer is used even if `pause` is zero. Handling a request
+  // immediately could remove a watcher while the caller is iterating over the watchers.
   void ResumeSoon(std::chrono::nanoseconds pause = {}) {
     resume_.Set(pause, [this] {
       if (!congested()) {
@@ -343,7 +343,8 @@ class ProxiedWatchCall : public ServedCall {
 
   FeedRegistry& registry_;
   std::map<int64_t, ProxiedWatcher> watchers_;
-  // IDs of the watchers that left their feeds because the client could not take more events.
+  // IDs of the watchers that are paused because the client could not take more events. They have no
+  // stream to a member until ResumeSoon() opens one.
   std::set<int64_t> waiting_;
   // IDs of the watchers for which the member has not responded to a progress request yet.
   std::set<int64_t> unconfirmed_;
@@ -387,10 +388,12 @@ void WatchFeed::Open() {
   etcdserverpb::WatchCreateRequest& create = *request.mutable_create_request();
   create = (*watchers_.begin())->request;
   create.set_start_revision(next_);
-  // Always ask for progress notifications, which advance `next_` while the watched keys do not
-  // change. Otherwise a compaction could pass `next_`, and the stream could not be reopened there.
+  // Always ask for progress notifications, so that `next_` advances even while the watched keys do
+  // not change. Otherwise revision `next_` could be compacted, and reopening the stream at that
+  // revision would fail.
   create.set_progress_notify(true);
-  // shared_from_this() keeps the feed alive even if its last watcher leaves during the callback.
+  // shared_from_this() keeps this WatchFeed alive during OnResponse(). Its watchers own it, and
+  // OnResponse() may remove the last of them.
   upstream_ = context_.upstream.Open(
       head_, [this](const Buffer& bytes) { shared_from_this()->OnResponse(bytes); },
       [this](const Status& status) { OnEnd(status); });
@@ -398,8 +401,8 @@ void WatchFeed::Open() {
 }
 
 void WatchFeed::RequestProgress() {
-  // Skip the request if one is already queued. Only the stream's first write is a create request,
-  // so two queued writes must include a progress request.
+  // Do not send a progress request if one is already queued. Only the stream's first write is a
+  // create request, so two queued writes must include a progress request.
   if (upstream_ != nullptr && upstream_->queued_writes() < 2) {
     etcdserverpb::WatchRequest request;
     request.mutable_progress_request();
@@ -414,10 +417,9 @@ void WatchFeed::OnResponse(const Buffer& bytes) {
   }
   Distribute(response);
   if (response.canceled()) {
-    // The member has canceled the stream, and there are two cases. After a compaction, Distribute()
-    // has kept the watchers that need only later revisions, and an OK status makes OnEnd() reopen
-    // the stream for them. After a rejected create request, Distribute() has already reported the
-    // error to every client.
+    // The member has canceled the watch, so end this stream. There are two causes:
+    // - A rejected create request. Distribute() has already reported the error to every client.
+    // - A compaction. The OK status makes OnEnd() reopen the stream for the unaffected watchers.
     return OnEnd(response.created() ? Internal(response.cancel_reason()) : absl::OkStatus());
   }
   if (!response.events().empty()) {
