@@ -62,9 +62,9 @@ bool CorruptionMonitor::Due(MonoTime* at, std::chrono::nanoseconds every, MonoTi
     return false;
   }
   *at = now + every;
-  // Only the leader runs these checks, and not during a live migration from etcd. A migration can
-  // write one revision in several Raft entries, so two healthy members may have different hashes at
-  // the same revision.
+  // Skip the periodic and compaction checks on followers and during a live migration from etcd. A
+  // migration can spread one revision over several Raft entries, so two healthy members may have
+  // different hashes at the same revision.
   return p_.peers != nullptr && p_.shared.leadership.leads() && !p_.cluster.migrating();
 }
 
@@ -113,10 +113,12 @@ void CorruptionMonitor::QueryPeers(int64_t revision,
       });
 }
 
-// Normally requests each peer's hash at the revision of `own`. That does not work if the store was
-// compacted at exactly that revision: a peer would return the hash that it saved before the
-// compaction, while `own` was computed after it. In that case, this function requests each peer's
-// current hash, which is always computed afresh, and ignores peers at other revisions.
+// Normally requests each peer's hash at the same revision as `own`, this member's hash.
+//
+// The exception is a store that was compacted at exactly that revision. A peer would then return a
+// hash that it saved before the compaction, whereas `own` was computed after the compaction. So
+// this function instead requests each peer's current hash, which is never a saved one. Peers at
+// other revisions are ignored.
 void CorruptionMonitor::QueryComparableHashes(const PeerHashResponse& own,
                                       std::chrono::nanoseconds own_hash_took,
                                       absl::AnyInvocable<void(PeerResponses)> then) {
@@ -137,10 +139,9 @@ void CorruptionMonitor::QueryComparableHashes(const PeerHashResponse& own,
 
 // ---- The initial check
 
-// Catches up with the leader through a read barrier, and then compares this member's hash with its
-// peers' hashes. Catching up is necessary because the store is out of date at startup. The peers
-// may already have compacted the store's revision away, and could then not compute a hash for that
-// revision.
+// Catches up with the leader through a read barrier, and then compares this member's hash with the
+// peers' hashes. Without catching up, this member could request a hash for an old revision that the
+// peers have already compacted away.
 void CorruptionMonitor::CheckAtStart() {
   p_.barrier([this](bool reached) {
     if (!reached) {
@@ -244,9 +245,9 @@ void CorruptionMonitor::JudgeStart(const PeerHashResponse& own, const PeerRespon
 // ---- The periodic check
 
 void CorruptionMonitor::CheckPeriodically() {
-  // Hash this member's store before and after querying the peers. The peers' hashes are compared
-  // with `before`. `after` is computed after a read barrier, so its revision is at least that of
-  // every healthy peer. A peer that reported a higher revision is corrupt.
+  // Hash this member's store twice. The first result (`before`) is compared with the peers' hashes.
+  // The second result (`after`) follows a read barrier, so no healthy peer can have reported a
+  // higher revision. A peer that did is corrupt.
   p_.hash(0, [this, began = p_.clock.Now()](const PeerHashResponse& before) {
     if (before.error != Error::kOk) {
       periodic_running_.store(false);
@@ -326,8 +327,8 @@ void CorruptionMonitor::CheckCompactions() {
   CheckCompaction(std::move(hashes), 0);
 }
 
-// Compares this member's compaction hash hashes[at] with the peers' hashes of the same compaction.
-// If the result is inconclusive, continues with the next older compaction.
+// Compares hashes[at], which this member computed at one compaction, with the peers' hashes of the
+// same compaction. If the result is inconclusive, continues with the next older compaction.
 void CorruptionMonitor::CheckCompaction(std::vector<mvcc::ReadView::KvHash> hashes, size_t at) {
   if (at >= hashes.size() || !p_.shared.accepting.load()) {
     MS_LOG(kInfo, "finished compaction hash check").Unsigned("number-of-hashes-checked", at);

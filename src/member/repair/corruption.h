@@ -99,8 +99,8 @@ class CorruptionMonitor {
 
   // Starts the checks that are due. Does not block.
   void Tick(MonoTime now);
-  // Returns false until the initial check has finished, if that check is enabled. The member does
-  // not report itself ready before then.
+  // Returns true once the initial corruption check has finished, or if that check is disabled.
+  // Until then, the member does not report itself ready.
   bool start_checked() const { return start_checked_.load(std::memory_order_acquire); }
 
   static constexpr std::chrono::nanoseconds kRequestTimeout = std::chrono::seconds(5);
@@ -118,8 +118,8 @@ class CorruptionMonitor {
   void QueryPeers(int64_t revision,
                 std::chrono::nanoseconds own_hash_took,
                 absl::AnyInvocable<void(PeerResponses)> then);
-  // Requests from every other member a hash that is comparable with `own`. `own` is this member's
-  // hash at its current revision.
+  // Requests a hash from every other member, for comparison with `own`. `own` is this member's hash
+  // at its current revision.
   void QueryComparableHashes(const PeerHashResponse& own,
                      std::chrono::nanoseconds own_hash_took,
                      absl::AnyInvocable<void(PeerResponses)> then);
@@ -150,8 +150,8 @@ class CorruptionMonitor {
   std::atomic<int> start_rounds_{0};
   std::atomic<bool> periodic_running_{false};
   std::atomic<bool> compaction_running_{false};
-  // The revision of the newest compaction for which JudgeCompaction() gave a conclusive result.
-  // This compaction and older ones are not checked again.
+  // The revision of the newest compaction whose hashes were compared with a conclusive result.
+  // Compactions up to this revision are not checked again.
   std::atomic<int64_t> compaction_checked_{0};
   // ---- Used only on the timer thread
   MonoTime next_periodic_;

@@ -16,15 +16,16 @@ bool KnownAndDifferent(const T& a, const T& b) {
   return a != T() && b != T() && a != b;
 }
 
-// Checks what one member says about itself (`suspect`) against what the other member knows
-// (`witness`). Returns a description of the contradiction, or an empty string if there is none.
+// Compares what two members have sent to each other. `suspect` is what the first member says about
+// itself, and `witness` is what the second member knows about the first. Returns a description of
+// any contradiction, or an empty string.
 std::string_view Contradiction(const HistoryClaim& witness, const HistoryClaim& suspect) {
   if (suspect.unused && witness.receiver == Service::kServed) {
     return "one was restored and has not served yet, but the other has seen it serve";
   }
-  // Normally it is a conflict if the suspect has published its client URLs and the witness has
-  // never seen that happen. Initial members that started from the same data are exempt, because the
-  // witness may simply not have applied the suspect's Raft entry yet.
+  // Report a conflict if the suspect has published its client URLs but the witness has no record of
+  // that. Make an exception if both members started from the same data (`same_origin`). The witness
+  // may then just be slow to apply the Raft entry with those URLs.
   const bool same_origin = !witness.history.origin.empty() &&
                            witness.history.origin == suspect.history.origin &&
                            witness.history.start == suspect.history.start &&

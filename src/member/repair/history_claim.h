@@ -19,22 +19,25 @@
 
 namespace mainstay::server {
 
-// What is known about whether a member has ever been in service in a cluster history. A member
-// enters service when it publishes its client URLs through Raft.
+// Whether a member has ever served clients in this cluster. A member counts as having served once
+// it has published its client URLs through Raft.
 enum class Service : uint8_t {
   kUnknown,  // It is not known whether the member has published its client URLs.
   kServed,  // The member has published its client URLs, or was removed from the cluster.
-  kNever,  // The member has never published its client URLs, although a quorum has done so.
+  // The member has never published its client URLs, although a quorum of the voters have published
+  // theirs.
+  kNever,
 };
 
-// The message in which a member (the sender) tells a peer (the receiver) which cluster history the
-// sender belongs to.
+// The message with which two members check that they belong to the same cluster history (sequence
+// of committed writes). It describes the sender, and what the sender knows about the receiver.
 struct HistoryClaim {
   History history;
   // True if the sender was restored from a snapshot and has not tried to publish its client URLs
   // since. See StoredHistory::unused.
   bool unused = false;
-  // True if the sender has no history ID yet and will derive one from the Raft log.
+  // True if the sender does not know the ID of its cluster history yet, and will compute that ID
+  // from a Raft entry.
   bool awaits_id = false;
   // True if the sender's own member list shows that the sender has published its client URLs.
   bool served = false;
@@ -49,9 +52,9 @@ std::string EncodeClaim(const HistoryClaim& claim);
 // Parses the result of EncodeClaim(). Returns nullopt if `text` is malformed.
 std::optional<HistoryClaim> DecodeClaim(std::string_view text);
 
-// Compares the claims that two members have sent to each other. Returns the reason why the members
-// belong to different cluster histories, or an empty string if the claims show no conflict. The
-// order of the arguments does not matter.
+// Compares the HistoryClaim messages that two members have sent to each other. Returns the reason
+// why the members belong to different cluster histories, or an empty string if there is no
+// conflict. The order of the arguments does not matter.
 std::string_view HistoryConflict(const HistoryClaim& a, const HistoryClaim& b);
 
 // Returns a description for operators, such as

@@ -19,7 +19,7 @@ namespace {
 constexpr std::chrono::seconds kHistoryRound{1};
 constexpr std::chrono::seconds kHistoryRequestTimeout{1};
 constexpr std::chrono::seconds kRefusalWarningInterval{30};
-// A peer that is not a member is forgotten after this long without a request or a response.
+// A peer that is not in the member list is forgotten after it has sent nothing for this long.
 constexpr std::chrono::seconds kStrangerSilenceMax{60};
 constexpr char kOlderStore[] =
     "the second sent a snapshot with a lower revision than the first has";
@@ -43,13 +43,14 @@ std::vector<membership::Member> MemberListOf(const MemberResponse& response) {
       .value_or(std::vector<membership::Member>());
 }
 
-// Builds a HistoryClaim on behalf of a peer that does not send one, such as an etcd member.
-// `members` is that peer's member list.
+// Builds a HistoryClaim (a description of a member's cluster history) for a peer that does not send
+// one, such as an etcd member. `members` is the member list that the peer reported.
 HistoryClaim ClaimFromMembers(const std::vector<membership::Member>& members,
                               MemberId peer,
                               MemberId self) {
-  // Start with kServed, which is the result if this member is missing from the peer's list. A
-  // missing member was removed, and a removed member counts as having been in service.
+  // `receiver` says whether the peer has seen this member serve clients. The default is kServed,
+  // for the case that this member is missing from the peer's list. This member must then have been
+  // removed, and removed members count as having served.
   HistoryClaim out{.history = {}, .receiver = Service::kServed};
   for (const membership::Member& member : members) {
     if (member.id == peer) {
@@ -98,9 +99,9 @@ void HistoryGuard::BeforePublishEntry(std::string_view entry) {
     if (!AwaitsId(*p_.cluster.view())) {
       return;
     }
-    // Normally the history ID is derived from the entry. But if etcd bootstrapped the cluster and
-    // this initial member starts late, the other members have already generated a random history
-    // ID. Adopt their ID in that case.
+    // Normally, compute the history ID from `entry`. The exception is an initial member that starts
+    // late in a cluster that etcd bootstrapped (kInherited). Its peers have already generated a
+    // random history ID, so adopt that ID instead.
     if (const History* offered = OfferedHistory();
         offered != nullptr && offered->start == HistoryStart::kInherited) {
       SetHistory(*offered);
@@ -119,8 +120,8 @@ const History* HistoryGuard::OfferedHistory() const {
     if (!peer.sends_claims || !peer.verdict.ok()) {
       continue;
     }
-    // Prefer the leader's history. A member without data admits peers of any history, so the
-    // admitted peers may disagree, and this member's data will come from the leader.
+    // Prefer the leader's history ID, because this member's data will come from the leader. The
+    // other peers may report different IDs, because a member without data accepts any peer.
     if (id == p_.shared.leadership.leader()) {
       return peer.claim->history.id != 0 ? &peer.claim->history : nullptr;
     }
@@ -137,8 +138,8 @@ void HistoryGuard::SetHistory(History history) {
   }
   stored_ = {std::move(history)};
   ShowHistory();
-  // Check the peers again. A peer that was admitted while this member had no history ID may belong
-  // to another history.
+  // Check the peers again, now that this member has a history ID. A peer that was accepted earlier
+  // may turn out to have a different ID.
   for (auto& [id, peer] : peers_) {
     if (peer.sends_claims && peer.claim->history.id != 0) {
       SetVerdict(id, peer, Judge(id, peer));
@@ -167,7 +168,8 @@ bool HistoryGuard::MayPublish() {
     publishing_ = true;
     const bool first_call = std::exchange(stored_.unused, false);
     if (!first_call) {
-      // Wait until the cleared flag is on disk. Tick() retries a failed write.
+      // Return true only once the history file on disk has `unused` = false. If writing the file
+      // failed, Tick() retries.
       return !saved_.unused;
     }
   }
@@ -218,15 +220,15 @@ std::vector<MemberId> HistoryGuard::ReviewPeers(MonoTime now, bool ready) {
   CountRefusals();
   std::vector<MemberId> out;
   for (auto& [id, peer] : peers_) {
-    // Recheck a peer that was admitted without proof that it belongs to this cluster history. While
-    // this member was still catching up, it may have known too little to reject the peer.
+    // Recheck each peer that was accepted without proof that it belongs to this cluster. This
+    // member may have been too far behind in the Raft log to notice a conflict at the time.
     if (ready && peer.verdict.ok() && !peer.vouched) {
       SetVerdict(id, peer, Judge(id, peer));
     }
     out.push_back(id);
   }
-  // Also query the members that have not made contact. Skip those that have never started, because
-  // they cannot have a history ID.
+  // Also query the members that have not contacted this member yet. Skip members that have never
+  // started, because they cannot have a history ID.
   for (const auto& [id, member] : view->members) {
     if (id != p_.self && member.IsStarted() && !peers_.contains(id)) {
       out.push_back(id);
@@ -244,13 +246,13 @@ void HistoryGuard::Query(const std::vector<MemberId>& peers,
   QueryMembers(*p_.peers, peers, {.path = path}, kHistoryRequestTimeout, std::move(then));
 }
 
-// Handles the peers' responses to a kHistoryPath query, and decides whether this member generates
-// the history ID. At most one member may generate it, so two conditions must hold:
+// Handles the peers' responses to a query for their history IDs, and decides whether this member
+// generates the cluster's history ID. Only one member may do so, which requires two conditions:
 //   - Every peer has responded that it has no history ID and will not derive one from the Raft log.
 //   - This member has the lowest member ID of all members that are able to generate a history ID.
-// An etcd peer with a lower member ID may be replaced by Mainstay after it has responded. That peer
-// queries this member before it generates an ID. Its query sets `outranked_`, which stops this
-// member from generating a second ID.
+// An etcd peer cannot generate an ID, but it may be switched to Mainstay right after responding. It
+// then queries this member before generating an ID. If its member ID is lower, that query sets
+// `outranked_`, and this member generates no ID.
 void HistoryGuard::OnClaims(const std::vector<MemberResponse>& responses, bool may_generate) {
   std::vector<MemberId> without_claim;
   {
@@ -273,10 +275,10 @@ void HistoryGuard::OnClaims(const std::vector<MemberResponse>& responses, bool m
     // Wake the timer thread, so that Tick() adopts any history ID that a peer has just reported.
     return p_.shared.timer.Wake();
   }
-  // Generate the history ID only if all peers that lack the history endpoint run etcd. Such a peer
-  // could also be an older Mainstay, whose data directory may still hold a history ID from before a
-  // version rollback. An etcd data directory never holds one, because `mainstayutl export` removes
-  // the ID. To tell the two apart, query the state hash endpoint, for which only etcd returns 404.
+  // Before generating a history ID, confirm that the peers that responded with 404 run etcd, which
+  // never has a history ID. An older Mainstay also responds with 404, but its data directory may
+  // hold an ID from before a version rollback. So query kStateHashPath, which an older Mainstay
+  // serves and etcd does not.
   Query(without_claim, kStateHashPath, [this](std::vector<MemberResponse> all) {
     GenerateIdIf(std::ranges::all_of(all, [](const MemberResponse& one) {
       return one.result.ok() && one.result->status == kHttpNotFound;
@@ -300,9 +302,9 @@ void HistoryGuard::GenerateIdIf(bool nobody_has_one) {
 std::string HistoryGuard::Respond(MemberId peer) {
   MutexLock lock(mu_);
   if (peer != raft::kNoMember && peer != p_.self) {
-    // The peer may generate a history ID after it receives this response. Add the peer to `peers_`,
-    // so that this member queries the peer before it generates an ID of its own. The member list is
-    // not enough, because this member may not have applied the peer's addition yet.
+    // Add the peer to `peers_`, so that this member queries the peer before generating a history
+    // ID. Otherwise both members could generate an ID. The member list is no substitute for
+    // `peers_`, because a newly added peer may not be in that list yet.
     Remember(peer);
     outranked_ = outranked_ || peer < p_.self;
   }
@@ -346,11 +348,11 @@ Service HistoryGuard::ServiceOf(MemberId peer, const membership::View& view) con
   if (view.removed.contains(peer) || (member != nullptr && HasServed(*member))) {
     return Service::kServed;
   }
-  // The peer has not published its client URLs in this cluster history. Only two kinds of such
-  // peers can come from another history (`suspect`):
+  // The peer has not published its client URLs in this cluster. It may still have served clients
+  // before the cluster was restored, if it is one of the following (`suspect`):
   //   - An initial member, because a restore can reuse the IDs of initial members. Initial members
-  //     have a name from the beginning, so IsStarted() is true for them.
-  //   - A peer that is not in the member list, because it may have been added before a restore.
+  //      have a name from the beginning, so IsStarted() is true for them.
+  //   - A peer that is not in the member list, because it may have been added before the restore.
   const bool suspect =
       member != nullptr ? member->IsStarted() : stored_.history.start != HistoryStart::kInherited;
   const bool well_informed =
@@ -426,8 +428,9 @@ Status HistoryGuard::Judge(MemberId id, Peer& peer) {
   }
   const HistoryClaim own = OwnClaim(id);
   const uint64_t their_id = peer.claim ? peer.claim->history.id : 0;
-  // A peer that sent a snapshot with a lower revision stays rejected. Lift that rejection if the
-  // peer has since emptied its data directory, or now reports this member's history ID.
+  // Keep rejecting a peer that once sent a snapshot with a lower revision than this member's. Stop
+  // only when the peer has emptied its data directory, or reports the same history ID as this
+  // member.
   if (peer.claim && (!peer.claim->served || (their_id != 0 && their_id == own.history.id))) {
     peer.sent_older_store = false;
   }
@@ -484,9 +487,9 @@ void HistoryGuard::SetVerdict(MemberId id, Peer& peer, Status verdict) {
     next_round_ = MonoTime{0};
     p_.shared.timer.Wake();
   }
-  // The peer is proven to belong to this cluster history if it is the leader or has published its
-  // client URLs in this history. A peer that has never published client URLs anywhere is safe too,
-  // because it has no other history.
+  // Mark an accepted peer as trusted (`vouched`) if it is the leader or has published its client
+  // URLs in this cluster. Also trust a peer that has never published client URLs anywhere, because
+  // it cannot come from another cluster history.
   const bool proved = (member != nullptr && HasServed(*member)) ||
                       id == p_.shared.leadership.leader() || (peer.claim && !peer.claim->served);
   peer.vouched = peer.vouched || (verdict.ok() && proved);
@@ -503,9 +506,9 @@ bool HistoryGuard::Refuses(MemberId peer) const {
   return found != peers_.end() && !found->second.verdict.ok();
 }
 
-// Handles the peers' responses to GET /members. A rejected peer may in fact have joined this
-// cluster history while this member was down. If the member list of a trusted peer shows the
-// rejected peer's client URLs, that peer becomes trusted too.
+// Handles the peers' responses to GET /members. If a trusted peer lists client URLs for another
+// peer, that other peer becomes trusted too. This prevents the lasting rejection of a peer that
+// joined the cluster while this member was down.
 void HistoryGuard::OnMemberLists(const std::vector<MemberResponse>& responses) {
   MutexLock lock(mu_);
   querying_members_ = false;
@@ -535,7 +538,7 @@ void HistoryGuard::OnMemberLists(const std::vector<MemberResponse>& responses) {
 
 Status HistoryGuard::AdmitSnapshot(MemberId sender, Index index, int64_t revision) {
   // Accept the snapshot unless it would lower the revision of a healthy store. A snapshot at or
-  // below the commit index cannot do that, because Raft ignores it.
+  // below the commit index is harmless, because Raft will not install it.
   if (!p_.shared.repair.store_ok() || revision >= p_.shared.revision.load() ||
       index.value() <= p_.shared.commit_index.load()) {
     return absl::OkStatus();
@@ -544,8 +547,8 @@ Status HistoryGuard::AdmitSnapshot(MemberId sender, Index index, int64_t revisio
   Peer& peer = Remember(sender);
   if (peer.sends_claims && peer.claim->history.id != 0 &&
       peer.claim->history.id == stored_.history.id) {
-    // The sender has the same history ID, a later index and a lower revision. So this member's
-    // store has diverged, and the snapshot should replace it.
+    // Accept the snapshot despite its lower revision. The sender has the same history ID and is
+    // further ahead in the Raft log, so this member's store must have diverged.
     return absl::OkStatus();
   }
   peer.sent_older_store = true;

@@ -49,34 +49,36 @@ class HistoryGuard {
     Random& random;  // Used only by the constructor.
     MetricRegistry& metrics;
     FileSystem& files;
-    WorkPool& pool;  // Runs jobs that use this object, so close it before destroying this object.
+    // Runs jobs that use this object. Close the pool before destroying this object.
+    WorkPool& pool;
     SharedState& shared;
     const membership::Cluster& cluster;
     transport::Peers* peers;  // Null if the member runs without a peer transport.
     MemberId self;
     std::string member_dir;
-    StoredHistory stored;  // The contents of the history file at startup.
+    // The contents of the history file (which records this member's history ID) at startup.
+    StoredHistory stored;
   };
   explicit HistoryGuard(Params params);
 
-  // Returns the cluster history that this member belongs to. The history ID is 0 until the member
-  // has learned it, and never changes afterward.
+  // Returns this member's cluster history, which identifies the sequence of writes since the
+  // cluster was created or last restored. The history ID is 0 until the member has learned it, and
+  // never changes afterward.
   History history() const;
 
   // ---- Determining the history ID
 
-  // Does the periodic work without blocking. It adopts or generates a history ID if this member
-  // needs one, and saves any change to the history file. While any peer is rejected, it also
-  // queries the peers again. `ready` is true once this member has published its client URLs since
-  // startup.
+  // Does the periodic work, without blocking. Obtains a history ID if this member has none, and
+  // saves any change to disk. While any peer is rejected, queries the peers again. `ready` is true
+  // once this member has published its client URLs since startup.
   void Tick(MonoTime now, bool ready);
   // Returns true if this member may publish its client URLs through Raft. A member that was just
-  // restored from a snapshot must first clear the `unused` flag in its history file. The first call
-  // starts that write, and calls return false until the write has finished.
+  // restored from a snapshot must first record on disk that it is now in use. The first call starts
+  // that write, and the method returns false until the write has finished.
   bool MayPublish();
   // Must be called before applying a Raft entry that publishes a member's client URLs. The first
-  // such entry of a cluster history determines the history ID. For that entry, the call computes
-  // the ID and blocks until the ID is saved in the history file.
+  // such entry after a bootstrap or restore determines the cluster's history ID. For that entry,
+  // this method computes the ID and blocks until the ID is saved on disk.
   void BeforePublishEntry(std::string_view entry);
 
   // ---- Admitting peers
@@ -92,27 +94,28 @@ class HistoryGuard {
   // Returns true if `peer` was rejected when it was last checked. This method takes no lock while
   // no peer is rejected.
   bool Refuses(MemberId peer) const;
-  // Decides whether a snapshot from `sender`, taken at `index` and `revision`, may replace the store.
-  // A snapshot that would lower the revision of a healthy store is accepted only if the peer has
-  // the same history ID as this member. Otherwise the method returns FailedPrecondition, and the
-  // peer stays rejected until it reports the same history ID.
+  // Decides whether a snapshot from `sender`, taken at `index` and `revision`, may replace the
+  // store. Returns FailedPrecondition if the snapshot would lower the revision of a healthy store,
+  // unless `sender` has this member's history ID. After that error, `sender` stays rejected until
+  // it reports this member's history ID or empties its data directory.
   Status AdmitSnapshot(MemberId sender, Index index, int64_t revision);
-  // Handles a request from `peer` for kHistoryPath. Returns this member's encoded HistoryClaim.
+  // Handles a request from `peer` for this member's cluster history (kHistoryPath). Returns the
+  // response body, which is an encoded HistoryClaim.
   std::string Respond(MemberId peer);
 
  private:
   static constexpr size_t kPeersMax = 64;
   struct Peer {
-    // The peer's latest description of its cluster history. If the peer sends none, as etcd does,
-    // the description is built from the peer's member list.
+    // The peer's latest description of its cluster history. An etcd peer sends no description, so
+    // HistoryGuard builds one from the peer's member list.
     std::optional<HistoryClaim> claim;
     bool sends_claims = false;
-    // True if the peer is known to belong to this member's cluster history, even if this member's
-    // own member list does not show that yet.
+    // True if the peer is known to belong to the same cluster history as this member. The proof may
+    // come from another peer's member list.
     bool vouched = false;
-    // The peer's history ID, if this member rejected the peer while StoredHistory::unused was still
-    // set. That flag is cleared when this member publishes its client URLs. The saved ID keeps the
-    // peer rejected after that.
+    // The peer's history ID, if the peer was rejected while this member was freshly restored
+    // (StoredHistory::unused). That reason for the rejection disappears once this member publishes
+    // its client URLs. Remembering the ID keeps the peer rejected anyway.
     uint64_t foreign_id = 0;
     bool sent_older_store = false;
     Status verdict;
@@ -125,9 +128,8 @@ class HistoryGuard {
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   HistoryClaim OwnClaim(MemberId peer) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Peer& Remember(MemberId id) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
-  // Forgets the peers that are not members and have been silent for a while. Rechecks the admitted
-  // peers that are not yet known to belong to this cluster history. Returns the peers that Tick()
-  // should query.
+  // Returns the peers that Tick() should query. Also forgets silent peers that are not members, and
+  // rechecks the peers that were accepted without proof of their cluster history.
   std::vector<MemberId> ReviewPeers(MonoTime now, bool ready) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void CountRefusals() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Status AdmitLocked(MemberId id, std::string_view claim) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
@@ -135,8 +137,8 @@ class HistoryGuard {
   Status Refusal(MemberId id, const Peer& peer, std::string_view reason) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void SetVerdict(MemberId id, Peer& peer, Status verdict) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
-  // Returns a peer's history that this member could adopt as its own, or null. Only admitted peers
-  // that have a history ID qualify, and the leader takes precedence.
+  // Returns the cluster history of a peer, for this member to adopt. Prefers the leader. Returns
+  // null if no suitable peer has reported a history ID.
   const History* OfferedHistory() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void SetHistory(History history) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void ShowHistory() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
@@ -155,7 +157,7 @@ class HistoryGuard {
   Gauge& refused_gauge_;
   std::atomic<size_t> refused_count_{0};
   std::atomic<bool> saving_{false};
-  Mutex file_mu_;  // Held while the history file is written. Acquire it before `mu_`.
+  Mutex file_mu_;  // Held while the history file is written. Must be acquired before `mu_`.
 
   mutable Mutex mu_;
   StoredHistory stored_ ABSL_GUARDED_BY(mu_);
@@ -166,9 +168,9 @@ class HistoryGuard {
   bool publishing_ ABSL_GUARDED_BY(mu_) = false;
   bool querying_claims_ ABSL_GUARDED_BY(mu_) = false;
   bool querying_members_ ABSL_GUARDED_BY(mu_) = false;
-  // True if a peer with a lower member ID has queried this member's history since this member last
-  // queried its peers. That peer may be about to generate the history ID, so this member must not
-  // generate one.
+  // True if a peer with a lower member ID has requested this member's history ID since the last
+  // round of queries began. That peer may be about to generate the cluster's history ID, so this
+  // member must not generate one.
   bool outranked_ ABSL_GUARDED_BY(mu_) = false;
   bool was_ready_ ABSL_GUARDED_BY(mu_) = false;
   MonoTime next_stranger_warning_ ABSL_GUARDED_BY(mu_){0};

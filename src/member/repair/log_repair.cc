@@ -94,9 +94,9 @@ void LogRepair::OnMembers(MemberId candidate, const StatusOr<transport::CallResp
     vouching_.insert(candidate);
     return querying_.store(false);
   }
-  // The candidate knows client URLs of this member, so this member ran before and has lost its
-  // data. Mark the Raft log as incomplete. If the pool accepts that job, `querying_` stays true,
-  // which prevents further queries.
+  // The candidate's member list has client URLs for this member, so this member ran before and has
+  // lost its data. Mark the Raft log as incomplete. Once that job is submitted, `querying_` stays
+  // true, so that no more candidates are queried.
   querying_.store(p_.pool.TrySubmit([this] {
     const std::string fault = "the member has served before, but its data directory was emptied";
     if (const Status status = MarkLogIncomplete(p_.files, p_.member_dir, fault); !status.ok()) {

@@ -29,7 +29,8 @@ class LogRepair {
   struct Params {
     MetricRegistry& metrics;
     FileSystem& files;
-    WorkPool& pool;  // Runs jobs that use this object, so close it before destroying this object.
+    // Runs jobs that use this object. Close the pool before destroying this object.
+    WorkPool& pool;
     SharedState& shared;
     transport::Peers* peers;  // Null if the member runs without a peer transport.
     MemberId self;
@@ -44,24 +45,24 @@ class LogRepair {
   // While the Raft log is incomplete and there is no leader, logs a periodic warning. Once the Raft
   // log is complete again, deletes the file that marks it as incomplete.
   void Tick(MonoTime now);
-  // Returns true if the Raft log has no entry from an elected leader. Then either the member is
-  // new, or its data directory was emptied. The peers tell the two cases apart by whether the
-  // member has ever published its client URLs, so the member must not publish them while this
-  // returns true.
+  // Returns true if the Raft log has no entry from an elected leader. Such a member is either new
+  // or has had its data directory emptied. It must not publish its client URLs yet, because
+  // published URLs count as proof that the member ran before.
   bool looks_new() const {
     return p_.last_term <= kBootstrapTerm && Term(p_.shared.applied_term.load()) <= kBootstrapTerm;
   }
-  // Returns false if `message` must be dropped. While looks_new() is true, this member may have
-  // lost its Raft log and must not vote in a cluster that has already had a leader. It drops a
-  // candidate's vote requests until the candidate's member list shows that this member has never
-  // published client URLs, which proves that it really is new.
+  // Returns false if `message` is a vote request that must be dropped. A member that looks new (see
+  // looks_new()) may have lost its data, and then must not vote. So it first fetches the
+  // candidate's member list. It accepts the candidate's requests only if that list shows no client
+  // URLs for this member.
   bool Admit(const raft::Message& message);
-  // Returns the fatal error for a data loss that the Raft core detected, with instructions for the
-  // operator.
+  // Handles a loss of Raft entries that the Raft core has detected. Returns the fatal error to exit
+  // with, which includes instructions for the operator.
   Status OnConflict(raft::Conflict conflict);
 
  private:
-  // The term of the entries that bootstrap or restore writes. Elected leaders have higher terms.
+  // The term of the Raft entries that are written when a cluster is bootstrapped or restored.
+  // Elected leaders have higher terms.
   static constexpr Term kBootstrapTerm{1};
 
   void OnMembers(MemberId candidate, const StatusOr<transport::CallResponse>& result);
@@ -69,8 +70,8 @@ class LogRepair {
 
   const Params p_;
   std::atomic<bool> querying_{false};
-  // The candidates whose member lists show that this member is new and has lost no data. Used only
-  // on the peer thread.
+  // The election candidates whose member lists show that this member is new and so has lost no
+  // data. Used only on the peer transport's thread.
   std::set<MemberId> vouching_;
   std::atomic<bool> unmarking_{false};
   MonoTime next_warning_{0};  // Used only on the timer thread.

@@ -130,8 +130,9 @@ bool StoreRepair::WatchReadErrors(MonoTime now) {
   }
   if (now >= give_up_at_ && !IsResourceShortage(Message(error)) && !comparing_.exchange(true)) {
     give_up_at_ = now + kUnreadableMax;
-    // Check whether another member could provide a replacement store. The state hash endpoint works
-    // as a probe, because a member responds with 200 only if it can read its own store.
+    // Check whether another member has a readable store that this member could copy. A request for
+    // kStateHashPath works as a probe, because a member responds with 200 only if it can read its
+    // store.
     QueryMembers(*p_.peers, Others(), {.path = kStateHashPath}, kRequestTimeout,
                [this, error](const std::vector<MemberResponse>& responses) {
                  GiveUpUnreadableStore(responses, std::string(Message(error)));
@@ -155,8 +156,8 @@ void StoreRepair::GiveUpUnreadableStore(const std::vector<MemberResponse>& respo
   }
   const MemberId leader = p_.shared.leadership.leader();
   if (leader == p_.self) {
-    // A leader must not abandon its store, so transfer leadership first. WatchReadErrors() tries
-    // again later.
+    // Transfer leadership first, because only a follower may discard its store. WatchReadErrors()
+    // calls this function again later.
     p_.hand_over([](bool) {});
   } else if (leader != raft::kNoMember) {
     Fence(RepairEvent::kStoreUnreadable, reason);
@@ -219,7 +220,8 @@ void StoreRepair::Judge(const std::vector<MemberResponse>& responses) {
     const int status = one.result.ok() ? one.result->status : 0;
     std::optional<HashSummary> summary =
         status == kHttpOk ? DecodeHashSummary(one.result->body) : std::nullopt;
-    // A 404 counts as a complete response. It comes from an etcd member, which has no state hash.
+    // Count a 404 as a valid response. It comes from an etcd member, which does not compute the
+    // hashes that are compared here.
     all_heard = all_heard && (summary || status == kHttpNotFound);
     if (summary) {
       add(one.member, *std::move(summary));
@@ -227,7 +229,8 @@ void StoreRepair::Judge(const std::vector<MemberResponse>& responses) {
   }
   add(p_.self, p_.summary());
   if (!p_.shared.repair.store_ok() || reports.empty() || reports.back().member != p_.self) {
-    // The store is already known to be faulty, or this member is not in the member list yet.
+    // Skip the comparison. Either the store is already known to be faulty, or this member is not in
+    // the member list yet.
     return;
   }
   comparisons_.Add(reports.size() > 1 ? 1 : 0);
@@ -356,13 +359,13 @@ void StoreRepair::MarkOnDisk() {
 
 void StoreRepair::OnFatalStoreError(const Status& status) {
   // If the error suggests damage, write a marker file that makes the next startup verify all of the
-  // store's files. A normal startup does not read the whole store. It would miss a bad sector, and
-  // the member would fail at the same Raft entry after every restart.
+  // store's files. A normal startup reads only part of the store and could miss a bad sector. The
+  // member would then fail at the same Raft entry after every restart.
   const bool store_is_suspect =
       absl::IsDataLoss(status) || (IsRestartNeeded(status) && !IsResourceShortage(Message(status)));
-  // If the store has diverged, keep the marker file that says so. The new marker would only make
-  // the next startup verify the files. A diverged store passes that verification, so the member
-  // would use it again.
+  // Write no marker file if the store has diverged from the other members, because a marker for the
+  // divergence already exists. Overwriting that marker would make the next startup merely verify
+  // the files. A diverged store would pass that check and be used again.
   if (p_.peers == nullptr || !store_is_suspect || Others().empty() ||
       p_.shared.repair.store_diverged()) {
     return;
@@ -380,9 +383,9 @@ void StoreRepair::RequestReplacementStore(MonoTime now) {
   if (p_.shared.repair.store() != StorePhase::kParked || p_.receiving()) {
     return;
   }
-  // Write the marker file for the faulty store if it is still missing, as it is for a store that
-  // failed to open at startup. Wait for a leader first, because no replacement store is available
-  // without one.
+  // Record on disk that the store is faulty, if that has not been done yet. This applies to a store
+  // that failed to open at startup. Wait until there is a leader, because the store cannot be
+  // replaced without one.
   if (!marked_.load() && p_.shared.leadership.has_leader()) {
     MarkOnDisk();
   }
@@ -406,8 +409,8 @@ void StoreRepair::RequestReplacementStore(MonoTime now) {
     }
     return;  // Try again after kRequestRetryInterval.
   }
-  // Rotate the list so that the first request goes to the leader. The leader can be missing from
-  // the list if it joined after this member last saved its member list. Then any order will do.
+  // Rotate the list so that the first request goes to the leader. If this member's list is outdated
+  // and lacks the leader, keep the order.
   const auto leader = std::find(helpers.begin(), helpers.end(), p_.shared.leadership.leader());
   std::rotate(helpers.begin(), leader == helpers.end() ? helpers.begin() : leader, helpers.end());
   const MemberId helper = helpers[next_helper_.load() % helpers.size()];

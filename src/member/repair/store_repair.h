@@ -55,12 +55,15 @@
 
 namespace mainstay::server {
 
-// A GET on this peer path returns the member's HashSummary.
+// A GET on this path of a peer URL returns hashes of the member's recent state (a HashSummary).
+// Members compare these hashes to detect divergence.
 inline constexpr char kStateHashPath[] = "/mainstay/state-hash";
-// A POST of a StoreRequest to this peer path requests a copy of the member's store.
+// A member with a faulty store POSTs a StoreRequest to this path of a peer URL, to get a copy of
+// the peer's store.
 inline constexpr char kStorePath[] = "/mainstay/store";
 
-// A request from `member` for a store whose applied index is at least `at`.
+// A request for a copy of a peer's store. `member` is the requester, and `at` is the minimum
+// applied index that the copy must have.
 struct StoreRequest {
   MemberId member;
   Index at;
@@ -96,27 +99,28 @@ class StoreRepair {
   };
   explicit StoreRepair(Params params);
 
-  // While the store is healthy, checks it for read errors and divergence. While it is faulty, takes
-  // the next step toward replacing it. Does not block.
+  // If the store is healthy, checks it for read errors and for divergence from the other members.
+  // If the store is faulty, takes the next step toward replacing it with a peer's copy. Does not
+  // block.
   void Tick(MonoTime now);
   // Takes the store out of service and starts replacing it. CorruptionMonitor calls this when a
   // quorum has different data than this member. `reason` must begin with kDivergedFaultPrefix.
   void Diverged(const std::string& reason) { Fence(RepairEvent::kStoreDiverged, reason); }
   // Called when a write to the store has failed and the member is about to exit. If the cluster has
-  // other members, this marks the store as suspect. The next startup then verifies all files and
-  // replaces the store if any file is damaged.
+  // other members, records on disk that the store may be damaged. The next startup then verifies
+  // all files and replaces the store if any file is damaged.
   void OnFatalStoreError(const Status& status);
 
   static constexpr std::chrono::nanoseconds kRequestTimeout = std::chrono::seconds(2);
-  // How long reads from the store must keep failing before the store is replaced. The time starts
-  // when the immediate retries of a read (see DiskRetry) have failed.
+  // The store is replaced with a peer's copy after reads from it have kept failing for this long.
+  // The time counts from when a read and its immediate retries (see DiskRetry) have failed.
   static constexpr std::chrono::nanoseconds kUnreadableMax = std::chrono::seconds(5);
-  // The number of times that a leader with a diverged store tries to transfer leadership. After
-  // that, it steps down without a successor.
+  // A leader whose store has diverged tries this many times to transfer leadership. Then it steps
+  // down without a successor.
   static constexpr int kHandOversMax = 5;
-  // The CORRUPT alarm is raised after this many consecutive state hash comparisons in which the
-  // members differ and no majority agrees. The delay gives an unreachable member time to return and
-  // break the tie.
+  // The leader raises the CORRUPT alarm after this many consecutive hash comparisons in which no
+  // majority of the members agrees. The delay gives an unreachable member time to return and break
+  // the tie.
   static constexpr int kUndecidedMax = 10;
 
  private:
@@ -137,15 +141,15 @@ class StoreRepair {
 
   Params p_;
   std::atomic<bool> comparing_{false};
-  // The last applied index at which all members had the same state hash.
+  // The most recent applied index at which all members reported the same hash of their state.
   std::atomic<uint64_t> agreed_at_{0};
-  // Number of consecutive comparisons in which no majority had the same state hash.
+  // Number of consecutive hash comparisons in which no majority of the members agreed.
   std::atomic<int> undecided_{0};
-  // Selects the member from which to request a replacement store. 0 selects the leader, and each
-  // failed request advances to the next member.
+  // Selects the peer from which this member requests a copy of the store. 0 selects the leader.
+  // Each failed request increments the value, which selects the next peer.
   std::atomic<size_t> next_helper_{0};
   std::atomic<bool> copying_{false};
-  // True if CopyMembers() failed to save the member list last time.
+  // True if the last attempt of CopyMembers() to save the member list failed.
   std::atomic<bool> copy_failed_{false};
   std::atomic<bool> marked_{false};  // True once a marker file records that the store is faulty.
   std::atomic<bool> handing_over_{false};
@@ -157,9 +161,10 @@ class StoreRepair {
   std::shared_ptr<const membership::View> copied_;
   MonoTime next_copy_{0};  // When CopyMembers() retries after it failed to save the member list.
   bool was_faulty_ = false;
-  // When to abandon the store if reads still fail. kNever while reads succeed.
+  // The time at which the store may be declared faulty if reads still fail. kNever while reads
+  // succeed.
   MonoTime give_up_at_ = kNever;
-  MonoTime fenced_at_ = kNever;  // When the last replacement of the store started.
+  MonoTime fenced_at_ = kNever;  // The time at which this member last began to replace its store.
   std::chrono::nanoseconds pause_{0};
   MonoTime next_request_{0};
   MonoTime next_warning_{0};
