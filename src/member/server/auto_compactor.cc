@@ -40,7 +40,7 @@ AutoCompactor::AutoCompactor(const Options& options, MonoTime now)
       wait_(period_),
       last_success_(now) {
   if (mode_ == AutoCompactionMode::kPeriodic) {
-    next_tick_ = now;  // Tick immediately, to take the first revision sample.
+    next_tick_ = now;  // Tick immediately, to record the store's current revision.
   } else if (mode_ == AutoCompactionMode::kRevision) {
     next_tick_ = now + tick_;
   }
@@ -59,9 +59,9 @@ std::optional<int64_t> AutoCompactor::TickPeriodic(MonoTime now,
                                                    int64_t current_revision,
                                                    bool leader) {
   std::optional<int64_t> due;
-  // The compaction target is the oldest revision sample. Choose it before adding the new sample,
-  // which may push the oldest one out. This guarantees that the target is at least one retention
-  // period old.
+  // Compact to the oldest revision in `samples_`, which holds the store's revision at each tick.
+  // Read that revision before appending the current one, because appending may evict the oldest.
+  // The target is then always at least one retention period old.
   if (!samples_.empty() && leader && !outstanding_ && now - last_success_ >= wait_ &&
       samples_.front() != last_revision_) {
     due = samples_.front();

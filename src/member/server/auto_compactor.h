@@ -36,11 +36,12 @@ class AutoCompactor {
 
   const AutoCompactionMode mode_;
   const std::chrono::nanoseconds period_;  // Periodic mode: the retention time.
-  // Periodic mode: the time between compactions, after the first compaction.
+  // Periodic mode: the time between two compactions. The first compaction waits for `period_`
+  // instead.
   const std::chrono::nanoseconds interval_;
   const std::chrono::nanoseconds tick_;
   const int64_t revisions_;  // Revision mode: the number of revisions to retain.
-  // Periodic mode: the number of revision samples that cover one retention period.
+  // Periodic mode: the maximum length of `samples_`, chosen so that it spans one retention period.
   const size_t samples_max_;
   MonoTime next_tick_ = kNever;
   std::chrono::nanoseconds wait_;  // Time from the last successful compaction to the next one.

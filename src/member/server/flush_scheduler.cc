@@ -14,14 +14,15 @@ constexpr std::chrono::nanoseconds kUnflushedTimeMax = std::chrono::seconds(60);
 // If startup replays more than this many entries, the store is flushed right after the replay.
 // Otherwise a member in a crash loop would replay a longer WAL at every start.
 constexpr uint64_t kReplayedUnflushedMax = 1000;
-// A follower of a large store can fall far behind, because its restarts and snapshot transfers take
-// long. So if the store has at least kLargeStoreBytesMin bytes, the member keeps at least (store
-// size / kLogPartOfStore) bytes of WAL for followers to catch up from. A smaller store needs no
-// such minimum, because its snapshot can be sent in seconds.
+// For a store of at least kLargeStoreBytesMin bytes, the member keeps at least (store size /
+// kLogPartOfStore) bytes of WAL for slow followers. With a large store, restarts and snapshot
+// transfers are slow, so a follower can fall far behind. A small store needs no minimum, because
+// its snapshot can be sent in seconds.
 constexpr int64_t kLargeStoreBytesMin = int64_t{1} << 30;
 constexpr uint64_t kLogPartOfStore = 16;
 constexpr uint64_t kSamplesPerSegment = 8;
-// CatchUpBytesMax() uses this number of WAL segments if --max-wals is larger, or is 0 (unlimited).
+// Upper limit on the value of --max-wals in CatchUpBytesMax(). Also used if the flag is 0
+// (unlimited).
 constexpr uint64_t kSegmentsMax = 1024;
 
 }  // namespace
@@ -59,8 +60,8 @@ void FlushScheduler::Sample(LogPosition end) {
   }
 }
 
-// Returns the newest sampled index that is followed by at least `bytes` bytes of WAL. If no sample
-// is that old, returns the oldest sampled index.
+// Returns a Raft index that lies at least `bytes` bytes before the end of the WAL. The result is
+// the newest such index in `samples_`, or the oldest index in `samples_` if none is that far back.
 Index FlushScheduler::IndexBefore(uint64_t bytes) const {
   const auto too_new =
       std::partition_point(samples_.begin() + 1, samples_.end(),
@@ -77,8 +78,7 @@ uint64_t FlushScheduler::CatchUpBytesMin() const {
 }
 
 // Returns the maximum number of WAL bytes to retain for slow followers. This is normally half of
-// what --max-wals allows. The other half is left for the entries that arrive before old entries are
-// next deleted.
+// what --max-wals allows. The other half leaves space for new entries until the next cleanup.
 uint64_t FlushScheduler::CatchUpBytesMax() const {
   const uint64_t segments =
       p_.options.max_wals == 0 ? kSegmentsMax : std::min(p_.options.max_wals, kSegmentsMax);
@@ -109,9 +109,9 @@ void FlushScheduler::MaybeFlush(MonoTime now) {
   }
 }
 
-// Allows the WAL to delete old entries, if enough entries or bytes have accumulated. First writes a
-// snapshot record for the store's flushed index to the WAL. The most recent entries are kept, so
-// that slow followers can catch up.
+// Allows the WAL to delete old entries once enough entries or bytes have accumulated. The most
+// recent entries are kept, so that slow followers can catch up. Before any deletion, a snapshot
+// record with the store's flushed index is written to the WAL.
 void FlushScheduler::MaybeReleaseLog() {
   const Options& options = p_.options;
   const Index flushed = p_.stores.backend()->flushed_applied_index();
@@ -128,8 +128,8 @@ void FlushScheduler::MaybeReleaseLog() {
   if (flushed > snapshot_record_index_) {
     item.snapshot_record = p_.meta_at(flushed);
     if (!item.snapshot_record) {
-      // `flushed` is out of date, because a snapshot from another member has just replaced the
-      // store.
+      // Try again at the next tick. A snapshot from another member has just replaced the store, so
+      // `flushed` is out of date.
       return;
     }
     item.must_sync = true;

@@ -29,29 +29,29 @@ class FlushScheduler {
     const Options& options;
     SharedState& shared;
     StoreRegistry& stores;
-    // Returns the term and the Raft configuration at an index. See Applier::MetaAt().
+    // Returns the term and the Raft configuration at the given Raft index. See Applier::MetaAt().
     std::function<std::optional<raft::SnapshotMeta>(Index)> meta_at;
     // Returns the index from which the WAL must be kept for a follower that is installing a
     // snapshot, or nullopt if there is no such follower.
     std::function<std::optional<Index>()> hold_from;
-    // Tells the Raft core that the WAL entries up to an index are no longer available.
+    // Tells the Raft core that the WAL entries up to the given index are no longer available.
     std::function<void(Index)> compact_log;
     // Returns the total size in bytes of the entries written to the WAL since startup.
     std::function<uint64_t()> log_bytes;
     // Returns the index of the last entry written to the WAL since startup, or 0.
     std::function<Index()> last_index;
-    // If true, old WAL entries are released right after startup. See
-    // BootResult::release_log_at_start.
+    // If true, the WAL may delete old entries right after startup, instead of only after many
+    // writes. See BootResult::release_log_at_start.
     bool release_at_start = false;
   };
   // `log` is the Raft log that startup recovered.
   FlushScheduler(Params params, const raft::InitialState& log, MonoTime now);
-  // Requests a flush of the store if one is due, and allows the WAL to delete old entries if that
-  // is due. Does not wait for the disk.
+  // Requests a flush of the store and allows the WAL to delete old entries. Each step happens only
+  // if it is due. Does not wait for the disk.
   void Tick(MonoTime now);
 
  private:
-  // A sample of the WAL's growth. `bytes` is the total size of the entries up to `index`.
+  // The size of the WAL at one Raft index. `bytes` is the total size of the entries up to `index`.
   struct LogPosition {
     Index index;
     uint64_t bytes = 0;
@@ -67,16 +67,18 @@ class FlushScheduler {
   Index snapshot_record_index_;  // Index of the newest snapshot record in the WAL.
   Index released_;  // The WAL may delete the entries below this index.
   Index flush_requested_;  // The applied index at the time of the last flush request.
-  // The timer for the next flush runs from this time. It restarts at each flush request, and
-  // whenever the store has nothing to flush.
+  // The time of the last flush request, or the last time that the store had nothing to flush. The
+  // next flush is due at most kUnflushedTimeMax later.
   MonoTime flush_at_;
-  // The last index of the WAL replay at startup, if that replay is long. The store is flushed as
-  // soon as this index is applied.
+  // The index of the last entry to replay at startup. Set only if there are many entries to replay.
+  // The store is flushed as soon as this entry is applied.
   std::optional<Index> long_replay_end_;
   uint64_t recovered_bytes_ = 0;  // Total size of the WAL entries that were recovered at startup.
   uint64_t bytes_ = 0;  // `recovered_bytes_` plus the size of all entries written since startup.
-  uint64_t bytes_at_release_ = 0;  // The value of `bytes_` when MaybeReleaseLog() last acted.
-  std::deque<LogPosition> samples_;  // Samples of the WAL's growth, oldest first. Never empty.
+  // The value of `bytes_` when MaybeReleaseLog() last allowed the WAL to delete entries.
+  uint64_t bytes_at_release_ = 0;
+  // The WAL's size at selected indexes, oldest first. Never empty.
+  std::deque<LogPosition> samples_;
 };
 
 }  // namespace mainstay::server

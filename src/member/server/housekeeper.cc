@@ -24,7 +24,7 @@ constexpr std::chrono::nanoseconds kMaintenance = seconds(1);
 constexpr std::chrono::nanoseconds kRetry = milliseconds(500);
 // A member clears its own NOSPACE alarm once the store's size has stayed below kLowPercent of the
 // quota for the duration kLowFor. The delay is for operators who follow etcd's procedure (compact,
-// defragment, disarm). They expect the alarm to still exist when they disarm it.
+// defragment, disarm) and expect the alarm to still exist at the last step.
 constexpr int64_t kLowPercent = 90;
 constexpr std::chrono::nanoseconds kLowFor = seconds(60);
 constexpr size_t kResultsMax = 65536;
@@ -108,9 +108,9 @@ void Housekeeper::OnProposalDone(const ProposalResult& result, MonoTime now) {
       ready_.store(true, std::memory_order_release);
       then.swap(on_ready_);
     }
-    // Run maintenance immediately. It flushes the entries that startup has replayed, and saves a
-    // copy of the member list outside the store. A member in a crash loop might not live until the
-    // next regular maintenance.
+    // Run maintenance immediately, because a member in a crash loop might not live until the next
+    // regular run. Maintenance flushes the entries that startup has replayed, and saves a copy of
+    // the member list outside the store.
     Maintain();
     for (auto& call : then) {
       call();
@@ -247,10 +247,9 @@ MonoTime Housekeeper::NextWake() const {
   return next;
 }
 
-// Publishes this member's name and client URLs through Raft. A follower may never learn the result
-// of its proposal: the connection may drop the proposal, the leader may fail, or the follower may
-// receive a snapshot in place of the entry. Publishing twice is harmless, so a follower keeps
-// retrying until it has applied one of its proposals.
+// Publishes this member's name and client URLs through Raft. A follower keeps retrying until it has
+// applied one of its proposals, because a proposal or its result can get lost. Publishing twice is
+// harmless.
 void Housekeeper::Publish(MonoTime now) {
   if (ready() || !p_.shared.leadership.has_leader() || !p_.may_publish() ||
       !p_.history.MayPublish()) {

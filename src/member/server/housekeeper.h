@@ -69,9 +69,9 @@ class Housekeeper : public Task {
   void OnNotServing(absl::AnyInvocable<void()> then) { not_serving_ = std::move(then); }
   // Reports that this member was removed from the cluster. The member shuts down a second later.
   void OnRemoved();
-  // Reports that the WAL has grown, and schedules a call of Params::free_space. The regular
-  // maintenance once per second would come too late, because large requests can write hundreds of
-  // megabytes in one second.
+  // Reports that the WAL has grown, and schedules a call of Params::free_space. Freeing space only
+  // once per second would not be enough, because large requests can write hundreds of megabytes in
+  // that time.
   void OnLogGrowth();
 
  private:
@@ -87,7 +87,8 @@ class Housekeeper : public Task {
   // State of the latest attempt to publish this member's name and client URLs.
   struct PublishAttempt {
     uint64_t term = 0;  // The Raft term of the attempt, or 0 if there was no attempt yet.
-    // The value of SharedState::installs (the number of installed snapshots) at the attempt.
+    // The number of snapshots that this member had installed (SharedState::installs) when it made
+    // the attempt.
     uint64_t installs = 0;
     MonoTime repeat_at = kNever;
     std::chrono::nanoseconds pause{0};
@@ -105,7 +106,7 @@ class Housekeeper : public Task {
   void MaybeClearNoSpaceAlarm(MonoTime now);
   // Proposes `request` on behalf of a periodic task. OnProposalDone() later receives the result.
   // Returns false without proposing if the task's previous proposal is still outstanding or has
-  // just failed. The tasks kRevoke and kPublish may always propose.
+  // just failed. This restriction does not apply to kRevoke and kPublish.
   bool ProposeForTask(
       PeriodicTask task, RequestKind kind, Buffer request, int64_t revision, MonoTime now, Term only_term);
   bool Outstanding(PeriodicTask task) const { return outstanding_[static_cast<size_t>(task)]; }
@@ -135,8 +136,9 @@ class Housekeeper : public Task {
   MonoTime low_since_ = kNever;
   std::vector<ProposalResult> popped_;
   absl::AnyInvocable<void()> not_serving_;
-  // The value of HealthInfo::serving at the last check. `not_serving_` is called when it changes to
-  // false. It starts as true, so that the call also happens on a member that never finds a leader.
+  // The value of HealthInfo::serving at the last check. When that value changes to false,
+  // `not_serving_` is called. The initial value is true, so that a member that never finds a leader
+  // also makes the call.
   bool was_serving_ = true;
   Counter& leases_expired_;
 };

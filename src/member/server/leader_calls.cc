@@ -107,8 +107,8 @@ bool LeaderCalls::Run(MonoTime now) {
         continue;
       }
       if (leader == raft::kNoMember) {
-        // There is no leader. Forget where the request was sent, so that it is sent again as soon
-        // as there is a leader, even if the same member is reelected.
+        // There is no leader. Clear `sent_to`, so that the request is resent as soon as a leader is
+        // elected, even if the previous leader wins again.
         open.sent_to = raft::kNoMember;
       } else if (open.sent_to != leader || open.retry_at <= now) {
         to_send.push_back(MarkSent(at->first, open, leader, now));

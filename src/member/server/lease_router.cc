@@ -68,8 +68,8 @@ bool LeaseRouter::ApplyLags() const {
 }
 
 // Returns true if this member must confirm with a quorum that it is still the leader. For example,
-// a leader whose process was paused still believes that it leads, although a new leader may have
-// revoked the leases long ago.
+// a leader whose process was paused may not know that a new leader has long since revoked the
+// lease.
 bool LeaseRouter::MustConfirmLeadership() const {
   return p_.shared.leadership.InDoubt(p_.clock.Now()) && !p_.shared.ViewIsLinearizable();
 }
@@ -80,8 +80,8 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
   const Leadership& leadership = p_.shared.leadership;
   Step step;
   bool waited = false;
-  // After this function has cleared the lease's checkpoint, this value tells the next
-  // Lessor::Renew() call so. It is 0 until then.
+  // Set when this function resets the lease's checkpoint (its remaining TTL as saved through Raft).
+  // Passing the value to the next Lessor::Renew() call tells the lessor that the reset is done.
   uint64_t cleared_round = 0;
   while (true) {
     const bool leads = leadership.leads();
@@ -95,8 +95,8 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
       cleared_round = 0;
       continue;
     }
-    // Read the revision before renewing, so that a successful reply never carries a revision at
-    // which the lease was already revoked.
+    // Read the store's revision before renewing the lease. A revision that is read afterward could
+    // already include the lease's revocation, which would contradict a successful reply.
     Reply reply = CurrentReply(p_.shared);
     lease::RenewResult result{kNotPrimary};
     if (!leads || waited || !MustConfirmLeadership()) {
@@ -120,10 +120,9 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
       p_.consensus.ProposeOwn(RequestKind::kLeaseCheckpoint, ClearCheckpointRequest(id),
                               leadership.term(), step.responder());
     } else {
-      // Either the leadership is in doubt, or this member has not applied an entry that the renewal
-      // needs: the lease's grant, or the first entry of this term. A read barrier resolves both
-      // cases, because it confirms the leadership and waits for the committed entries to be
-      // applied.
+      // Run a read barrier, which confirms the leadership and waits until all committed entries are
+      // applied. Either this member may no longer be the leader, or it has yet to apply the lease's
+      // grant or the first entry of its term.
       p_.consensus.ReadBarrier(step.responder());
     }
     const Error error = (co_await step).error;
@@ -131,9 +130,9 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
         error == Error::kTooManyRequests) {
       co_return responder.Send(error);
     }
-    // If the wait above failed, this leader has probably lost its quorum and cannot renew the
-    // lease. Fail the request, unless this member is now a follower and can forward it in the next
-    // iteration.
+    // If the step above failed, this leader has probably lost its quorum, so fail the request. The
+    // exception is a client's request on a member that is now a follower. The next iteration
+    // forwards that request to the new leader.
     if (error != Error::kOk && (leadership.leads() || from == From::kMember)) {
       co_return responder.Send(Error::kNotPrimaryLessor);
     }

@@ -15,10 +15,12 @@ namespace {
 // A member reports that it is not serving after this many election timeouts without a leader.
 // Streams that require a leader (`hasleader` metadata) are closed after the same time.
 constexpr int kLeaderlessTimeouts = 3;
-// A member that could not read its store or WAL at startup waits this long for a leader, from which
-// it could fetch the data. After that, it may restart. See RestartIfDiskErrorsMayHavePassed().
+// A member that could not read its store or WAL at startup waits this long for a leader to fetch
+// the data from. If no leader appears, the member may restart. See
+// RestartIfDiskErrorsMayHavePassed().
 constexpr std::chrono::seconds kUnreadableWithoutLeaderMax{10};
-// Maximum number of times that Stop() runs the tasks to finish in-flight work.
+// Maximum number of passes that Stop() makes over the Raft, WAL and apply tasks to finish in-flight
+// work.
 constexpr int kDrainRoundsMax = 10000;
 
 watch::HubOptions HubOptionsOf(const Options& options) {
@@ -86,7 +88,7 @@ Member::Member(Options options, Environment env, BootResult boot)
                StoreRepair(StoreRepairParams())},
       peer_host_(PeerHostParams()),
       metrics_(env_.metrics, boot_.self, options_.quota_bytes(), MetricSources()) {
-  // Free the recovered entries. RaftDriver has made its own copy.
+  // Free the Raft entries that were read from the WAL at startup. RaftDriver has made its own copy.
   boot_.initial.entries.clear();
 }
 
@@ -313,8 +315,8 @@ transport::Members Member::PeerMembers() const {
     }
   }
   // Treat the members that --force-new-cluster dropped as removed, even if their removal is not
-  // applied yet. They may still be running with a leader of their own, and must not be able to
-  // connect.
+  // applied yet. Those members may still be running with a leader of their own, and must not be
+  // able to connect.
   for (const MemberId id : boot_.forced_out) {
     std::erase_if(out.members, [id](const transport::PeerInfo& member) { return member.id == id; });
     out.removed.push_back(id);
@@ -394,8 +396,8 @@ void Member::Stop() {
     busy = applier_.RunOnce() || busy;
   }
   leader_calls_.FailAll(Error::kStopped);
-  // Demoting the lessor also wakes the keep-alive requests that are waiting for an expired lease to
-  // be revoked, so that they get a response.
+  // Demote the lessor. This also unblocks any keep-alive request that is waiting for an expired
+  // lease to be revoked.
   boot_.lessor->Demote();
   jobs_.Stop();
   driver_.FailAll(Error::kStopped);
@@ -412,8 +414,8 @@ void Member::Stop() {
     MS_LOG(kError, "failed to close the WAL").Error(Message(status));
   }
   if (flushed.ok() && store_ok()) {
-    // Write the index checkpoint last. It can be slow and only speeds up the next startup, so
-    // nothing important is lost if the process is killed during this step.
+    // Save the in-memory key index to disk as the last step. Saving can be slow and only speeds up
+    // the next startup, so nothing important is lost if the process is killed here.
     jobs_.CheckpointIndexAtShutdown();
   }
 }
@@ -438,17 +440,18 @@ void Member::Maintain() {
 void Member::FreeSpace() {
   const MonoTime now = env_.clock.Now();
   jobs_.Tick(now);
-  // Do not delete old WAL entries while the store is faulty. The replacement store may need those
-  // entries to catch up.
+  // Skip the flush scheduler while the store is faulty, because the scheduler deletes old WAL
+  // entries. This member is about to get a copy of a peer's store, and may need those entries to
+  // bring the copy up to date.
   if (store_ok()) {
     flush_scheduler_.Tick(now);
   }
 }
 
-// Exits for a restart if a disk error that may be transient made the store or the WAL unreadable at
-// startup, and no leader has appeared since. Normally the member would fetch the data from the
-// leader. But if a majority had such errors, no leader will ever be elected. The files are
-// unchanged, so a restart succeeds once the errors have stopped.
+// Makes the process exit for a restart if startup hit a possibly transient disk error and no leader
+// has appeared since. Normally the member would fetch the unreadable store or WAL from the leader.
+// But no leader can be elected if a majority had such errors. A restart succeeds once the errors
+// have stopped, because the files were left unchanged.
 void Member::RestartIfDiskErrorsMayHavePassed(MonoTime now) {
   if (ready() || shared_.leadership.LeaderlessFor(now) < kUnreadableWithoutLeaderMax) {
     return;
@@ -487,8 +490,8 @@ HeaderInfo Member::Header() const {
 }
 
 StatusOr<std::vector<raft::Entry>> Member::ReadLog(Index from, Index to, size_t bytes_max) const {
-  // Do not read the WAL before its first write. If startup replaced a damaged WAL, the new WAL is
-  // not open until then.
+  // Refuse to read until something has been written to the WAL. If startup replaced a damaged WAL,
+  // the new WAL is not open before its first write.
   if (shared_.persisted_seq.load(std::memory_order_acquire) == 0) {
     return NotFound("nothing has been written to the WAL yet");
   }
@@ -496,7 +499,8 @@ StatusOr<std::vector<raft::Entry>> Member::ReadLog(Index from, Index to, size_t 
 }
 
 // Returns the size of the store's files, but never less than DbSizeInUse(). The files can be
-// smaller, because they are compressed and recent writes are still in memory.
+// smaller than DbSizeInUse(), because they are compressed and do not contain the most recent writes
+// yet.
 int64_t Member::DbSize() const {
   return std::max(static_cast<int64_t>(stores_.backend()->FilesBytes()), DbSizeInUse());
 }

@@ -113,10 +113,11 @@ class Member : public Server, private watch::HeaderSource {
   // The methods below are used by PeerCalls to serve requests from other members.
   HistoryGuard& history_guard() { return history_guard_; }
   LeaseRouter& lease_router() { return leases_; }
-  // Returns this member's recent state hashes and compaction hashes, for comparison with its peers.
+  // Returns recent hashes of this member's state, including those computed at compactions. Peers
+  // compare them with their own to detect divergence.
   HashSummary Facts() { return {applier_.hash_samples(), jobs_.compaction_hashes().All()}; }
-  // Starts sending a snapshot to a member whose store is faulty. Returns false, and sends nothing,
-  // if this member has not yet applied the index that the request requires.
+  // Starts sending a snapshot to a member whose store is faulty. Returns false and sends nothing if
+  // this member's applied index is below `request.at`.
   bool GiveStore(const StoreRequest& request);
 
  private:
@@ -148,10 +149,12 @@ class Member : public Server, private watch::HeaderSource {
   transport::Members PeerMembers() const;
   void RestartIfDiskErrorsMayHavePassed(MonoTime now);
   void RaiseCorruptAlarm(MemberId member);
-  // Drives the repair components and calls FreeSpace(). Runs on the timer thread once per second.
+  // Advances the corruption checks and any repair of the store or the WAL, and calls FreeSpace().
+  // Runs on the timer thread once per second.
   void Maintain();
-  // Frees disk space by starting whatever is due: a flush of the store, the deletion of old WAL
-  // entries, or a garbage collection of the value log. Runs on the timer thread.
+  // Frees disk space by flushing the store, deleting old WAL entries, and garbage collecting the
+  // value log (the files that hold values). Each step starts only if it is due. Runs on the timer
+  // thread.
   void FreeSpace();
 
   struct Repairs {
@@ -174,8 +177,8 @@ class Member : public Server, private watch::HeaderSource {
   Logins logins_;
   const Authorizer authorizer_;
   watch::StoreHistory history_;
-  // The jobs in these two pools hold pointers to the components. The destructor therefore closes
-  // the pools before any component is destroyed.
+  // The jobs in these two thread pools hold pointers to other fields of Member. The destructor
+  // therefore closes both pools before any field is destroyed.
   TrackedPool pool_;
   TrackedPool maintenance_pool_;
   HistoryGuard history_guard_;

@@ -55,8 +55,8 @@ raft::ConfChange ToConfChange(const MemberChange& change) {
   return out;
 }
 
-// Returns the members that will be voters after `change`. A member that `change` adds is left out,
-// because it is not running yet and cannot help to form a quorum.
+// Returns the members that will be voters after `change`. A newly added member is left out, because
+// it is not running yet and cannot help to form a quorum.
 std::vector<MemberId> RemainingVoters(const membership::View& cluster, const MemberChange& change) {
   std::vector<MemberId> voters = cluster.Voters();
   std::erase(voters, change.id);
@@ -175,9 +175,9 @@ Sequence MembershipChanges::Remove(MemberChange change, Responder responder) {
   } else if (cluster->IsOnlyVoter(change.id)) {
     co_return responder.Send(Error::kLastVoter);
   }
-  // Removing the leader would leave the cluster without a leader until the next election, so
-  // transfer leadership first. If this member is the leader, Raft picks the successor (kNoMember).
-  // Otherwise this member becomes the successor. The removal proceeds even if the transfer fails.
+  // If the member to remove is the leader, transfer leadership first, to avoid a period without a
+  // leader. If this member is the leader, Raft picks the successor (kNoMember). Otherwise this
+  // member becomes the successor. The removal proceeds even if the transfer fails.
   if (change.id == p_.shared.leadership.leader() && p_.cluster.view()->Voters().size() > 1) {
     const MemberId successor = change.id == p_.self ? raft::kNoMember : p_.self;
     p_.consensus.TransferLeadership(successor, 2 * p_.options.election_timeout, step.responder());
@@ -187,9 +187,9 @@ Sequence MembershipChanges::Remove(MemberChange change, Responder responder) {
 }
 
 // Promotes a learner. etcd forwards this request to the leader, because only the leader knows
-// whether the learner is in sync. Mainstay probes the learner directly, so any member can decide
-// without forwarding. That also suits clients that authenticate with a certificate, because a
-// forwarded request needs an auth token, which they do not have.
+// whether the learner is in sync. Mainstay instead probes the learner directly, so any member can
+// decide. This also works for clients that authenticate with a certificate and so lack the auth
+// token that forwarding needs.
 Sequence MembershipChanges::Promote(MemberChange change, Responder responder) {
   Step step;
   Check(change, step.responder());
@@ -222,8 +222,8 @@ Sequence MembershipChanges::Check(MemberChange change, Responder responder) {
   // check for a promotion, because this member may not know a newly added learner until the read
   // barrier below completes.
   Reply verdict = change.kind == Kind::kPromote ? Reply() : Evaluate(change, std::nullopt);
-  // Probe the voters, unless the change adds a learner. A learner does not affect the quorum, so
-  // the check of the peer connections in Evaluate() above is enough.
+  // Send health probes to the voters, unless the change adds a learner. A learner does not affect
+  // the quorum, so it is enough that Evaluate() has checked the peer connections.
   if (verdict.error == Error::kOk && !change.is_learner) {
     // The read barrier serves as this member's own health probe. It also brings the local member
     // list up to date.
@@ -252,8 +252,8 @@ Sequence MembershipChanges::Check(MemberChange change, Responder responder) {
       co_await step;
     }
     verdict = Evaluate(change, probes);
-    // If this member's own read barrier failed, report that error. The exception is a kUnhealthy
-    // verdict, which is more useful because it names the members that are down.
+    // If this member's own read barrier failed, respond with the barrier's error. But keep a
+    // kUnhealthy error from Evaluate(), because its message names the members that are down.
     if (own_read != Error::kOk && verdict.error != Error::kUnhealthy) {
       verdict = {.error = own_read};
     }
@@ -300,8 +300,9 @@ Reply MembershipChanges::Evaluate(const MemberChange& change, const Probes& prob
 Reply MembershipChanges::EvaluateQuorum(const membership::View& cluster,
                                      const MemberChange& change,
                                      const Probes& probes) const {
-  // As in etcd, the voters must have been connected for kHealthyFor before a member is added or a
-  // running member is removed. A promotion and the removal of a member that is down need no wait.
+  // As in etcd, require the voters to have been connected for kHealthyFor before adding a member or
+  // removing a running member. Do not require that for promoting a learner or for removing a member
+  // that is down.
   const bool needs_steady_members =
       change.kind == Kind::kAdd ||
       (change.kind == Kind::kRemove && (change.id == p_.self || ActiveSince(change.id) != kNever));
@@ -318,8 +319,8 @@ Reply MembershipChanges::EvaluateQuorum(const membership::View& cluster,
       causes.push_back(name + " has been connected for less than 5 seconds");
     }
   }
-  // An added member counts toward the size of the quorum. As in etcd, that includes a learner,
-  // because it will become a voter.
+  // Count a newly added member when computing the size of the quorum. As in etcd, count it even if
+  // it is a learner, because it will become a voter.
   const size_t total = voters.size() + (change.kind == Kind::kAdd ? 1 : 0);
   const size_t healthy = voters.size() - causes.size();
   if (healthy >= Quorum(total)) {
@@ -369,8 +370,8 @@ void MembershipChanges::MoveLeader(MemberId target, Responder responder) {
   if (target == p_.self) {
     return responder.Send(Error::kOk);
   }
-  // Fail early if the target is not connected. Attempting the transfer would block all writes for
-  // an election timeout and then fail with the same error.
+  // Fail early if `target` is not connected. Attempting the transfer would block all writes for an
+  // election timeout and then fail with the same error.
   if (ActiveSince(target) == kNever) {
     return responder.Send(Refusal(Error::kLeaderTransferTimeout,
                                   fmt::format("{} {}", NameOf(*successor), kNotResponding)));
@@ -392,8 +393,8 @@ Sequence MembershipChanges::HandOver(absl::AnyInvocable<void(bool handed_over)> 
                                   step.responder());
   Error error = (co_await step).error;
   if (error == Error::kLeaderTransferTimeout && p_.shared.leadership.leads()) {
-    // The chosen successor may have just gone down. Run a read barrier, whose heartbeats show the
-    // leader which followers still respond. Then try one more transfer.
+    // Try one more transfer, because the chosen successor may have just gone down. Run a read
+    // barrier first, so that its heartbeats show the leader which followers still respond.
     p_.consensus.ReadBarrier(step.responder());
     co_await step;
     p_.consensus.TransferLeadership(raft::kNoMember, p_.options.election_timeout, step.responder());

@@ -41,9 +41,9 @@ struct ErrorResponse {
   std::string_view text;
 };
 
-// The HTTP responses for a failed promotion. Only Mainstay sends the last two. For those errors
-// etcd sends a generic "Internal Server Error", so the cause stays hidden and the forwarding member
-// retries until its client times out.
+// The HTTP responses for a failed learner promotion. Only Mainstay sends the last two responses in
+// the table. etcd sends a generic "Internal Server Error" instead, which hides the cause and makes
+// the forwarding member retry until its client times out.
 constexpr ErrorResponse kPromoteErrors[] = {
     {Error::kMemberNotFound, kHttpNotFound, "membership: ID not found"},
     {Error::kMemberNotLearner, kHttpPreconditionFailed,
@@ -117,8 +117,8 @@ std::string TimeToLiveBytes(LeaseId id, const LeaseTimeToLiveResult& result) {
   return outer.SerializeAsString();
 }
 
-// Returns a Responder that converts a Reply to an HTTP response with `write` and passes that
-// response to `done`.
+// Returns a Responder that converts its Reply to an HTTP response by calling `write`, and then
+// passes the response to `done`.
 template <class Write>
 Responder RespondWith(PeerCalls::Done done, Write write) {
   return Responder::Calling(

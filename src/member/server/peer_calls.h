@@ -35,17 +35,18 @@ namespace mainstay::server {
 class Member;
 
 inline constexpr char kPromotePath[] = "/members/promote/";
-// This path reports whether a downgrade is in progress. Mainstay also uses it to probe a peer's
-// health, because both etcd and Mainstay perform a linearizable read before they respond with 200.
+// A GET on this path reports whether a downgrade is in progress. Mainstay also uses the path as a
+// health probe, because a 200 response from etcd or Mainstay proves that a linearizable read
+// succeeded.
 inline constexpr char kDowngradeEnabledPath[] = "/downgrade/enabled";
 
 class PeerCalls {
  public:
   using Done = absl::AnyInvocable<void(transport::CallResponse)>;
   explicit PeerCalls(Member& member) : member_(member) {}
-  // Serves `call` and invokes `done` exactly once with the response, possibly before returning.
-  // `from` is the member ID that the caller sent in a header, or kNoMember. That header is not
-  // authenticated, so it grants no permission.
+  // Handles `call` and invokes `done` exactly once with the response, possibly before returning.
+  // `from` is the member ID in the request's headers, or kNoMember. The ID is not authenticated, so
+  // it grants no permission.
   void Handle(MemberId from, const transport::Call& call, Done done);
 
  private:

@@ -65,12 +65,12 @@ void PeerHost::OnDisconnected(MemberId peer) {
   p_.driver.Report({PeerReport::Kind::kDisconnected, peer});
 }
 
-// Handles a peer's report that this member was removed. One report is not proof, because that peer
-// may have been restarted with --force-new-cluster. This member accepts its removal only when so
-// many voters have reported it that the remaining voters cannot form a quorum.
+// Handles a peer's report that this member was removed from the cluster. One report is not proof,
+// because the peer may have been restarted with --force-new-cluster. This member accepts its
+// removal only when too few voters for a quorum remain that have not reported the removal.
 void PeerHost::OnRemoved(MemberId by) {
   if (Refuses(by)) {
-    return;  // The peer belongs to a different cluster history, so its report does not apply.
+    return;  // Ignore the report, because the peer belongs to a different cluster history.
   }
   if (removed_by_.insert(by).second) {
     MS_LOG(kWarn, "a peer reports that this member was removed from the cluster")
@@ -78,7 +78,8 @@ void PeerHost::OnRemoved(MemberId by) {
   }
   if (p_.shared.repair.store_ok() &&
       p_.shared.applied_index.load() < p_.shared.commit_index.load()) {
-    return;  // Do not decide with an outdated list of voters. The peer will soon repeat its report.
+    // This member's list of voters may be outdated. Wait for the peer to repeat its report.
+    return;
   }
   std::vector<MemberId> voters = p_.cluster.view()->Voters();
   const size_t quorum = voters.size() / 2 + 1;

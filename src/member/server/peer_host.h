@@ -57,8 +57,8 @@ class PeerHost : public transport::Host {
   }
 
  private:
-  // Returns true if `checked` is OK. Otherwise logs, with rate limiting, that a message was
-  // dropped.
+  // Returns true if `checked`, the result of validating a peer's message, is OK. Otherwise logs,
+  // with rate limiting, that the message was dropped.
   bool Accept(const Status& checked, MemberId from);
 
   Params p_;

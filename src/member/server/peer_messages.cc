@@ -54,9 +54,9 @@ bool IsValidRequest(const membership::Cluster& cluster, const DecodedEntry& entr
              cluster.view()->members.contains(MemberId(request.member_id()));
     }
     case RequestKind::kMigrate: {
-      // This request exists only in Mainstay, and would make an etcd member panic. Accept it only
-      // during a live migration, or if it is the AWAIT step, which starts a live migration into an
-      // empty cluster.
+      // Accept a migration request only during a live migration from etcd. The request exists only
+      // in Mainstay, and would make an etcd member panic. Also accept the AWAIT step, which starts
+      // a live migration into an empty cluster.
       migrationpb::StepRequest step;
       return cluster.migrating() || (wire::Parse(entry.request, &step) &&
                                      step.action() == migrationpb::StepRequest::AWAIT);
@@ -103,8 +103,9 @@ Status CheckPeerMessage(const raft::Message& message) {
                 snapshot.index.value()}) >= kPeerCounterMax) {
     return InvalidArgument("a term or an index is out of range");
   }
-  // A snapshot cannot have a later term than the message that carries it. Messages with term 0 are
-  // exempt: they bypass Raft and carry a snapshot that replaces a faulty store.
+  // Reject a snapshot with a later term than the message that carries it. Messages with term 0 are
+  // exempt, because they bypass Raft. A peer uses such a message to send a copy of its store to a
+  // member whose store is faulty.
   if (message.term != Term(0) && snapshot.term > message.term) {
     return InvalidArgument("the snapshot is from a later term than its sender");
   }
@@ -128,8 +129,8 @@ Status AdmitPeerProposal(const membership::Cluster& cluster, raft::Entry* entry)
   if (entry->is_conf_change()) {
     return AdmitConfChange(cluster, entry);
   }
-  // An etcd 3.5 member may propose a v2 request. Treat such a request as already canonical, so that
-  // it is not rewritten below. The proposer expects a v2 result.
+  // An etcd 3.5 member may propose a v2 request. Mark such a request as kCanonical, so that the
+  // code below does not re-encode it. The etcd member expects a v2 result.
   const bool is_v2 = ReadV2Request(entry->data.view()).kind != V2Request::Kind::kNone;
   if (is_v2 && ParseServerVersion(cluster.view()->cluster_version) > kEtcd35) {
     return InvalidArgument("the entry is a v2 request, but the cluster version is above 3.5");

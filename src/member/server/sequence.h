@@ -65,8 +65,8 @@ class Step {
  private:
   Reply reply_;
   std::coroutine_handle<> waiting_;
-  // Complete() and await_suspend() may run in either order, on different threads. Whichever runs
-  // first sets this flag. Whichever runs second sees the flag and continues the coroutine.
+  // Set by whichever of Complete() and await_suspend() runs first. The two may run in either order,
+  // on different threads. The one that finds the flag already set continues the coroutine.
   std::atomic<bool> one_arrived_ = false;
 };
 

@@ -90,7 +90,7 @@ struct MemberStatus {
   int64_t revision = 0;
 };
 
-// The facts from which /health, /livez, /readyz and grpc.health.v1 compute their responses.
+// The member state from which /health, /livez, /readyz and grpc.health.v1 compute their responses.
 struct HealthInfo {
   bool ready = false;  // True once the member has published its client URLs. See Server::ready().
   bool has_leader = false;
@@ -99,7 +99,8 @@ struct HealthInfo {
   bool defragmenting = false;
   bool fatal = false;
   bool disk_stalled = false;  // A WAL write has been pending for an election timeout.
-  bool store_faulty = false;  // The store is damaged or has diverged. See Server::store_ok().
+  // True while the store is damaged or has diverged from the other members. See Server::store_ok().
+  bool store_faulty = false;
   // The member lost Raft log entries and does not vote until it has fetched them again.
   bool log_incomplete = false;
   bool migrating = false;  // A live migration from etcd is in progress. See membership::View.
@@ -153,17 +154,18 @@ class Server {
   virtual bool has_leader() const = 0;
   // Returns true if this member is a learner. Cheap enough to call for every request.
   virtual bool is_learner() const = 0;
-  // Returns false while the store is damaged or has diverged and is being replaced with a copy from
-  // another member. Nothing read from a faulty store may be sent to a client, and writes and read
-  // barriers fail with kStoreFault. Cheap enough to call for every request.
+  // Returns false while the store is faulty, that is, damaged or diverged from the other members.
+  // The store is then being replaced with a copy from another member. Nothing read from a faulty
+  // store may be sent to a client, and writes and read barriers fail with kStoreFault. Cheap enough
+  // to call for every request.
   virtual bool store_ok() const = 0;
   // Returns how many times a snapshot from another member has replaced the store since startup.
   virtual uint64_t stores_installed() const = 0;
   // Returns the options with which the member runs.
   virtual const Options& options() const = 0;
 
-  // Checks the invariants of the store, the lessor and the watch hub. Only tests call it.
-  // REQUIRES: No task is running.
+  // Checks the invariants of the store, the lessor and watch::Hub. Used only by tests.
+  // REQUIRES: None of the member's background tasks is running.
   virtual void CheckInvariants() const = 0;
 
   // ---- Writes
@@ -208,8 +210,8 @@ class Server {
   virtual Logins& logins() = 0;
   // Returns an immutable view of the current users and roles.
   virtual std::shared_ptr<const auth::View> Users() const = 0;
-  // Returns kOk if the user in `who` may perform all `operations`, or else the error for the
-  // client.
+  // Returns kOk if the user in `who` may perform all `operations`. Otherwise returns the error to
+  // send to the client.
   Error Authorize(const RequestInfo& who, std::span<const Operation> operations) const {
     return authorizer().Check({who.username, who.auth_revision}, operations);
   }
@@ -241,8 +243,9 @@ class Server {
   // Returns an immutable view of the member list and the cluster version, as applied on this
   // member.
   virtual std::shared_ptr<const membership::View> Members() const = 0;
-  // Returns the cluster history that this member belongs to (see member/repair/history_guard.h).
-  // The history ID is 0 until the member has learned it, and never changes afterward.
+  // Returns this member's cluster history, which identifies the sequence of writes since the
+  // cluster was created or last restored (see member/repair/history_guard.h). The history ID is 0
+  // until the member has learned it, and never changes afterward.
   virtual History history() const = 0;
   // Adds, removes, updates or promotes a member. Responds with a MembersResult once this member has
   // applied the change. The proposal waits for at most kMemberChangeTimeMax. Before the leader is
@@ -262,9 +265,9 @@ class Server {
   // Hashes the whole store for Maintenance.Hash and responds with a HashResult. Fails with the
   // errors of Defragment().
   virtual void Hash(Responder responder) = 0;
-  // Hashes the key-values up to `revision`, or up to the current revision if it is 0, and responds
-  // with a HashKvResult. Fails with kCompacted or kFutureRev if the store does not have that
-  // revision, or with the errors of Defragment().
+  // Hashes the key-values up to `revision` and responds with a HashKvResult. Revision 0 means the
+  // current revision. Fails with kCompacted or kFutureRev if `revision` is not available, or with
+  // the errors of Defragment().
   virtual void HashKv(int64_t revision, Responder responder) = 0;
   // Returns a consistent view of the whole applied state, from which a snapshot can be written.
   virtual PinnedState PinState() const = 0;
@@ -280,11 +283,11 @@ class Server {
   // voter, and with kLeaderTransferTimeout if `target` is unreachable or does not take over within
   // an election timeout. Source: Raft thesis 3.10.
   virtual void MoveLeader(MemberId target, Responder responder) = 0;
-  // Transfers leadership to the most suitable voter before a graceful shutdown, if this member
-  // leads a cluster with other voters. If the successor does not take over within an election
-  // timeout, one more transfer is attempted.
-  // Calls `done` once, possibly before returning, with false if the transfer failed and true
-  // otherwise. `done` must not block.
+  // Transfers leadership to the most suitable voter before a graceful shutdown. Does nothing unless
+  // this member is the leader and the cluster has other voters. If the successor does not take over
+  // within an election timeout, tries once more.
+  // Calls `done` once, possibly before returning. The argument is false only if the transfer
+  // failed. `done` must not block.
   virtual void HandOver(absl::AnyInvocable<void(bool handed_over)> done) = 0;
   enum class DowngradeAction : uint8_t { kValidate = 0, kEnable = 1, kCancel = 2 };
   // Implements Maintenance.Downgrade, and responds with a DowngradeResult. The target `version`

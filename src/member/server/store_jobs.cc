@@ -10,7 +10,7 @@
 namespace mainstay::server {
 namespace {
 
-// The key index is checkpointed to disk when the number of changes since the last checkpoint
+// The in-memory key index is saved to disk (checkpointed) once its number of unsaved changes
 // reaches both kIndexChangesMin and (index size / kIndexPart). This bounds the work at startup, and
 // keeps the checkpoint cost per write independent of the store's size.
 constexpr int64_t kIndexPart = 8;
@@ -18,16 +18,17 @@ constexpr int64_t kIndexChangesMin = 200'000;
 // At shutdown, the key index is checkpointed if more than (index size / kIndexPartAtStop) changes
 // were made since the last checkpoint.
 constexpr int64_t kIndexPartAtStop = 64;
-// Time limit for the index checkpoint at shutdown. Supervisors commonly kill a process that takes
+// Time limit for saving the key index at shutdown. Supervisors commonly kill a process that takes
 // ten seconds to stop.
 constexpr std::chrono::seconds kShutdownCheckpointTimeMax(5);
-// Garbage collection starts only when the value log contains at least this much garbage.
+// Garbage collection of the value log (the files that hold values) starts only when there are at
+// least this many bytes to reclaim.
 constexpr int64_t kGarbageBytesMin = 64 << 20;
 constexpr std::chrono::minutes kBackgroundJobRetry(1);
-// HashCompaction() skips a new hash while the pending hashes have this many entries to read in
-// total. Without the limit, hashes would pile up on a follower that is catching up, because it
-// applies compactions faster than it can hash a large store. Each pending hash also delays the
-// deletion of compacted data.
+// HashCompaction() skips a new hash if the unfinished hash jobs together have this many key index
+// entries to read. Without the limit, jobs would pile up on a follower that is catching up and
+// applies compactions faster than it can hash. Each unfinished job also delays the deletion of
+// compacted data.
 constexpr int64_t kEntriesToHashMax = 1'000'000;
 
 }  // namespace
@@ -66,8 +67,8 @@ std::shared_ptr<StoreJobs::Canceled> StoreJobs::FollowStore() {
 Reply StoreJobs::RunOnHealthyStore(ClientJob& work) {
   for (auto canceled = FollowStore(); !canceled->load(); canceled = FollowStore()) {
     Reply reply = work(*canceled);
-    // This sets `canceled` if the store became faulty or was replaced during the job. The result is
-    // then discarded.
+    // FollowStore() sets `canceled` if the store became faulty or was replaced during the job. The
+    // reply is then discarded.
     FollowStore();
     if (!canceled->load()) {
       return reply;
@@ -146,9 +147,9 @@ void StoreJobs::Tick(MonoTime now) {
                  return p_.store.WriteIndexCheckpoint(WorkControl(canceled));
                });
   }
-  // Collect garbage when the garbage reaches half the size of the live data. During a compaction,
-  // raise the threshold to three quarters. The compaction is about to turn more records into
-  // garbage, and an early collection would copy those records needlessly.
+  // Garbage collect the value log when its garbage reaches half the size of the live data. During a
+  // compaction, raise the threshold to three quarters. Otherwise the collection would needlessly
+  // copy records that the compaction is about to turn into garbage.
   const auto stored = static_cast<int64_t>(p_.stores.backend()->ValueLogBytes());
   const int64_t live = p_.store.published_logical_bytes();
   if (stored - live >=
@@ -221,8 +222,9 @@ void StoreJobs::Hash(Responder responder) {
   });
 }
 
-// It is safe to skip the hash. If a peer later requests it, HashKv() computes a hash on demand.
-// That hash has a different compact revision, so the peer does not report a mismatch.
+// This function may skip the hash, which is safe. If a peer later requests the missing hash,
+// HashKv() computes a new one. The new hash has a different compact revision than the peer's, so
+// the peer does not compare the two.
 void StoreJobs::HashCompaction(CompactionBegun begun) {
   if (entries_to_hash_.load() >= kEntriesToHashMax) {
     MS_LOG(kInfo, "skipped the hash for a compaction because an earlier hash is still running")
@@ -232,8 +234,8 @@ void StoreJobs::HashCompaction(CompactionBegun begun) {
   const uint64_t generation = compaction_hashes_.generation();
   const int64_t entries = p_.store.index_lag().size;
   entries_to_hash_ += entries;
-  // The job may wait in the pool behind long client jobs. While it waits, it holds a HeldView
-  // instead of a ReadView, because a ReadView would keep outdated parts of the key index in memory.
+  // Suspend the read view with Hold() while the job is queued, possibly behind long client jobs. An
+  // active ReadView would keep outdated parts of the key index in memory for that whole time.
   const bool taken = p_.pool.TrySubmit(
       [this, generation, entries, canceled = FollowStore(), held = begun.after.Hold(begun.previous),
        revision = begun.revision, previous = begun.previous]() mutable {

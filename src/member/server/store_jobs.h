@@ -36,7 +36,7 @@ class StoreJobs {
     const SharedState& shared;
     StoreRegistry& stores;
     const mvcc::Store& store;
-    // Runs jobs that use this object, so close it before destroying this object.
+    // Runs jobs that use this object. Close the pool before destroying this object.
     WorkPool& pool;
   };
   explicit StoreJobs(Params params);
@@ -46,15 +46,16 @@ class StoreJobs {
   void Hash(Responder responder);
   void HashKv(int64_t revision, Responder responder);
   // Computes the hash of the store at a compaction, and saves it for later comparison with other
-  // members. The compaction deletes no data until the hash is done. If too much hashing for earlier
-  // compactions is still pending, this hash is skipped.
+  // members. The compaction deletes no data until the hash is done. Does nothing if too much
+  // hashing for earlier compactions is still pending.
   void HashCompaction(CompactionBegun begun);
-  // Starts an index checkpoint or a garbage collection if one is due. Called about once per second.
+  // Starts saving the key index to disk, or garbage collecting the value log, if either is due.
+  // Called about once per second.
   void Tick(MonoTime now);
   // Cancels the running jobs, waits for them to exit, and fails all pending requests with kStopped.
   void Stop();
-  // Writes an index checkpoint to speed up the next startup, unless the last checkpoint is nearly
-  // current. Blocks the calling thread, and gives up after five seconds.
+  // Saves the in-memory key index to disk to speed up the next startup. Does nothing if the saved
+  // index is nearly current. Blocks the calling thread, and gives up after five seconds.
   void CheckpointIndexAtShutdown();
 
   bool defragmenting() const { return defragmenting_.load() > 0; }
@@ -68,8 +69,9 @@ class StoreJobs {
   // Cancels the running jobs if the store was replaced or is faulty, or if the member is stopping.
   // Returns the cancellation flag for a new job, which is already set if there is no usable store.
   std::shared_ptr<Canceled> FollowStore();
-  // Submits `work` to the pool unless the same job is still running or failed recently. `next`
-  // holds the job's earliest next start, and `failure` is the message to log if it fails.
+  // Submits `work` to the pool, unless the same job is still running or failed recently. `next`
+  // holds the earliest time at which the job may start again. `failure` is the message to log if
+  // the job fails.
   void StartBackgroundJob(std::atomic<MonoTime>& next,
                   MonoTime now,
                   std::string_view failure,
@@ -94,8 +96,8 @@ class StoreJobs {
   std::atomic<MonoTime> next_index_checkpoint_{MonoTime(0)}, next_garbage_collection_{MonoTime(0)};
   Mutex mu_;
   std::shared_ptr<Canceled> canceled_ ABSL_GUARDED_BY(mu_) = std::make_shared<Canceled>(false);
-  // The value of SharedState::installs at the last FollowStore() call. A different value means that
-  // a snapshot has replaced the store since then.
+  // The number of installed snapshots (SharedState::installs) at the last FollowStore() call. If
+  // the number has changed, a snapshot has replaced the store since that call.
   uint64_t installs_ ABSL_GUARDED_BY(mu_) = 0;
   uint64_t last_job_ ABSL_GUARDED_BY(mu_) = 0;
   std::map<uint64_t, Responder> waiting_ ABSL_GUARDED_BY(mu_);

@@ -17,9 +17,9 @@ constexpr std::chrono::nanoseconds kPeriod = std::chrono::seconds(4);
 constexpr std::chrono::nanoseconds kFirstPeriod = std::chrono::seconds(1);
 constexpr std::chrono::nanoseconds kVersionCallTimeout = std::chrono::seconds(3);
 constexpr std::chrono::nanoseconds kRoundAgeMax = 2 * kVersionCallTimeout;
-// The number of polling rounds for which a new cluster waits to hear from all members before it
-// sets its first version. The wait helps because members start one after another. etcd does not
-// wait: it sets the lowest supported version and raises it later.
+// Before it sets its first cluster version, a new cluster waits up to this many polls for all
+// members to report their versions. The wait helps because members start one after another. etcd
+// instead sets the lowest supported version and raises it later.
 constexpr int kUnknownRoundsMax = 5;
 
 std::optional<Version> ReadVersion(const transport::CallResponse& response) {
@@ -76,8 +76,8 @@ void VersionMonitor::OnResponse(uint64_t round,
   }
 }
 
-// Returns true if a polling round is in progress. A round older than kRoundAgeMax does not count.
-// It is left over from an earlier time when this member was the leader, so its responses may be out
+// Returns true if a poll of the members' versions is in progress. Ignores a poll older than
+// kRoundAgeMax, because it is left over from this member's previous time as leader and may be out
 // of date.
 bool VersionMonitor::RoundRuns(MonoTime now) const {
   MutexLock lock(mu_);
@@ -92,9 +92,9 @@ void VersionMonitor::Observe(const membership::View& cluster) {
   }
 }
 
-// Prevents an automatic upgrade of the cluster version. `possible` is the highest version that all
-// members support. Returns `possible`, capped at the version that the cluster already had. A
-// cluster that was migrated from an older etcd thus keeps its version and can be rolled back to
+// Returns the cluster version to use, without raising it automatically. `possible` is the highest
+// version that all members support. The result is `possible`, capped at the version that the
+// cluster already had. The cap lets a cluster that was migrated from an older etcd roll back to
 // that etcd (decision D57). --raise-cluster-version removes the cap.
 Version VersionMonitor::HoldBack(Version current, Version possible) {
   const Version found = std::max(current, before_downgrade_);

@@ -31,11 +31,12 @@ class VersionMonitor {
   };
   explicit VersionMonitor(Params params) : p_(params) {}
 
-  // Remembers the cluster version from before a downgrade. It must be called on every member, so
-  // that any future leader can restore that version if the downgrade is canceled.
+  // If a downgrade is in progress, remembers the cluster version from before the downgrade. Every
+  // member must call this method, so that any future leader can restore that version if the
+  // downgrade is canceled.
   void Observe(const membership::View& cluster);
-  // Starts a polling round if one is due. Returns the cluster version to propose, such as "3.7.0",
-  // or nullopt if no change is needed or the round has not finished.
+  // Starts polling the members' versions if a poll is due. Returns the cluster version to propose,
+  // such as "3.7.0". Returns nullopt if no change is needed or the poll has not finished.
   // REQUIRES: This member is the leader.
   std::optional<std::string> Next(const membership::View& cluster, MonoTime now);
 
@@ -55,8 +56,8 @@ class VersionMonitor {
 
   // The fields below are used only on the timer thread.
   MonoTime next_round_{0};
-  // The number of polling rounds that could not set the first cluster version, because some member
-  // did not respond.
+  // The number of polls that could not determine the first cluster version, because some member did
+  // not respond.
   int unknown_rounds_ = 0;
   Version before_downgrade_;
   bool logged_holding_ = false;
