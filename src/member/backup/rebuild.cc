@@ -370,8 +370,8 @@ class Rebuilder {
 
   // Called when the archived WAL has ended before the requested moment. Returns OK if the replayed
   // state is still the right result, which is true in two cases:
-  //    - The newest state was requested, and no segment is missing.
-  //    - A time was requested, and the cluster is known to have been idle until that time.
+  //   - The newest state was requested, and no segment is missing.
+  //   - A time was requested, and the cluster is known to have been idle until that time.
   Status CheckEndIsWanted(const std::vector<Label>& backups, const BackupLeaseRecord& backup_lease) {
     if (backup_lease.point == point_) {
       known_until_ = std::max(known_until_, backup_lease.as_of);
