@@ -351,7 +351,7 @@ Service HistoryGuard::ServiceOf(MemberId peer, const membership::View& view) con
   // The peer has not published its client URLs in this cluster. It may still have served clients
   // before the cluster was restored, if it is one of the following (`suspect`):
   //   - An initial member, because a restore can reuse the IDs of initial members. Initial members
-  //      have a name from the beginning, so IsStarted() is true for them.
+  //     have a name from the beginning, so IsStarted() is true for them.
   //   - A peer that is not in the member list, because it may have been added before the restore.
   const bool suspect =
       member != nullptr ? member->IsStarted() : stored_.history.start != HistoryStart::kInherited;
