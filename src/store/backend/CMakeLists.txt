@@ -1,7 +1,7 @@
 find_package(RocksDB REQUIRED)
-# RocksDB is linked statically, so that it reaches its thread-local counters without a function
-# call. That saves a fifth of a put's CPU time. Sanitizer builds use the shared library, because the
-# sanitizers must be able to tell RocksDB's code from ours.
+# Link RocksDB statically, which saves a fifth of a put's CPU time. In a shared library, each access
+# to RocksDB's thread-local counters costs a function call. Sanitizer builds still use the shared
+# library, because the sanitizers must be able to tell RocksDB's code from ours.
 set(rocksdb_library RocksDB::rocksdb)
 if(MAINSTAY_SANITIZER)
   set(rocksdb_library RocksDB::rocksdb-shared)

@@ -58,10 +58,9 @@ inline constexpr size_t kRecordHeaderBytes = 8;
 struct RecordRef {
   uint64_t address = 0;
   uint32_t bytes = 0;  // Size of the record, without its header.
-  // The CRC-32C that the reader expects the record to have. A read compares only the bits that are
-  // set in `crc_mask`, and fails if they differ. The checksum in the record's own header is not
-  // enough: a value log file from another copy of the data directory can hold a different, intact
-  // record at the same address.
+  // The CRC-32C that the reader expects the record to have. Only the bits in `crc_mask` are
+  // compared, and a mismatch fails the read. This detects a value log file from another copy of the
+  // data directory. Such a file can hold a different but intact record at the same address.
   uint32_t crc = 0;
   uint32_t crc_mask = 0;
   // Returns the address of the record that follows this one.
@@ -81,9 +80,9 @@ struct NewRecord {
 using RecordVisitor = absl::FunctionRef<void(size_t position, std::string_view record)>;
 
 // The index of a Raft entry and a checksum of its data. At startup, the member compares this
-// checksum with the entry in the WAL, to detect a store and a WAL that come from different copies
-// of a data directory. Index and term are not enough for that, because two copies that both kept
-// running can have different entries with the same index and term.
+// checksum with the same entry in the WAL. A mismatch shows that the store and the WAL come from
+// different copies of a data directory. Comparing terms would not be enough, because diverged
+// copies can reuse the same index and term.
 struct EntryChecksum {
   Index index;
   uint32_t crc = 0;  // CRC-32C of the entry's data
@@ -97,18 +96,18 @@ class WriteBatch {
   void Put(std::string_view key, std::string_view value);
   // Adds a change that deletes the entry `key`, if it exists.
   void Delete(std::string_view key);
-  // Adds a record to be appended to the value log. The record's address must be the end address of
-  // the previous record (invariant I5 above).
+  // Adds a record to be appended to the value log. REQUIRES: the record's address is the end
+  // address of the previous record.
   void AddRecord(NewRecord record);
-  // Marks the batch as invalid, so that Backend::Write() rejects it with the error `why`. The
-  // caller does this if a read failed while it was building the batch. Does nothing if `why` is OK.
+  // Marks the batch as invalid, so that Backend::Write() rejects it with the error `why`. Call this
+  // if a read failed while the batch was being built. Does nothing if `why` is OK.
   void Invalidate(const Status& why) { status_.Update(why); }
-  // Sets the index and checksum of the last Raft entry with a request that was applied in this
-  // batch. Backend::Write() stores them, and Backend::LastEntry() returns them.
+  // Records the index and checksum of this batch's last Raft entry, ignoring entries that hold no
+  // request. Backend::Write() stores both values, and Backend::LastEntry() returns them.
   void set_last_entry(EntryChecksum entry) { last_entry_ = entry; }
   // Returns the value from set_last_entry(), or nullopt if it was not called.
   const std::optional<EntryChecksum>& last_entry() const { return last_entry_; }
-  // Empties the batch, and resets its status and its last Raft entry.
+  // Empties the batch, and resets status() and last_entry().
   void Clear();
   // Returns the number of puts and deletes of entries. Value log records are not counted.
   size_t count() const { return changes_.size(); }
@@ -151,8 +150,9 @@ class WriteBatch {
   Status status_;
 };
 
-// Returns the backend key for `key` in one of etcd's buckets, such as "lease" or "auth". All
-// buckets except "key" are stored under the prefix 's', with the same keys and values as in etcd.
+// Returns the backend key for `key` in one of etcd's buckets, such as "lease" or "auth". The result
+// is 's', the bucket name, a zero byte and `key`. This applies to all buckets except etcd's "key"
+// bucket.
 std::string StateKey(std::string_view bucket, std::string_view key);
 // Adds a put of `key` in `bucket` to the batch.
 void PutBucketEntry(WriteBatch& batch,
@@ -162,9 +162,9 @@ void PutBucketEntry(WriteBatch& batch,
 // Adds a delete of `key` in `bucket` to the batch.
 void DeleteBucketEntry(WriteBatch& batch, std::string_view bucket, std::string_view key);
 
-// Five 64-bit values that the backend stores atomically with the applied index, without
-// interpreting them. server::Applier keeps its hash of the member's state in them. They are all
-// zero if no such hash is stored.
+// Five opaque 64-bit values that the backend stores atomically with the applied index.
+// server::Applier uses them to persist its hash of the member's state. They are all zero if no hash
+// is stored.
 using AppliedMetadata = std::array<uint64_t, 5>;
 // Identifies the last Raft entry that was applied to the store. `index` corresponds to etcd's
 // consistent index.
@@ -201,9 +201,9 @@ class Iterator {
 
 // Arguments of Backend::CollectGarbage().
 struct GarbageCollectionJob {
-  // The key range [lower, upper) of the backend entries that refer to value log records. Each entry
-  // in the range refers to exactly one record. An entry with a greater key must refer to a greater
-  // address.
+  // The key range [lower, upper) of the backend entries that point into the value log. Each entry
+  // in the range points to exactly one record. Scanning the entries in key order must yield
+  // ascending record addresses.
   std::string_view lower, upper;
   // Extracts the record reference from an entry's value. Returns nullopt if the value is malformed.
   std::optional<RecordRef> (*decode)(std::string_view value) = nullptr;
@@ -216,16 +216,14 @@ struct GarbageCollectionJob {
 
 // Arguments of Backend::CheckFiles().
 struct CheckJob {
-  // The key range [lower, upper) of the backend entries that refer to value log records. Only the
-  // records that these entries refer to are checked. The bytes of both strings must stay valid as
-  // long as the backend exists.
+  // The key range [lower, upper) of the backend entries that point into the value log. The check
+  // covers only the records that these entries point to. Both strings must outlive the backend.
   std::string_view lower, upper;
   // Extracts the record reference from an entry's value. Returns nullopt if the value is malformed.
   std::optional<RecordRef> (*decode)(std::string_view value) = nullptr;
-  // Returns true while an MVCC compaction has been requested but has not finished. During that
-  // time, the check does not declare the store damaged because of a corrupt record, since the
-  // compaction may still delete that record. Any thread may call this function until the backend is
-  // destroyed.
+  // Returns true while an MVCC compaction has been requested but has not finished. Meanwhile, a
+  // corrupt record does not mark the store as damaged, because the compaction may still delete the
+  // record. The callback must be thread-safe and stay valid until the backend is destroyed.
   std::function<bool()> compaction_pending;
   // If true, CheckFiles() finishes the whole check before it returns, even for a large store.
   bool synchronous = false;
@@ -240,8 +238,8 @@ class Backend {
   // invalidated. Any other error comes from the disk. After a failure, the on-disk backend returns
   // the same error from every later Write().
   virtual Status Write(const WriteBatch& batch, AppliedPosition position) = 0;
-  // Returns the position of the last Write(), or the stored position if there was no write since
-  // the backend was opened. A new store is at index 0 and term 0.
+  // Returns the position that was passed to the last Write(). Before the first Write(), returns the
+  // position that was read from disk. A new store is at index 0 and term 0.
   virtual AppliedPosition applied() const = 0;
   // Returns the applied index up to which the store is durable.
   virtual Index flushed_applied_index() const = 0;
@@ -256,9 +254,8 @@ class Backend {
   // reads have confirmed that a file is damaged. Any other error comes from a failed write or flush
   // in the background.
   virtual Status failure() const { return absl::OkStatus(); }
-  // Reports whether the store's files are currently unreadable. After a read has failed, the
-  // backend retries it in the background. This method returns the I/O error for as long as the
-  // retries fail, and OK otherwise.
+  // Returns an I/O error while the store's files are unreadable, and OK otherwise. The backend
+  // retries a failed read in the background, and the error clears once a retry succeeds.
   virtual Status read_error() const { return absl::OkStatus(); }
 
   // Returns the random ID that the store received at its creation, or 0 for an in-memory store.
@@ -268,9 +265,9 @@ class Backend {
   // at once and the check runs in the background. failure() and read_error() then report any
   // problem.
   virtual Status CheckFiles(const CheckJob& /*job*/) { return absl::OkStatus(); }
-  // Returns the index and checksum of the last applied Raft entry that held a request, as set with
-  // WriteBatch::set_last_entry(). Returns nullopt if no batch has stored one. Returns DataLoss if
-  // the stored value is malformed.
+  // Returns the index and checksum of the last applied Raft entry, ignoring entries that hold no
+  // request. The value comes from WriteBatch::set_last_entry(). Returns nullopt if no batch has
+  // stored a value, and DataLoss if the stored value is malformed.
   virtual StatusOr<std::optional<EntryChecksum>> LastEntry() const { return std::nullopt; }
   // Writes a backend entry that belongs to this member only and is not part of the replicated
   // state. The entry is durable after the next flush. Thread-safe. Returns an error if the write
@@ -280,8 +277,8 @@ class Backend {
     return FailedPrecondition("store: an in-memory store cannot hold local entries");
   }
 
-  // Returns a point-in-time snapshot of the entries. The value log records that these entries refer
-  // to stay readable through the snapshot, even after garbage collection.
+  // Returns a point-in-time snapshot of the entries. The snapshot also keeps their value log
+  // records readable, even after garbage collection.
   virtual std::shared_ptr<const Snapshot> NewSnapshot() const = 0;
   // Reads the entry `key` into `*value`, and returns false if it does not exist. Reads from
   // `snapshot`, or the latest state if `snapshot` is null. Returns DataLoss for a checksum
@@ -301,8 +298,9 @@ class Backend {
   // appended.
   virtual uint64_t records_end() const = 0;
   // Reads the value log records in `refs` and calls `visit` for each, in order. Returns NotFound if
-  // one of them was garbage collected. If `snapshot` is not null, all records that its entries
-  // refer to are still readable. Returns DataLoss if a record does not match its checksum.
+  // a record was garbage collected, and DataLoss on a checksum mismatch. With a non-null
+  // `snapshot`, the records that were live in the snapshot stay readable despite later garbage
+  // collection.
   // REQUIRES: `refs` is sorted by address.
   virtual Status ReadRecords(const Snapshot* snapshot,
                              std::span<const RecordRef> refs,
@@ -332,9 +330,8 @@ Status ForEachBucketEntry(const Backend& backend,
 // Options for OpenRocks().
 struct RocksOptions {
   size_t block_cache_bytes = 4 << 20;
-  // The size of RocksDB's memtable. A flush starts when the unflushed RocksDB entries reach this
-  // size. A flush also starts when those entries and their value log records together reach twice
-  // this size.
+  // The size of RocksDB's memtable. A flush starts when the memtable is full. A flush also starts
+  // when all unflushed data, including value log records, reaches twice this size.
   size_t memtable_bytes = 8 << 20;
   // A new value log segment is started when the current one reaches this size. In a large store the
   // limit is higher: a sixteenth of the value log, up to 1 GiB.

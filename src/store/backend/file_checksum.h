@@ -1,6 +1,6 @@
 // Computes the whole-file checksums of RocksDB's table files, which Backend::CheckFiles() verifies.
-// It replaces RocksDB's own CRC-32C generator, which is slow in Debian's build because that build
-// has no hardware acceleration.
+// RocksDB's own CRC-32C generator is not used, because Debian builds it without hardware
+// acceleration.
 #pragma once
 
 #include <memory>

@@ -12,8 +12,8 @@ namespace {
 
 using Entries = std::map<std::string, std::string, std::less<>>;
 
-// The in-memory backend has no value log. It stores each record in the same map as the entries,
-// under the key 'v' + address. The map key kRecordsEndKey holds the address of the next record.
+// The map key that holds the address of the next record. The in-memory backend has no value log.
+// Instead, it stores each record in the same map as the entries, under the key RecordKey(address).
 constexpr char kRecordsEndKey[] = "w";
 std::string RecordKey(uint64_t address) {
   std::string out = "v";

@@ -31,10 +31,9 @@ std::string_view UserKey(const char* entry) {
   return {key.data(), key.size() - kTrailerBytes};
 }
 
-// Sorts memtable entries by key. Comparing the keys directly would cause many CPU cache misses,
-// because they are scattered in memory. So the sorter copies eight bytes of each key into an array
-// and sorts that array. It then sorts each group of tied entries in the same way, using later bytes
-// of their keys.
+// Sorts memtable entries by key. The keys are scattered in memory, so comparing them directly would
+// cause many CPU cache misses. Instead, the sorter copies eight bytes of each key into an array,
+// and sorts that array. It resolves ties recursively, using later bytes of the keys.
 class Sorter {
  public:
   explicit Sorter(const Comparator& compare) : compare_(compare) {}
@@ -71,7 +70,8 @@ class Sorter {
       return compare_(a.entry, b.entry) < 0;
     };
     if (std::is_sorted(begin, end, by_key)) {
-      return;  // Already sorted. This is common, because MVCC entries are written in key order.
+      // This case is common, because backend keys are mostly revisions, which are written in order.
+      return;
     }
     if (std::is_sorted(std::make_reverse_iterator(end), std::make_reverse_iterator(begin),
                        by_key)) {
@@ -139,8 +139,8 @@ class Partition {
     count_.store(count + 1, std::memory_order_release);
   }
 
-  // Returns all entries added so far, as sorted runs. Each run is more than twice as long as the
-  // next one, so the number of runs is logarithmic. Thread-safe.
+  // Returns all entries added so far, as a few sorted lists ("runs"). Each run is more than twice
+  // as long as the next one, so there are only O(log n) runs. Thread-safe.
   std::shared_ptr<const Runs> Sorted(const Comparator& compare) {
     MutexLock lock(mu_);
     const size_t count = count_.load(std::memory_order_acquire);
@@ -203,10 +203,12 @@ class Table;
 
 // Frees the heap memory of a destroyed iterator, with a delay.
 //
-// RocksDB expects iterators to be allocated in its arena, so it calls their destructors but never
-// frees them. Our iterators are on the heap, because the arena type is not public, so they must
-// free themselves. But RocksDB may still touch the memory just after the destructor. The memory is
-// therefore freed only when the same thread destroys its next iterator.
+// RocksDB expects iterators to live in its arena, so it calls their destructors but never frees
+// them. We cannot use the arena, because its type is not public. So our iterators are on the heap
+// and free themselves.
+//
+// The delay is needed because RocksDB may touch the memory just after the destructor. The memory is
+// freed when the same thread destroys its next iterator.
 void FreeLater(void* memory) {
   struct Last {
     void* memory = nullptr;
@@ -216,14 +218,15 @@ void FreeLater(void* memory) {
   ::operator delete(std::exchange(last.memory, memory));
 }
 
-// Iterates over a memtable in key order, one partition at a time. The iterator does not see entries
-// that are added to a partition after it has entered that partition. This is safe, because such
-// entries are newer than the reader's snapshot, so RocksDB would skip them anyway.
+// Iterates over a memtable in key order, one Partition (the keys with the same first byte) at a
+// time. The iterator misses entries that are added to a Partition while it is reading that
+// Partition. RocksDB would skip those entries anyway, because they are newer than the reader's
+// snapshot.
 class TableIterator final : public rocksdb::MemTableRep::Iterator {
  public:
-  // Pass `deleted` = true if the owner will free the iterator with `delete`. Pass false if the
-  // owner will only call the destructor. The iterator then frees its own memory through
-  // FreeLater().
+  // `deleted` tells how the owner will dispose of the iterator. Pass true if the owner uses
+  // `delete`. Pass false if the owner only calls the destructor, in which case the iterator frees
+  // its own memory.
   TableIterator(Table& table, bool deleted) : table_(table), deleted_(deleted) {}
   TableIterator(const TableIterator&) = delete;
   TableIterator& operator=(const TableIterator&) = delete;
@@ -239,7 +242,8 @@ class TableIterator final : public rocksdb::MemTableRep::Iterator {
     RunCursor& cursor = cursors_[current_];
     ++cursor.at;
     if (cursor.at + kAhead < cursor.run->size()) {
-      // Entries that are adjacent in key order are scattered in memory, so prefetch them.
+      // Prefetch the entry that is kAhead positions ahead. Entries that are adjacent in key order
+      // are scattered in memory, so each would otherwise cause CPU cache misses.
       __builtin_prefetch((*cursor.run)[cursor.at + kAhead]);
       __builtin_prefetch((*cursor.run)[cursor.at + kAhead] + 64);
       __builtin_prefetch((*cursor.run)[cursor.at + kAhead] + 128);
@@ -268,8 +272,8 @@ class TableIterator final : public rocksdb::MemTableRep::Iterator {
   static constexpr size_t kAhead = 4;
 
  private:
-  // The iterator's position in one sorted run. `at` is the index of the run's first entry that is
-  // at or after the iterator's current entry.
+  // The iterator's position in one of the sorted lists that it merges. `at` is the index of the
+  // list's first entry at or after the iterator's current entry.
   struct RunCursor {
     const Run* run;
     size_t at;
@@ -335,8 +339,8 @@ class Table : public rocksdb::MemTableRep {
            });
   }
   size_t ApproximateMemoryUsage() override { return Bytes(); }
-  // Calls RocksDB's default Get(), and then frees the iterator that the call has used. The default
-  // Get() obtains an iterator from GetDynamicPrefixIterator() and would otherwise leak it.
+  // Calls RocksDB's default Get(), and then frees the iterator that it created. The default Get()
+  // obtains that iterator from GetDynamicPrefixIterator() and never frees it.
   void Get(const rocksdb::LookupKey& key,
            void* arguments,
            bool (*wants_more)(void*, const char*)) override {
@@ -357,7 +361,8 @@ class Table : public rocksdb::MemTableRep {
   static size_t PartitionOf(const rocksdb::Slice& internal_key) {
     return internal_key.size() > kTrailerBytes ? static_cast<unsigned char>(internal_key[0]) : 0;
   }
-  // Returns the sorted runs of a partition, or null if the partition is empty.
+  // Returns the entries whose keys start with the byte `partition`, as a few sorted lists. Returns
+  // null if there are no such entries.
   std::shared_ptr<const Runs> Sorted(size_t partition) const {
     Partition* const found = Bytes() > 0 ? partitions_[partition].load(std::memory_order_acquire) : nullptr;
     return found != nullptr ? found->Sorted(compare_) : nullptr;
@@ -369,8 +374,8 @@ class Table : public rocksdb::MemTableRep {
   //
   // Every operation calls this method first, to avoid false reports from ThreadSanitizer. RocksDB
   // may construct a memtable on one thread and use it on another, under locks that ThreadSanitizer
-  // cannot see. The acquire load here pairs with the release store in the constructor, which makes
-  // that ordering visible.
+  // cannot see. This acquire load pairs with the constructor's release store, and so shows
+  // ThreadSanitizer that the construction came first.
   size_t Bytes() const { return bytes_.load(std::memory_order_acquire); }
 
   static std::unique_ptr<TableIterator>& IteratorOfGet() {

@@ -59,9 +59,9 @@ Status RereadAfterMismatch(absl::FunctionRef<Status()> read) {
   return status;
 }
 
-// The nice value of the threads that run RocksDB's compactions, so that client requests get the CPU
-// first. It is not the lowest priority (19), because writes stall if compactions fall too far
-// behind.
+// The nice value of RocksDB's compaction threads. It lowers their priority, so that client requests
+// get the CPU first. The lowest priority (19) is avoided, because writes stall if compactions fall
+// too far behind.
 constexpr int kCompactionNice = 10;
 // CheckFiles() reads RocksDB's table files in chunks of this size.
 constexpr size_t kCheckedBytes = 256 << 10;
@@ -70,8 +70,8 @@ constexpr size_t kCheckedValueBytes = 2 << 20;
 // When this many bytes of value log records are buffered in memory, Write() wakes the background
 // "records" thread, which writes them to the files.
 constexpr uint64_t kPendingWakeBytes = 256 << 10;
-// When this many bytes of value log records are buffered in memory, Write() writes them to the
-// files itself. That blocks the apply thread and so limits the buffer.
+// The limit on value log records that are buffered in memory. At this size, Write() no longer
+// relies on the background thread, and blocks while it writes the buffer to the files.
 constexpr uint64_t kPendingBytesMax = 16 << 20;
 
 // A RocksDB snapshot together with the value log segments that its entries refer to.
@@ -100,8 +100,9 @@ class Faults {
     {
       MutexLock lock(mu_);
       if (!first_.ok()) {
-        // Keep the first error, with one exception: DataLoss replaces an error of another kind,
-        // such as a full disk, so that failure() always reports a damaged store.
+        // Keep the first error, unless the new error is DataLoss. DataLoss takes precedence over
+        // other errors, such as a full disk, so that Backend::failure() never hides a damaged
+        // store.
         if (absl::IsDataLoss(status) && !absl::IsDataLoss(first_)) {
           first_ = status;
         }
@@ -209,14 +210,14 @@ class Rocks : public Backend, public rocksdb::EventListener {
     // buffer for each file that it reads or writes.
     o.compaction_readahead_size = 256 << 10;
     o.writable_file_max_buffer_size = 256 << 10;
-    // Keep table files small. New entries are added at the end of their key range, so each RocksDB
-    // compaction rewrites the last file of that range. A small file makes that rewrite cheap.
+    // Keep table files small, so that RocksDB's compactions stay cheap. New keys mostly sort after
+    // the existing keys with the same prefix. So each compaction has to rewrite only the last file
+    // of that prefix.
     o.target_file_size_base = 8 << 20;
     o.level_compaction_dynamic_level_bytes = true;
     o.level0_file_num_compaction_trigger = 24;
-    // RocksDB slows down and then stops writes when level 0 has this many files. Set both limits so
-    // high that they are rarely reached, because the slowdown is severe: while level 0 is being
-    // compacted, each further flush lowers the write rate, down to a few MB/s.
+    // Raise the numbers of level 0 files at which RocksDB slows down and stops writes, so that they
+    // are rarely reached. RocksDB's slowdown is severe, and can lower the write rate to a few MB/s.
     o.level0_slowdown_writes_trigger = 240;
     o.level0_stop_writes_trigger = 320;
     o.memtable_factory = NewMemtables();
@@ -226,8 +227,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
     // The first Write() turns them on.
     o.disable_auto_compactions = true;
     o.max_open_files = options_.open_files_max;
-    // Give the cache of open table files only 8 shards. RocksDB divides max_open_files among the
-    // shards and rounds each share up, so many shards would exceed the limit.
+    // Split RocksDB's cache of open table files into only 2^3 shards. RocksDB gives each shard a
+    // rounded-up share of max_open_files, so many shards would together exceed that limit.
     o.table_cache_numshardbits = 3;
     // Make RocksDB delete obsolete files on a background thread, and not on a thread that is
     // serving a read.
@@ -245,8 +246,9 @@ class Rocks : public Backend, public rocksdb::EventListener {
     // Use large blocks, which suit scans and keep the block index at about a thousandth of the
     // data. Point lookups, which prefer small blocks, are rare.
     table.block_size = 32 << 10;
-    // Write no Bloom filters (0 bits per key), because point lookups are rare. Setting a policy at
-    // all lets RocksDB still use the filters in table files from older versions.
+    // Write no Bloom filters (0 bits per key), because point lookups are rare. A policy is set
+    // anyway, so that RocksDB can still use the filters in table files from older Mainstay
+    // versions.
     table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(0));
     table.format_version = 5;
     o.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
@@ -315,10 +317,10 @@ class Rocks : public Backend, public rocksdb::EventListener {
     MS_CHECK_GE(position.index, applied_.index);
     applied_ = position;
     unflushed_ += batch.bytes();
-    // Remember which RocksDB sequence number goes with this Raft index. RocksDB reports a finished
-    // flush by sequence number, and AdvanceFlushed() translates that into a Raft index. A
-    // concurrent PutLocalEntry() can make the number too high. That is harmless: the batch is then
-    // reported as flushed later than necessary.
+    // Remember which RocksDB sequence number goes with this Raft index, because RocksDB reports
+    // finished flushes by sequence number. A concurrent PutLocalEntry() can make the sequence
+    // number too high. That is harmless, and only makes this batch count as flushed later than
+    // necessary.
     unflushed_batches_.push_back({db_->GetLatestSequenceNumber(), position.index, unflushed_});
     if (pending >= kPendingWakeBytes && !std::exchange(write_out_requested_, true)) {
       work_.notify_one();
@@ -356,9 +358,9 @@ class Rocks : public Backend, public rocksdb::EventListener {
     MS_RETURN_IF_ERROR(ConvertWrite(db_->Flush(flush), "flush"));
     MutexLock lock(mu_);
     if (flushed_ < wanted) {
-      // Everything up to `wanted` is durable now, so advance flushed_ here. OnFlushCompleted()
-      // normally does that, but it may not have run yet, and it does not run if there was nothing
-      // to flush.
+      // Advance flushed_, because everything up to `wanted` is durable now. The callback
+      // OnFlushCompleted() normally advances it. But that callback may not have run yet, and never
+      // runs if there was nothing to flush.
       flushed_ = wanted;
     }
     return absl::OkStatus();
@@ -517,8 +519,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
     }
     return flushed_;
   }
-  // Reads the stored applied position, which includes the end address of the value log. Then opens
-  // the value log up to that address, and starts the thread that writes to it.
+  // Opens the value log and starts its writer thread. First reads the StoredPosition from RocksDB,
+  // which tells at which address the value log ends.
   Status OpenValueLog(const std::string& dir) {
     StoredPosition position;
     std::string bytes;
@@ -543,9 +545,9 @@ class Rocks : public Backend, public rocksdb::EventListener {
     }
     return synced;
   }
-  // The main loop of the "records" thread, which writes buffered records to the value log files.
-  // The loop also requests a flush when too much data is unflushed. RocksDB's own flush trigger is
-  // not enough, because it counts only the RocksDB entries and not the value log records.
+  // The main loop of the background thread that writes buffered records to the value log files. The
+  // loop also requests a flush when too much data is unflushed. RocksDB's own flush trigger is not
+  // enough, because it does not count the value log records.
   void WriteRecords() {
     NameThisThread("records");
     for (Index flush_requested;;) {
@@ -564,7 +566,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
       }
       if (const Status written = value_log_->WriteOut(); !written.ok()) {
         MS_LOG(kError, "failed to write to the value log").Error(Message(written));
-        // Makes the next Write() call WriteOut() too, and so return the same error.
+        // Tell Write() about the failure. On seeing this flag, Write() calls WriteOut() itself, and
+        // so returns the same error.
         records_failed_ = true;
         return faults_.Record(written);
       }
@@ -578,8 +581,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
   // Removes the value log records that no entry refers to any more.
   //
   // A record may be removed only after the deletion of its entry is durable. Otherwise a crash
-  // could bring back an entry without its record. So the iterator that finds the live records is
-  // created before Flush(): every deletion that the iterator sees is then durable.
+  // could bring back an entry without its record. So this method creates its iterator first and
+  // calls Flush() second, which makes every deletion that the iterator sees durable.
   Status CollectValueLogGarbage(const GarbageCollectionJob& job) {
     MutexLock one_at_a_time(garbage_collection_mu_);
     value_log_->Seal(job.everything ? 0 : options_.segment_bytes_min / 8);
@@ -597,7 +600,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
     });
     return value_log_->CollectGarbage(job, *entries, end, flushed_applied_index(), paced);
   }
-  // Verifies the next chunk of records against the checksums in their entries, and advances `scan`.
+  // Verifies the next chunk of value log records, and advances `scan` past them. Each record is
+  // compared with the checksum in the RocksDB entry that points to it.
   Status CheckValues(const CheckJob& job, ValueScan* scan, const WorkControl& control) {
     const RocksSnapshot snapshot(db_.get(), *value_log_);
     RocksIterator entries([] {}, db_.get(), snapshot.get(), scan->next_key, job.upper);
@@ -646,7 +650,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
   }
   Status VerifyTable(const rocksdb::LiveFileMetaData& file, const WorkControl& control) const {
     if (file.file_checksum == rocksdb::kUnknownFileChecksum) {
-      // Older versions stored no whole-file checksum, so there is nothing to compare.
+      // Accept the file unchecked. Older Mainstay versions wrote table files without a whole-file
+      // checksum.
       return absl::OkStatus();
     }
     const std::string path = file.directory + "/" + file.relative_filename;

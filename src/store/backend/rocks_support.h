@@ -31,15 +31,16 @@ inline std::string_view FromSlice(const rocksdb::Slice& s) {
 // other error Internal. `what` names the operation in the error message.
 Status Convert(const rocksdb::Status& s, std::string_view what);
 
-// Like Convert(), for the status of a write or a flush. The difference is that corruption and
-// transient disk errors become RestartNeeded, which makes the member reopen its store. Corruption
-// here means that RocksDB could not read back a table file that it had just written. That file is
-// not yet part of the store, so no data is lost, but RocksDB rejects all writes until it is
-// reopened.
+// Like Convert(), for the status of a write or a flush. Corruption and transient disk errors become
+// RestartNeeded, which makes the member reopen its store.
+//
+// During a write, corruption means that RocksDB could not read back a table file that it had just
+// written. No data is lost, because that file is not yet part of the store. But RocksDB rejects all
+// writes until the store is reopened.
 Status ConvertWrite(const rocksdb::Status& s, std::string_view what);
 
-// The RocksDB key that holds the StoredPosition. The keys of etcd's buckets also start with 's',
-// but are longer, so they sort after this key.
+// The RocksDB key that holds the StoredPosition. It cannot collide with the keys of etcd's buckets,
+// which also start with 's' but are longer.
 inline constexpr std::string_view kAppliedPositionKey = "s";
 
 // The value that is written under kAppliedPositionKey as part of every batch.
@@ -49,9 +50,9 @@ struct StoredPosition {
   uint64_t store_id = 0;  // The random ID that the store received at its creation.
 };
 
-// The layout of an encoded StoredPosition. It is a sequence of big-endian 64-bit values: the Raft
-// index, the term, the AppliedMetadata, records_end and store_id. The old data formats 1 and 2
-// stored a shorter value, which ends after the term or after the metadata.
+// Byte offsets in an encoded StoredPosition. The encoding is a sequence of big-endian 64-bit
+// values: the Raft index, the term, the AppliedMetadata, records_end and store_id. The obsolete
+// data formats 1 and 2 ended the sequence after the term or after the metadata.
 inline constexpr size_t kMetadataOffset = 16;
 inline constexpr size_t kRecordsEndOffset = kMetadataOffset + 8 * std::tuple_size_v<AppliedMetadata>;
 using PositionBytes = std::array<char, kRecordsEndOffset + 16>;
@@ -74,9 +75,9 @@ Status CheckTablesAreListed(const std::string& dir);
 // Checks that RocksDB still has all data that was once flushed. Opens the database read-only, and
 // returns DataLoss if its applied index is below the index in the file "flushed".
 //
-// That happens if RocksDB's MANIFEST file has lost its tail. RocksDB would mistake the loss for a
-// crash. Opening the store for writing would then delete the table files that MANIFEST no longer
-// lists, and the value log records that they refer to.
+// This catches a RocksDB MANIFEST file that has lost its tail. RocksDB would mistake the loss for a
+// crash. Opening the store for writing would then delete the unlisted table files, along with their
+// value log records.
 Status CheckNoFlushIsLost(const rocksdb::Options& options, const std::string& dir);
 
 // Returns a logger that forwards RocksDB's warnings and errors to the server log. RocksDB's default

@@ -50,9 +50,9 @@ class TableFile : public rocksdb::FSRandomAccessFileOwnerWrapper {
 };
 
 // A sequential file that repeats each read until two consecutive reads return the same bytes. This
-// protects RocksDB's MANIFEST against a single faulty read. If such a read returned zeros or ended
-// early, RocksDB would assume that a crash had cut MANIFEST short. It would then delete the table
-// files that are listed in the rest of MANIFEST.
+// protects RocksDB's MANIFEST against a single faulty read. A read that returns zeros or ends early
+// looks to RocksDB like a MANIFEST truncated by a crash. RocksDB would then delete the table files
+// listed in the unread part.
 class TwiceReadFile : public rocksdb::FSSequentialFile {
  public:
   explicit TwiceReadFile(std::unique_ptr<File> file) : file_(std::move(file)) {}
@@ -98,10 +98,9 @@ class RocksDbFileSystem : public rocksdb::FileSystemWrapper {
       : FileSystemWrapper(rocksdb::FileSystem::Default()), sync_values_(std::move(sync_values)) {}
   const char* Name() const override { return "EngineFiles"; }
 
-  // Creates a file for RocksDB. If it is a table file, syncs the value log first. RocksDB entries
-  // become durable only when they are written to a table file. So this order ensures that a value
-  // log record is durable before the entry that refers to it. If the sync fails, the flush fails
-  // too.
+  // Creates a file for RocksDB. Before creating a table file, syncs the value log, and fails if
+  // that sync fails. Writing a table file makes RocksDB entries durable, and the value log records
+  // that they point to must be durable first.
   IOStatus NewWritableFile(const std::string& path,
                            const rocksdb::FileOptions& options,
                            std::unique_ptr<rocksdb::FSWritableFile>* out,

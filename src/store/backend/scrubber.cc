@@ -14,9 +14,9 @@ constexpr std::chrono::milliseconds kPauseAfterFailure{500};
 // The store is declared damaged once a check has found a checksum mismatch this many times in a
 // row.
 constexpr int kMismatchesForDamage = 4;
-// CheckAgain() retries only the records that start within this many bytes of the first one. That is
-// enough to repeat the read that failed, because one read system call covers less than this, unless
-// it reads a single large record.
+// Limits how much of a failed read CheckAgain() repeats: only the records that start within this
+// many bytes of the first record. The limit is larger than what one read system call normally
+// covers, so the retry includes the part that failed.
 constexpr uint64_t kFailedReadBytesMax = 512 << 10;
 
 }  // namespace
@@ -137,9 +137,9 @@ Scrubber::Outcome Scrubber::Step() {
 }
 
 Scrubber::Outcome Scrubber::ScanValues(const CheckJob& job, ValueScan scan, const WorkControl& control) {
-  // Find out before the read whether an MVCC compaction is pending. If the compaction finished
-  // during the read, a later query would return false, and a corrupt record that it has just
-  // deleted would count as damage.
+  // Check for a pending MVCC compaction before reading the records, not afterwards. The compaction
+  // may finish during the read, and delete a corrupt record that the read has found. That record
+  // must not mark the store as damaged.
   const bool compaction_pending = job.compaction_pending();
   if (const Status checked = p_.check_values(job, &scan, control); !checked.ok()) {
     return {checked, compaction_pending};

@@ -59,9 +59,8 @@ class Scrubber {
   // Requests a check of the table files. Also starts a scan of the records before `end_address`,
   // unless a scan is already running.
   void CheckAll(uint64_t end_address);
-  // Asks the scrubber to read the records `refs` again, because a read of them has just failed. The
-  // retry runs before any other work of the scrubber. Does nothing if an earlier retry is still
-  // pending.
+  // Asks the scrubber to retry a failed read of the records `refs`. The retry runs before the
+  // scrubber's other work. Does nothing if an earlier retry is still pending.
   void CheckAgain(std::span<const RecordRef> refs);
   // Returns the I/O error with which the scrubber's last read failed, or OK if that read succeeded.
   // Checksum mismatches are not reported here. They are reported through `on_damage` once they are
@@ -73,8 +72,8 @@ class Scrubber {
  private:
   struct Outcome {
     Status status;
-    // True if an MVCC compaction was pending during the step. That compaction may still delete the
-    // corrupt record, so the failure does not count as damage.
+    // True if an MVCC compaction was pending while value log records were checked. A corrupt record
+    // then does not mark the store as damaged, because the compaction may still delete the record.
     bool may_be_garbage = false;
   };
   void StartThread() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);

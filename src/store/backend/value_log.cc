@@ -80,8 +80,8 @@ class BatchRead {
     size_t records;
     size_t bytes() const { return end - offset; }
   };
-  // Reads run `i` into bytes_. At the first run that is not in the page cache, it asks the kernel
-  // to prefetch all later runs, so that the disk can read them in parallel.
+  // Reads runs_[i], a group of nearby records, into bytes_. On the first page cache miss, also asks
+  // the kernel to prefetch all later groups, so that the disk can read them in parallel.
   Status Load(size_t i) {
     const Run& run = runs_[i];
     bytes_.resize(run.bytes());
@@ -114,8 +114,8 @@ struct SegmentUsage {
 };
 
 // Sets `live_bytes` and `first_key` of each segment by scanning all backend entries. Returns
-// DataLoss if an entry is malformed or out of order. Garbage collection runs this scan before it
-// deletes anything, so such an entry cannot make it delete a live record.
+// DataLoss if an entry is malformed or out of order. Garbage collection then stops before it has
+// deleted anything.
 Status CountLiveBytes(const GarbageCollectionJob& job,
                       Iterator& entries,
                       std::span<SegmentUsage> segments,
@@ -172,10 +172,10 @@ bool NeedsRewrite(const GarbageCollectionJob& job, const SegmentUsage& segment) 
   return segment.live_bytes < (job.everything ? segment.bytes : segment.bytes - segment.bytes / 4);
 }
 
-// Chooses the segments that garbage collection handles next, and returns them as a non-empty prefix
-// of `segments`. Neighbors are grouped for merging if each of them needs a rewrite or is small, and
-// if together they have at most `bytes_max` live bytes. Merging small segments limits the number of
-// files. REQUIRES: !segments.empty().
+// Returns the next group of segments that garbage collection may merge into one file, as a
+// non-empty prefix of `segments`. Only small segments and segments with much garbage are merged. A
+// merged group has at most `bytes_max` live bytes.
+// REQUIRES: !segments.empty().
 std::span<const SegmentUsage> NextMergeGroup(const GarbageCollectionJob& job,
                                              std::span<const SegmentUsage> segments,
                                              uint64_t bytes_max) {
@@ -208,8 +208,8 @@ StatusOr<std::vector<Extent>> FindLiveExtents(const GarbageCollectionJob& job,
   return live;
 }
 
-// Returns the addresses and sizes of the segments that end at or before `end`. The active segment
-// is never included.
+// Returns the addresses and sizes of the segments that end at or before `end`. The last segment is
+// never included, because records are still appended to it.
 std::vector<SegmentUsage> ListCandidates(const Segments& segments, uint64_t end) {
   std::vector<SegmentUsage> out;
   for (size_t i = 0; i + 1 < segments.size() && segments[i + 1]->begin() <= end; ++i) {
@@ -232,9 +232,10 @@ Status ValueLog::Open(uint64_t end, Index applied) {
       leftovers.push_back(dir_.path + "/" + name);
     }
   }
-  // Sort the segments by first address. After a crash during garbage collection, a compacted
-  // segment and a segment that it replaced can start at the same address. The compacted segment
-  // with the widest range then sorts first, so that the loop below opens it and skips the others.
+  // Sort the segments by first address, and break ties by putting the highest end address first.
+  // Ties occur if garbage collection crashed after writing a segment but before deleting the
+  // segments that it replaces. The loop below then opens the replacement and skips the old
+  // segments.
   std::sort(found.begin(), found.end(), [](const Extent& a, const Extent& b) {
     return std::tie(a.begin, b.end) < std::tie(b.begin, a.end);
   });
@@ -284,8 +285,8 @@ Status ValueLog::RemoveCoveredSegments() {
   if (covered_paths_.empty()) {
     return absl::OkStatus();
   }
-  // Sync the directory first, so that the compacted segment is durable before the segments that it
-  // replaced are removed.
+  // Sync the directory first, so that the replacement segments are durable before the old segments
+  // are removed.
   MS_RETURN_IF_ERROR(dir_.files.SyncDir(dir_.path));
   for (; !covered_paths_.empty(); covered_paths_.pop_back()) {
     MS_RETURN_IF_ERROR(dir_.files.Remove(covered_paths_.back()));
@@ -316,8 +317,8 @@ uint64_t ValueLog::Append(std::span<const NewRecord> records) {
 }
 
 Status ValueLog::WritePending() {
-  // The records to write next. The pointers into pending_ stay valid while mu_ is released, because
-  // Append() only adds to the end of that deque, which moves no elements.
+  // The records to write next, as pointers into the deque pending_. The pointers stay valid without
+  // holding mu_, because appending to a deque moves no elements.
   std::vector<const NewRecord*> chunk;
   for (uint64_t wanted = UINT64_MAX; write_failure_.ok();) {
     std::shared_ptr<ValueLogSegment> segment;
@@ -332,7 +333,7 @@ Status ValueLog::WritePending() {
       if (written_ >= wanted) {
         break;
       }
-      // pending_ begins where the written records end (I2 in value_log.h).
+      // The first buffered record must directly follow the last written record (I2 in value_log.h).
       MS_CHECK_EQ(pending_.front().address, written_);
       const auto at = SegmentOf(*segments_, written_);
       segment = *at;
@@ -385,8 +386,8 @@ Status ValueLog::Read(const Segments* pinned,
                        std::span<const RecordRef> refs,
                        RecordVisitor visit) const {
   std::shared_ptr<const Segments> newest;
-  // The requested records that are still buffered in pending_ and not yet in a file, in reverse
-  // order.
+  // Collect the requested records that are still buffered in memory (pending_). They are at the end
+  // of `refs`, and the loop below adds them to `unwritten` last to first.
   std::vector<Buffer> unwritten;
   size_t on_disk = refs.size();
   {
@@ -417,8 +418,8 @@ Buffer ValueLog::ReadCached(RecordRef ref) const {
   {
     MutexLock lock(mu_);
     if (ref.address >= written_) {
-      // The record is still buffered in memory. Return a copy, because the buffered record may be a
-      // slice of a large block, which the caller would otherwise keep alive.
+      // The record is still buffered in memory, so return a copy. The buffered record may be a
+      // slice of a large block, and returning the slice would keep that block alive.
       return Buffer::Copy(FindPending(ref).view());
     }
     segment = *SegmentOf(*segments_, ref.address);
@@ -498,8 +499,9 @@ Status ValueLog::CollectGarbage(const GarbageCollectionJob& job,
   std::vector<SegmentUsage> segments = ListCandidates(*Pin(), end);
   MS_RETURN_IF_ERROR(CountLiveBytes(job, entries, segments, control));
 
-  // Step 2: Replace each segment that holds only garbage by an empty one. This comes before step 3,
-  // because it frees disk space while writing almost nothing, which matters on a nearly full disk.
+  // Step 2: Replace each segment that holds only garbage by an empty one. This frees disk space
+  // while writing almost nothing. Doing it first makes space for the rewrites of step 3 on a nearly
+  // full disk.
   for (SegmentUsage& segment : segments) {
     if (segment.live_bytes == 0 && segment.bytes > 0) {
       MS_RETURN_IF_ERROR(Replace(segment.addresses, {}, flushed, control));

@@ -1,7 +1,7 @@
-// ValueLog stores the records of a store in a sequence of files called segments. New records are
-// appended to the last segment, which is the active one. The earlier segments are sealed. Garbage
-// collection replaces sealed segments by compacted segments that hold only the live records.
-// Reading a record takes one system call.
+// ValueLog stores records (encoded key-values) in a sequence of files called segments. New records
+// are appended to the last segment, which is called active. The earlier segments are sealed, which
+// means read-only. Garbage collection replaces sealed segments by "compacted" segments that hold
+// only the live records. Reading a record takes one system call.
 //
 // Role        The RocksDB backend owns the value log. The backend keeps the entries that refer to
 //             the records, and the value log's end address, in RocksDB. It calls Sync() before
@@ -40,10 +40,10 @@ class ValueLog {
   // Opens the segments that hold the addresses before `end`, and removes any data that a crash left
   // beyond `end`. `applied` is the store's applied index. Returns DataLoss if records are missing.
   Status Open(uint64_t end, Index applied);
-  // Deletes the files of old segments that a compacted segment has replaced. Such files remain
-  // after a crash during garbage collection. Open() finds them but does not delete them, because
-  // the compacted segment might have been copied in from another data directory. Call this method
-  // only after all live records have been verified, and never concurrently with CollectGarbage().
+  // Deletes the old segment files that garbage collection had already replaced when a crash
+  // interrupted it. Open() finds these files but keeps them, in case their replacement is invalid
+  // (for example, copied from another data directory).
+  // REQUIRES: all live records have been verified, and CollectGarbage() is not running.
   Status RemoveCoveredSegments();
 
   // Appends the records to a buffer in memory. Returns the total size of all buffered records,
@@ -66,13 +66,14 @@ class ValueLog {
   // Returns the total size of all stored records, including their headers and garbage.
   uint64_t bytes() const;
 
-  // Seals the active segment if it is larger than `bytes_min`, and starts a new one.
-  // CollectGarbage() works only on sealed and compacted segments.
+  // Ends ("seals") the current segment and starts a new one, if the current segment is larger than
+  // `bytes_min`. Call this before CollectGarbage(), which skips the current segment.
   void Seal(uint64_t bytes_min = 0);
   // Removes the garbage from the segments that end at or before the address `end`. A record is
-  // garbage if no entry of `entries` refers to it.
-  // REQUIRES: `entries` iterates over the job's key range. The store is durable up to the Raft
-  // index `flushed`, which includes every deletion that `entries` reflects.
+  // garbage if the iterator `entries` yields no entry that points to it.
+  // REQUIRES: `entries` covers the key range [job.lower, job.upper).
+  // REQUIRES: the store is durable up to the Raft index `flushed`, and `entries` reflects no later
+  // deletion.
   Status CollectGarbage(
       const GarbageCollectionJob& job, Iterator& entries, uint64_t end, Index flushed, const WorkControl& control);
 

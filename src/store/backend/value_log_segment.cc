@@ -13,11 +13,13 @@ namespace mainstay::backend {
 namespace {
 
 constexpr size_t kWindowBytes = 256 << 10;
-// Size of one entry in a compacted segment's table: the address (8 bytes) and the length (4) of a
-// range of records.
+// Garbage collection ends each segment that it writes with a table of the address ranges in the
+// file. This is the size of one table entry: the range's address (8 bytes) and its length (4
+// bytes).
 constexpr size_t kTableEntryBytes = 12;
-// Size of the footer that ends a compacted segment's table: the number of table entries (8 bytes),
-// the Raft index at which the segment was written (8), and a checksum (4).
+// Size of the footer of a segment that garbage collection wrote. The footer holds the number of
+// address ranges (8 bytes), the Raft index at the time of writing (8 bytes), and a checksum (4
+// bytes).
 constexpr size_t kTableEndBytes = 20;
 
 std::string NameOf(Extent named) {
@@ -79,7 +81,8 @@ StatusOr<uint64_t> ValueLogSegment::Open(Index applied) {
   StatusOr<std::unique_ptr<File>> opened =
       dir_.files.Open(path_, compacted() ? OpenMode::kRead : OpenMode::kReadWrite);
   if (!opened.ok()) {
-    // Return Internal whatever the cause, as for an I/O error on one of RocksDB's files.
+    // Convert every open error, even NotFound, to Internal. The backend reports I/O errors on
+    // RocksDB's files with the same code.
     return Internal("store: " + std::string(Message(opened.status())));
   }
   file_ = *std::move(opened);
@@ -132,8 +135,8 @@ std::string ValueLogSegment::EncodeTable(Index flushed) const {
 Status ValueLogSegment::CutAt(uint64_t address) {
   MS_CHECK(!compacted() && address >= begin());
   MS_RETURN_IF_ERROR(file_->Truncate(address - begin()));
-  // Sync the truncation. Otherwise a crash could bring back the removed bytes, and their addresses
-  // would overlap those of the next segment.
+  // Sync the truncation. Otherwise a crash could bring back the removed bytes, and this segment
+  // would then overlap the next segment's addresses.
   return Sync();
 }
 
@@ -182,9 +185,9 @@ Status ValueLogSegment::Copy(std::span<const std::shared_ptr<ValueLogSegment>> s
         chunk.clear();
       }
     }
-    // Start a new table entry only if this extent does not directly follow the previous one.
-    // Otherwise extend the last entry, because OffsetOf() expects contiguous addresses to be in one
-    // entry. Two extents are adjacent only where one source ends and the next begins.
+    // Add this extent to the table that maps addresses to file offsets. If the extent directly
+    // follows the previous one, extend the last table entry instead of adding a new one. OffsetOf()
+    // expects contiguous addresses to be in a single entry.
     if (addresses_.empty() || extent.begin != (&extent - 1)->end) {
       addresses_.push_back(extent.begin);
       offsets_.push_back(0);
@@ -275,8 +278,8 @@ Status ValueLogSegment::VerifyCompacted(const WorkControl& control) const {
     offset += stored.size();
     address = ref.end();
     if (offset - paced >= kWindowBytes) {
-      // Stop if the job was canceled. No byte count is passed, because Check() counts written
-      // bytes.
+      // Stop if garbage collection was canceled. Pass no byte count to Check(), because it counts
+      // only written bytes and this loop only reads.
       MS_RETURN_IF_ERROR(control.Check());
       paced = offset;
     }

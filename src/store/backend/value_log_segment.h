@@ -1,7 +1,10 @@
-// ValueLogSegment is one file of the value log. It holds the records of one range of addresses. An
-// active or sealed segment holds every record of its range, at the offset "address minus the
-// segment's first address". A compacted segment is written by garbage collection. It holds only the
-// live records, followed by a table that maps addresses to offsets.
+// ValueLogSegment is one file of the value log. It holds the records of one range of addresses.
+// There are two layouts:
+//
+// - A segment that was written by appending holds every record of its range. A record's file offset
+//   is its address minus the segment's first address.
+// - A "compacted" segment is written by garbage collection. It holds only the live records,
+//   followed by a table that maps addresses to file offsets.
 //
 // Threads     Calls of Append() and Sync() must not overlap. The const methods are thread-safe for
 //             records that have already been appended.
@@ -44,18 +47,18 @@ struct ValueLogDir {
 class ValueLogSegment {
  public:
   // Parses a segment's file name and returns the address range in it. Returns nullopt if `name` is
-  // not the name of a segment. Only a compacted segment has its end address in its name. For other
-  // segments, the result's `end` is 0.
+  // not the name of a segment. The result's `end` is 0 unless garbage collection wrote the segment,
+  // because only those segments have the end address in their name.
   static std::optional<Extent> ParseName(std::string_view name);
-  // The temporary file name of a compacted segment while it is being written.
+  // The temporary name of a segment file while garbage collection is writing it.
   static constexpr char kUnfinishedName[] = "packing.tmp";
 
-  // Creates the object without accessing the disk. `named` is a range as ParseName() returns it.
-  // `dir` must outlive the segment.
+  // Creates the object without accessing the disk. `named` is the address range in the segment's
+  // file name (see ParseName()). `dir` must outlive the segment.
   ValueLogSegment(const ValueLogDir& dir, Extent named);
-  // Opens the existing file and returns the segment's end address. `applied` is the store's applied
-  // index. Returns DataLoss if garbage collection wrote the segment at a later Raft index than
-  // `applied`, because the segment may then lack records that the store still needs.
+  // Opens the existing file and returns the segment's end address. Returns DataLoss if garbage
+  // collection wrote the segment at a Raft index beyond `applied`, the store's applied index. Such
+  // a segment may lack records that the store still needs.
   StatusOr<uint64_t> Open(Index applied);
   // Truncates the segment at `address` and syncs it. REQUIRES: !compacted().
   Status CutAt(uint64_t address);
@@ -64,11 +67,12 @@ class ValueLogSegment {
   Status Append(std::span<const NewRecord* const> records, std::string* scratch);
   // Makes the appended records durable.
   Status Sync() { return file_->DataSync(); }
-  // Creates the file of this compacted segment by copying the address ranges `live` from the
-  // segments `sources`. The new file replaces any file of the same name, and is durable once the
-  // directory is synced. The Raft index `flushed` is stored in the file, for the check in Open().
-  // REQUIRES: each range lies within one source. As of index `flushed`, the store needs no other
-  // records of `sources`.
+  // Creates this segment's file for garbage collection, by copying the address ranges `live` from
+  // the segments `sources`. The file replaces any file of the same name, and is durable once the
+  // directory is synced. `flushed` is the store's durable Raft index, which is stored in the file
+  // for Open() to check.
+  // REQUIRES: each range in `live` lies within one segment of `sources`.
+  // REQUIRES: as of index `flushed`, all other records in `sources` are garbage.
   Status WriteCompacted(std::span<const std::shared_ptr<ValueLogSegment>> sources,
               std::span<const Extent> live,
               Index flushed,
@@ -77,8 +81,9 @@ class ValueLogSegment {
   uint64_t begin() const { return named_.begin; }
   bool compacted() const { return named_.end != 0; }
   const std::string& path() const { return path_; }
-  // Returns the total size of the segment's records, including their headers. The caller passes the
-  // segment's end address as `end`, because only a compacted segment knows its own.
+  // Returns the total size of the segment's records, including their headers. `end` is the
+  // segment's end address. The caller has to supply it, because a segment that was written by
+  // appending does not track its end.
   uint64_t BytesUpTo(uint64_t end) const { return compacted() ? offsets_.back() : end - begin(); }
   // Returns the file offset at which the address range `extent` starts. Returns nullopt if garbage
   // collection has removed any part of that range.
@@ -106,9 +111,9 @@ class ValueLogSegment {
   const Extent named_;
   const std::string path_;
   std::unique_ptr<File> file_;
-  // The table of a compacted segment, which maps value log addresses to file offsets. The i-th
-  // range of live records starts at the address addresses_[i], and occupies the file offsets
-  // [offsets_[i], offsets_[i + 1]).
+  // The table that maps value log addresses to file offsets, for a segment that garbage collection
+  // wrote. Range i of live records starts at the address addresses_[i], and occupies the file
+  // offsets [offsets_[i], offsets_[i + 1]).
   std::vector<uint64_t> addresses_;
   std::vector<uint32_t> offsets_{0};
 };
