@@ -1,7 +1,7 @@
 // Implements MVCC compaction. Compact() advances the compaction revision at once. CompactSome()
-// then deletes the superseded versions in small steps. It finds them by scanning the revision
-// entries between the previous and the new compaction revision, so the cost depends on how much has
-// changed and not on the size of the store.
+// then deletes the superseded versions in small steps. It scans only the writes between the
+// previous and the new compaction revision. So the cost depends on the number of writes, not on the
+// size of the store.
 #include "base/common/check.h"
 #include "base/common/fault_injection.h"
 #include "base/common/log.h"
@@ -17,9 +17,8 @@ constexpr std::string_view kScheduled = "scheduledCompactRev";
 // unit, and deleting one costs kRemovalCost units.
 constexpr size_t kStepCostMax = 400;
 constexpr size_t kRemovalCost = 4;
-// Each compaction step writes a removal entry, a list of the versions that it deleted, so that
-// startup can update an older index checkpoint. The step also deletes up to this many old removal
-// entries that the checkpoint no longer needs.
+// The maximum number of obsolete removal entries that one compaction step deletes. A removal entry
+// is a backend entry that lists the versions that one earlier step deleted (see entries.h).
 constexpr int kRemovalEntriesDeletedMax = 16;
 constexpr std::string_view kFinished = "finishedCompactRev";
 }  // namespace
@@ -68,10 +67,11 @@ void Store::Impl::CompactKey(std::string_view key,
   DropVersions(position, first);
 }
 
-// Adds a removal entry to the batch. The entry holds `removals`, the list of versions that this
-// compaction step deleted. Also deletes some old removal entries that the index checkpoint no
-// longer needs. The newest removal entry always stays, because startup derives the next sequence
-// number from it.
+// Adds a removal entry to the batch. A removal entry lists the versions that one compaction step
+// deleted, so that startup can update an older index checkpoint.
+//
+// Also deletes a few old removal entries that startup no longer needs. The newest one is never
+// deleted, because startup derives the next sequence number from it.
 void Store::Impl::AddRemovalEntry(std::string_view removals, backend::WriteBatch& batch) {
   const uint64_t needed =
       std::min(shared->removals_needed_from.load(), published.lock()->totals.next_removal);
@@ -81,9 +81,9 @@ void Store::Impl::AddRemovalEntry(std::string_view removals, backend::WriteBatch
   batch.Put(RemovalEntryKey(totals.next_removal++), removals);
 }
 
-// Returns true if no reader needs the versions that the waiting compaction (`waiting_job`) would
-// delete. If the store has grown by more than reader_growth_bytes_max during the wait, first
-// revokes the HeldViews that block the compaction.
+// Returns true if `waiting_job`, the pending compaction, may start to delete versions because no
+// reader needs them. Also cancels the suspended readers (HeldViews) that block the compaction, once
+// the store has grown by more than reader_growth_bytes_max during the wait.
 bool Store::Impl::ReadersAllowRemoval() {
   HeldViews& held = shared->held_views;
   held.ReleaseStates();
@@ -97,10 +97,10 @@ bool Store::Impl::ReadersAllowRemoval() {
           .Num("limit-bytes", options.reader_growth_bytes_max);
     }
   }
-  // Check the three ways in which a reader can block the compaction: a ReadView (`gate`), a
-  // HeldView, and a DelayRemoval() token. The order matters. A reader on another thread can move
-  // from each of these to the next, and acquires the next before it releases the previous one.
-  // Checking in that same order therefore cannot miss the reader.
+  // The compaction may start only if no ReadView (`gate`), no HeldView and no DelayRemoval() token
+  // blocks it. Keep the three checks in this order. A concurrent reader can trade its ReadView for
+  // a HeldView, and its HeldView for a token. In any other order, the checks could miss that
+  // reader.
   const bool allowed = waiting_job->gate.expired() && !held.AnyBelow(waiting_job->to) &&
                        shared->removal_delays.use_count() == 1;
   shared->compaction_wait_bytes.store(allowed ? 0 : growth, std::memory_order_relaxed);
@@ -123,8 +123,8 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
     s.waiting_job.reset();
   }
   if (s.job == nullptr) {
-    // Create one iterator and reuse it for all steps of this compaction. It cannot become stale,
-    // because only this compaction changes the entries in its range.
+    // Create one iterator and reuse it for all steps of this compaction. The iterator misses later
+    // writes, which is safe: only this compaction changes the entries in the iterator's range.
     s.job = s.backend.NewIterator(nullptr, RevisionEntryLowerBound(s.finished < 0 ? 0 : s.finished),
                                   RevisionEntryLowerBound(s.job_to + 1));
   }
@@ -148,9 +148,9 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
     s.AddRemovalEntry(removals, batch);
   }
   if (!scan.status().ok()) {
-    // Reading the backend failed. Drop the iterator, so that the next step starts the scan again.
-    // The error is not fatal here: the backend checks its files in the background, and stops the
-    // member if they are damaged.
+    // Reading the backend failed. Drop the iterator, so that the next step restarts the scan. There
+    // is no need to report the error. The backend checks its own files after a failed read, and
+    // stops the member if they are damaged.
     s.job = nullptr;
     return !removals.empty();
   }

@@ -21,22 +21,23 @@
 
 namespace mainstay::mvcc {
 
-// The backend key range ["r", "s") of the revision entries. There is one such entry for each
-// retained put or delete.
+// The backend key range ["r", "s") holds the revision entries. A revision entry describes one put
+// or delete that has not been compacted.
 inline constexpr std::string_view kRevisionEntries = "r", kRevisionEntriesEnd = "s";
-// The backend key range ["x", "y") of the removal entries. Each lists the versions that one
-// compaction step deleted.
+// The backend key range ["x", "y") holds the removal entries. A removal entry lists the versions
+// that one compaction step deleted.
 inline constexpr std::string_view kRemovalEntries = "x", kRemovalEntriesEnd = "y";
 
 // Returns the key under which etcd stores `revision` in its "key" bucket. The key has 17 bytes, or
 // 18 for a tombstone.
 std::string RevisionKey(Revision revision, bool tombstone);
-// Returns the backend key of a revision entry, which is 'r' followed by RevisionKey().
+// Returns the backend key under which the put or delete at `revision` is stored: the byte 'r'
+// followed by RevisionKey().
 std::string RevisionEntryKey(Revision revision, bool tombstone);
-// Returns the smallest backend key of any revision entry with the main revision `main`, for use as
-// an iterator bound.
+// Returns an iterator bound for the main revision `main`. The bound sorts after the backend entries
+// of all earlier revisions, and before the entries of `main`.
 std::string RevisionEntryLowerBound(int64_t main);
-// The decoded key of a revision entry.
+// The result of ParseRevisionEntryKey(): the revision of a write, and whether it is a delete.
 struct RevisionEntryId {
   Revision revision;
   bool tombstone = false;
@@ -44,8 +45,8 @@ struct RevisionEntryId {
 // Parses a result of RevisionEntryKey(). Returns nullopt if the key is malformed.
 std::optional<RevisionEntryId> ParseRevisionEntryKey(std::string_view entry_key);
 
-// The decoded form of the backend entry that describes one put or delete. It has everything that is
-// needed to build the key index and to compute HashKV, so neither has to read the value log.
+// A decoded revision entry, which is the backend entry that describes one put or delete. These
+// entries suffice to build the key index and to compute HashKV, without reading the value log.
 struct RevisionEntry {
   std::string_view user_key;
   KeyVersion version;
@@ -54,24 +55,25 @@ struct RevisionEntry {
 // Decodes a revision entry. The result's user_key points into `value`. Returns DataLoss if the
 // entry is malformed.
 StatusOr<RevisionEntry> DecodeRevisionEntry(std::string_view entry_key, std::string_view value);
-// Returns the value log record that a revision entry refers to, or nullopt if `value` is malformed.
+// Returns the value log location of the key-value that a revision entry describes. `value` is the
+// entry's encoded value. Returns nullopt if `value` is malformed.
 std::optional<backend::RecordRef> RecordOfRevisionEntry(std::string_view value);
-// Returns the leading part of a revision entry's value, which holds the checksum and length of the
-// key-value, and the user key. This part is identical on all members. The rest includes the value
-// log address, which can differ between members.
+// Returns the prefix of a revision entry's value that is identical on all members. The prefix holds
+// the key-value's checksum, its length and the user key. It excludes the value log address, which
+// can differ between members.
 std::string_view CommonPartOfRevisionEntry(std::string_view value);
 
-// Adds one version of a key to the batch: the encoded key-value `record` for the value log, and the
-// revision entry that refers to it. Returns the CRC-32C of `record`.
+// Adds one version of a key to the batch, and returns the CRC-32C of `record`. The encoded
+// key-value `record` goes to the value log, and a new backend entry points to it.
 // REQUIRES: `version` has the revision, address and size of `record`. version.short_crc is ignored.
 uint32_t AddRecord(backend::WriteBatch& batch,
                    std::string_view user_key,
                    const KeyVersion& version,
                    Buffer record);
-// Adds an encoded key-value `record` and its revision entry to the batch, for callers that fill a
-// backend without a Store. `fields` is the decoded form of `record`. `*address` is the value log
-// address for the record: initialize it to Backend::records_end(), and each call advances it. Calls
-// must be in revision order.
+// Like the overload above, for callers that fill a backend without a Store. `record` is an encoded
+// key-value, and `fields` is its decoded form. Set `*address` to Backend::records_end() before the
+// first call. Each call stores its record at that value log address and advances `*address`.
+// REQUIRES: calls are in revision order.
 void AddRecord(backend::WriteBatch& batch,
                uint64_t* address,
                Revision revision,
@@ -82,13 +84,14 @@ void AddRecord(backend::WriteBatch& batch,
 // Returns the backend key of the removal entry with the given sequence number. A removal entry
 // lists the versions that one compaction step deleted.
 std::string RemovalEntryKey(uint64_t number);
-// States that compaction deleted all versions of `user_key` up to and including the revision
-// `newest`. The value of a removal entry is a list of Removals.
+// Describes the versions of one key that compaction deleted: all versions of `user_key` up to and
+// including revision `newest`. Each compaction step stores its Removals in one backend entry,
+// called a removal entry.
 struct Removal {
   std::string_view user_key;
   Revision newest;
 };
-// Encodes `removal` and appends it to `*entry`, the value of a removal entry.
+// Encodes `removal` and appends it to the list of encoded Removals in `*entry`.
 void AppendRemoval(std::string* entry, const Removal& removal);
 // Decodes the first Removal of `*entry` and advances past it. Returns nullopt if it is malformed.
 std::optional<Removal> ConsumeRemoval(std::string_view* entry);

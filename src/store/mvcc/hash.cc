@@ -1,6 +1,6 @@
 // Implements the full scans of the store: etcd's HashKV and Hash, and RevisionSnapshot. The hashes
-// read no values. Each revision entry stores the CRC-32C of its key-value, and the CRC of a
-// concatenation can be computed from the CRCs of its parts.
+// never read a value from the value log. Instead they combine checksums, because the backend entry
+// of each put or delete already stores the CRC-32C of its key-value.
 #include <algorithm>
 
 #include "base/common/crc32c.h"
@@ -10,14 +10,16 @@
 namespace mainstay::mvcc {
 namespace {
 
-// A scan offers to yield the CPU after this many entries, which take a few milliseconds.
+// The number of backend entries that a scan processes between two chances to yield the CPU. That
+// many entries take a few milliseconds.
 constexpr size_t kEntriesPerStep = 4096;
 constexpr uint64_t kJumpBytesMin = 16 << 20;
 
-// Lists the versions that a scan must skip because they are compacted, although their backend
-// entries may still exist. These are all versions at or before revision `compacted`, except for the
-// one version of each key that `keeps` returns. The result holds their value log addresses, sorted.
-// With this list, a scan does not need the index and can release its ReadView.
+// Returns the sorted value log addresses of the compacted versions that are still in the index. A
+// scan of the backend uses this list to skip those versions, and so does not need the index.
+//
+// Every version at or before revision `compacted` counts as compacted, with one exception per key.
+// The callback `keeps` returns that exception, or null.
 template <class Keeps>
 std::vector<uint64_t> ExcludedAddresses(const Node* root, int64_t compacted, const Keeps& keeps) {
   std::vector<uint64_t> out;
@@ -34,8 +36,8 @@ std::vector<uint64_t> ExcludedAddresses(const Node* root, int64_t compacted, con
   return out;
 }
 
-// Calls visit(key, entry) for each remaining revision entry of the iterator. Skips the entries
-// whose value log address is in `excluded`. `key` is the key that the revision has in etcd's "key"
+// Advances `entries` to its end, and calls visit(key, entry) for each put or delete. Skips those
+// whose value log address is in `excluded`. `key` is the revision, encoded as in etcd's "key"
 // bucket.
 template <class Visit>
 Status ForEachKept(backend::Iterator& entries,
@@ -91,9 +93,8 @@ StatusOr<ReadView::KvHash> ReadView::HashKvWith(int64_t at,
     out.hash = Crc32c("key");
     return out;
   }
-  // Find out whether any key exists at revision `at`, because etcd's hash depends on that. If a key
-  // exists, etcd skips the versions at or below the compaction revision that are not current at
-  // `at`. If none exists, etcd skips nothing.
+  // Find out whether any key exists at revision `at`. To match etcd's hash, we must skip the same
+  // versions as etcd, and etcd has a special case for an empty store.
   bool any_alive =
       !published_->index_is_newer && at == published_->revision && LiveTotal(published_->root) > 0;
   if (!any_alive) {
@@ -102,9 +103,10 @@ StatusOr<ReadView::KvHash> ReadView::HashKvWith(int64_t at,
       any_alive = cursor.record()->LiveAt(at) != nullptr;
     }
   }
-  // List the versions to skip. If no key exists at `at`, etcd hashes exactly the versions that its
-  // compaction kept. Our compaction may not have finished deleting yet, so in that case skip the
-  // versions that were not current at revision `compacted`.
+  // Choose which versions at or below revision `compacted` to leave out of the hash. Normally, etcd
+  // hashes such a version only if it is still current at `at`. If the store is empty at `at`, etcd
+  // hashes every version that survived the compaction. Those are the versions that were current at
+  // `compacted`.
   const std::vector<uint64_t> excluded =
       ExcludedAddresses(published_->root, compacted,
               [&](const KeyRecord& key) { return key.LiveAt(any_alive ? at : compacted); });
@@ -117,9 +119,9 @@ StatusOr<ReadView::KvHash> ReadView::HashKvWith(int64_t at,
   return out;
 }
 
-// Takes a backend snapshot for reading the state `version`. The snapshot may be newer than that
-// state, but it still has every entry that the state needs. Compaction cannot delete those entries
-// while the caller holds the state.
+// Takes a backend snapshot from which the store state `version` can be read. The snapshot may be
+// newer than `version`. It still has all entries that `version` needs, because compaction cannot
+// delete them while the caller holds `version`.
 RevisionSnapshot::RevisionSnapshot(const PublishedState& version)
     : backend_(&version.shared->backend),
       content_(backend_->NewSnapshot()),

@@ -9,7 +9,8 @@
 
 namespace mainstay::mvcc {
 
-// The registration of one HeldView. It remembers which revision the view reads.
+// The registration of one suspended reader (a HeldView). It remembers which revision the reader
+// reads.
 struct ViewHold {
   explicit ViewHold(const PublishedState& held)
       : shared(held.shared),
@@ -22,8 +23,8 @@ struct ViewHold {
   ~ViewHold() { shared->held_views.Remove(*this); }
 
   const std::shared_ptr<const Shared> shared;
-  // Counts in Store::open_views(), so that a store that a snapshot has replaced is not destroyed
-  // while this hold exists.
+  // A reference that Store::open_views() counts. Installing a snapshot replaces the store, and this
+  // reference keeps the old store from being destroyed while the reader still needs it.
   const std::shared_ptr<const void> worker;
   const int64_t revision;
   const int64_t last_sub;
@@ -31,12 +32,14 @@ struct ViewHold {
 
   // The remaining fields are guarded by the mutex of HeldViews.
   //
-  // The state that the reader started on. Null once ReleaseStates() has dropped it.
+  // The store state that the reader was reading when it was suspended. Null once ReleaseStates()
+  // has dropped it.
   std::shared_ptr<const PublishedState> state;
-  // This hold's place in HeldViews::with_state_. Valid only while `state` is set.
+  // This object's position in the list HeldViews::with_state_. Valid only while `state` is set.
   std::list<ViewHold*>::iterator state_position;
   std::optional<HeldViews::ByRevision::iterator> revision_position;
-  // The state that the last Resume() returned. If it has not expired, a read is in progress.
+  // The state that the last Resume() returned. A read is in progress as long as this weak pointer
+  // has not expired.
   std::weak_ptr<const PublishedState> resumed;
   bool revoked = false;
 };

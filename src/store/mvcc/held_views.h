@@ -29,36 +29,37 @@ namespace mainstay::mvcc {
 struct PublishedState;
 struct ViewHold;
 
-// The registry of all HeldViews of one store. Each HeldView is represented by a ViewHold, called a
-// hold.
+// Tracks all suspended readers (HeldViews) of one store. Each reader has one registration object, a
+// ViewHold, which the comments below call a "hold".
 class HeldViews {
  public:
-  // Registers a hold for a reader of `state`. The hold stops compaction from deleting the versions
-  // that reads at revision `oldest_needed` or later need. If `keep_state` is true, the hold also
-  // keeps `state` alive until ReleaseStates(). The hold ends when the last reference to it is
-  // dropped.
+  // Registers a suspended reader of `state`, and returns its registration (a "hold"). While the
+  // hold exists, revision `oldest_needed` and all later revisions stay readable despite compaction.
+  // If `keep_state` is true, the hold also keeps `state` alive until ReleaseStates().
   std::shared_ptr<ViewHold> Add(const std::shared_ptr<const PublishedState>& state,
                                 int64_t oldest_needed,
                                 bool keep_state);
-  // Returns a state in which the reader of `hold` can continue. Reads in it give the same results
-  // as in the state that was passed to Add(). While the returned state exists, the hold blocks
-  // compaction even if it is revoked. Returns Aborted if the hold was already revoked.
+  // Lets a suspended reader continue. Returns a state with the same content as the one that the
+  // reader passed to Add(). Returns Aborted if RevokeBelow() has revoked `hold`. Compaction waits
+  // while the returned state exists, even if `hold` is revoked meanwhile.
   StatusOr<std::shared_ptr<const PublishedState>> Resume(const std::shared_ptr<ViewHold>& hold);
-  // Returns the number of holds (suspended readers) that currently protect their revisions against
+  // Returns the number of suspended readers that currently protect their revisions against
   // compaction.
   size_t size() const;
 
-  // Registers the store's newest state. Resume() uses the index of that state for holds that have
-  // released their original state. Call this before any reader can see `newest`.
+  // Registers the store's newest state. After ReleaseStates(), suspended readers continue on the
+  // key index of this newest state. Call this before any reader can see `newest`.
   void SetNewest(const std::shared_ptr<PublishedState>& newest);
-  // Makes all holds drop their references to the states that were passed to Add(). This frees the
-  // old index nodes that only those states kept alive.
+  // Frees memory by dropping the old store states that suspended readers passed to Add(). Those
+  // states keep old index nodes alive. The readers can still continue, on the newest index.
   void ReleaseStates();
-  // Returns true if any hold (a suspended reader) still needs to read a revision below `revision`.
+  // Returns true if any suspended reader still needs to read a revision below `revision`.
   bool AnyBelow(int64_t revision) const;
-  // Revokes the holds that need a revision below `revision`, so that their next Resume() fails.
-  // Returns how many holds were newly revoked. A read that is in progress may finish. Its hold
-  // keeps counting for AnyBelow() until RevokeBelow() is called again after that read.
+  // Cancels the suspended readers that need a revision below `revision`, so that their next
+  // Resume() fails. Returns how many readers were newly canceled.
+  //
+  // A reader that is in the middle of a read may finish it. AnyBelow() keeps reporting that reader
+  // until RevokeBelow() is called again after the read.
   size_t RevokeBelow(int64_t revision);
 
  private:

@@ -20,7 +20,7 @@ namespace {
 // types.
 constexpr char kName = 'n';  // The first block, with the ID of the checkpoint.
 constexpr char kKeys = 'k';  // Keys in ascending order, with their versions.
-// The last block, with the key count, the sizes and the CheckpointPosition.
+// The last block. It holds the key count, the totals of LoadedIndex and the CheckpointPosition.
 constexpr char kTotals = 't';
 // A block header holds the payload's length and checksum, 4 bytes each.
 constexpr size_t kBlockHeaderBytes = 8;
@@ -59,9 +59,8 @@ size_t SharedBytes(std::string_view a, std::string_view b) {
   return shared;
 }
 
-// Appends a key and its versions, from `newest` on, to the block `*out`, and adds them to the
-// totals in `*sums`. To save space, the prefix that `key` shares with the previous key, `before`,
-// is stored only as a length.
+// Appends `key` to the block `*out`, followed by the version `newest` and all older versions. Also
+// updates the totals in `*sums`. The key is prefix-compressed against the previous key, `before`.
 void AppendKey(std::string_view key,
                const VersionInfo* newest,
                std::string_view before,
@@ -280,7 +279,8 @@ class IndexCheckpointLoader {
   // fills that block's LeafRun without holding mu_.
   std::deque<LeafRun> runs_ ABSL_GUARDED_BY(mu_);
   uint64_t keys_expected_ ABSL_GUARDED_BY(mu_) = 0;
-  // The totals from the file's last block. The keys are in runs_, not here.
+  // The totals from the file's last block. totals_.keys stays empty, because the keys are collected
+  // in runs_.
   LoadedIndex totals_ ABSL_GUARDED_BY(mu_);
 };
 

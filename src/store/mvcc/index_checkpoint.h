@@ -1,6 +1,6 @@
-// Writes and reads the index checkpoint, a file with a copy of the in-memory key index. It is
-// written periodically while the store keeps changing. At startup, the store loads the checkpoint
-// and replays only the backend entries that came after it.
+// Writes and reads the index checkpoint, a file with a copy of the in-memory key index. The
+// checkpoint is written periodically, without pausing writes. Startup loads the checkpoint, and
+// then replays only the backend entries that are newer.
 //
 // Threads     The functions block on disk I/O. ReadIndex() starts extra threads to decode in
 //             parallel.
@@ -22,16 +22,17 @@
 
 namespace mainstay::mvcc {
 
-// Describes which changes an index checkpoint includes, so that startup knows what to replay on top
-// of it.
+// Describes which changes an index checkpoint includes. Startup replays all later changes after
+// loading the checkpoint.
 struct CheckpointPosition {
   int64_t revision = 0;  // The newest revision in the checkpoint.
-  // The checkpoint includes the versions whose value log address is below this address.
+  // The end address of the value log when the checkpoint was started. The checkpoint omits the
+  // versions that were appended to the value log later.
   uint64_t records_end = 0;
-  // Sequence numbers of removal entries, which list the versions that compaction deleted. The
-  // checkpoint reflects all removal entries below `removals_from`. Those in [removals_from,
-  // removals_to) were written while the checkpoint was being written, so it may reflect them only
-  // in part.
+  // Tells which compaction steps the checkpoint reflects. Each step has a sequence number (see
+  // RemovalEntryKey()). The checkpoint fully reflects the steps below `removals_from`. The steps in
+  // [removals_from, removals_to) ran while the checkpoint was being written, and may be reflected
+  // only in part.
   uint64_t removals_from = 0, removals_to = 0;
 };
 
@@ -42,14 +43,13 @@ struct LoadedIndex {
   int64_t logical_bytes = 0;
   int64_t size = 0;  // The sum of IndexWeight() over all versions in the checkpoint.
 };
-// Frees the memory of a loaded index. Call it only if the index is not passed to
-// TreeEditor::BulkLoad().
+// Frees the memory of a loaded index that will not be used. Do not call this after passing the
+// index to TreeEditor::BulkLoad(), which takes ownership.
 void Free(const LoadedIndex& index);
 
-// A callback that returns the store's newest published state, or an error that aborts the
-// checkpoint. WriteIndex() calls it again for each block that it writes. Holding one state for the
-// whole time would use too much memory, because a state keeps alive all index nodes that later
-// writes replace.
+// A callback that returns the store's newest state, or an error that aborts the checkpoint.
+// WriteIndex() fetches a fresh state for each block that it writes. Holding one state throughout
+// would waste memory, because an old state keeps replaced index nodes alive.
 using StateSource = std::function<StatusOr<std::shared_ptr<const PublishedState>>()>;
 // Writes an index checkpoint with the given ID to the empty file `file`. Does not sync the file.
 Status WriteIndex(File& file, uint64_t checkpoint_id, const StateSource& newest);

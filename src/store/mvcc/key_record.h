@@ -1,7 +1,8 @@
 // The in-memory representation of a key and its versions in the key index. KeyRecord has the role
-// of etcd's keyIndex. Every key of the store is in memory, so the layout is packed: a 24-byte
-// header, two bytes of checksum, the rarely used fields as varints (usually 4 bytes), and then the
-// key.
+// of etcd's keyIndex.
+//
+// The layout is packed, because every key of the store is in memory. A KeyRecord consists of a
+// 24-byte header, a 2-byte checksum, a few varints (usually 4 bytes) and the key.
 //
 // Ownership   Each KeyRecord and each older version is a single malloc() block, and is immutable.
 #pragma once
@@ -28,8 +29,8 @@ struct KeyVersion {
   uint32_t sub = 0;  // Sub-revision within the transaction.
   uint32_t bytes = 0;  // Size of the encoded key-value.
   bool tombstone = false;
-  // The low 16 bits of the encoded key-value's CRC-32C. Each read from the value log is checked
-  // against them. The full checksum is stored only in the backend, to save memory.
+  // The low 16 bits of the encoded key-value's CRC-32C, for verifying reads from the value log. To
+  // save memory, the index does not keep the full checksum, which is in the backend.
   uint16_t short_crc = 0;
   Revision revision() const { return {mod, sub}; }
   backend::RecordRef ref() const { return {address, bytes, short_crc, UINT16_MAX}; }
@@ -55,14 +56,14 @@ struct VersionInfo {
   bool tombstone : 1;
   bool has_older : 1;
   uint32_t bytes;
-  // Length of the key, which is stored after the tail. Only a key's newest version stores the key.
-  // In older versions this is 0.
+  // Length of the key, whose bytes follow this struct and its variable-length fields. Only a key's
+  // newest version stores the key. In older versions the length is 0.
   uint32_t key_bytes;
 
   static constexpr uint8_t kJumpEvery = 16;
   // A skip link from one version of a key to a much older one, which speeds up searching a long
-  // history. `depth` is the number of versions that are older than the version with the link. `to`
-  // points to the version whose depth is `depth` with its lowest set bit cleared.
+  // history. Versions are numbered by depth, starting with 0 for the oldest. A link at depth d
+  // points to depth d & (d - 1), as in a Fenwick tree.
   struct Jump {
     const VersionInfo* to;
     uint64_t depth;
@@ -81,8 +82,8 @@ struct VersionInfo {
     }
     return out;
   }
-  // Returns a pointer to the varints (sub, mod - create, version and lease) at the end of the
-  // variable-length tail that follows this struct.
+  // Returns a pointer to the four varints that are stored after this struct: the sub-revision,
+  // mod_revision minus create_revision, the version and the lease ID.
   const char* numbers() const {
     return tail() + (has_older ? sizeof(void*) + 1 : 0) + (has_jump() ? sizeof(Jump) : 0) +
            sizeof(uint16_t);
@@ -105,8 +106,9 @@ struct VersionInfo {
     return {mod, first < 0x80 ? first : Unpack().sub};
   }
   backend::RecordRef ref() const { return {address, bytes, short_crc(), UINT16_MAX}; }
-  // Returns true if this version has a lease. It tests only the last byte of the tail: the lease ID
-  // is the last varint there, and a varint ends in a zero byte only if its value is 0.
+  // Returns true if this version has a lease, without decoding the lease ID. The ID is the last
+  // varint in the variable-length data after this struct. A varint ends in a zero byte only if its
+  // value is 0.
   bool has_lease() const { return tail()[tail_bytes - 1] != 0; }
   // Returns this version with all fields decoded.
   KeyVersion Unpack() const;
@@ -140,9 +142,9 @@ struct KeyRecord {
     const VersionInfo* v = newest.mod < last.main ? &newest : UpTo(last);
     return v != nullptr && !v->tombstone ? v : nullptr;
   }
-  // Allocates a KeyRecord for `key` with `newest` as its newest version. If `before`, the key's
-  // previous KeyRecord, is not null, its versions become the older versions. The newest version of
-  // `before` is copied, and the rest are shared between the two KeyRecords.
+  // Allocates a KeyRecord for `key` with `newest` as its newest version. `before` is the key's
+  // previous KeyRecord, or null for a new key. The versions of `before` become the older versions
+  // of the result. The newest of them is copied, and the rest are shared.
   static KeyRecord* Make(std::string_view key,
                          const KeyVersion& newest,
                          const KeyRecord* before = nullptr);
@@ -151,8 +153,8 @@ struct KeyRecord {
 };
 
 // Returns the bytes that a version would occupy in a leaf page of etcd's bbolt database: the
-// element header, the revision key and the key-value. The store's logical size is the sum of this
-// over all versions.
+// element header, the revision key and the key-value. Summed over all versions, this gives the
+// store's "logical size".
 inline int64_t LogicalBytes(const KeyVersion& v) {
   return 16 + (v.tombstone ? 18 : 17) + int64_t{v.bytes};
 }

@@ -1,6 +1,7 @@
-// Implements Store::Open() and Store::WriteIndexCheckpoint(). Open() builds the key index from the
-// index checkpoint, and then replays the later removal entries and revision entries. Without a
-// checkpoint it replays all revision entries. Building the index reads no values.
+// Implements Store::Open() and Store::WriteIndexCheckpoint(). Open() loads the key index from the
+// index checkpoint, a saved copy of the index. It then replays the compactions and writes that
+// happened after the checkpoint. Without a checkpoint, it replays all writes in the backend.
+// Building the index reads no values.
 #include <algorithm>
 #include <future>
 #include <thread>
@@ -29,10 +30,10 @@ StatusOr<int64_t> ReadCompactionRevision(const backend::Backend& backend, std::s
   return id->revision.main;
 }
 
-// The backend key that holds the IDs of the last two index checkpoints. Each checkpoint file has a
-// random ID, and startup accepts the file only if that ID is stored under this key. This rejects a
-// checkpoint from another copy of the store. A new ID is stored before the new file is renamed into
-// place. If a crash prevents the rename, the old file remains, so the previous ID is kept too.
+// The backend key that holds the random IDs of the last two index checkpoint files. Startup accepts
+// only a file with one of these IDs, and so rejects a checkpoint from another copy of the store.
+// Two IDs are kept, because a crash can occur after storing a new ID but before replacing the old
+// file.
 constexpr std::string_view kCheckpointIdsKey = "i";
 
 // Returns the IDs of the last two checkpoints, newest first, as 8 bytes each.
@@ -65,8 +66,8 @@ bool CompactionPending(const backend::Backend& backend, Index last_compaction_en
   if (backend.applied().index < last_compaction_entry) {
     return true;
   }
-  // If these reads fail, report that no compaction is pending. The caller, the check of the
-  // backend's files, then does not wait for a compaction and reports any damage that it finds.
+  // If these reads fail, return false. That is the safe result: a pending compaction would make
+  // Backend::CheckFiles() hold back its report of corrupt values.
   const StatusOr<int64_t> scheduled = ReadCompactionRevision(backend, "scheduledCompactRev");
   const StatusOr<int64_t> finished = ReadCompactionRevision(backend, "finishedCompactRev");
   return scheduled.ok() && finished.ok() && *finished < *scheduled;
@@ -91,9 +92,8 @@ Status ReplaceIndexFile(const Shared& shared, const StateSource& newest) {
     MS_RETURN_IF_ERROR(file->DataSync());
     MS_RETURN_IF_ERROR(AddCheckpointId(shared.backend, id));
     MS_RETURN_IF_ERROR(shared.backend.Flush());
-    // Keep the old checkpoint file open during the rename. The rename would otherwise free all its
-    // disk blocks at once. This way they are freed when `last` is closed, which File does
-    // gradually.
+    // Keep the old checkpoint file open during the rename. Otherwise the rename would free all of
+    // the old file's disk blocks at once. Closing `last` frees them gradually instead.
     const StatusOr<std::unique_ptr<File>> last = files.Open(path, OpenMode::kRead);
     return files.Rename(unfinished, path);
   }();
@@ -103,7 +103,8 @@ Status ReplaceIndexFile(const Shared& shared, const StateSource& newest) {
   return written;
 }
 
-// A batch of decoded revision entries that have not been added to the index yet.
+// A batch of puts and deletes that startup has read from the backend, but has not yet added to the
+// index.
 struct RevisionEntryBatch {
   static constexpr size_t kEntriesMax = 16 << 10;
   static constexpr size_t kKeyBytesMax = 4 << 20;
@@ -149,10 +150,11 @@ Status Store::WriteIndexCheckpoint(const WorkControl& control) const {
         saved = saved.value_or(state->totals);
         return state;
       });
-  // Tell compaction which removal entries (its lists of deleted versions) it must keep, so that
-  // startup can update the checkpoint. If writing the checkpoint failed, none are kept, because
-  // they could otherwise pile up on a full disk. The previous checkpoint then becomes unusable, and
-  // startup rebuilds the index without it.
+  // Make compaction keep the removal entries (lists of deleted versions) that are newer than this
+  // checkpoint. Startup needs them to bring the checkpoint up to date.
+  //
+  // After a failure, keep none of them, because they could pile up on a full disk. Startup may then
+  // have to rebuild the index without a checkpoint.
   shared->removals_needed_from = status.ok() ? saved->next_removal : UINT64_MAX;
   if (status.ok()) {
     shared->saved_changes = saved->changes;
@@ -197,9 +199,9 @@ Status Store::Impl::ReplayRemovals(uint64_t from) {
   return entries->status();
 }
 
-// Adds all versions that are newer than the checkpoint position `from` to the index. Reading their
-// entries from the backend takes about as long as inserting them. So a second thread reads the next
-// batch while this thread inserts the current one.
+// Adds to the index all versions that are newer than the checkpoint position `from`. Reading the
+// versions from the backend takes about as long as inserting them. So a second thread reads the
+// next batch while this thread inserts the current one.
 Status Store::Impl::ReplayRevisions(const CheckpointPosition& from) {
   const auto entries = backend.NewIterator(nullptr, RevisionEntryLowerBound(from.revision), kRevisionEntriesEnd);
   RevisionEntryBatch batch, next;
@@ -255,8 +257,8 @@ Status Store::Impl::LoadIndex() {
 }
 
 Status CheckStoreFormat(const backend::Backend& backend) {
-  // Data formats 1 and 2 stored each key-value in a backend entry whose key starts with "k". The
-  // current format has no such entries.
+  // Detect the obsolete data formats 1 and 2 by looking for backend keys that start with "k". Those
+  // formats stored their key-values under that prefix, which the current format does not use.
   const auto old_entries = backend.NewIterator(nullptr, "k", "l");
   MS_RETURN_IF_ERROR(old_entries->status());
   return old_entries->Valid() ? UnreleasedFormatError() : absl::OkStatus();
@@ -275,9 +277,9 @@ StatusOr<std::unique_ptr<Store>> Store::Open(backend::Backend& backend, Options 
   MS_ASSIGN_OR_RETURN(impl->compact_revision, ReadCompactionRevision(backend, "scheduledCompactRev"));
   MS_ASSIGN_OR_RETURN(impl->finished, ReadCompactionRevision(backend, "finishedCompactRev"));
   impl->compact_revision = std::max(impl->compact_revision, impl->finished);
-  // The store's revision is at least the compaction revision. LoadIndex() raises it to that of the
-  // newest entry, but that alone is not enough: if the newest entries were tombstones, compaction
-  // may have deleted them.
+  // Start the store's revision at the compaction revision. LoadIndex() then raises it to the
+  // revision of the newest stored write. That write alone could give too low a revision, because
+  // compaction may have deleted later tombstones.
   impl->revision = std::max(int64_t{1}, impl->compact_revision);
   Status checked;
   std::thread checks;

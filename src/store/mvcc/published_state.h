@@ -1,9 +1,10 @@
-// PublishedState is the immutable state of the store after one batch. A ReadView is a reference to
-// such a state. This file also defines when replaced index nodes are freed.
+// PublishedState is the immutable state of the store after one batch of writes. A ReadView is a
+// reference to such a state.
 //
-// Each state keeps its successor alive, so states are destroyed oldest first. Each state owns the
-// index nodes that the next batch replaced. Only that state and earlier ones can reach those nodes,
-// so it is safe to free them when the state is destroyed.
+// The states also decide when old nodes of the copy-on-write index are freed. Each state owns the
+// nodes that the next batch replaced. Only that state and older states can reach those nodes. Each
+// state keeps its successor alive, so states are destroyed oldest first. A state can therefore free
+// its nodes when it is destroyed.
 #pragma once
 
 #include <atomic>
@@ -19,7 +20,7 @@
 
 namespace mainstay::mvcc {
 
-// The data that all published states of one store share.
+// The parts of a store that all its PublishedStates share, such as the backend and the cache.
 struct Shared {
   Shared(backend::Backend& b, const Store::Options& options)
       : backend(b),
@@ -38,27 +39,28 @@ struct Shared {
   mutable std::atomic<uint64_t> misses = 0;
   const size_t sort_bytes_max;
   mutable std::atomic<size_t> sort_bytes = 0;
-  // Used only for its reference count. A long-running job, such as a hash, holds a copy instead of
-  // a ReadView. Store::open_views() counts the copies, so that the store is not destroyed under the
-  // job.
+  // Counts the long-running jobs that use the store without holding a ReadView, such as a hash.
+  // Each job holds a copy of this pointer. Store::open_views() includes the reference count, so the
+  // store is not destroyed while a job runs.
   const std::shared_ptr<const void> workers = std::make_shared<char>();
-  // Used only for its reference count. While a copy from ReadView::DelayRemoval() exists, no
-  // compaction starts to delete entries.
+  // The token that ReadView::DelayRemoval() hands out. Only its reference count matters: while a
+  // copy exists, no compaction starts to delete entries.
   const std::shared_ptr<const void> removal_delays = std::make_shared<char>();
   mutable HeldViews held_views;
   // Total size of the old index nodes that writes have replaced but that readers still keep alive.
   // It is the sum of PublishedState::replaced over all existing states.
   mutable std::atomic<size_t> replaced_bytes = 0;
-  // How much the store's logical size has grown since a compaction began to wait for readers, or 0
-  // if none is waiting.
+  // How many bytes the store (IndexTotals::logical_bytes) has grown since a compaction began to
+  // wait for readers. It is 0 if no compaction is waiting.
   mutable std::atomic<int64_t> compaction_wait_bytes = 0;
 
   const IndexFile index_file;
   mutable Mutex saving_index;
   // The value of IndexTotals::changes when the index checkpoint was written.
   mutable std::atomic<int64_t> saved_changes = 0;
-  // Sequence number of the oldest removal entry that startup would replay on top of the index
-  // checkpoint. Compaction may delete the removal entries before it.
+  // Sequence number of the oldest removal entry that must be kept. A removal entry lists the
+  // versions that one compaction step deleted. Startup needs the recent ones to bring the index
+  // checkpoint up to date.
   mutable std::atomic<uint64_t> removals_needed_from = UINT64_MAX;
 };
 
@@ -66,12 +68,12 @@ struct Shared {
 struct IndexTotals {
   int64_t logical_bytes = 0;
   int64_t size = 0;  // The size of the index, as the sum of IndexWeight() over all versions.
-  // How much the index has changed since the checkpoint that was loaded at startup. Each added
-  // version and each compacted key adds its IndexWeight().
+  // A measure of how much the index has changed since startup loaded the index checkpoint. It grows
+  // by IndexWeight(key) whenever a key gets a new version or is compacted.
   int64_t changes = 0;
   uint64_t next_address = 0;  // Value log address of the next key-value.
-  // Sequence number of the next removal entry, in which a compaction step lists the versions that
-  // it deleted.
+  // Sequence number for the next removal entry. A removal entry lists the versions that one
+  // compaction step deleted.
   uint64_t next_removal = 0;
 };
 
@@ -82,16 +84,14 @@ struct PublishedState {
   int64_t compact_revision = -1;
   bool compacting = false;
   IndexTotals totals;
-  // The last sub-revision of `revision` that this state shows. It is set only for a range inside a
-  // write transaction, which must not see the transaction's later changes.
+  // The last visible sub-revision of `revision`. It is below INT64_MAX only for a range inside a
+  // write transaction, where it hides the transaction's later changes.
   int64_t last_sub = INT64_MAX;
-  // The hold of the suspended reader for which HeldViews::Resume() created this state, or null in
-  // any other state. A resumed state has no index of its own: `root` is the root of the state
-  // `next`.
+  // The registration of a suspended reader. It is set only if HeldViews::Resume() created this
+  // state for that reader. Such a state borrows its index (`root`) from the state `next`.
   std::shared_ptr<ViewHold> hold;
-  // True if the index at `root` also contains changes that are newer than `revision`. The key
-  // counts in the tree's nodes then describe that newer revision, and must not be used for this
-  // state.
+  // True if the index at `root` also contains changes that are newer than `revision`. Reads must
+  // then ignore the key counts in the tree's nodes, because the counts include those changes.
   bool index_is_newer = false;
 
   // Returns the main revision and sub-revision of the last change that is visible to a read at
@@ -106,16 +106,16 @@ struct PublishedState {
     return !index_is_newer && (requested <= 0 || requested >= revision);
   }
 
-  // The state that was published after this one, or null if this is the newest. The apply thread
-  // sets it once, when it publishes that state.
+  // The state that was published after this one, or null if this state is the newest. The apply
+  // thread sets this field once, in Store::Publish().
   std::shared_ptr<PublishedState> next;
-  // The index nodes that the next batch replaced. They are freed when this state is destroyed,
-  // because no later state refers to them.
+  // The index nodes that the next batch of writes replaced by copies. No later state refers to
+  // these nodes, so they are freed together with this state.
   Garbage replaced;
 
-  // Destroying a state can destroy its successor `next`, and so on along a long chain. Doing that
-  // recursively could overflow the stack. So only the outermost destructor call releases
-  // successors, in a loop. A nested call just passes its `next` to that loop through `following`.
+  // Releases the chain of successors (`next`) in a loop, because destroying a long chain
+  // recursively could overflow the stack. Only the outermost destructor call runs the loop. A
+  // nested call hands its own `next` to that loop through `following`, and returns.
   ~PublishedState() {
     if (replaced.bytes() > 0) {
       shared->replaced_bytes.fetch_sub(replaced.bytes(), std::memory_order_relaxed);
@@ -135,7 +135,7 @@ struct PublishedState {
 };
 
 // Returns the encoded key-value of `version`, from the cache or the backend. Returns NotFound if
-// garbage collection has removed it from the value log.
+// garbage collection has removed the key-value from the value log.
 StatusOr<Buffer> FetchRecord(const Shared& shared, const VersionInfo& version);
 
 }  // namespace mainstay::mvcc

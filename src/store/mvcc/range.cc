@@ -23,14 +23,16 @@ using Item = Selection::Item;
 class RecordSource {
  public:
   explicit RecordSource(const Shared& shared) : shared_(shared) {}
-  // Tells the source the total size of the range. The key-values of a range above
-  // kCacheableBytesMax are not added to the cache. Call this before Read().
+  // Sets the total size of the range. If the size exceeds kCacheableBytesMax, Read() does not add
+  // the key-values to the cache. Call this before Read().
   void set_bytes(uint64_t bytes) { cacheable_ = bytes <= kCacheableBytesMax; }
 
-  // Fetches the encoded key-value of each item and calls take(position, record, owner), in any
-  // order. `position` is the item's index in `items`, and `record` is its key-value. `record` is
-  // valid only during the call. If `owner` is not empty, it is a Buffer with the same bytes, which
-  // the callback may keep.
+  // Fetches the encoded key-value of each item, and calls take(position, record, owner) in any
+  // order:
+  //
+  // - `position` is the item's index in `items`.
+  // - `record` is the encoded key-value. It is valid only during the call.
+  // - `owner` is a Buffer with the same bytes that the callback may keep, or is empty.
   template <class Take>
   Status Read(std::span<const Item> items, const Take& take) {
     missed_.clear();
@@ -72,8 +74,8 @@ class RecordSource {
   }
 
  private:
-  // A range that is larger than this does not add its key-values to the cache, because it would
-  // evict everything else.
+  // The key-values of a range that is larger than this are not cached, because they would evict
+  // everything else.
   static constexpr uint64_t kCacheableBytesMax = 16 << 20;
 
   void LookUp(std::span<const Item> items) {
@@ -132,8 +134,8 @@ class LiveWalk {
   Revision at_;
 };
 
-// Counts the memory that one range request uses against Options::sort_bytes_max, the budget that
-// all ranges share. The destructor returns that memory to the budget.
+// Tracks the memory of one range request, and counts it against the budget that all ranges share
+// (Options::sort_bytes_max). The destructor returns the memory to the budget.
 class SortCharge {
  public:
   explicit SortCharge(const Shared& shared) : shared_(shared) {}
@@ -159,9 +161,9 @@ class SortCharge {
   }
 
  private:
-  // A request that uses at most this much memory is not counted against the budget. So small reads,
-  // such as point reads and lock lookups, never fail for lack of budget and do not contend on the
-  // shared counter.
+  // A request that uses at most this much memory is exempt from the shared memory budget. So small
+  // reads, such as point reads, never fail for lack of budget and do not contend on the shared
+  // counter.
   static constexpr size_t kFreeBytes = 1 << 10;
   const Shared& shared_;
   size_t held_ = 0;
@@ -189,8 +191,8 @@ struct RangeCursor::State {
   size_t SizeOf(const Item& item) const {
     return request.keys_only ? EncodedSize(KeyFields(item)) : item.version->bytes;
   }
-  // Returns true if items[i] exists. If `i` is just past the end of `items` and the range has more
-  // keys, first fetches the next key from the index and appends it.
+  // Returns true if items[i] exists. `items` is filled on demand: if `i` is just past its end, this
+  // method first appends the range's next key, if any.
   bool Has(size_t i) {
     if (i == items.size() && unwalked > 0) {
       --unwalked;
@@ -226,8 +228,8 @@ struct RangeCursor::State {
     unwalked = rest.size();
     return absl::OkStatus();
   }
-  // Drops the cursor's reference to the store's state, and all its pointers into the index.
-  // Resume() restores them for the next read.
+  // Drops the cursor's PublishedState and all pointers into the index, so that old index nodes can
+  // be freed while the cursor waits. Resume() prepares the cursor for the next read.
   Status Suspend() {
     items = std::vector<Item>();
     at = 0;
@@ -253,36 +255,36 @@ struct RangeCursor::State {
     }
     return absl::OkStatus();
   }
-  // Removes the items that were already read from the front of `items`. It does so only once they
-  // make up half of the vector, so that the total cost of shifting the remaining items stays
-  // linear.
+  // Erases the already read items from the front of `items`, once they make up half of the vector.
+  // Erasing them more often would take quadratic time.
   void Forget() {
     if (2 * at >= items.size()) {
       items.erase(items.begin(), items.begin() + static_cast<ptrdiff_t>(at));
       at = 0;
     }
   }
-  // Set by Detach(). It keeps alive the Shared object that `source` and `charge` refer to.
+  // Keeps alive the Shared object that `source` and `charge` refer to. Detach() sets this pointer
+  // before it drops `version`, which kept the object alive until then.
   std::shared_ptr<const Shared> shared;
-  // The state of the store that the cursor reads. After Detach(), it is null except during Read().
+  // The store state that the cursor reads. After Detach(), this pointer is null except during
+  // Read().
   std::shared_ptr<const PublishedState> version;
   RangeRequest request;
   const Revision read_point;
   std::vector<Item> items;  // Keys of the range. Those from items[at] on have not been read yet.
   size_t at = 0;
-  // An iterator over the index, set only for a range in key order without filters. The cursor then
-  // fetches keys from the index as they are read, so `items` holds only one chunk, however long the
-  // range is.
+  // An index iterator that refills `items` one chunk at a time, so that a long range needs little
+  // memory. It is set only for a range in key order without filters.
   std::optional<LiveWalk> walk;
   size_t unwalked = 0;
   RecordSource source;
-  // Counts this cursor's memory against the budget sort_bytes_max. That memory is `items` for a
-  // sorted or filtered range, or the saved keys after Detach().
+  // Counts this cursor's memory against the shared budget Options::sort_bytes_max. It covers
+  // `items` of a sorted or filtered range, and the keys that Detach() copies.
   SortCharge charge;
 
-  // The remaining fields let the cursor resume after Detach(). A cursor that was iterating over the
-  // index continues at the key `walk_from`. Any other cursor looks up its remaining keys, which are
-  // concatenated in `saved_keys`.
+  // The remaining fields let the cursor resume after Detach(). If the cursor was using `walk`, it
+  // continues at the key `walk_from`. Otherwise `saved_keys` holds all unread keys, concatenated,
+  // and the cursor looks them up one by one.
   HeldView held;
   std::optional<std::string> walk_from;
   std::string saved_keys;
@@ -341,9 +343,9 @@ Status RangeCursor::Read(size_t bytes_max, BufferChain* out) {
 
 Status RangeCursor::ReadChunk(size_t bytes_max, BufferChain* out) {
   State& s = *state_;
-  // The output is built in one buffer, `block`, whose size is computed in advance from the index.
-  // The buffer holds all protobuf field headers, and the key-values for which copied() is true.
-  // Larger key-values are appended to `out` by reference, which saves copying them.
+  // Decide which key-values to copy. Small ones are copied into a single buffer, `block`, together
+  // with all protobuf field headers. Large ones are appended to `out` by reference, which saves the
+  // copy.
   const auto copied = [&s](size_t size) {
     return s.request.keys_only || size < kReferenceBytesMin;
   };
@@ -369,7 +371,8 @@ Status RangeCursor::ReadChunk(size_t bytes_max, BufferChain* out) {
     places.push_back(static_cast<size_t>(to - block.data()));
     to = s.request.keys_only ? EncodeRecord(KeyFields(item), to) : to + (copied(size) ? size : 0);
   }
-  // The key-values that are too large to copy, by the offset in `block` where each belongs.
+  // The key-values that are too large to copy into `block`. The map key is the offset in `block` at
+  // which the key-value will be spliced into the output.
   std::map<size_t, Buffer> references;
   const auto take = [&](size_t i, std::string_view record, const Buffer& owner) {
     if (copied(record.size())) {
@@ -404,8 +407,8 @@ StatusOr<ErrorOr<RangeCursor>> ReadView::OpenRange(const RangeRequest& request) 
   if (!range.single() && !request.count_only && !request.has_filters() && !request.sorts()) {
     cursor.Measure(range, request);
   } else {
-    // Sorting by value loads all values of the range. Count them against the budget sort_bytes_max
-    // until the sort is done.
+    // Sorting by value loads all values of the range into memory. Count those values against the
+    // shared memory budget (Options::sort_bytes_max) until the sort is done.
     SortCharge values(*published_->shared);
     const RecordReader read = [this, &values](const VersionInfo& v) -> StatusOr<Buffer> {
       MS_RETURN_IF_ERROR(values.Add(v.bytes));
@@ -433,7 +436,8 @@ void RangeCursor::Measure(KeyRange range, const RangeRequest& request) {
   LiveWalk walk(*s.version, range.key, s.read_point);
   s.walk = walk;
   int64_t kvs = 0;
-  // The tree's counters give the count, so only the returned keys are visited.
+  // If possible, take the key count from the counters in the tree's inner nodes, and visit only the
+  // keys within the limit. Otherwise count by walking the whole range.
   if (s.version->CountsApply(request.revision)) {
     count_ = CountLive(*s.version, range);
     for (; kvs < std::min(count_, limit); ++kvs) {

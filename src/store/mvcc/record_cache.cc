@@ -10,8 +10,8 @@ void RecentRecords::Add(std::span<WrittenRecord> records) {
   MutexLock lock(mu_);
   for (WrittenRecord& r : records) {
     if (Cost(r) > bytes_max_ / 4) {
-      // Drop the data of a huge record, so that it does not evict all the others. An empty element
-      // stays in the queue, because Get() computes positions from revisions.
+      // Drop the data of a huge record, which would evict many others. Keep an empty placeholder in
+      // the queue, because Get() calculates a record's position from its revision.
       r.record = Buffer();
     }
     bytes_ += Cost(r);
@@ -33,9 +33,9 @@ Buffer RecentRecords::Get(Revision revision) const {
   if (records_.empty() || revision < records_.front().revision) {
     return {};
   }
-  // Guess the record's position. If every revision in the queue wrote one record, the record is
-  // exactly at index `first`. Transactions with several writes move it to a higher index, and the
-  // binary search below then finds it.
+  // Compute the lowest position, `first`, at which the record can be. The record is exactly there
+  // if each revision in the queue wrote one record. If some revisions wrote several, the record is
+  // at a higher position, and the binary search below finds it.
   const auto first = static_cast<size_t>(revision.main - records_.front().revision.main);
   if (first >= records_.size()) {
     return {};
@@ -72,8 +72,8 @@ Buffer RecordCache::Get(Revision revision) {
 
 void RecordCache::GetAll(std::span<const Revision> revisions, Buffer* records, Recent recent) {
   MS_DCHECK(revisions.size() <= kBatchMax);
-  // Group the lookups by shard. wanted[s] lists the positions in `revisions` that belong to shard
-  // s.
+  // Group the lookups by cache shard, so that each shard is locked only once. wanted[s] lists the
+  // positions in `revisions` that belong to shard s.
   std::array<std::array<uint8_t, kBatchMax>, kShards> wanted;
   std::array<size_t, kShards> counts{};
   for (size_t i = 0; i < revisions.size(); ++i) {
@@ -107,7 +107,7 @@ void RecordCache::GetAll(std::span<const Revision> revisions, Buffer* records, R
     }
     for (const uint8_t i : places) {
       if (slots[i] != nullptr) {
-        // Prefetch the buffer's reference count, which the next pass increments. The count is
+        // Prefetch the buffer's reference count, which the next loop increments. The count is
         // stored next to the buffer's data.
         __builtin_prefetch(slots[i]->record.data(), 1);
       }
@@ -149,9 +149,9 @@ void RecordCache::Put(Revision revision, Buffer record) {
   if (!is_new) {
     return;
   }
-  // Evict records until the new one fits, with the CLOCK algorithm. `hand` cycles through the
-  // slots. A record that was read since the last visit only loses its `used` flag. Any other record
-  // is evicted.
+  // Evict records with the CLOCK algorithm until the new record fits. `hand` cycles through the
+  // slots. If a slot's `used` flag is set, clear the flag and keep the record. Otherwise evict the
+  // record.
   while (shard.bytes + cost > shard_bytes_max_ && shard.bytes > 0) {
     shard.hand = (shard.hand + 1) % shard.slots.size();
     Slot& slot = shard.slots[shard.hand];
@@ -166,8 +166,8 @@ void RecordCache::Put(Revision revision, Buffer record) {
     shard.index.erase(slot.revision);
     shard.free.push_back(static_cast<uint32_t>(shard.hand));
     slot.record = Buffer();
-    // Prefetch the record in the next slot, which is likely to be evicted next. Freeing it then
-    // causes no CPU cache miss.
+    // Prefetch the record in the next slot, which is likely to be evicted next. This avoids a CPU
+    // cache miss when that record is freed.
     __builtin_prefetch(shard.slots[(shard.hand + 1) % shard.slots.size()].record.data(), 1);
   }
   uint32_t place;

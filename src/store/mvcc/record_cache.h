@@ -1,7 +1,9 @@
 // RecordCache keeps frequently read value log records (encoded key-values) in memory, up to a limit
 // in bytes. Records are keyed by revision and never change, so nothing needs to be invalidated.
-// Newly written records go into a separate queue, which is cheap for the apply thread. They move
-// into the main cache when they are read. Eviction uses the CLOCK algorithm.
+// Eviction uses the CLOCK algorithm.
+//
+// A newly written record first goes into a separate queue, because appending to a queue costs the
+// apply thread little. The record is copied into the main cache when it is read.
 //
 // Threads     All methods are thread-safe. The cache is sharded by revision, with one lock per
 //             shard.
@@ -32,14 +34,14 @@ struct WrittenRecord {
 class RecentRecords {
  public:
   explicit RecentRecords(size_t bytes_max) : bytes_max_(bytes_max) {}
-  // Moves the records into the queue, and evicts the oldest ones if the queue is full. Main
-  // revisions are expected to be consecutive. If some are skipped, Get() may fail to find the
-  // records after the gap.
+  // Moves the records into the queue, and evicts the oldest ones if the queue is full. Get()
+  // assumes that no main revision is skipped. After a skipped revision, Get() may report a queued
+  // record as missing.
   // REQUIRES: records are added in ascending revision order.
   void Add(std::span<WrittenRecord> records);
-  // Returns the record written at `revision`, or an empty buffer if it is not in the queue. The
-  // result may be a slice of a large block of memory and keeps that whole block alive. A caller
-  // that keeps the record for long should copy it.
+  // Returns the record written at `revision`, or an empty buffer if it is not in the queue. Copy
+  // the result before keeping it for long, because it may be a slice that keeps a large memory
+  // block alive.
   Buffer Get(Revision revision) const;
 
  private:
@@ -62,13 +64,13 @@ class RecordCache {
   Buffer Get(Revision revision);
   // The largest number of revisions that one GetAll() call accepts.
   static constexpr size_t kBatchMax = 256;
-  // Selects what GetAll() does with a record that it finds only in the queue of recent writes.
-  // kPromote copies the record into the main cache. kLeave returns the record without a copy. That
-  // buffer may keep a large block of memory alive, so the caller should release it soon.
+  // Selects what GetAll() does with a record that is only in the queue of recent writes. kPromote
+  // copies the record into the main cache. kLeave returns the queue's own buffer. The caller should
+  // release that buffer soon, because it may keep a large memory block alive.
   enum class Recent { kPromote, kLeave };
-  // Looks up many records at once. Sets records[i] to the record written at revisions[i], and
-  // leaves it empty if that record is not cached. This is much faster than repeated Get() calls,
-  // because it locks each shard once and prefetches memory.
+  // Looks up many records at once. Sets records[i] to the record written at revisions[i], or leaves
+  // it empty on a miss. This is much faster than repeated Get() calls, because it takes each of the
+  // cache's locks only once and prefetches memory.
   // REQUIRES: `records` points to revisions.size() empty buffers.
   void GetAll(std::span<const Revision> revisions, Buffer* records, Recent recent);
   // Returns true if the record is cached. Does not mark it as recently used.
@@ -85,21 +87,20 @@ class RecordCache {
     // True if the record was read since the eviction scan (CLOCK) last visited this slot.
     bool used = false;
   };
-  // Combines a main revision and a sub-revision into one number, for choosing a shard and for
-  // hashing. The sub-revision is multiplied by a large constant, so that revision {n, 1} does not
-  // collide with {n + 1, 0}.
+  // Combines a main revision and a sub-revision into one number, for hashing. The sub-revision is
+  // multiplied by a large constant, so that revision {n, 1} does not collide with {n + 1, 0}.
   static uint64_t Spread(Revision revision) {
     return static_cast<uint64_t>(revision.main) + static_cast<uint64_t>(revision.sub) * 0x9E3779B1;
   }
-  // The hash function for a shard's hash table. It places each group of sixteen consecutive
-  // revisions of the shard in adjacent slots. Those records tend to be inserted and evicted
-  // together, so this saves CPU cache misses.
+  // A hash function that places nearby revisions in adjacent slots of the hash table, in groups of
+  // sixteen. Nearby revisions tend to be inserted and evicted together, so this saves CPU cache
+  // misses.
   struct SlotHash {
     size_t operator()(Revision revision) const {
       const uint64_t n = Spread(revision) / kShards;
       const uint64_t group = (n >> 4) * 0x9E3779B97F4A7C15ULL >> 20;
-      // absl::flat_hash_map chooses the slot from the hash without its low seven bits, which it
-      // uses as a tag. So shift the wanted slot number left by seven bits.
+      // Shift the wanted slot number left by seven bits. absl::flat_hash_map uses the low seven
+      // bits of a hash as a tag, and only the higher bits to choose the slot.
       return (group << 4 | (n & 15)) << 7 | n % 128;
     }
   };

@@ -17,8 +17,8 @@ namespace {
 bool DecodeOps(std::string_view wire, int depth, std::vector<Op>* out);
 
 bool DecodeCompare(std::string_view wire, Compare* out) {
-  // Which field of the oneof `target_union` the message has set. If it sets several, the last one
-  // wins.
+  // `held` records which field of the oneof `target_union` is set in the message. If several are
+  // set, the last one wins.
   CompareTarget held = CompareTarget::kVersion;
   int64_t number = 0;
   std::string_view value;
@@ -61,8 +61,8 @@ bool DecodeCompare(std::string_view wire, Compare* out) {
         break;
     }
   }
-  // Use the operand only if it is of the kind that `target` names. Otherwise, as in etcd, the
-  // comparison uses 0 or an empty value, as if the operand were missing.
+  // Use the decoded operand only if its oneof field (`held`) matches the compare's target. On a
+  // mismatch, the operand stays 0 or empty, as in etcd.
   if (held == out->target) {
     out->number = held == CompareTarget::kValue ? 0 : number;
     out->value = held == CompareTarget::kValue ? value : std::string_view();
@@ -92,9 +92,9 @@ bool DecodeTxnAt(std::string_view wire, int depth, TxnRequest* out) {
   return r.ok();
 }
 
-// Returns the request of type T in `op`, so that the caller can decode into it. If `op` holds
-// another type, it is replaced by a new, empty T. This follows protobuf's rule for a oneof: a field
-// that occurs twice is merged, and a different field replaces the earlier one.
+// Returns the request of type T in `op`, for the caller to decode into. If `op` holds a request of
+// another type, first replaces that request by an empty T. This is protobuf's rule for a oneof: the
+// same field merges, and a different field replaces.
 template <class T>
 T& Alternative(Op* op) {
   T* const held = std::get_if<T>(&op->request);
@@ -328,7 +328,7 @@ class Touched {
   }
   // Adds a put of `key`. Returns false if this set already has a put or a delete of that key.
   bool AddPut(std::string_view key) { return !Deletes(key) && puts_.insert(key).second; }
-  // Returns true if `other` has a put of a key for which this set has a put or a delete.
+  // Returns true if `other` puts a key that this set also puts or deletes.
   bool CollidesWithPutsOf(const Touched& other) const {
     const bool few = other.puts_.size() <= puts_.size();
     for (const std::string_view key : few ? other.puts_ : puts_) {
@@ -374,9 +374,9 @@ class Touched {
     auto after = deletes_.upper_bound(key);
     return after != deletes_.begin() && std::prev(after)->second.Holds(key);
   }
-  // Adds a deleted range to deletes_, and keeps only the ranges that no other range contains. A
-  // range that starts later then also ends later. So Deletes() needs to check only the last range
-  // that starts at or before a key.
+  // Adds a deleted range to deletes_, and drops any range that lies within another. The remaining
+  // ranges are therefore sorted by both start and end. That lets Deletes() check just one range:
+  // the last one that starts at or before the key.
   void AddDelete(const DeletedRange& deleted) {
     auto at = deletes_.upper_bound(deleted.key);
     if (at != deletes_.begin() && std::prev(at)->second.Covers(deleted)) {
@@ -402,8 +402,8 @@ Error CheckDuplicates(const std::vector<Op>& ops, Touched* touched) {
       touched->AddDelete(*remove);
     }
   }
-  // Check the puts of each nested transaction. As in etcd, they must not conflict with any delete
-  // in `ops`, or with the writes of an earlier nested transaction.
+  // Check each nested transaction for duplicate keys. As in etcd, its puts must not overlap any
+  // delete in `ops`, or any write of an earlier nested transaction.
   for (const Op& op : ops) {
     const auto* txn = std::get_if<std::unique_ptr<TxnRequest>>(&op.request);
     if (txn == nullptr) {
@@ -434,10 +434,11 @@ Error CheckDuplicates(const std::vector<Op>& ops, Touched* touched) {
   return Error::kOk;
 }
 
-// Returns true if `txn` can execute an open-ended delete (range_end "\0") and then a put with
-// ignore_value or ignore_lease of a key that the delete removed. `*deleted_from` is the lowest
-// start key of all open-ended deletes seen so far. The function updates it with the deletes in
-// `txn`.
+// Returns true if `txn` may delete a key with an open-ended delete (range_end "\0"), and then put
+// that key with ignore_value or ignore_lease.
+//
+// `*deleted_from` is the lowest start key of all open-ended deletes seen so far. The function
+// updates it with the deletes in `txn`.
 bool ReusesDeletedKey(const TxnRequest& txn, std::optional<std::string_view>* deleted_from) {
   const auto lower = [](std::optional<std::string_view>* bound, std::string_view key) {
     *bound = std::min(bound->value_or(key), key);

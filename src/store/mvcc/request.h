@@ -1,6 +1,6 @@
-// The requests and results of the MVCC store as plain structs, with their decoding and validation.
-// Decoding copies nothing. A request points into the bytes of a client message or a Raft entry, and
-// those bytes must outlive it.
+// The requests and results of the MVCC store as C++ structs, with their decoding and validation.
+// Decoding copies nothing. A request points into the bytes of a client message or a Raft entry, so
+// those bytes must outlive the request.
 //
 // Sources     The fields are those of etcdserverpb.RangeRequest, PutRequest, DeleteRangeRequest and
 //             TxnRequest.
@@ -26,8 +26,8 @@ struct RangeRequest {
   std::string_view key = {}, range_end = {};
   int64_t limit = 0;
   int64_t revision = 0;
-  // DecodeRange() stores any number in sort_order and sort_target, even one that is not a value of
-  // the enum. CheckRange() rejects such a request.
+  // After DecodeRange(), sort_order and sort_target may hold numbers that are not valid enum
+  // values. CheckRange() rejects such a request.
   SortOrder sort_order = SortOrder::kNone;
   SortTarget sort_target = SortTarget::kKey;
   bool serializable = false, keys_only = false, count_only = false;
@@ -63,7 +63,8 @@ struct Compare {
   CompareResult result = CompareResult::kEqual;
   CompareTarget target = CompareTarget::kVersion;
   std::string_view key = {}, range_end = {};
-  // The number to compare a version, revision or lease with. It is 0 if the request has none.
+  // The operand if `target` is a version, a revision or a lease. It is 0 if the request has no such
+  // operand.
   int64_t number = 0;
   // The value to compare with if `target` is kValue. Otherwise it is empty.
   std::string_view value = {};
@@ -87,9 +88,9 @@ struct TxnRequest {
   bool too_deep = false;
 };
 
-// The maximum nesting depth of transactions. It keeps the recursive decoding from overflowing the
-// stack. Each level also counts as one operation, so --max-txn-ops is the stricter limit unless
-// that flag is set above this value.
+// The maximum nesting depth of transactions, which keeps recursive decoding from overflowing the
+// stack. Usually --max-txn-ops is the stricter limit, because each nesting level counts as one
+// operation.
 inline constexpr int kTxnDepthMax = 1024;
 // These functions decode a protobuf message and merge it into `*out`. They accept the same input as
 // Go's protobuf library, and return false if the message is malformed.
@@ -103,13 +104,13 @@ bool DecodeTxn(std::string_view wire, TxnRequest* out);
 Error CheckRange(const RangeRequest& request);
 Error CheckPut(const PutRequest& request);
 Error CheckDeleteRange(const DeleteRangeRequest& request);
-// Validates a transaction. It checks the number of operations and the nesting depth, then each
-// operation, and finally that no key is written twice.
+// Validates a transaction: its number of operations, its nesting depth, each operation, and finally
+// that no key is written twice.
 //
-// As in etcd, a put does not count as a second write of a key that an open-ended delete (range_end
-// "\0") covers. But if such a put follows the delete and sets ignore_value or ignore_lease, the
-// request is rejected with kDuplicateKey. etcd accepts that request and then panics when it applies
-// it.
+// As in etcd, a transaction may put a key that it also removes with an open-ended delete (range_end
+// "\0"). There is one difference from etcd. If that put follows the delete and sets ignore_value or
+// ignore_lease, this function returns kDuplicateKey. etcd accepts such a request, and panics while
+// applying it.
 Error CheckTxn(const TxnRequest& request, size_t ops_max);
 
 // Returns true if every operation in both branches is a range.

@@ -28,9 +28,8 @@ void Store::Impl::AddVersion(const Position& position,
   tree.Set(position, KeyRecord::Make(key, version, position.record), &garbage);
 }
 
-// The key's version list cannot be shortened in place, because existing ReadViews may still read
-// it. So the remaining versions are copied into a new list. The old list is added to `garbage`, and
-// is freed when those views are gone.
+// Copies the surviving versions into a new list instead of shortening the old list, which existing
+// ReadViews may still read. The old list goes to `garbage`, and is freed when those views are gone.
 void Store::Impl::DropVersions(const Position& position, const VersionInfo* first) {
   const KeyRecord& record = *position.record;
   std::vector<KeyVersion> kept;
@@ -133,10 +132,10 @@ Buffer Store::Impl::Record(const VersionInfo& version) {
   }
   StatusOr<Buffer> record = FetchRecord(*shared, version);
   if (!record.ok()) {
-    // Record the failure, which will stop the member. The Raft entry cannot be applied without this
-    // value, and skipping the entry would make this member diverge from the others. Retrying in
-    // place is impossible too, because the index already holds part of the batch. So even a
-    // transient error requires a restart.
+    // Record the failure, which stops the member even if the error is transient. The current Raft
+    // entry cannot be applied without this value. Skipping the entry would make this member diverge
+    // from the others. Applying it again is impossible too, because the index already holds part of
+    // the batch.
     const Status& why = record.status();
     read_failure.Update(absl::IsDataLoss(why) || absl::IsNotFound(why)
                             ? DataLoss(Message(why))
@@ -250,9 +249,9 @@ PutResult Store::Impl::PutIn(Txn* txn,
       out.prev_kv = held;
     }
   }
-  // With ignore_value or ignore_lease, keep the key's current value or lease. Validation only
-  // ensured that the key existed before the transaction. An open-ended delete earlier in the same
-  // transaction may have removed it since, so check `lives` again.
+  // With ignore_value or ignore_lease, keep the key's current value or lease, if the key exists
+  // (`lives`). Validation does not guarantee that: an earlier delete with range_end "\0" in the
+  // same transaction may have removed the key.
   if (request.ignore_value && lives) {
     mvcc::Record fields;
     MS_CHECK(DecodeRecord(held.view(), &fields));
@@ -367,9 +366,9 @@ void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before
   Impl& s = *impl_;
   s.shared->cache.recent().Add(s.batch_records.all());
   s.batch_records.clear();
-  // s.arena, the allocator of the encoded key-values, is deliberately not reset here. The watch hub
-  // keeps references into the arena's blocks, and each reference keeps a whole block alive.
-  // Starting a new block for every small batch would therefore waste much memory.
+  // Do not reset s.arena, the allocator of the encoded key-values, so that the next batch continues
+  // in the same memory block. Watch events keep whole blocks alive, so a new block for every small
+  // batch would waste much memory.
   std::shared_ptr<PublishedState> next = s.State();
   s.tree.NextVersion();
   s.FillPredecessors();
@@ -379,8 +378,8 @@ void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before
   }
   s.shared->held_views.SetNewest(next);
   s.shared->replaced_bytes.fetch_add(s.garbage.bytes(), std::memory_order_relaxed);
-  // Track how much memory suspended readers may be keeping alive. Include the PublishedState object
-  // itself, because even a batch that changes no key leaves an old one behind.
+  // Add up the memory that this batch makes obsolete, because suspended readers may keep it alive.
+  // That memory is the replaced index nodes plus the previous PublishedState object.
   s.replaced_since_drop += s.garbage.bytes() + sizeof(PublishedState);
   std::shared_ptr<PublishedState> before;
   {
@@ -491,9 +490,9 @@ int64_t Store::published_logical_bytes() const {
 
 int64_t Store::open_views() const {
   MutexLock lock(mu_);
-  // Read the number of views before the number of `workers` references. A background job takes a
-  // `workers` reference and then drops its view. Reading in the other order could miss the job in
-  // both counts.
+  // Count the views first, and the background jobs (`workers`) second. A job registers in `workers`
+  // and then drops its view. In the opposite order, both counts could miss a job that is just
+  // starting.
   const int64_t views = current_.use_count();
   return views + current_->shared->workers.use_count() - 1;
 }

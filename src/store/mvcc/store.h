@@ -50,10 +50,9 @@ class ReadView;
 struct PublishedState;
 struct ViewHold;
 
-// A suspended ReadView, for a reader that has to wait, for example for a slow client or in a queue.
-// It keeps the view's revision readable, but unlike a ReadView it keeps only a limited amount of
-// memory alive (see held_views.h). Use it wherever a client can influence the length of the wait.
-// Not thread-safe.
+// A suspended ReadView, for a reader that has to wait, for example for a slow client. A HeldView
+// keeps its revision readable. Unlike a ReadView, it keeps only a limited amount of memory alive
+// (see held_views.h). Use a HeldView wherever a client can prolong the wait. Not thread-safe.
 class HeldView {
  public:
   HeldView() = default;  // Creates an empty object that can only be assigned to.
@@ -61,7 +60,7 @@ class HeldView {
   HeldView& operator=(HeldView&&) = default;
   // Returns a ReadView with the same revision and content as the view on which Hold() was called.
   // The result supports only Range(), OpenRange(), HashKvWith() and DelayRemoval(). Returns Aborted
-  // if the store has revoked this HeldView, because it delayed a compaction for too long.
+  // if the store has canceled this reader for delaying a compaction too long.
   // REQUIRES: the ReadView from the previous Resume() has been destroyed.
   StatusOr<ReadView> Resume() const;
 
@@ -73,8 +72,8 @@ class HeldView {
 };
 
 // Reads the key-values of one range in bounded chunks. The size of the response is known before any
-// value is read. The cursor keeps its view alive until Detach(). It is not thread-safe, and its
-// reads may block on the disk.
+// value is read. The cursor keeps its ReadView alive until Detach(). The cursor is not thread-safe,
+// and its reads may block on the disk.
 class RangeCursor {
  public:
   ~RangeCursor();
@@ -86,10 +85,10 @@ class RangeCursor {
   bool more() const { return more_; }
   // Returns the store's revision, for the response header.
   int64_t revision() const { return revision_; }
-  // Returns the revision at which the cursor reads. A compaction to a later revision does not
-  // delete anything until this cursor is done or revoked.
+  // Returns the revision at which the cursor reads. A compaction to a later revision waits for this
+  // cursor before deleting anything, unless the store cancels the cursor for taking too long.
   int64_t read_revision() const;
-  // Returns true if the cursor holds memory that counts against the budget
+  // Returns true if the cursor counts against the memory budget for sorted and filtered ranges,
   // Store::Options::sort_bytes_max.
   bool uses_sort_budget() const;
   // Returns the number of key-values that have not been read yet.
@@ -100,16 +99,18 @@ class RangeCursor {
   bool done() const;
   // Appends the next key-values to `out`, encoded as the `kvs` field of a RangeResponse. Stops once
   // `bytes_max` is reached, but appends at least one key-value unless done(). Returns an error if
-  // reading the backend fails. After Detach(), it can also fail with Aborted, as HeldView::Resume()
-  // does, or with ResourceExhausted, as Detach() does.
+  // reading the backend fails.
+  //
+  // Two more errors are possible after Detach(). Aborted means that the cursor delayed a compaction
+  // for too long. ResourceExhausted means that Store::Options::sort_bytes_max is used up.
   Status Read(size_t bytes_max, BufferChain* out);
   // Returns the next key-value as an encoded mvccpb.KeyValue. Unlike Read(), it adds no protobuf
   // tag or length. Returns an error if reading the backend fails.
   // REQUIRES: !done(), and Detach() was not called.
   StatusOr<Buffer> ReadOne();
-  // Replaces the cursor's ReadView by a HeldView, so that the cursor keeps little memory alive
-  // between calls of Read(). Call this before waiting for a client. A sorted or filtered range has
-  // to copy its remaining keys. Returns ResourceExhausted if they do not fit into the budget
+  // Suspends the cursor, so that it keeps little memory alive between calls of Read(). Call this
+  // before waiting for a client. For a sorted or filtered range, the cursor has to copy the unread
+  // keys. Returns ResourceExhausted if the copy exceeds the memory budget
   // Store::Options::sort_bytes_max.
   Status Detach();
 
@@ -127,9 +128,8 @@ class RangeCursor {
 };
 
 // An immutable, consistent view of the store that is cheap to create and to copy. Keep a view only
-// while reading. As long as it exists, the index nodes that later writes replace cannot be freed,
-// and compaction cannot delete old versions. A reader that has to wait should call Hold() and drop
-// the view.
+// while reading, because it keeps old index nodes in memory and stops compaction from deleting old
+// versions. A reader that has to wait should call Hold() and drop the view.
 class ReadView {
  public:
   ReadView() = default;  // Creates an empty object that can only be assigned to.
@@ -138,8 +138,9 @@ class ReadView {
   // Returns the oldest revision that can be read, or -1 if the store was never compacted.
   int64_t compact_revision() const;
 
-  // Returns a HeldView, with which a waiting reader can later read at revision `oldest_needed` or
-  // above. Without an argument, all revisions that this view can read stay readable.
+  // Returns a suspended form of this view, for a reader that has to wait. The result keeps revision
+  // `oldest_needed` and all later revisions readable. The overload without an argument keeps all
+  // revisions of this view readable.
   // REQUIRES: this view did not come from HeldView::Resume().
   HeldView Hold(int64_t oldest_needed) const;
   HeldView Hold() const { return Hold(compact_revision()); }
@@ -153,13 +154,15 @@ class ReadView {
   // Returns true if the request is small and can be served from memory in a few microseconds. An
   // event loop may then call Range() directly.
   bool CanServeFromMemory(const RangeRequest& request) const;
-  // Serves a simple single-key read if the value is in the record cache or in the kernel's page
-  // cache. Returns nullopt in all other cases, and never waits for the disk.
+  // Executes a simple single-key read, but only if the value is in the store's cache or in the
+  // kernel's page cache. Returns nullopt otherwise, and never waits for the disk.
   // REQUIRES: CheckRange(request) == kOk.
   std::optional<RangeResult> TryPointRead(const RangeRequest& request) const;
-  // Executes a range request and returns all its key-values. The client errors are kFutureRev and
-  // kCompacted. ResourceExhausted means that Options::sort_bytes_max is used up. Any other Status
-  // is a failure to read the store. REQUIRES: CheckRange(request) == kOk.
+  // Executes a range request and returns all its key-values. The inner ErrorOr carries the errors
+  // for the client, kFutureRev and kCompacted. The outer Status is ResourceExhausted if the memory
+  // budget Options::sort_bytes_max is used up. Any other failed Status means that the store could
+  // not be read.
+  // REQUIRES: CheckRange(request) == kOk.
   StatusOr<ErrorOr<RangeResult>> Range(const RangeRequest& request) const;
   // Like Range(), but returns a cursor that reads the key-values incrementally.
   StatusOr<ErrorOr<RangeCursor>> OpenRange(const RangeRequest& request) const;
@@ -179,9 +182,9 @@ class ReadView {
   // a revision, once the result has `bytes_max` bytes or `revisions_max` revisions. If `prev_kv` is
   // true, each event also carries the key-value that it replaced.
   //
-  // Returns kCompacted if `from` is below compact_revision(). Also returns kCompacted if a
-  // requested previous key-value is no longer available, except for events at the compaction
-  // revision itself. A failed Status means that the backend could not be read.
+  // Returns kCompacted if `from` is below compact_revision(). With `prev_kv`, also returns
+  // kCompacted if an event after the compaction revision has lost its previous key-value. A failed
+  // Status means that the backend could not be read.
   StatusOr<ErrorOr<History>> ReadHistory(
       int64_t from, int64_t to, size_t bytes_max, size_t revisions_max, bool prev_kv) const;
 
@@ -191,18 +194,20 @@ class ReadView {
     int64_t compact_revision = 0;
     int64_t hash_revision = 0;
   };
-  // Computes etcd's HashKV at revision `at`. If `at` is 0, it uses the current revision. If `at` is
-  // negative, it hashes no keys. The call scans all revisions, so make it on a background thread.
-  // `control` can cancel the scan. Call it as std::move(view).HashKv(...) to release the view
-  // before the long scan starts. The client errors are kFutureRev and kCompacted. A failed Status
-  // means that the scan was canceled or the backend could not be read. Source: etcd's mvcc/hash.go.
+  // Computes etcd's HashKV (mvcc/hash.go) at revision `at`. An `at` of 0 means the current
+  // revision, and a negative `at` hashes no keys. The errors for the client are kFutureRev and
+  // kCompacted. A failed Status means that `control` canceled the scan, or that the backend could
+  // not be read.
+  //
+  // This method scans all revisions, so run it on a background thread. Write
+  // std::move(view).HashKv(...) to release the view before the long scan starts.
   StatusOr<ErrorOr<KvHash>> HashKv(int64_t at, const WorkControl& control = {}) &&;
   // Like the method above, but keeps this view and cannot be canceled.
   StatusOr<ErrorOr<KvHash>> HashKv(int64_t at) const& { return ReadView(*this).HashKv(at); }
   // Like HashKv(at), but computes the hash as if the store's compaction revision were `compacted`.
-  // REQUIRES: CheckRevision(at) == kOk, and no compaction beyond `compacted` has started to delete
-  // entries. A caller ensures the latter by holding a DelayRemoval() token from before that
-  // compaction.
+  // REQUIRES: CheckRevision(at) == kOk.
+  // REQUIRES: no compaction beyond `compacted` has started to delete entries. To ensure this,
+  // obtain a DelayRemoval() token before any such compaction.
   StatusOr<KvHash> HashKvWith(int64_t at,
                               int64_t compacted,
                               const WorkControl& control = {}) &&;
@@ -212,8 +217,8 @@ class ReadView {
   StatusOr<uint32_t> HashAll(const WorkControl& control = {}) &&;
   // Like the method above, but keeps this view and cannot be canceled.
   StatusOr<uint32_t> HashAll() const& { return ReadView(*this).HashAll(); }
-  // Returns a token. While the token exists, no compaction starts to delete entries. Unlike a
-  // ReadView, the token keeps no index memory alive.
+  // Returns a token that delays compaction: while the token exists, no compaction starts to delete
+  // entries. Unlike a ReadView, the token keeps no index memory alive.
   std::shared_ptr<const void> DelayRemoval() const;
 
   // Calls `visit` for each stored version, in revision order. It passes the key and value that the
@@ -232,22 +237,24 @@ class ReadView {
   std::shared_ptr<const PublishedState> published_;
 };
 
-// Reads all stored versions in revision order, like ReadView::ForEachRevision(), but in chunks. It
-// holds a backend snapshot instead of a ReadView, so a slow reader does not delay compaction. While
-// it exists, the disk space of the backend's current files cannot be freed. It also uses 8 bytes of
-// memory for each version that is compacted but not yet deleted. It must not outlive the backend.
+// Reads all stored versions in revision order, like ReadView::ForEachRevision(), but in chunks. A
+// slow reader does not delay compaction, because this class holds a backend snapshot instead of a
+// ReadView.
+//
+// The snapshot keeps the backend's current files on disk. The object also uses 8 bytes of memory
+// for each version that is compacted but not yet deleted. It must not outlive the backend.
 class RevisionSnapshot {
  public:
-  // Creates a RevisionSnapshot with the content of `view`, and releases the view. Before it
-  // returns, it calls `visit` for each version with the version's key in etcd's "key" bucket and
-  // the size of its key-value. It reads no values. Fails with the first error from `visit` or the
-  // backend.
+  // Creates a RevisionSnapshot with the content of `view`, and releases the view. Also calls
+  // visit(key, size) for each version, without reading any value. `key` is the version's key in
+  // etcd's "key" bucket, and `size` is the size of its encoded key-value. Fails with the first
+  // error from `visit` or the backend.
   static StatusOr<RevisionSnapshot> Open(ReadView view,
                                          const std::function<Status(std::string_view, size_t)>& visit);
-  // Calls `visit` for the next versions, with the key and value that each has in etcd's "key"
-  // bucket. Stops once it has passed at least `bytes_min` bytes of values. Returns true if more
-  // versions may follow, and false at the end. Fails with the first error from `visit` or the
-  // backend.
+  // Reads the next chunk of versions, and calls visit(key, value) for each. The key and value are
+  // as in etcd's "key" bucket. A chunk ends once its values total at least `bytes_min` bytes.
+  // Returns true if more versions may follow, and false at the end. Fails with the first error from
+  // `visit` or the backend.
   StatusOr<bool> Read(size_t bytes_min,
                       const std::function<Status(std::string_view, std::string_view)>& visit);
 
@@ -260,20 +267,21 @@ class RevisionSnapshot {
   std::shared_ptr<const backend::Snapshot> content_;
   int64_t revision_;
   std::unique_ptr<backend::Iterator> entries_;  // Positioned at the next entry for Read().
-  // Shortcuts that let Read() seek past long runs of deleted entries. Stepping over millions of
-  // them would take so long that the receiver of the snapshot would time out. Each element maps the
-  // value log address at which a run starts to the backend key of the first entry after that run.
+  // Shortcuts that let Read() seek past long gaps of deleted entries. Stepping over millions of
+  // deleted entries could make the receiver of a snapshot time out. The map key is the value log
+  // address where a gap starts. The map value is the first backend key after the gap.
   std::map<uint64_t, std::string> jumps_;
   // Sorted value log addresses of the compacted versions that Read() must skip.
   std::vector<uint64_t> excluded_;
 };
 
-// A range inside a write transaction that is too large to read on the apply thread. Another thread
-// reads it later with Open(). The range sees the changes of the transaction's earlier operations,
-// but not those of its later ones.
+// A range request inside a write transaction, postponed because it is too large to read on the
+// apply thread. Another thread reads the range later with Open(). The range sees the changes of the
+// transaction's earlier operations, but not those of its later ones.
 struct DeferredRange {
   HeldView view;
-  // request.key and request.range_end may point to freed memory. Use the copies below instead.
+  // Do not use request.key and request.range_end, which may point to freed memory. Use the fields
+  // `key` and `range_end` below instead.
   RangeRequest request;
   std::string key, range_end;
   // Returns a cursor over the range. Fails with the errors of HeldView::Resume() and
@@ -291,15 +299,15 @@ class LeaseLookup {
   virtual bool Exists(LeaseId id) const = 0;
 };
 
-// Reports that a key moved from one lease to another. A lease ID of 0 means no lease. The applier
-// passes these changes to the lessor in order.
+// Reports that a key moved from one lease to another. A lease ID of 0 means no lease. The apply
+// thread passes these changes to the lessor in order.
 struct LeaseChange {
   std::string key;
   LeaseId from, to;
 };
 
-// The inputs and outputs that every write needs. A write adds its backend changes to `batch`, and
-// appends to `lease_changes`.
+// The inputs and outputs that every write needs. A write adds its backend changes to `batch`. If it
+// changes the lease of a key, it also appends to `lease_changes`.
 struct WriteContext {
   backend::WriteBatch& batch;
   const LeaseLookup& leases;
@@ -311,9 +319,8 @@ struct WriteContext {
 // `control` can cancel the work. Returns the errors of Backend::CollectGarbage().
 Status CollectGarbage(backend::Backend& backend, bool everything, const WorkControl& control = {});
 
-// Returns UnreleasedFormatError() if the backend's entries have the layout of the unsupported data
-// formats 1 and 2. The check looks at the entries themselves, so it works even if no other file in
-// the data directory shows the format.
+// Returns UnreleasedFormatError() if the backend uses one of the obsolete data formats 1 and 2. The
+// check inspects the backend's keys, so it needs no other file of the data directory.
 Status CheckStoreFormat(const backend::Backend& backend);
 // Returns the FailedPrecondition error for a data directory in the unsupported format 1 or 2. Its
 // message tells the operator how to convert the data.
@@ -336,35 +343,37 @@ class Store {
     // A range in a write transaction is read on the apply thread only if it has at most this many
     // keys. A larger range becomes a DeferredRange, which another thread reads.
     int64_t txn_read_keys_max = 64;
-    // The most bytes that the apply thread reads for all ranges of one write transaction together.
-    // A range that would exceed this also becomes a DeferredRange.
+    // The maximum number of bytes that the apply thread reads for all ranges of one write
+    // transaction. A range that would exceed this limit becomes a DeferredRange, which another
+    // thread reads.
     uint64_t txn_read_bytes_max = 1 << 20;
     // The total memory that all sorted or filtered range requests in progress may use.
     size_t sort_bytes_max = 512 << 20;
-    // How much memory suspended readers (HeldViews) may keep alive in old index nodes that writes
-    // have replaced. Beyond this limit, they switch to the newest index.
+    // The maximum size of the old index nodes that suspended readers (HeldViews) may keep alive.
+    // Beyond this limit, the readers release those nodes and continue on the newest index.
     size_t held_view_bytes_max = 4 << 20;
-    // How much the store's logical size may grow while a compaction waits for suspended readers
-    // (HeldViews). Beyond this limit, those readers are canceled.
+    // How many bytes the store may grow while a compaction waits for suspended readers (HeldViews).
+    // Beyond this limit, the readers that block the compaction are canceled. Growth is measured by
+    // logical_bytes().
     int64_t reader_growth_bytes_max = 256 << 20;
     IndexFile index_checkpoint{};
-    // The Raft index of the last compaction request among the WAL entries that are replayed at
-    // startup, or 0 if there is none. Until that request is applied, a corrupt value does not count
-    // as damage, because the compaction may delete it.
+    // The Raft index of the last compaction request that startup replays from the WAL, or 0 if
+    // there is none. Until that request is applied, a corrupt value does not mark the store as
+    // damaged. The compaction may be about to delete that value anyway.
     Index last_compaction_entry{};
     // If true, Open() verifies all files before it returns, even for a large store.
     bool check_files_synchronously = false;
   };
-  // Opens the store in `backend` and builds the key index. It uses the index checkpoint if there is
-  // a valid one, and otherwise scans all revision entries. It also verifies the backend's files.
-  // Returns DataLoss if the store is corrupt. Returns UnreleasedFormatError() for a store in data
-  // format 1 or 2.
+  // Opens the store in `backend`, verifies the backend's files and builds the key index. The index
+  // is loaded from the index checkpoint if that file is valid, and is otherwise rebuilt by scanning
+  // the backend. Returns DataLoss if the store is corrupt, and UnreleasedFormatError() for the
+  // obsolete data formats 1 and 2.
   static StatusOr<std::unique_ptr<Store>> Open(backend::Backend& backend, Options options);
   ~Store();
 
   // ---- Writes. These methods run on the apply thread. Each call sees the changes of earlier calls
-  // in the same batch, but readers see nothing until Publish(). If a call cannot read a value that
-  // it needs, it marks `context.batch` as invalid, and the caller must ignore the call's result.
+  // in the same batch, but readers see nothing until Publish(). If reading a value fails, the
+  // method marks `context.batch` as invalid. The caller must then ignore the method's result.
 
   // Writes request.key at the next revision and queues a PUT event. Returns that revision and, if
   // requested, the previous key-value. Fails with kLeaseNotFound if the lease is unknown, and with
@@ -374,24 +383,25 @@ class Store {
   // a key was deleted. Returns the number of deleted keys, the store's revision and, if requested,
   // the deleted key-values.
   DeleteResult DeleteRange(const DeleteRangeRequest& request, WriteContext& context);
-  // Executes a transaction, and returns which branch ran and the result of each of its operations.
-  // All its writes share one revision. Large ranges are returned as a DeferredRange, so that they
-  // do not delay other writes. Fails with the errors of Put(), or with kFutureRev or kCompacted for
-  // a range. A failed transaction changes nothing. Source: etcd's server/etcdserver/txn.
+  // Executes a transaction, and returns which branch ran and the result of each operation. All
+  // writes of the transaction share one revision. A large range is returned unread, as a
+  // DeferredRange, so that reading it does not delay other writes.
+  //
+  // Fails with the errors of Put(), or with kFutureRev or kCompacted for a range. A failed
+  // transaction changes nothing. Source: etcd's server/etcdserver/txn.
   ErrorOr<TxnResult> Txn(const TxnRequest& request, WriteContext& context);
   // Deletes `keys`, the keys of a revoked lease, all in one revision. Returns the store's revision
   // afterwards. If none of the keys exists, the revision does not advance.
   // REQUIRES: `keys` is sorted.
   int64_t DeleteKeys(const std::vector<std::string>& keys, WriteContext& context);
-  // Adds one put or delete from another cluster's history at its original revision `at`, during a
-  // migration. It produces no watch event. For a tombstone, `fields` has only the key. Unlike other
-  // writes, imports may skip revisions, and the changes of one revision may be spread over several
-  // batches.
+  // Imports one put or delete from another cluster during a migration, and keeps its original
+  // revision `at`. No watch event is produced. For a tombstone, `fields` has only the key. Unlike
+  // other writes, imports may skip revisions, and may spread one revision over several batches.
   // REQUIRES: `at` is later than all existing versions and than compact_revision(), and the batch
   // has no other kinds of writes.
   void Import(Revision at, bool tombstone, const Record& fields, WriteContext& context);
-  // Raises the store's revision to `revision` if it is lower, without writing anything. A migration
-  // uses this to reach the source cluster's compaction revision.
+  // Raises the store's revision to at least `revision`, without writing anything. A migration uses
+  // this to advance the store to the source cluster's compaction revision.
   // REQUIRES: the caller calls Compact(revision) next, which makes the change durable.
   void SkipTo(int64_t revision);
   // Sets the compaction revision. Earlier revisions become unreadable, and CompactSome() later
@@ -402,13 +412,15 @@ class Store {
   bool compacting() const;
   // Performs one short step of a pending compaction, by adding deletes to the batch. The step ends
   // after Options::compaction_batch deletes or a fixed amount of work, whichever comes first.
-  // Returns false if it made no progress, because there is no work, a reader still needs the old
-  // versions, or the backend cannot be read. If the store grows by Options::reader_growth_bytes_max
-  // while HeldViews block the compaction, this method revokes them.
+  // Returns false if there is no work, if a reader still needs the old versions, or if the backend
+  // cannot be read.
+  //
+  // Cancels the suspended readers (HeldViews) that block the compaction, once the store has grown
+  // by Options::reader_growth_bytes_max during the wait.
   bool CompactSome(backend::WriteBatch& batch);
-  // Makes the changes of the current batch visible to readers. Call it after the batch has been
-  // written to the backend. It first passes the batch's watch events to `before_visible`, so that
-  // the watch hub knows of a revision before any reader can see that revision.
+  // Makes the changes of the current batch visible to readers. Call this after writing the batch to
+  // the backend. The batch's watch events are first passed to `before_visible`. So the watch
+  // subsystem learns of a revision before any reader can see that revision.
   void Publish(const std::function<void(std::vector<EventBatch>&&)>& before_visible);
   // Sets whether writes produce watch events. Initially they do. Turning events off saves work
   // while there are no watchers.
@@ -428,11 +440,11 @@ class Store {
   // may call this.
   int64_t entries_removed() const;
 
-  // Returns the store's current revision. Writes that are not published yet are included. Only the
+  // Returns the store's current revision, including the writes since the last Publish(). Only the
   // apply thread may call this.
   int64_t revision() const;
-  // Returns the revision of the last Compact() call, even if it is not published yet, or -1 if the
-  // store was never compacted. Only the apply thread may call this.
+  // Returns the compaction revision, or -1 if the store was never compacted. A Compact() call
+  // counts at once, even before Publish(). Only the apply thread may call this.
   int64_t compact_revision() const;
   // Returns the store's logical size, which is the space that all retained versions would occupy in
   // etcd's bbolt pages. Only the apply thread may call this.
@@ -455,15 +467,15 @@ class Store {
 
   // Returns a view of the state as of the last Publish().
   ReadView View() const;
-  // Returns the store's logical size as of the last Publish(). Unlike logical_bytes(), any thread
-  // may call this.
+  // Returns the value that logical_bytes() had at the last Publish(). Any thread may call this.
   int64_t published_logical_bytes() const;
-  // Returns true if a compaction still had entries to delete at the last Publish(). Unlike
-  // compacting(), any thread may call this.
+  // Returns true if a compaction still had entries to delete at the last Publish(). This is the
+  // thread-safe counterpart of compacting().
   bool published_compacting() const;
-  // Describes how stale the index checkpoint is. `changes` measures the changes since the
-  // checkpoint, which startup would have to replay. `size` measures the whole index, for
-  // comparison. Both count versions, with extra weight for long keys (see IndexWeight()).
+  // Describes how stale the index checkpoint (the saved copy of the key index) is. `changes`
+  // measures the later changes, which startup would have to replay. `size` measures the whole
+  // index, for comparison. The unit is versions, with extra weight for long keys (see
+  // IndexWeight()).
   struct IndexLag {
     int64_t changes = 0, size = 0;
   };
@@ -483,9 +495,9 @@ class Store {
   // The resources that readers of this store currently tie up, for metrics.
   struct ReaderCosts {
     size_t held_views = 0;
-    // Size of the replaced index nodes that ReadViews and HeldViews keep alive.
+    // Size in bytes of the old index nodes that only readers still keep alive.
     size_t retained_bytes = 0;
-    // How much the logical size has grown since a compaction began to wait for readers. It is 0 if
+    // How much logical_bytes() has grown since a compaction began to wait for readers. It is 0 if
     // no compaction is waiting.
     int64_t compaction_wait_bytes = 0;
   };

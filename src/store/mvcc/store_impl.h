@@ -51,8 +51,8 @@ struct Store::Impl {
   // Removes the version `first` and all older versions of the key at `position` from the index. If
   // no version remains, removes the key.
   void DropVersions(const Position& position, const VersionInfo* first);
-  // Returns a new PublishedState for the store's current content, including the writes that are not
-  // published yet.
+  // Returns a new PublishedState for the store's current content, including the writes since the
+  // last Publish().
   std::shared_ptr<PublishedState> State() const;
 
   // These functions build the index at startup. They are defined in open.cc.
@@ -69,8 +69,8 @@ struct Store::Impl {
     // Total size of the key-values that the transaction's ranges and deletes have returned so far.
     uint64_t record_bytes = 0;
   };
-  // Returns the revision at which the transaction's next operation reads. That is the transaction's
-  // own revision once it has written something, and the store's revision before that.
+  // Returns the revision at which the transaction's next operation reads. Before the transaction's
+  // first write, this is the store's revision. Afterwards it is the transaction's own revision.
   int64_t Seen(const Txn& txn) const { return txn.main != 0 ? txn.main : revision; }
   // Returns the revision for the transaction's next change.
   Revision NextRevision(Txn* txn);
@@ -143,7 +143,8 @@ struct Store::Impl {
   int64_t revision = 1;
   int64_t compact_revision = -1;
   IndexTotals totals;
-  // Sequence number of the oldest removal entry (see entries.h) that is still in the backend.
+  // Sequence number of the oldest removal entry in the backend. A removal entry lists the versions
+  // that one compaction step deleted.
   uint64_t first_removal = 0;
   Status read_failure;
   BufferArena arena;
@@ -160,26 +161,28 @@ struct Store::Impl {
   int64_t finished = -1;
   // The revision of the compaction that is now deleting entries, or -1 if there is none.
   int64_t job_to = -1;
-  // That compaction's position in the backend's revision entries.
+  // The iterator with which the running compaction scans the backend. It is positioned where the
+  // next compaction step continues.
   std::unique_ptr<backend::Iterator> job;
   // The most recently published state, which Store::View() returns. Store::current_ keeps it alive.
   std::weak_ptr<PublishedState> published;
-  // The state that was current when Compact() was last called. Older states keep newer ones alive,
-  // so this pointer expires only when all ReadViews from before that call are gone. The compaction
-  // waits for that before it deletes entries.
+  // Expires when all ReadViews from before the last Compact() call are gone. The compaction deletes
+  // no entries until then. The pointer refers to the state that was current at that call, which
+  // every older state keeps alive.
   std::weak_ptr<const PublishedState> gate;
-  // A compaction that is waiting for readers before it can delete entries. `to` and `gate` are
-  // fixed when the wait begins, and later Compact() calls do not change them. Otherwise each new
-  // compaction would add new readers to wait for, and the wait might never end.
+  // A compaction that is waiting for readers before it can delete entries. `to` is its revision,
+  // and `gate` expires when the ReadViews that block it are gone. Later Compact() calls change
+  // neither field. Otherwise each call would add more readers to wait for, and the wait might never
+  // end.
   struct WaitingJob {
     int64_t to = 0;
     std::weak_ptr<const PublishedState> gate;
-    int64_t logical_bytes = 0;  // The store's logical size when the wait began.
+    int64_t logical_bytes = 0;  // The value of totals.logical_bytes when the wait began.
   };
   std::optional<WaitingJob> waiting_job;
-  // Bytes of index memory that writes have replaced since Publish() last called
-  // HeldViews::ReleaseStates(). Publish() calls it again when this exceeds
-  // Options::held_view_bytes_max.
+  // Bytes of old index memory that suspended readers may be keeping alive. When this exceeds
+  // Options::held_view_bytes_max, Publish() frees that memory with HeldViews::ReleaseStates() and
+  // resets the count.
   size_t replaced_since_drop = 0;
 };
 

@@ -98,9 +98,9 @@ int SlotOf(const Leaf& leaf, std::string_view key) {
   const uint64_t wanted = TagOf(key) * kOnes;
   for (int first = 0; first < leaf.count; first += 8) {
     const uint64_t differs = LoadLE<uint64_t>(leaf.tags + first) ^ wanted;
-    // Compare eight tags at once. A byte of `differs` is zero where the tag matches, and this
-    // expression sets the top bit of each such byte. It can also flag a few other bytes, which the
-    // key comparison below rejects.
+    // Compare eight tags (one-byte key hashes) at once. A byte of `differs` is zero where the tag
+    // matches. The expression below sets the top bit of each zero byte. It can also produce false
+    // matches, which the key comparison then rejects.
     uint64_t found = (differs - kOnes) & ~differs & kOnes << 7;
     for (; found != 0; found &= found - 1) {
       const int at = first + std::countr_zero(found) / 8;
@@ -123,8 +123,8 @@ int LowerBound(const Leaf& leaf, std::string_view key) {
 // Returns the index of the child whose subtree `key` belongs in.
 int ChildOf(const Inner& inner, std::string_view key) {
   const char* const* end = inner.separators + inner.count - 1;
-  // Prefetch all separators. Each is a separate allocation, so the binary search below would
-  // otherwise wait for up to five CPU cache misses, one after another.
+  // Prefetch all separator keys of the node. Each is a separate allocation, so the binary search
+  // below would otherwise wait for up to five CPU cache misses in a row.
   for (const char* const* at = inner.separators; at != end; ++at) {
     __builtin_prefetch(*at);
   }
@@ -134,8 +134,8 @@ int ChildOf(const Inner& inner, std::string_view key) {
       inner.separators);
 }
 
-// Prefetches the start of `node`, enough to cover a whole leaf, and returns `node`. The CPU then
-// loads those cache lines in parallel instead of one by one during the search.
+// Prefetches the first sizeof(Leaf) bytes of `node`, and returns `node`. The CPU then loads those
+// cache lines in parallel, instead of one by one during the search.
 const Node* Prefetched(const Node* node) {
   for (size_t at = 0; at < sizeof(Leaf); at += 64) {
     __builtin_prefetch(reinterpret_cast<const char*>(node) + at);
@@ -295,9 +295,9 @@ Node* TreeEditor::InsertIn(const Node* node,
     int place = at;
     if (leaf->count == kFanout) {
       Leaf* right = NewNode<Leaf>(birth_);
-      // Split the full leaf. If the new key goes at the end, keep almost all keys in the left leaf
-      // instead of half. Keys that are inserted in ascending order then leave nearly full leaves
-      // behind.
+      // Split the full leaf, normally in half. If the new key goes at the end, keep almost all keys
+      // in the left leaf instead. That way, inserting keys in ascending order produces nearly full
+      // leaves.
       const int keep = at == kFanout ? kFanout - 1 : kFanout / 2;
       right->count = static_cast<uint16_t>(kFanout - keep);
       std::memcpy(right->records, leaf->records + keep, right->count * sizeof(leaf->records[0]));
@@ -409,8 +409,8 @@ constexpr int kFill = kFanout - 2;
 
 void LeafRun::Add(const KeyRecord* record) {
   if (leaves_.empty() || leaves_.back().node->count == kFill) {
-    // Create the leaf with tree version 0, which is older than any version of a TreeEditor. The
-    // first edit will therefore copy the leaf instead of changing it in place.
+    // Start a new leaf. Its Node::birth is 0, so a TreeEditor treats the leaf as old and copies it
+    // before the first edit.
     leaves_.push_back({NewNode<Leaf>(0), record->key(), 0});
   }
   Child& last = leaves_.back();
@@ -449,7 +449,8 @@ void TreeEditor::BulkLoad(std::span<const LeafRun> runs) {
   root_ = level[0].node;
 }
 
-const KeyRecord* FindKey(const Node* node, std::string_view key) {
+const KeyRecord* FindKey(const Node* root, std::string_view key) {
+  const Node* node = root;
   if (node == nullptr) {
     return nullptr;
   }
@@ -462,7 +463,8 @@ const KeyRecord* FindKey(const Node* node, std::string_view key) {
   return at < leaf.count ? leaf.records[at] : nullptr;
 }
 
-int64_t LiveBefore(const Node* node, std::string_view key) {
+int64_t LiveBefore(const Node* root, std::string_view key) {
+  const Node* node = root;
   int64_t live = 0;
   if (node == nullptr) {
     return 0;
@@ -487,19 +489,19 @@ int64_t LiveTotal(const Node* root) {
   return root == nullptr ? 0 : LiveIn(root);
 }
 
-void DestroyTree(const Node* node) {
-  if (node == nullptr) {
+void DestroyTree(const Node* root) {
+  if (root == nullptr) {
     return;
   }
-  if (node->leaf) {
-    const Leaf& leaf = AsLeaf(node);
+  if (root->leaf) {
+    const Leaf& leaf = AsLeaf(root);
     for (int i = 0; i < leaf.count; ++i) {
       for (const VersionInfo* v = &leaf.records[i]->newest; v != nullptr;) {
         std::free(const_cast<VersionInfo*>(std::exchange(v, v->older())));
       }
     }
   } else {
-    const Inner& inner = AsInner(node);
+    const Inner& inner = AsInner(root);
     for (int i = 0; i < inner.count; ++i) {
       DestroyTree(inner.children[i]);
       if (i > 0) {
@@ -507,7 +509,7 @@ void DestroyTree(const Node* node) {
       }
     }
   }
-  std::free(const_cast<Node*>(node));
+  std::free(const_cast<Node*>(root));
 }
 
 void TreeCursor::Seek(std::string_view key) {

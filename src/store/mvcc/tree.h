@@ -23,8 +23,8 @@ namespace mainstay::mvcc {
 
 struct Node;
 
-// A list of index memory blocks that edits of the tree have replaced, but that readers may still
-// use. Free() or the destructor frees the blocks.
+// A list of memory blocks that are no longer part of the newest tree, but that readers of older
+// trees may still use. Free() or the destructor frees the blocks.
 class Garbage {
  public:
   Garbage() = default;
@@ -33,8 +33,8 @@ class Garbage {
   Garbage(Garbage&&) = default;
   Garbage& operator=(Garbage&&) = default;
   ~Garbage() { Free(); }
-  // Takes ownership of one malloc() block, which holds a node, a separator, a version or a
-  // KeyRecord. Only that block will be freed, and not the blocks that it points to.
+  // Takes ownership of one malloc() block of the index, such as a node or a KeyRecord. Free() frees
+  // only this block, and not the blocks that it points to.
   void Add(const void* block, size_t bytes) {
     blocks_.push_back(block);
     bytes_ += bytes + sizeof block;
@@ -72,15 +72,14 @@ constexpr int kTreeDepthMax = 16;
 struct Position {
   const KeyRecord* record = nullptr;  // Null if the key is not in the tree.
   std::array<uint8_t, kTreeDepthMax> path{};  // The child or slot index at each level.
-  // The tree's number of edits at the time of the search. The Position is stale if that number has
-  // changed.
+  // The tree's edit counter at the time of the search. The Position becomes stale when the tree is
+  // edited again.
   uint64_t edits = 0;
 };
 
-// Modifies the tree by copy-on-write. The tree has a version number, which NextVersion()
-// increments, and each node remembers the version that created it in Node::birth. A node of the
-// current version is edited in place. An older node may be in use by readers, so it is copied
-// first.
+// Modifies the tree by copy-on-write. A node that was created since the last NextVersion() is
+// edited in place. An older node is copied first, because readers may be using it. To tell them
+// apart, Node::birth records the tree version that created each node.
 class TreeEditor {
  public:
   explicit TreeEditor(const Node* root) : root_(root) {}
@@ -90,9 +89,9 @@ class TreeEditor {
   // Returns the position of `key`. If `hint` is the result of an earlier search for the same key
   // and the tree has not changed since, returns `hint` without searching.
   Position Find(std::string_view key, const Position& hint = {}) const;
-  // Stores `record` at the position `at`. If the key already has a KeyRecord (at.record), that
-  // KeyRecord is replaced and added to `garbage`. Its older versions are not added, because
-  // `record` may share them.
+  // Stores `record` at the position `at`. If the key already has a KeyRecord (at.record), the old
+  // KeyRecord is added to `garbage`. The key's older versions are not added to `garbage`, because
+  // `record` may still point to them.
   // REQUIRES: `at` is the result of Find() for the record's key.
   void Set(const Position& at, const KeyRecord* record, Garbage* garbage);
   // Removes `key` from the tree. REQUIRES: the key is in the tree.
@@ -105,8 +104,8 @@ class TreeEditor {
     const Node* right = nullptr;
     const char* separator = nullptr;
   };
-  // Returns a version of `node` that may be modified. If the current tree version created `node`,
-  // that is `node` itself. Otherwise it is a new copy, and `node` is added to `garbage`.
+  // Returns a writable form of `node`. If `node` was created since the last NextVersion(), returns
+  // `node` itself. Otherwise returns a new copy, and adds `node` to `garbage`.
   Node* Own(const Node* node, Garbage* garbage);
   void Replace(const Position& old, const KeyRecord* record, Garbage* garbage);
   Node* InsertIn(const Node* node,
@@ -128,7 +127,8 @@ const KeyRecord* FindKey(const Node* root, std::string_view key);
 int64_t LiveBefore(const Node* root, std::string_view key);
 // Returns the number of live keys in the tree.
 int64_t LiveTotal(const Node* root);
-// Frees all nodes, separators, KeyRecords and versions. REQUIRES: the tree has no readers.
+// Frees all memory of the tree, including its KeyRecords and their versions. REQUIRES: the tree has
+// no readers.
 void DestroyTree(const Node* root);
 
 // Iterates over the KeyRecords of a tree in key order, including those of deleted keys.

@@ -1,6 +1,8 @@
-// Implements Store::Txn() in three phases, as etcd does. It first evaluates all compares, including
-// nested ones, against the state before the transaction. It then validates the operations of the
-// chosen branches against that same state. Only then does it execute them.
+// Implements Store::Txn() in three phases, as etcd does:
+//
+// 1. Evaluate all compares, including nested ones, against the state before the transaction.
+// 2. Validate the operations of the chosen branches against that same state.
+// 3. Execute those operations.
 #include <algorithm>
 
 #include "base/common/check.h"
@@ -137,18 +139,19 @@ Error Store::Impl::Validate(const TxnRequest& request,
   return Error::kOk;
 }
 
-// Returns a RangeResult that holds a DeferredRange instead of key-values. Another thread later
-// reads the range from the state `seen`. That happens after the current batch has been written, so
-// the batch's own key-values are in the backend by then.
+// Postpones a large range: returns a RangeResult that holds a DeferredRange instead of key-values.
+// Another thread later reads the range from the store state `seen`. By then, the current batch has
+// been written, so its key-values can be read from the backend.
 RangeResult Store::Impl::DeferRange(std::shared_ptr<PublishedState> seen,
                                     const RangeRequest& request) {
   RangeResult out;
   out.revision = seen->revision;
-  // Start a new tree version, so that later writes copy the nodes of `seen` instead of changing
-  // them. The deferred range must not see the transaction's later changes.
+  // Freeze the current index nodes, so that later writes modify copies instead. The deferred range
+  // reads these nodes, and must not see the transaction's later changes.
   tree.NextVersion();
-  // Make `seen` keep the last published state alive. The index nodes that this batch replaces are
-  // freed together with that state, and `seen` may still need them.
+  // Keep the last published state alive for as long as `seen` exists. Destroying that state would
+  // free the index nodes that this batch replaces, and the deferred range may still read those
+  // nodes.
   seen->next = published.lock();
   const int64_t needed = seen->ReadPoint(request.revision).main;
   out.deferred = std::make_shared<DeferredRange>(
@@ -161,7 +164,8 @@ RangeResult Store::Impl::DeferRange(std::shared_ptr<PublishedState> seen,
 // deferred, so that it does not block the apply thread.
 RangeResult Store::Impl::RangeIn(Txn* txn, const RangeRequest& request) {
   ++counts.ranges;
-  // Unlike a ReadView, this state includes the writes that are not published yet.
+  // Read from a temporary state that includes the current batch's writes. A ReadView would not show
+  // them until Publish().
   std::shared_ptr<PublishedState> seen = State();
   seen->revision = Seen(*txn);
   seen->last_sub = txn->main != 0 ? txn->sub - 1 : INT64_MAX;
@@ -226,9 +230,9 @@ void Store::Impl::Execute(
 ErrorOr<TxnResult> Store::Txn(const TxnRequest& request, WriteContext& context) {
   Impl::Path path;
   impl_->Evaluate(request, &path);
-  // If a compare failed to read a value, mark the batch as invalid now. The compare may have chosen
-  // the wrong branch, and Validate() could then return a wrong error without reaching Finish(),
-  // which normally does this.
+  // If a compare failed to read a value, mark the batch as invalid. Finish() normally does this,
+  // but a Validate() error below returns before Finish(). That error must not reach the client,
+  // because the failed compare may have chosen the wrong branch.
   context.batch.Invalidate(impl_->read_failure);
   if (const Error error = impl_->Validate(request, path, context); error != Error::kOk) {
     return error;

@@ -54,7 +54,8 @@ bool ReadView::CanServeFromMemory(const RangeRequest& request) const {
   }
   int64_t seen = 0;
   int64_t tombstones = 0;
-  // The total key size is limited too, because a keys_only response copies every key.
+  // Total size of the keys seen so far. The loop limits it, because even a keys_only response has
+  // to copy every key.
   size_t key_bytes = 0;
   TreeCursor cursor(published_->root);
   for (cursor.Seek(range.key); cursor.Valid(); cursor.Next()) {
