@@ -25,7 +25,7 @@ void EntryOffsets::Record(Index index, uint64_t offset, uint32_t crc) {
   const bool continues_run = follows && !run_starts_.empty() && run_starts_.back().sequence == sequence &&
                        offset - run_starts_.back().offset < kRunBytes;
   if (!continues_run) {
-    // Runs must stay sorted by Raft index.
+    // run_starts_ must stay sorted by Raft index, because Find() uses binary search.
     MS_CHECK(run_starts_.empty() || run_starts_.back().first < index);
     run_starts_.push_back({index, sequence, offset, crc});
   }

@@ -28,18 +28,17 @@ class EntryOffsets {
   // The entries [first, end), which can be read sequentially from one position in a segment.
   struct Run {
     std::string segment;  // File name of the segment.
-    uint64_t offset;  // File offset of the first entry's frame.
-    uint32_t crc;  // The WAL's running checksum just before that frame.
+    uint64_t offset;  // File offset of the WAL record that holds the entry `first`.
+    uint32_t crc;  // The WAL's running checksum at `offset`.
     Index first;
     Index end;
   };
 
   // Starts a new segment. Later calls of Record() refer to this segment.
   void BeginSegment(uint64_t sequence, std::string name);
-  // Notes that Raft entry `index` starts at `offset` in the current segment. `crc` is the WAL's
-  // running checksum just before that entry. If `index` is already known, the old entry at `index`
-  // and all later ones are forgotten. If `index` is beyond the next expected index, all earlier
-  // entries are forgotten.
+  // Records that Raft entry `index` starts at `offset` in the current segment. `crc` is the WAL's
+  // running checksum at that offset. Overwriting an entry discards the positions of that entry and
+  // all later ones. Skipping an index discards all earlier positions.
   void Record(Index index, uint64_t offset, uint32_t crc);
   // Forgets all segments whose sequence number is below `sequence`.
   void Release(uint64_t sequence);

@@ -30,8 +30,8 @@ StatusOr<FrameResult> FrameReader::Next(FrameView* frame) {
       if (result != FrameResult::kTorn || at_end_) {
         return result;
       }
-      // The frame looks torn, but that may only be because the buffer ends in the middle of it.
-      // Fall through to load more of the file and try again.
+      // The frame looks like a torn write, but it may just extend past the end of our buffer. Load
+      // more of the file below, and try again.
     } else if (at_end_) {
       return FrameResult::kEnd;
     }
@@ -57,8 +57,8 @@ StatusOr<uint64_t> EndOfData(const File& file, uint64_t offset) {
   std::string chunk;
   do {
     MS_RETURN_IF_ERROR(file.ReadAt(offset, kChunkBytes, &chunk));
-    // Look for the last nonzero byte only if the chunk is not all zeros. A chunk is all zeros if
-    // its first byte is zero and every byte equals the next one, which memcmp() tests quickly.
+    // Skip the slow search for the last nonzero byte if the chunk is all zeros. The memcmp() tests
+    // this quickly: a chunk is all zeros if it starts with zero and each byte equals the next.
     if (!chunk.empty() &&
         (chunk[0] != '\0' || std::memcmp(chunk.data(), chunk.data() + 1, chunk.size() - 1) != 0)) {
       end = offset + chunk.find_last_not_of('\0') + 1;

@@ -1,6 +1,6 @@
-// FrameReader reads the frames of a WAL segment in order. It reads the file in small chunks, so it
-// needs little memory for a segment of any size, and the data stays in the CPU cache while its
-// checksum is verified.
+// FrameReader reads the frames (length-prefixed records) of a WAL segment in order. It reads the
+// file in small chunks. So it needs little memory, and each chunk is still in the CPU cache when
+// its checksums are verified.
 //
 // Threads     A FrameReader is not thread-safe.
 #pragma once

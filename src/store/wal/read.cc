@@ -50,7 +50,9 @@ StatusOr<std::vector<raft::Entry>> Writer::Read(Index from, Index to, size_t byt
       }
       MS_ASSIGN_OR_RETURN(raft::Entry entry, raft::DecodeEntry(Buffer::Copy(frame.data)));
       if (entry.index < next) {
-        continue;  // Reading began at the start of the run, so skip the entries before `from`.
+        // Skip the entries before `from`. Reading starts earlier, because the WAL index stores only
+        // some entries' offsets.
+        continue;
       }
       if (entry.index > next) {
         return DataLoss(fmt::format("wal: {}: found index {} but expected {}", file->path(),

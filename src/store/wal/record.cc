@@ -19,18 +19,18 @@ constexpr uint32_t kMemberField = 1, kClusterField = 2, kInstanceField = 20000;
 // Field numbers of walpb.Snapshot.
 constexpr uint32_t kIndexField = 1, kTermField = 2, kConfStateField = 3;
 
-// The size of each write with which Zero() fills a segment. It is small, because the kernel caches
-// the data of one write as a single group of pages (a folio). Every later WAL write and sync has to
-// process the whole folio that it touches, so large folios make syncs slower.
+// Zero() fills a segment with writes of this size. Small writes keep later WAL syncs fast. The
+// kernel caches each write as one group of pages (a folio), and a sync has to process each modified
+// folio as a whole.
 constexpr size_t kZeroChunk = 32 << 10;
 
 bool AllZero(std::string_view bytes) {
   return std::all_of(bytes.begin(), bytes.end(), [](char c) { return c == '\0'; });
 }
 
-// Returns true if the byte range [from, to) is all zeros within at least one sector. Unwritten
-// parts of a segment read as zeros, so this indicates that a sector of the record never reached the
-// disk.
+// Returns true if the byte range [from, to) shows signs of a torn write. The range is split at
+// sector boundaries, and the result is true if any part is all zeros. A sector that never reached
+// the disk reads as zeros.
 bool HasLostSector(std::string_view segment, uint64_t from, uint64_t to) {
   for (uint64_t at = from; at < to;) {
     const uint64_t sector_end = std::min(to, (at / kSectorBytes + 1) * kSectorBytes);
@@ -94,7 +94,7 @@ FrameResult ReadFrame(std::string_view segment, uint64_t offset, uint32_t* crc, 
   const auto word = LoadLE<uint64_t>(segment.data() + offset);
   if (word == 0) {
     // A length of zero normally marks the end of the WAL. But if data follows in the same sector,
-    // the frame is corrupt. A torn write cannot cause that, because sectors are written atomically.
+    // report corruption. It cannot be a torn write, because the disk writes each sector atomically.
     return SectorHasDataAfter(segment, offset) ? FrameResult::kBad : FrameResult::kEnd;
   }
   const uint64_t length = word & 0x00FF'FFFF'FFFF'FFFF;

@@ -37,23 +37,24 @@ enum class FrameResult {
   kTorn,
   kBad,  // The frame was written completely, but is corrupt.
 };
-// Decodes the frame at `offset` in `segment` into `*out`. `*crc` is the WAL's running checksum
-// before the frame. The frame is verified against `*crc`, and `*crc` is updated if the frame is
-// valid. The exception is a kCrc record, which starts a segment: the caller must compare its
-// checksum with the one at the end of the previous segment.
+// Decodes the frame at `offset` in `segment` into `*out`. Verifies the frame against `*crc`, the
+// WAL's running checksum, and advances `*crc` if the frame is valid.
+//
+// A kCrc record, which starts each segment, is not verified. The caller must compare out->crc with
+// the running checksum at the end of the previous segment.
 FrameResult ReadFrame(std::string_view segment, uint64_t offset, uint32_t* crc, FrameView* out);
 
 // Appends one frame to `out`. If `with_data` is false, the record has no data field.
 void AppendFrame(
     std::string* out, int64_t type, uint32_t crc, std::string_view data, bool with_data);
 
-// Writes zeros to the byte range [from, to). Later WAL writes to that range sync faster than they
-// would if the blocks were only preallocated. The first sync of a preallocated block must also
-// update file system metadata.
+// Writes zeros to the byte range [from, to), to speed up later syncs of WAL writes in that range.
+// Preallocation alone is slower, because the first sync of a preallocated block must also update
+// file system metadata.
 Status Zero(File& file, uint64_t from, uint64_t to);
 
-// Preallocates a WAL segment to `size` bytes. On a nearly full disk it does nothing, which leaves
-// the free space to the store. The segment file then grows as it is written.
+// Preallocates a WAL segment to `size` bytes. On a nearly full disk, does nothing and leaves the
+// free space to the key-value store. The segment file then grows as it is written.
 Status PreallocateIfSpace(FileSystem& fs, File& file, uint64_t size);
 
 // Returns the payload of a kMetadata record, which is an encoded etcdserverpb.Metadata.

@@ -1,5 +1,6 @@
-// Implements Recover(), Salvage() and Shrink() of wal.h. They read the WAL at startup, and use the
-// sync marks to distinguish a harmless torn write from the loss of acknowledged entries.
+// Implements Recover(), Salvage() and Shrink() of wal.h, which read the WAL at startup. They
+// compare the WAL's end with the last synced position (sync_mark.h), to tell a harmless torn write
+// from the loss of acknowledged entries.
 #include <algorithm>
 
 #include "fmt/format.h"
@@ -13,9 +14,11 @@ namespace mainstay::wal {
 namespace {
 
 // Searches for a frame from which reading can resume after corruption at `offset`. The running
-// checksum is unknown at that point, so it looks for two consecutive frames where the second
-// verifies against the checksum stored in the first. Returns the offset of the second frame, and
-// sets `*crc` to the checksum stored in the first. Returns nullopt if there is no such pair.
+// checksum is unknown there. So the search looks for a pair of adjacent frames where the second
+// verifies against the checksum stored in the first.
+//
+// Returns the offset of the second frame, and sets `*crc` to the first frame's checksum. Returns
+// nullopt if there is no such pair.
 std::optional<uint64_t> NextIntactFrame(std::string_view segment, uint64_t offset, uint32_t* crc) {
   for (; offset + 8 <= segment.size(); offset += 8) {
     FrameView frame, next;
@@ -23,8 +26,9 @@ std::optional<uint64_t> NextIntactFrame(std::string_view segment, uint64_t offse
       continue;
     }
     uint32_t running = 0;
-    // Decode a candidate for the first frame. The result is ignored, because verification fails
-    // without the running checksum. ReadFrame() fills in `frame` anyway.
+    // Decode whatever is at `offset`, to obtain its stored checksum and its end. Ignore the result,
+    // because this frame cannot be verified without the running checksum. ReadFrame() fills in
+    // `frame` even on a checksum mismatch.
     ReadFrame(segment, offset, &running, &frame);
     running = frame.crc;
     if (frame.end > offset &&
@@ -37,7 +41,7 @@ std::optional<uint64_t> NextIntactFrame(std::string_view segment, uint64_t offse
   return std::nullopt;
 }
 
-// The location of a WAL record. It is formatted only if an error message needs it.
+// The file and offset of a WAL record, for error messages. Text() formats them on demand.
 struct RecordLocation {
   const std::string& path;
   uint64_t offset;
@@ -54,7 +58,8 @@ class Replay {
     segment_first_ = first;
     segment_has_entries_ = false;
     if (first_ == Index(0) && last_ == Index(0) && first > Index(0)) {
-      // Replay starts at this segment, so treat the entries before `first` as already read.
+      // This is the first segment to be replayed, so treat the entries before `first` as already
+      // read.
       last_ = first.Prev();
       before_.index = last_;
     }
@@ -121,10 +126,12 @@ class Replay {
   }
 
  private:
-  // Handles a snapshot record. Most such records only state that the store is durable up to `id`,
-  // and change nothing here. But a snapshot that was received from the leader replaces the Raft
-  // log, so all entries read so far are discarded. Such a record is beyond the last entry, or
-  // starts a segment that is named after its index (I4 in wal.h).
+  // Discards all entries read so far if the snapshot record `id` replaces the Raft log, as a
+  // snapshot from the leader does. That is the case if the snapshot's index is beyond the last
+  // entry. It is also the case if the record starts a segment named after that index (I4 in wal.h).
+  //
+  // Any other snapshot record only states that the store is durable up to `id`, and discards
+  // nothing.
   void AddSnapshot(raft::EntryId id) {
     const bool heads_segment = id.index == segment_first_ && !segment_has_entries_;
     if (id.index == Index(0) || (id.index <= last_ && !heads_segment)) {
@@ -148,9 +155,9 @@ class Replay {
       return DataLoss(fmt::format("wal: {}: gap: index {} follows {}", where.Text(),
                                   entry.index.value(), last_.value()));
     }
-    // Remember the lowest entry index seen so far, and the ID of the entry before it. A later
-    // record can have a lower index than the first record: a new leader may have overwritten
-    // entries starting at an index whose original segment has since been deleted.
+    // Track the lowest entry index in first_, and the ID of the preceding entry in before_. The
+    // first entry that is read does not always have the lowest index. A new leader may later have
+    // overwritten the log from an even lower index.
     if (first_ == Index(0) || (entry.index < first_ && before_.term == Term(0))) {
       first_ = entry.index;
       before_ = {Term(0), entry.index.Prev()};
@@ -163,8 +170,9 @@ class Replay {
     last_ = entry.index;
     segment_has_entries_ = true;
     if (entry.index <= after_) {
-      // The store has already applied this entry, so do not keep it. As in Raft, it still replaces
-      // all entries with a higher index, so discard those that were collected.
+      // Do not keep this entry, because the store has already applied it. Also discard the entries
+      // collected so far. They have higher indexes, and in Raft a newly written entry replaces all
+      // entries above it.
       entries_.clear();
       before_ = entry.id();
       return absl::OkStatus();
@@ -236,9 +244,8 @@ class Recovery {
     const size_t unneeded = options_.segments_kept == 0 ? 0 : FirstNeededSegment();
     for (const Segment& segment : std::span(segments_).first(unneeded)) {
       const std::string path = dir_ + "/" + segment.name;
-      // Open the file before removing it, so that it can be truncated afterwards. Remove() alone
-      // frees the blocks of a large file only gradually in the background, and the space is needed
-      // now.
+      // Delete the segment, and truncate it through an open handle to free its disk space
+      // immediately. Remove() alone frees a large file's blocks only gradually, in the background.
       MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, fs_.Open(path, OpenMode::kReadWrite));
       MS_RETURN_IF_ERROR(fs_.Remove(path));
       MS_RETURN_IF_ERROR(fs_.SyncDir(dir_));
@@ -267,8 +274,9 @@ class Recovery {
     Status mark_error;
     mark_ = ReadSyncMark(fs_, options_.marks_dir, &mark_error);
     RecordDamage(ReadSegments());
-    // Also fail if a disk error prevented reading the sync mark, which records how far the WAL was
-    // synced. Without the mark, the loss of synced records would look like a harmless torn write.
+    // Treat a disk error while reading the sync mark as damage too. The sync mark records how far
+    // the WAL was synced. Without the mark, the loss of synced records would look like a harmless
+    // torn write.
     RecordDamage(mark_error);
     if (mark_ && replay_.has_metadata() && replay_.metadata() != mark_->metadata) {
       return FailedPrecondition(fmt::format(
@@ -374,10 +382,11 @@ class Recovery {
                          : "the checksum does not continue from the end of " + previous_end_);
   }
 
-  // Checks that the segment's records may end at `end_`, where reading stopped with `result`.
-  // Returns DataLoss if records are corrupt or missing. A torn frame is accepted only in the last
-  // segment and at or after the offset `synced`, because a power failure can tear only data that
-  // was not synced.
+  // Decides whether `end_` is the legitimate end of the segment's records. `result` tells why
+  // reading stopped there. Returns DataLoss if records are corrupt or missing.
+  //
+  // A torn frame is accepted only in the last segment, at or after the offset `synced`. A power
+  // failure cannot tear data that was already synced.
   Status CheckEnd(const File& file, FrameResult result, uint64_t synced, bool is_last) const {
     if (result == FrameResult::kBad) {
       return Corruption("walpb: crc mismatch");
@@ -400,9 +409,9 @@ class Recovery {
     return DataLoss("wal: " + RecordLocation{path_, end_}.Text() + ": " + what);
   }
 
-  // Reads the frame at `end_` from the disk again, before CutTail() erases it as torn. Returns
-  // DataLoss if the frame is valid this time. This prevents one faulty read from causing valid
-  // records to be erased.
+  // Rereads the apparently torn frame at `end_` from the disk, before CutTail() erases it. Returns
+  // DataLoss if the frame is valid this time. Otherwise a single faulty read could make recovery
+  // erase valid records.
   Status ConfirmEnd(const File& file) const {
     fs_.Evict(path_);
     uint32_t crc = crc_;
@@ -412,8 +421,8 @@ class Recovery {
                                         : absl::OkStatus();
   }
 
-  // Removes a torn write by overwriting everything after `end_` with zeros. Otherwise new records
-  // could overwrite only part of the torn bytes, and the next recovery would take the rest for
+  // Removes a torn write by overwriting everything after `end_` with zeros. Otherwise torn bytes
+  // could remain behind newly appended records, and the next recovery would report them as
   // corruption. Overwriting needs no free space, so this also works on a full disk.
   Status CutTail(File& file) {
     MS_ASSIGN_OR_RETURN(const uint64_t data_end, EndOfData(file, end_));

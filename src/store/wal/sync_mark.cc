@@ -12,7 +12,8 @@
 namespace mainstay::wal {
 namespace {
 
-constexpr size_t kMarkWords = 9;  // A mark is nine 64-bit fields, followed by their checksum.
+// An encoded SyncMark is nine 64-bit fields, followed by their checksum.
+constexpr size_t kMarkWords = 9;
 constexpr size_t kMarkBytes = 8 * (kMarkWords + 1);
 
 StatusOr<SyncMark> ReadMarkFile(FileSystem& fs, const std::string& path) {

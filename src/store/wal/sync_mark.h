@@ -1,6 +1,5 @@
-// A sync mark records how far the WAL has been synced. Without it, recovery could not distinguish a
-// WAL that has lost its tail from a WAL that really ends there. The mark is stored in two small
-// files outside the WAL directory:
+// A sync mark records how far the WAL has been synced. Recovery needs the mark to notice that a WAL
+// has lost its tail. The mark is stored in two small files outside the WAL directory:
 //
 // - log.newest is replaced and synced at startup and whenever a new segment begins.
 // - log.synced is overwritten after each WAL sync, before anything is acknowledged. This file is
@@ -42,8 +41,9 @@ struct SyncMark {
   uint64_t sequence = 0;  // Sequence number of the segment.
   Index first;  // The Raft index in the segment's file name.
   uint64_t offset = 0;  // Offset in the segment. Everything before it is durable.
-  // The WAL's state at `offset`: its running checksum, the index of its last entry, and the term of
-  // its hard state. Recovery reports corruption if it finds other values there.
+  // The expected state of the WAL at `offset`: the running checksum, the last entry index, and the
+  // hard state's term. Recovery reports corruption if replaying the WAL up to `offset` gives
+  // different values.
   uint32_t crc = 0;
   Index last;
   Term term;

@@ -102,10 +102,9 @@ class Writer {
   // Closes the files without writing or syncing. Call Sync() first to keep the appended records.
   ~Writer();
 
-  // Appends entries and, if given, a new hard state. They are guaranteed to be durable only after
-  // Sync(), although this call may already write and sync part of a large batch. Returns the file
-  // system's error if such a write or sync fails. Append() followed by Sync() corresponds to etcd's
-  // WAL.Save().
+  // Appends entries and, if given, a new hard state. Call Sync() afterwards to make them durable.
+  // The two calls together correspond to etcd's WAL.Save(). For a large batch, Append() itself
+  // already writes and syncs some entries, and returns any file system error.
   Status Append(std::span<const raft::Entry> entries, const std::optional<raft::HardState>& state);
   // Appends a snapshot record, which states that the store holds all entries up to `meta`. The
   // record is durable after the next Sync(). Fails only if an earlier write or sync has failed.
@@ -120,15 +119,17 @@ class Writer {
   // not a power failure. Returns the file system's error if the write fails.
   Status Write();
   // Writes all appended records and makes them durable. Then starts a new segment if the current
-  // one is full. It also switches early if PrepareNext() has a zero-filled segment ready and the
-  // current segment is not zero-filled, because syncs are faster in a zero-filled file. Returns the
-  // file system's error if a step fails. The caller must then stop the member.
+  // one is full. Returns the file system's error if a step fails. The caller must then stop the
+  // member.
+  //
+  // Sync() may also start a new segment early, to switch from an ordinary file to one that
+  // PrepareNext() has filled with zeros. Syncs are faster in a zero-filled file.
   Status Sync();
   // Returns true if the caller should now run PrepareNext() on a background thread, to fill the
-  // next segment with zeros. Returns false if that is already done or under way, and in these
-  // cases:
+  // next segment with zeros. Returns false in these cases:
   //
-  // - The member has just started, and its first writes should not compete for the disk.
+  // - PrepareNext() is running, or has already run for the next segment.
+  // - The member has just started, and zero-filling would slow down its first writes.
   // - The current segment is zero-filled and less than a quarter full.
   // - The average sync is so large that filling with zeros would cost more than it saves.
   bool wants_next() const;
@@ -140,9 +141,8 @@ class Writer {
   // evict it from the page cache. Each path is returned only once. Returns an empty string if there
   // is no new such segment.
   std::string TakeColdSegment() { return std::exchange(cold_segment_, {}); }
-  // Deletes the segments that hold only entries below `index`, except for those that
-  // LogOptions::segments_kept retains. Returns the file system's error if a segment cannot be
-  // deleted.
+  // Deletes the segments that hold only entries below `index`. The newest LogOptions::segments_kept
+  // segments are kept regardless. Returns the file system's error if a segment cannot be deleted.
   Status Release(Index index);
   // Returns the entries with indexes in [from, to). Stops at the end of the WAL, or before the
   // total size exceeds `bytes_max`, but always returns at least one entry. Returns NotFound if
@@ -179,7 +179,8 @@ class Writer {
 
   std::vector<Segment> segments_;  // Oldest first. New records go to the last segment.
   std::unique_ptr<File> file_;
-  // The open sync mark file, log.synced. Null if LogOptions::marks_dir is empty.
+  // The open file log.synced, which records how far the WAL has been synced. Null if
+  // LogOptions::marks_dir is empty.
   std::unique_ptr<File> mark_file_;
   bool zeroed_ = false;  // True if PrepareNext() zeroed the current segment.
   uint64_t offset_ = 0;  // End of the data written to the current segment.
@@ -197,9 +198,9 @@ class Writer {
 
   mutable Mutex mu_;
   // The state of next.tmp, the file that PrepareNext() fills with zeros to become the next segment.
-  // PrepareNext() starts work only in state kNone. The state is kBlocked while the file is being
-  // renamed to a segment, and after preparing it has failed. It returns to kNone when the next
-  // segment starts.
+  // PrepareNext() starts work only in state kNone. kBlocked means that the file is being renamed to
+  // a segment, or that PrepareNext() has failed. Starting the next segment resets kBlocked to
+  // kNone.
   enum class Spare : uint8_t { kNone, kPreparing, kReady, kBlocked };
   Spare spare_ ABSL_GUARDED_BY(mu_) = Spare::kNone;
   std::unique_ptr<File> prepared_ ABSL_GUARDED_BY(mu_);
@@ -220,29 +221,32 @@ struct Salvaged : Contents {
 // Returns the segments in `dir`, oldest first. Returns an empty list if `dir` does not exist, and
 // an error if it cannot be listed.
 StatusOr<std::vector<Segment>> ListSegments(FileSystem& fs, const std::string& dir);
-// Opens the existing WAL in `dir`. Returns its entries with an index above `after`, together with a
-// Writer for further appends. If the WAL's first entry is later than that, returns all entries.
-// Segments that end before `after` are not read. Returns DataLoss if the WAL is missing or corrupt,
-// and FailedPrecondition if the sync marks belong to another member.
+// Opens the existing WAL in `dir`. Returns the entries with an index above `after`, together with a
+// Writer for further appends. If the WAL starts later than `after` + 1, returns all its entries.
+// Segments that end before `after` are not read.
+//
+// Returns DataLoss if the WAL is missing or corrupt. Returns FailedPrecondition if the WAL and the
+// files in options.marks_dir belong to different members.
 StatusOr<Recovered> Recover(FileSystem& fs,
                             const std::string& dir,
                             Index after,
                             LogOptions options);
 // Frees disk space in the WAL directory without writing any data, so that a member on a full disk
-// can open its store. It deletes the segments that end before index `after`, unless `segments_kept`
-// is 0. It also truncates the unused, preallocated end of the newest segment.
+// can open its store. Deletes the segments that end before index `after`, unless
+// options.segments_kept is 0. Also truncates the unused, preallocated end of the newest segment.
 //
-// It changes nothing if the remaining WAL is damaged or ends before `after`. It also changes
-// nothing if there is no sync mark, because only the mark proves that the WAL belongs to this
-// member. All these cases return OK. The call fails if the sync marks belong to another member, or
-// if a file cannot be listed, deleted or truncated.
+// Does nothing and returns OK if the remaining WAL is damaged or ends before `after`. The same
+// applies if options.marks_dir has no sync mark file, which is the only proof that the WAL belongs
+// to this member. Fails if that file names another member, or on a file system error.
 // REQUIRES: the store durably holds the entries up to `after`, and no Writer is open.
 Status Shrink(FileSystem& fs, const std::string& dir, Index after, LogOptions options);
 // Reads as much of a damaged WAL as possible, without changing any file. Returns the entries with
-// an index above `after`, up to the first corrupt one. Corrupt entries at or below `after` do not
-// stop the read, because the store has already applied them. They are still reported in
-// Salvaged::damage, and so is a missing WAL. The call fails if `dir` cannot be listed, and with
-// FailedPrecondition if the sync marks belong to another member.
+// an index above `after`, up to the first corrupt one. Corrupt entries at or below `after` are
+// skipped, because the store has already applied them. Salvaged::damage reports the first
+// corruption, or a missing WAL.
+//
+// Fails if `dir` cannot be listed. Returns FailedPrecondition if the WAL and the files in
+// options.marks_dir belong to different members.
 StatusOr<Salvaged> Salvage(FileSystem& fs, const std::string& dir, Index after, LogOptions options);
 
 }  // namespace mainstay::wal

@@ -58,10 +58,10 @@ StatusOr<std::unique_ptr<Writer>> Writer::Create(FileSystem& fs,
   return out;
 }
 
-// The new WAL is a single segment, and renaming that segment into place switches to it atomically.
-// Recovery reads from the newest segment that starts at or before the store's applied index. Once
-// the new segment exists, recovery therefore ignores the old segments, even if a crash leaves them
-// in place.
+// Writes the new WAL as a single segment, so that one rename switches to it atomically. A crash
+// that leaves the old segments in place is harmless, because recovery skips them. Recovery starts
+// at the newest segment that begins at or before the store's applied index, which is the new
+// segment.
 Status Writer::Rebuild(FileSystem& fs,
                        std::string dir,
                        const Contents& contents,
@@ -108,7 +108,8 @@ void Writer::FrameState() {
 }
 
 SyncMark Writer::Mark() const {
-  // A sync mark may cover only durable data (I5 in wal.h).
+  // The returned mark tells recovery that the WAL is durable up to offset_, so all data must
+  // already be synced (I5 in wal.h).
   MS_CHECK(pending_.empty() && synced_to_ == offset_);
   const Segment& newest = segments_.back();
   return {metadata_, newest.sequence, newest.first, offset_, crc_, last_, state_.term};
@@ -133,8 +134,8 @@ StatusOr<std::unique_ptr<File>> Writer::NextFile(uint64_t sequence) {
     MutexLock lock(mu_);
     zeroed_ = spare_ == Spare::kReady;
     if (zeroed_) {
-      // Hand out the zero-filled file next.tmp. Block PrepareNext() until Start() has renamed that
-      // file, because PrepareNext() would otherwise overwrite it.
+      // Use next.tmp, the zero-filled file that PrepareNext() has created. Block further
+      // PrepareNext() calls until Start() has renamed the file, because they would overwrite it.
       spare_ = Spare::kBlocked;
       return std::move(prepared_);
     }
@@ -185,9 +186,9 @@ Status Writer::Append(std::span<const raft::Entry> entries,
   for (const raft::Entry& entry : entries) {
     // Entry indexes must not have gaps (I2 in wal.h).
     MS_CHECK(entry.index <= last_.Next() || last_ == Index(0));
-    // If the segment is full, call Sync(), which starts a new segment, even in the middle of a
-    // batch. A batch can be several times as large as a segment, and the limit on the number of
-    // kept segments bounds disk usage only if their size is bounded.
+    // If the segment is full, call Sync(), which starts a new segment. Do this even in the middle
+    // of a batch, because a batch can be several segments long. Oversized segments would defeat
+    // segments_kept as a limit on disk usage.
     if (file_ != nullptr && offset_ + pending_.size() >= options_.segment_bytes) {
       MS_RETURN_IF_ERROR(Sync());
     }
@@ -217,22 +218,23 @@ Status Writer::SaveSnapshot(const raft::SnapshotMeta& meta) {
 }
 
 Status Writer::Restart(const raft::SnapshotMeta& meta, const raft::HardState& state) {
-  // Recovery ignores a snapshot record for index 0, so it would not discard the old entries.
+  // The snapshot's index must be positive. Recovery ignores a snapshot record for index 0, and
+  // would keep the entries that this call should discard.
   MS_CHECK_GT(meta.index, Index(0));
-  // First write and sync any buffered frames to the old segment. The running checksum already
-  // includes them, and the new segment starts with that checksum.
+  // Write and sync any buffered records to the old segment first. They belong there, because the
+  // new segment starts with a running checksum that already includes them.
   MS_RETURN_IF_ERROR(Sync());
   FrameHead();
-  // Store the snapshot's index as the commit index, instead of state.commit. The new WAL has no
-  // entries after the snapshot yet, and the commit index must not point beyond its end.
+  // Use the snapshot's index as the commit index, instead of state.commit. The WAL now ends at the
+  // snapshot, and the commit index must not point beyond the WAL's end.
   state_ = {state.term, state.vote, meta.index};
   FrameState();
   Frame(kSnapshot, EncodeSnapshot(meta), true);
   last_ = meta.index;
   entry_offsets_->Clear();
-  // A segment is normally named after the index of its first entry. Name this one after the
-  // snapshot's index, which is one lower, so that etcd's tools find the segment when they open the
-  // WAL at that snapshot.
+  // Start a new segment, and name it after the snapshot's index. The usual name, the index of the
+  // first entry, would be one higher. etcd's tools would then not find the segment when they open
+  // the WAL at this snapshot.
   if (Status s = Start(segments_.back().sequence + 1, meta.index); !s.ok()) {
     return Fail(std::move(s));
   }
@@ -292,9 +294,9 @@ Status Writer::Sync() {
   return ShouldSwitchToZeroedSegment() ? CutEarly() : absl::OkStatus();
 }
 
-// Returns true if the Writer should switch to the next segment before the current one is full. That
-// is the case if PrepareNext() has a zero-filled segment ready and the current segment is not
-// zero-filled, because syncs are faster in a zero-filled file.
+// Returns true if the Writer should switch to the next segment before the current one is full.
+// Syncs are faster in a file that was filled with zeros in advance. So the Writer switches if the
+// current segment is not such a file and PrepareNext() has one ready.
 bool Writer::ShouldSwitchToZeroedSegment() const {
   if (zeroed_) {
     return false;
@@ -358,8 +360,8 @@ void Writer::PrepareNext() {
   };
   StatusOr<std::unique_ptr<File>> file = prepare();
   if (!file.ok()) {
-    // Delete the partly written file. The likely cause is a full disk, and the store then needs
-    // that space.
+    // Delete the partly written file. The failure was probably caused by a full disk, and the
+    // key-value store needs the space more.
     const bool removed = fs_.Remove(path).ok();
     MS_LOG(kWarn, "failed to prepare the next WAL segment")
         .Bool("removed", removed)
@@ -380,9 +382,9 @@ Status Writer::Release(Index index) {
   while (count + 1 < segments_.size() && segments_[count + 1].first <= index) {
     ++count;
   }
-  // Drop the entry positions of released segments, so that Read() no longer finds them. Keep the
-  // positions of those that stay on disk because of `segments_kept`, up to kReadableMax segments. A
-  // backup that lags behind can then still read their entries.
+  // Forget the entry offsets of the released segments, so that Read() no longer finds their
+  // entries. Make an exception for the segments that `segments_kept` keeps on disk, up to
+  // kReadableMax segments. A lagging backup can then still read those segments.
   constexpr uint64_t kReadableMax = 1024;
   const uint64_t kept = SegmentsKept();
   const size_t readable =
