@@ -54,8 +54,8 @@ class EndpointSink : public net::StreamSink {
   const ExchangePtr exchange_;
 };
 
-// Responds with 404, but only after the whole request has arrived. If the request's body violates
-// the HTTP protocol, the client therefore receives that error and not the 404.
+// Responds with 404, but only after the whole request has arrived. Waiting ensures that a request
+// with a malformed body gets an HTTP protocol error instead of the 404.
 class NotFoundSink : public EndpointSink {
  public:
   using EndpointSink::EndpointSink;

@@ -58,8 +58,8 @@ class GatewayCall : public rpc::Call {
     delivered_bytes_ += request.size();
     Incoming(std::move(request));
   }
-  // Returns the total size of the request messages that have been passed to the handler since it
-  // last sent a response. They count as memory in use, because the handler may still hold them.
+  // Returns the total size of the request messages that the handler has received since its last
+  // response. These messages count as memory in use, because the handler may still hold them.
   size_t delivered_bytes() const { return delivered_bytes_; }
   void OnOutputWritten() {
     if (written_ > 0 && exchange_->alive() && exchange_->stream().unsent_bytes() == 0) {
@@ -88,8 +88,9 @@ class GatewayCall : public rpc::Call {
   void DoSendPart(BufferChain part) override {
     const size_t bytes = part.size();
     response_.Append(std::move(part));
-    // The part is now buffered for the JSON conversion, so the handler may send the next one.
-    // Report that through Post() to avoid reentering the handler.
+    // Report the part as written, so that the handler sends the next one. The parts are only
+    // buffered here until the whole message can be converted to JSON. Use Post() to avoid
+    // reentering the handler.
     loop().Post([self = shared_from_this(), bytes] { self->Written(bytes); });
   }
   void DoFinish(const GrpcStatus& status) override {
@@ -164,9 +165,9 @@ class GatewayCall : public rpc::Call {
   BufferChain response_;
   size_t delivered_bytes_ = 0;
   bool started_ = false;
-  // The protobuf size of the response messages that have not been reported to the handler as
-  // written yet. The connection writes JSON, whose byte counts do not match the protobuf sizes.
-  // OnOutputWritten() therefore waits until all output is written, and then reports this total.
+  // Total protobuf size of the sent response messages that have not been reported to the handler as
+  // written. The connection counts JSON bytes, which cannot be mapped to protobuf bytes. So
+  // OnOutputWritten() reports this total at once, after all output has been written.
   size_t written_ = 0;
   GatewaySink* sink_ = nullptr;
   bool handler_full_ = false, output_full_ = false, paused_ = false;
@@ -267,8 +268,8 @@ class GatewaySink : public net::StreamSink {
     }
   }
   bool bidi() const { return call_->method().type == MethodType::kBidiStream; }
-  // Returns true if the call accepts another document. As in grpc-gateway, a call with a single
-  // request uses the first document and ignores the rest.
+  // Returns true if the call accepts another JSON document from the request body. As in
+  // grpc-gateway, a call with a single request uses the first document and ignores the rest.
   bool Wanted() const { return bidi() || !fed_; }
   void OnDocument(std::string_view document) {
     if (Wanted() && !refused_) {

@@ -48,8 +48,8 @@ void CheckLinearizableRead(rpc::Loop& loop, Done done) {
   }));
 }
 
-// Returns the reason if `health` already shows that a linearizable read would fail, so that no read
-// needs to be attempted. Otherwise returns an empty string.
+// Returns the reason why a linearizable read would fail, judging only by `health` and without
+// attempting a read. Returns an empty string if `health` shows no problem.
 std::string_view WhyNotLinearizable(const server::HealthInfo& health) {
   return health.store_faulty   ? rpc::ErrorText(Error::kStoreFault)
          : health.migrating    ? kAwaitsHandOver

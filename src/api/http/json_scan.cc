@@ -246,9 +246,8 @@ std::optional<std::string> DocumentSplitter::End() {
   return Cut();
 }
 
-// Removes the consumed input, including skipped white space, from the start of the buffer. It does
-// so only once that input fills more than half of the buffer, because moving the rest after every
-// document would take quadratic time.
+// Removes the consumed input from the start of the buffer, but only once that input fills more than
+// half of the buffer. Moving the remaining bytes after every document would take quadratic time.
 void DocumentSplitter::Compact() {
   if (start_ > text_.size() / 2) {
     // Copy the rest into a new string instead of erasing in place. That frees the large buffer that

@@ -59,9 +59,9 @@ void HashAndPropose(const CallPtr& call, RequestKind kind, Request request) {
       });
 }
 
-// Handles a read-only auth request linearizably, and calls `fill` to build and send the response. A
-// client needs the root role, unless the request is about the client's own user or role. The
-// predicate `own` returns true for such a request.
+// Handles a read-only auth request linearizably. The callback `fill` builds and sends the response.
+// The client needs the root role, unless the predicate `own` reports that the request is about the
+// client's own user or role.
 template <class Request, class Own, class Fill>
 void Read(const CallPtr& call, const Buffer& bytes, Own own, Fill fill) {
   auto request = std::make_shared<Request>();
@@ -129,8 +129,8 @@ void ProposeLogin(const CallPtr& call,
     }
     const auto& result = std::get<server::LoginResult>(reply.body);
     // Check whether the password may have changed since LogIn() verified it. A change normally
-    // raises the auth revision. A migration, however, replaces all users and can leave the auth
-    // revision unchanged, so compare the password hash as well.
+    // raises the auth revision. But `mainstayctl migrate` can replace all users without changing
+    // the auth revision, so compare the password hash as well.
     const std::shared_ptr<const auth::View> users = ServerOf(*call).Users();
     const auth::Account* const account = users->Find(login->user);
     if (result.auth_revision != login->auth_revision || account == nullptr ||

@@ -69,8 +69,8 @@ Call::Work::~Work() {
   const MonoTime now = services.clock().Now();
   trace.Lap(trace.works_on, now);
   trace.uncharged.busy += now - began_;
-  // Add the call's usage to the cost table when the call ends. For a call with a stream handler, do
-  // so after every piece of work, because a stream can stay open for days.
+  // Add the call's CPU time and traffic to the per-client totals when the call ends. A streaming
+  // call can stay open for days, so add its usage after every piece of work instead.
   if (call_.ended_ || call_.handler_ != nullptr) {
     call_.loop_.Charge(call_);
   }
@@ -142,9 +142,9 @@ void Call::CountSent(uint64_t bytes) {
   trace_.response_bytes += bytes;
 }
 
-// Replaces the copy of the request in the trace with a short description, which is enough for the
-// server log. The request points into the connection's input buffer, and a long-lived call would
-// otherwise keep that whole buffer in memory.
+// Replaces the request in the call's trace with a short description for the server log. The request
+// points into the connection's input buffer, so a long-lived call would otherwise keep that whole
+// buffer in memory.
 void Call::ReleaseRequest() {
   trace_.description =
       wire::Describe(*method_.request_schema, std::exchange(trace_.request, {}).view());
@@ -286,9 +286,8 @@ void Call::End(Code code) {
     const std::chrono::duration<double> took = loop_.services().clock().Now() - started();
     method_.metrics.seconds->Observe(took.count());
   }
-  // Destroy the handler in a posted task and not now, because one of the handler's own methods may
-  // be what is ending the call. The handler refers to this Call, so the task keeps the Call alive
-  // too.
+  // Destroy the handler later, in a posted task, because End() may have been called from one of the
+  // handler's own methods. The task also keeps this Call alive, because the handler refers to it.
   if (handler_ != nullptr) {
     handler_->OnEnd();
     loop_.Post(

@@ -53,12 +53,12 @@ class StreamHandler {
 
 class Call : public std::enable_shared_from_this<Call> {
  public:
-  // A scoped timer. Create one around code that works on a call on the event loop, and its lifetime
-  // is added to the call's trace. If timers are nested, only the outermost one measures. The call
-  // must outlive the timer.
+  // A scoped timer that adds its own lifetime to the call's trace as working time. Create a timer
+  // wherever the event loop works on a call. If timers are nested, only the outermost one measures.
+  // The call must outlive the timer.
   //
-  // If the call has ended when the outermost timer is destroyed, the destructor also adds the
-  // call's cost to the CostTable and passes the call to the RequestLog.
+  // If the call has ended, destroying the outermost timer also reports the call to the CostTable
+  // and the RequestLog.
   class Work {
    public:
     explicit Work(Call& call);
@@ -112,8 +112,8 @@ class Call : public std::enable_shared_from_this<Call> {
   // Returns the memory budget of the client's connection, which handlers use to pace large
   // responses. The default implementation has no limit.
   virtual net::ResponseMemory& memory();
-  // Ends the call with DeadlineExceeded after `timeout`. Transports that do not enforce deadlines
-  // themselves use this.
+  // Ends the call with DeadlineExceeded after `timeout`. This method is for transports that do not
+  // enforce deadlines themselves, such as the JSON gateway.
   void SetTimeout(std::chrono::nanoseconds timeout);
   // Runs `work` after `delay`, unless the call ends first. A call has only one timer for this
   // purpose, so a second After() cancels the first.
@@ -139,12 +139,12 @@ class Call : public std::enable_shared_from_this<Call> {
   // kCancelled if the client disconnected or reset the stream, and kDeadlineExceeded if the
   // deadline passed.
   void Gone(Code code);
-  // The transport must call this method just before it drops its reference to the call.
+  // Must be called by the transport just before it drops its reference to the call.
   //
-  // The call may still be waiting in a queue (for Raft, a read barrier or a worker pool), although
-  // the connection's memory budget no longer counts its request. This method then counts the
-  // request against ServicesOptions::abandoned_bytes_max until the call is destroyed. Without that
-  // limit, a client could exhaust the memory by sending large requests and canceling them.
+  // The call may live on in a queue, for example while it waits for Raft. Its request then no
+  // longer counts toward the connection's memory budget, so this method counts it toward
+  // ServicesOptions::abandoned_bytes_max instead. Without that limit, a client could exhaust the
+  // memory by sending large requests and canceling them.
   void Release();
 
  protected:
@@ -166,8 +166,9 @@ class Call : public std::enable_shared_from_this<Call> {
   mutable CallTrace trace_;
   std::unique_ptr<StreamHandler> handler_;
   uint64_t deadline_timer_ = 0, handler_timer_ = 0;  // Timer IDs; 0 means that no timer is set.
-  // Points to the counter Services::abandoned_bytes() if Release() has added this call's request
-  // size to it, so that the destructor can subtract the size again. Otherwise null.
+  // The server-wide total size of queued requests whose clients have disconnected. This pointer is
+  // null until Release() adds this call's request to the total. The destructor subtracts the
+  // request again.
   std::shared_ptr<std::atomic<size_t>> abandoned_total_;
   bool started_request_ = false;
   bool ended_ = false;

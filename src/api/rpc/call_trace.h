@@ -45,16 +45,16 @@ class ShortText {
 
 // Identifies the client of a call and the keys that the call touches.
 struct CallSubject {
-  // Shortens `prefix` so that it also covers `key`, or the range [key, range_end).
+  // Records that the call touches `key`, or the range [key, range_end). Updates `prefix`, the
+  // common prefix of all keys that the call touches.
   void AddKeys(std::string_view key, std::string_view range_end) {
     if (!range_end.empty()) {
       ranges = true;
       const auto [in_key, in_end] =
           std::mismatch(key.begin(), key.end(), range_end.begin(), range_end.end());
-      // Reduce `key` to the prefix that all keys in the range share. That is normally the common
-      // prefix of `key` and `range_end`. It is one byte longer if `range_end` ends with the
-      // successor of the first differing byte. For example, all keys in ["a/x", "a0") start with
-      // "a/", because '0' follows '/'.
+      // Shorten `key` to the prefix that all keys in the range share. Normally this is the common
+      // prefix of `key` and `range_end`. A prefix query shares one more byte. For example, all keys
+      // in ["a/", "a0") start with "a/", because '0' directly follows '/' in ASCII.
       const bool next_byte = in_key != key.end() && range_end.end() - in_end == 1 &&
                              static_cast<uint8_t>(*in_key) + 1 == static_cast<uint8_t>(*in_end);
       const bool open_ended = range_end == std::string_view("\0", 1);
@@ -98,7 +98,8 @@ enum class CallPhase : uint8_t {
 struct CallTrace {
   explicit CallTrace(MonoTime start) : began(start), counted_until(start) {}
 
-  // Adds the time between `counted_until` and `until` to `phase`.
+  // Adds the time from `counted_until` to `until` to the duration of `phase`, and advances
+  // `counted_until`.
   void Lap(CallPhase phase, MonoTime until) {
     if (until > counted_until) {
       spent[static_cast<size_t>(phase)] += until - counted_until;
@@ -113,7 +114,8 @@ struct CallTrace {
   }
 
   CallSubject subject;
-  CallUsage uncharged;  // Usage that has not been added to the event loop's CostTable yet.
+  // CPU time and traffic that have not been added to the per-client totals (CostTable) yet.
+  CallUsage uncharged;
 
   const MonoTime began;
   MonoTime counted_until;
@@ -121,8 +123,8 @@ struct CallTrace {
   // What the call is currently waiting for. When work on the call resumes (see Call::Work), the
   // time spent waiting is added to this phase.
   CallPhase waits_for = CallPhase::kQueue;
-  // The phase to which the call's working time is added, both on the event loop (see Call::Work)
-  // and on a worker pool.
+  // The phase in which time spent working on the call, as opposed to waiting, is counted. It
+  // applies both on the event loop (see Call::Work) and on a worker pool.
   CallPhase works_on = CallPhase::kOther;
   std::atomic<MonoTime> pool_began{};
   std::atomic<std::chrono::nanoseconds> pool_took{};

@@ -142,10 +142,10 @@ std::vector<ClientCost> CostTable::Drain() {
 
 std::vector<ClientCost> RankCosts(const std::vector<ClientCost>& entries) {
   std::vector<ClientCost> groups = JoinAndSort(entries);
-  // A client that uses several key groups (such as "/registry/pods/") has one entry for each group.
-  // Merge the entries of one connection and method, by giving them the ID of the most expensive
-  // one. Skip an entry that costs less than a quarter of the most expensive one, because merging
-  // shortens the reported key prefix to the common prefix.
+  // A client has a separate entry for each key prefix that it uses, such as "/registry/pods/".
+  // Merge the entries of the same connection and method by giving them the ID of the most expensive
+  // entry. A merged entry reports only the common prefix of its keys. To keep that prefix specific,
+  // do not merge entries that cost less than a quarter of the most expensive entry.
   std::unordered_map<uint64_t, const ClientCost*> heaviest;
   for (ClientCost& entry : groups) {
     const uint64_t connection = CostEntryId(entry.method, entry.subject, entry.subject.address.view());

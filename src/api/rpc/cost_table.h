@@ -34,9 +34,11 @@ std::chrono::nanoseconds ProcessorTime(const CallUsage& usage);
 // One entry of a CostTable: the resources that one client has used with one RPC method and one
 // group of keys.
 struct ClientCost {
-  // Adds `used`, the usage of the client `other`, to this entry. An entry can cover several
-  // connections, and it reports the address that dominates its cost. `votes` is the CPU time that
-  // counts in favor of `other.address` in that choice.
+  // Adds the resource usage `used` to this entry. `other` identifies the connection and the keys
+  // that caused the usage.
+  //
+  // An entry can cover several connections, but stores only one client address. The address is
+  // chosen by a majority vote, weighted by CPU time. `votes` is the weight for `other.address`.
   void Add(const CallSubject& other, const CallUsage& used, std::chrono::nanoseconds votes);
 
   uint64_t id = 0;
@@ -45,19 +47,20 @@ struct ClientCost {
   // one connection caused more than half of the cost, `subject.address` is the address of that
   // connection.
   CallSubject subject{};
-  // The counter of the Boyer-Moore majority vote that selects `subject.address`.
+  // How much CPU time the connection `subject.address` is ahead of the entry's other connections.
+  // This is the counter of the Boyer-Moore majority vote in Add().
   std::chrono::nanoseconds address_lead{0};
   bool several_connections = false;
   CallUsage usage{};
-  // The CPU time of the entries that were evicted from this table slot before. It is added to this
-  // entry's own CPU time when the table chooses the cheapest entry to evict.
+  // The total CPU time of the evicted entries that previously occupied this table slot. The table
+  // evicts the entry with the lowest sum of `inherited` and its own CPU time.
   std::chrono::nanoseconds inherited{0};
 };
 
 class CostTable {
  public:
-  // Adds `usage` to the entry for this method and subject. `method` is compared by pointer and not
-  // by content. The caller must therefore always pass the same string object for a method, and that
+  // Adds `usage` to the entry for the RPC `method` and for the client and keys in `subject`. Method
+  // names are compared by pointer, so always pass the same string object for the same method. The
   // string must outlive the entries.
   void Charge(std::string_view method, const CallSubject& subject, const CallUsage& usage);
   bool empty() const { return made_ == 0; }

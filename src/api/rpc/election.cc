@@ -14,9 +14,9 @@
 namespace mainstay::rpc::election {
 namespace {
 
-// Proposes `txn`, whose comparison checks that the election leader's key still exists, and sends a
-// response that contains only a header. If the comparison fails, the call ends with the error
-// `lost` instead. Pass kOk as `lost` to ignore a failed comparison.
+// Proposes `txn` on behalf of the election's leader, and sends a response that contains only a
+// header. `txn` must have a comparison that checks that the leader's key still exists. If the
+// comparison fails, the call ends with the error `lost`, unless `lost` is kOk.
 template <class Response>
 void RunAsLeader(const CallPtr& call, const etcdserverpb::TxnRequest& txn, Error lost) {
   const std::optional<server::RequestInfo> who = InnerClient(call);
@@ -147,8 +147,8 @@ class ObserveHandler : public StreamHandler, public HubListener {
       }
       SendLeader(MakeHeader(call_, response.header().revision()), event.kv());
     }
-    // A canceled watch means that a compaction removed events that it had not seen yet. The leader
-    // may have changed, so look it up again.
+    // If the watch was canceled, look up the election's leader again. The cancellation means that a
+    // compaction removed undelivered events, so we may have missed a change of leader.
     if (response.canceled()) {
       return Refresh(0);
     }
@@ -156,8 +156,8 @@ class ObserveHandler : public StreamHandler, public HubListener {
   }
   void OnHubFailed(Error error) override { call_.FinishUnread(InnerStatus(error)); }
 
-  // Tells the watch hub that its messages have been consumed, but only if all responses have been
-  // written to the connection. The hub waits for this acknowledgment, so it cannot send events
+  // Acknowledges all received watch events, but only if every response has been written to the
+  // connection. watch::Hub limits the unacknowledged events of a stream, so events cannot arrive
   // faster than the client reads them.
   void AcknowledgeIfWritten() {
     if (unwritten_ == 0 && stream_.has_value()) {

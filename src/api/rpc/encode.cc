@@ -76,8 +76,8 @@ class FieldWriter {
       Record(field, record);
     }
   }
-  // Ends the current part of a TxnResponse, and records that the key-values from the cursor `rest`
-  // must be sent between this part and the next.
+  // Ends the current part of a TxnResponse. The key-values of the cursor `rest` will later be sent
+  // between this part and the next.
   void Rest(const std::shared_ptr<mvcc::RangeCursor>& rest) {
     Cut();
     parts_.push_back({std::exchange(chain_, {}), rest});
@@ -119,8 +119,7 @@ size_t SharedBytes(const std::vector<Buffer>& records) {
   return bytes;
 }
 
-// ---- Functions that compute the size of a response's body (all fields after the header) and that
-// write the body.
+// ---- Functions that measure and write the body of a response (all fields after the header).
 size_t RestSize(const mvcc::RangeResult& r) {
   return r.rest != nullptr ? r.rest->encoded_bytes() : 0;
 }

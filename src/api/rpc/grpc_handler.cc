@@ -43,9 +43,10 @@ class WireCall : public Call {
     return wire_ != nullptr ? wire_->memory() : Call::memory();
   }
   void Detach() { wire_ = nullptr; }
-  // Reports `bytes` as written to the handler, after subtracting the five-byte gRPC prefix of each
-  // message. The handler limits its buffered output by comparing the bytes it sent with the bytes
-  // written. It does not count prefixes as sent, so they must not count as written either.
+  // Tells the handler how many bytes were written to the connection, not counting the five-byte
+  // gRPC prefix of each message. The handler computes its buffered output as bytes sent minus bytes
+  // written. Its count of bytes sent excludes the prefixes, so the count of bytes written must
+  // exclude them too.
   void WrittenWithPrefixes(size_t bytes) {
     const size_t prefixes = std::min(bytes, prefix_bytes_);
     prefix_bytes_ -= prefixes;
@@ -77,14 +78,14 @@ class WireCall : public Call {
  private:
   static constexpr size_t kMessagePrefixBytes = 5;  // A compression flag and a four-byte length.
   net::GrpcCall* wire_;
-  // Size of the gRPC message prefixes that have been sent, and that WrittenWithPrefixes() has yet
-  // to subtract from the bytes that it reports as written.
+  // Total size of the gRPC message prefixes that were sent but not yet subtracted by
+  // WrittenWithPrefixes().
   size_t prefix_bytes_ = 0;
 };
 
-// Forwards the events of a gRPC stream to its Call. Ending the call may destroy this sink in the
-// middle of one of its methods, together with its reference to the Call. That is safe, because each
-// Call method that can end the call holds its own reference.
+// Forwards the events of a gRPC stream to its Call. A forwarded event can end the call, which
+// destroys this sink and its reference to the Call. That is safe, because the Call's methods hold
+// their own reference while they end the call.
 class WireSink : public net::GrpcSink, public net::InCachedBlock {
  public:
   explicit WireSink(std::shared_ptr<WireCall> call) : call_(std::move(call)) {}

@@ -39,16 +39,17 @@ void FinishError(const CallPtr& call, const server::Reply& reply);
 // Ends a call whose request cannot be decoded. This indicates a bug in the server, because
 // Call::Incoming() has already validated the request.
 void FinishMalformed(const CallPtr& call);
-// Ends a call after the store or a file has failed with `status`. Logs `status` and sends the
-// client a generic error. A ResourceExhausted status is different: it is not logged, and is sent to
-// the client unchanged.
+// Ends a call after the store or a file has failed with `status`. Normally this logs `status` and
+// sends the client a generic error. A ResourceExhausted status is instead sent to the client
+// unchanged, and is not logged.
 void FinishInternalError(const CallPtr& call, const Status& status);
 // Ends the call with `error` because its client reads the response so slowly that old data cannot
 // be freed. Logs `reason` and increments mainstay_readers_ended_total.
 void FinishSlowReader(Call& call, Error error, std::string_view reason);
-// Ends a call whose read from the store has failed with `status`. Aborted means that the store
-// revoked the call's read view (mvcc::HeldView) to free old data, and the client then receives the
-// error `if_revoked`. Any other status is passed to FinishInternalError().
+// Ends a call whose read from the store has failed with `status`. If `status` is Aborted, the
+// client receives the error `if_revoked`. Aborted means that the store has revoked the call's read
+// view (mvcc::HeldView) in order to free old data. Any other status is passed to
+// FinishInternalError().
 void FinishFailedRead(const CallPtr& call, const Status& status, Error if_revoked);
 
 // Returns the auth token from the "token" or "authorization" metadata, or nullopt if the client

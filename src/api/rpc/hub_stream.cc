@@ -21,8 +21,8 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
   void Fail(Error error) override { Offer({.error = error}); }
   void OnRequestHandled() override { Offer({.took = true}); }
 
-  // Disconnects this sink from its HubStream. Messages that arrive later are dropped, but still
-  // acknowledged to the watch hub. Must run on the event loop.
+  // Disconnects this sink from its HubStream. Messages that arrive later are dropped, but are still
+  // acknowledged to watch::Hub. This method must run on the event loop.
   void Close() { stream_ = nullptr; }
 
  private:
@@ -69,9 +69,9 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
     }
   }
 
-  // Passes one message, error or notification to the listener. The listener may destroy the
-  // HubStream during this call. If the HubStream is already gone, only acknowledges the message to
-  // the watch hub.
+  // Passes one message, error or notification to the listener, which may destroy the HubStream in
+  // response. If the HubStream has already been destroyed, the item is dropped, and its bytes are
+  // acknowledged to watch::Hub.
   void Dispatch(Item item) {
     if (stream_ == nullptr) {
       if (id_.has_value() && !item.body.empty()) {
@@ -114,9 +114,9 @@ HubStream::HubStream(Call& call, HubListener& listener)
   const size_t request_max = call.loop().services().options().request_bytes_max;
   id_ = hub_.OpenStream(sink_, {.fragment_bytes = request_max + kGrpcOverheadBytes});
   sink_->id_ = id_;
-  // Fail the new stream if the store has become faulty since Services::Begin() admitted the call.
-  // The watch hub would not do so, because it ends only the streams that were open when the fault
-  // was detected.
+  // Fail the new stream if the store was found to be damaged after Services::Begin() admitted the
+  // call. watch::Hub would miss this stream, because it fails only the streams that were open when
+  // the damage was detected.
   if (!ServerOf(call).store_ok()) {
     sink_->Fail(Error::kStoreFault);
   }

@@ -50,22 +50,23 @@ void ProposeTxn(Loop& loop,
                 const etcdserverpb::TxnRequest& txn,
                 Loop::ReplyFn then);
 
-// Calls `then` with a linearizable read view of the store at `revision` or later. `revision` must
-// be committed already. If it is not visible to readers yet, `then` is delayed until it is. If the
-// read barrier fails, the call ends with the error.
+// Calls `then` with a linearizable read view of the store at `revision` or later, waiting for this
+// member to catch up if necessary. If the wait (ReadIndex) fails, the call ends with the error.
+// REQUIRES: `revision` is already committed.
 using ViewFn = absl::AnyInvocable<void(mvcc::ReadView)>;
 void WithFreshView(const CallPtr& call, int64_t revision, ViewFn then);
 
-// Returns the encoded key-value with the lowest create revision under `prefix`, which must end with
-// a slash. If `before` is not 0, returns instead the key-value with the highest create revision
-// below `before`, without its value. Returns an empty buffer if there is no such key.
+// Finds a key in the queue of a lock or election, and returns the encoded key-value. The queue
+// consists of the keys under `prefix`, which must end with a slash.
+//   - If `before` is 0, finds the key with the lowest create revision.
+//   - Otherwise finds the key with the highest create revision below `before`, and omits its value.
+// Returns an empty buffer if there is no such key.
 StatusOr<Buffer> FindByCreation(const mvcc::ReadView& view,
                                 const std::string& prefix,
                                 int64_t before = 0);
 
 // Runs `work` on the worker pool, and then runs `then` on the event loop unless the call has ended.
-// If the pool is full, the call ends with kTooManyRequests in the form that the Lock and Election
-// services use (see InnerStatus()).
+// If the pool is full, the call ends with InnerStatus(kTooManyRequests).
 template <class Work, class Then>
 void InPoolInner(const CallPtr& call, Work work, Then then) {
   const bool taken = call->loop().RunInPool(

@@ -81,8 +81,9 @@ void StartReadTxn(const CallPtr& call, std::shared_ptr<ReadTxn> txn) {
   }
 }
 
-// If `txn` has no comparisons and no operations other than nested transactions that are equally
-// empty, returns its result, which does not depend on the store. Otherwise returns nullopt.
+// Returns the result of `txn` if the transaction is empty, and otherwise nullopt. A transaction is
+// empty if it has no comparisons and contains only other empty transactions. Its result then does
+// not depend on the store.
 std::optional<mvcc::TxnResult> ResultOfEmptyTxn(const mvcc::TxnRequest& txn) {
   if (!txn.compare.empty()) {
     return std::nullopt;
@@ -104,9 +105,8 @@ std::optional<mvcc::TxnResult> ResultOfEmptyTxn(const mvcc::TxnRequest& txn) {
   return result;
 }
 
-// Responds to a transaction that names no key and was therefore not proposed to Raft. It fails in
-// the two cases in which applying it would have failed: the client's token is invalid, or the
-// CORRUPT alarm is active.
+// Responds to a transaction that names no key and was therefore not proposed to Raft. Like a
+// proposed transaction, it fails if the client's token is invalid or the CORRUPT alarm is active.
 void RespondToEmptyTxn(const CallPtr& call, mvcc::TxnResult& result) {
   if (const ErrorOr<server::RequestInfo> who = IdentifyCaller(*call); !who.ok()) {
     return FinishError(call, who.error());
@@ -119,8 +119,9 @@ void RespondToEmptyTxn(const CallPtr& call, mvcc::TxnResult& result) {
   SendTxnResponse(call, MakeCurrentHeader(*call), result, Error::kTimeout);
 }
 
-// Sends the response of a transaction that has already been applied. Failures are reported as
-// kTimeout, because any other error would tell the client that the write did not happen.
+// Sends the response of a transaction that has already been applied. A failure to build or send the
+// response is reported as kTimeout. Any other error would wrongly tell the client that the write
+// did not happen.
 void RespondToWriteTxn(const CallPtr& call, server::Reply&& reply) {
   const Header header = MakeHeader(*call, reply);
   const auto result =

@@ -95,8 +95,8 @@ class KeepAliveHandler : public StreamHandler {
 };
 
 // Returns true if the client may read all `keys` of a lease. Otherwise ends the call and returns
-// false. Pass the keys from the leader's LeaseTimeToLive reply, because this member's own list of
-// the lease's keys may be stale.
+// false. `keys` must come from the leader's LeaseTimeToLive reply, because this member's own list
+// may be stale.
 bool MayReadKeys(const CallPtr& call, const std::vector<std::string>& keys) {
   const server::Operation admin{.access = server::Access::kAdmin};
   if (keys.empty() || CheckPermission(*call, {&admin, 1}) == Error::kOk) {

@@ -153,10 +153,10 @@ class TurnHandler : public StreamHandler, public HubListener {
     }
     FinishInner(call_.shared_from_this(), error);
   }
-  // Checks the call's position in the queue again, at `revision` or later. While this member's
-  // store is faulty and being replaced, retries periodically instead of failing the call. A failed
-  // call could not delete its key during that time, and the leftover key would block the other
-  // waiters.
+  // Checks the call's position in the lock's queue again, at `revision` or later. If this member's
+  // store is damaged, retries until the store has been replaced. Failing the call instead would
+  // leave its key in the queue and block the other waiters, because the key cannot be deleted
+  // during that time.
   void Recheck(int64_t revision) {
     stream_.reset();
     if (!ServerOf(call_).store_ok()) {
@@ -249,8 +249,8 @@ void AcquireInOrder(const CallPtr& call, LockRequest candidate, AcquiredFn first
   if (!client.has_value()) {
     return;
   }
-  // Require read permission for all keys of the queue, and not only for the client's own key.
-  // Acquiring the lock tells the client something about the other keys: that none of them is older.
+  // Require read permission for all keys of the lock's queue, not only for the client's own key.
+  // The reason is that acquiring the lock reveals whether an older key exists in the queue.
   if (const Error error = CheckQueuePermission(*call, candidate.queue + "/"); error != Error::kOk) {
     return FinishInner(call, error);
   }

@@ -25,8 +25,9 @@
 
 namespace mainstay::rpc {
 
-// Passes `lease` to `then`. If `lease` is 0, first grants a lease with a TTL of 60 seconds that is
-// never renewed, as etcd does. An error ends the call.
+// Calls `then` with the lease ID to use for a lock or election. Normally this is `lease`. If
+// `lease` is 0, the function grants a new 60-second lease that is never renewed, as etcd does. An
+// error ends the call.
 using LeaseFn = absl::AnyInvocable<void(LeaseId)>;
 void WithLease(const CallPtr& call, LeaseId lease, LeaseFn then);
 
@@ -50,9 +51,10 @@ struct QueueEntry {
   Header entered;
 };
 
-// Adds the candidate's key to the queue of a lock or election, and calls `first` once that key is
-// the oldest in the queue. The argument `now` is a response header with the revision at which the
-// key was found to be the oldest. On an error, the call ends and `first` is not called.
+// Acquires a lock or wins an election. The function adds the candidate's key to the queue, and
+// calls the callback `first` once that key is the oldest. The callback's argument `now` is a
+// response header with the revision at which the key was seen to be the oldest. On an error, the
+// call ends and the callback is not called.
 using AcquiredFn = absl::AnyInvocable<void(const CallPtr&, const QueueEntry&, const Header& now)>;
 void AcquireInOrder(const CallPtr& call, LockRequest candidate, AcquiredFn first);
 

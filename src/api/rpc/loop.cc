@@ -21,15 +21,15 @@ constexpr int kLeaderlessChecksMax = 3;
 // time series.
 constexpr size_t kClientVersionsMax = 64;
 constexpr size_t kClientVersionBytesMax = 128;
-// If at most this many replies are pending, the server thread that delivered them may run their
-// callbacks itself (see LoopHost::PostShort()). For more replies, it wakes the event loop's thread.
+// A server thread that delivers at most this many replies may run their callbacks itself, which
+// saves a thread wake-up (see LoopHost::PostShort()). More replies are left to the event loop's own
+// thread.
 constexpr size_t kInlineRepliesMax = 8;
 constexpr int kReplyRoundsMax = 64;
 
-// Checks whether a proposal can be rejected before it enters the Raft log, because its client is
-// not a known user. That is the case if the client is anonymous, or if its certificate or JWT names
-// a user that does not exist. Returns the permission error that applying the proposal would
-// produce, or kOk.
+// Returns the permission error for a write from a client that is not a known user, and otherwise
+// kOk. Such a client is anonymous, or its certificate or JWT names a user that does not exist. This
+// check lets the caller reject the write before it enters the Raft log.
 Error RefusalOfNonUser(const server::Server& server, const server::Proposal& proposal) {
   using enum server::RequestKind;
   if (!server.authorizer().enabled() || server.Users()->Find(proposal.info.username) != nullptr) {
@@ -49,9 +49,9 @@ Error RefusalOfNonUser(const server::Server& server, const server::Proposal& pro
   return server.Authorize(proposal.info, {&operation, 1});
 }
 
-// Returns the error to report for a write that has failed the permission check with `refusal`. etcd
-// checks the request size and the alarms before the permission, so an error from those checks is
-// returned in preference to `refusal`.
+// Returns the error for a write that has failed the permission check. Normally the result is
+// `refusal`, the permission error. But an oversized request or an active alarm takes precedence,
+// because etcd checks those first.
 Error FirstErrorOf(const server::Server& server, const server::Proposal& proposal, Error refusal) {
   const auto kind = static_cast<uint32_t>(proposal.kind);
   const std::string_view request = proposal.request.view();
@@ -79,8 +79,9 @@ Loop::Loop(Services& services, LoopHost& host)
 
 Loop::~Loop() {
   *alive_ = false;
-  // Discard the proposals that were never submitted. Adding each responder to a batch marks it as
-  // replied to. The batch is not flushed, because no call is left to receive the replies.
+  // Discard the proposals that were never submitted. Every proposal must get a reply, so add a
+  // kStopped reply for each to a batch. The batch is never sent, because no call is left to receive
+  // the replies.
   server::ReplyBatch unsent;
   for (server::Proposal& proposal : proposals_) {
     unsent.Add(proposal.responder, Error::kStopped);
@@ -100,9 +101,9 @@ void Loop::Propose(server::Proposal proposal, ReplyFn then) {
   if (RefusalOfNonUser(server, proposal) == Error::kOk) {
     return enqueue(proposal, then);
   }
-  // The client is not a known user. Reject its write without proposing it, because a proposal would
-  // be written to every member's WAL and to the backup target before it fails. This member's list
-  // of users may be stale, so first wait for a read barrier and check the user again.
+  // The client is not a known user, so reject the write without proposing it. A proposal would fail
+  // only after being written to every member's WAL and to the backups. This member's list of users
+  // may be stale, so first catch up with the leader (ReadIndex) and check the user again.
   server.ReadBarrier(Await([&server, enqueue, proposal = std::move(proposal),
                             then = std::move(then)](server::Reply&& barrier) mutable {
     const Error refusal =
@@ -130,11 +131,11 @@ bool Loop::RunInPool(WorkPool& pool, absl::AnyInvocable<void()> work, WorkFn the
   // `works_` until the work has finished.
   CallTrace* const trace = call != nullptr ? &call->trace() : nullptr;
   if (trace != nullptr) {
-    // Creating a Call::Work records the time that the call has waited until now (for example, for a
-    // lock), so that this time is not attributed to the worker pool.
+    // Start a Call::Work timer, which records how long the call has waited so far, for example for
+    // a lock. That waiting time would otherwise be attributed to the worker pool.
     const Call::Work submitting(*call);
-    // If the call ends while the pool is still working, attribute the time until then to the call's
-    // working phase.
+    // Count the coming wait for the pool as working time. This matters if the call ends before the
+    // pool has finished.
     trace->waits_for = trace->works_on;
   }
   const uint64_t slot = works_.Add({std::move(then), std::move(call)});
@@ -232,9 +233,9 @@ void Loop::Flush() {
   }
 }
 
-// Runs the callbacks of all delivered replies. A callback may make a new request to which the
-// server replies immediately, as happens with queued lease renewals. The loop therefore repeats and
-// handles those replies too, so that all responses go out in one socket write.
+// Runs the callbacks of all delivered replies. A callback may cause another reply immediately, for
+// example by starting the next queued lease renewal. This function handles such replies too, in
+// further rounds, so that all responses go out in one socket write.
 void Loop::DrainReplies() {
   std::vector<Delivered> delivered;
   for (int round = 1; round <= kReplyRoundsMax; ++round) {
@@ -242,8 +243,8 @@ void Loop::DrainReplies() {
       MutexLock lock(mu_);
       drain_scheduled_ = false;
       if (delivered_.empty() || (round > 1 && delivered_.size() > kInlineRepliesMax)) {
-        // Any replies that are left in `delivered_` are handled by a later DrainReplies(). It is
-        // scheduled by the Flush() that follows every Deliver().
+        // It is safe to leave replies in `delivered_`. Every Deliver() is followed by a Flush(),
+        // which schedules another DrainReplies().
         return;
       }
       delivered.swap(delivered_);

@@ -44,8 +44,8 @@ class LoopHost {
   virtual ~LoopHost() = default;
   // Schedules `work` on the event loop. The work is dropped if the event loop has stopped.
   virtual void Post(absl::AnyInvocable<void()> work) = 0;
-  // Like Post(), for work that takes only microseconds. The calling thread may run the event loop
-  // itself instead of waking it (docs/internals/inline-execution.md).
+  // Like Post(), for work that takes only microseconds. To save a thread wake-up, the calling
+  // thread may run an iteration of the event loop itself (docs/internals/inline-execution.md).
   virtual void PostShort(absl::AnyInvocable<void()> work) = 0;
   // Runs `work` on the event loop after `delay`, and returns the ID of the timer.
   virtual uint64_t After(std::chrono::nanoseconds delay, absl::AnyInvocable<void()> work) = 0;
@@ -131,12 +131,12 @@ class Loop : public server::ReplySink {
                                WorkFn then,
                                CallPtr call = nullptr);
 
-  // Moves the CPU time and traffic that `call` has accumulated since the previous Charge() into
-  // this event loop's CostTable, from which the most expensive clients are logged.
+  // Adds the call's CPU time and traffic since the previous Charge() to this event loop's
+  // per-client totals. The server log uses these totals to report the most expensive clients.
   void Charge(const Call& call);
 
-  // Schedules `work` on the event loop. Work that is posted at about the same time shares one
-  // wake-up.
+  // Schedules `work` on the event loop. Several Post() calls in quick succession wake the event
+  // loop only once.
   void Post(WorkFn work);
 
   // ---- Implementation of server::ReplySink.
@@ -182,7 +182,7 @@ class Loop : public server::ReplySink {
   Mutex mu_;
   std::vector<Delivered> delivered_ ABSL_GUARDED_BY(mu_);
   std::vector<WorkFn> posted_ ABSL_GUARDED_BY(mu_);
-  // True if a call of DrainReplies() has been posted.
+  // True if DrainReplies() has been scheduled on the event loop and has not run yet.
   bool drain_scheduled_ ABSL_GUARDED_BY(mu_) = false;
   std::shared_ptr<bool> alive_;
 };

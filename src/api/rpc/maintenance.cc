@@ -20,8 +20,9 @@ std::string AlarmLine(const server::AlarmMember& alarm) {
          " alarm:" + server::AlarmName(alarm.type);
 }
 
-// Returns true if `type` is a defined alarm type or is currently active. An etcd member in the same
-// cluster can raise an alarm of an undefined type, and clients must be able to clear it.
+// Returns true if the API defines the alarm type `type`, or if an alarm of that type is active. The
+// second case lets clients clear an alarm of an undefined type, which an etcd member in the same
+// cluster can raise.
 bool IsKnownAlarm(const Call& call, etcdserverpb::AlarmType type) {
   return etcdserverpb::AlarmType_IsValid(type) ||
          std::ranges::any_of(

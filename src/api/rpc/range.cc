@@ -24,8 +24,8 @@ struct RangeJob {
   // Open() sets the following fields.
   Error error = Error::kOk;
   Status status;
-  // The cursor over the range. It does not depend on the read view that opened it (see
-  // RangeCursor::Detach()), so it can be kept while the client reads.
+  // The cursor over the range. The cursor stays valid after its read view has been released (see
+  // RangeCursor::Detach()), so it can be kept while the client reads the response.
   std::optional<mvcc::RangeCursor> cursor;
   // All encoded key-values if they fit in `whole_bytes_max`, and otherwise empty.
   BufferChain records;
@@ -257,8 +257,8 @@ class RangeStreamHandler : public StreamHandler {
                                           const Buffer& tail,
                                           size_t bytes_max) {
     ResponseStreamer::Step step;
-    // End the stream once its revision is compacted, as etcd does. The cursor could still read it,
-    // but then a slow client could delay the compaction indefinitely.
+    // End the stream once its revision has been compacted, as etcd does. The cursor could still
+    // read that revision, but a slow client could then delay the compaction indefinitely.
     if (server.View().compact_revision() > job.cursor->revision()) {
       step.done = true;
       step.status = ToStatus(Error::kCompacted);

@@ -123,9 +123,8 @@ void ReadTxn::Run() {
   }
   for (const mvcc::Op& op : result.succeeded ? request.success : request.failure) {
     const auto& range = std::get<mvcc::RangeRequest>(op.request);
-    // A negative revision normally selects the current revision. Inside a transaction, however,
-    // etcd first compares it with the compact revision and reports it as compacted if it is lower,
-    // so do the same.
+    // Report a negative revision as compacted if it is below the compact revision. etcd does this
+    // inside a transaction, although a negative revision otherwise selects the current revision.
     if (range.revision < 0 && range.revision < view.compact_revision()) {
       error = Error::kCompacted;
       return;

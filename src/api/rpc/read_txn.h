@@ -18,11 +18,11 @@ struct ReadTxn {
   Buffer bytes;  // The encoded request, which `request` points into.
   mvcc::TxnRequest request;
   mvcc::ReadView view;
-  // A suspended form of `view` that keeps less memory alive. It is set instead of `view` while the
-  // transaction waits for the worker pool.
+  // Replaces `view` while the transaction waits for the worker pool. A HeldView keeps the same
+  // revision readable, but pins less memory than a ReadView.
   mvcc::HeldView held;
-  // Run() reads the key-values of the ranges into `result` until the response reaches this size.
-  // For the remaining ranges it stores cursors, which are read while the response is sent.
+  // Run() reads key-values into `result` only until the response reaches this size in bytes. The
+  // remaining ranges are left as cursors, and are read while the response is sent.
   uint64_t whole_bytes_max = 0;
   // The maximum size of a response. Run() stops early once the response is larger, because it would
   // be rejected anyway.
@@ -39,7 +39,7 @@ struct ReadTxn {
   // Evaluates the comparisons and executes the ranges of the chosen branch.
   // REQUIRES: `request` is read-only and has passed CheckTxn(), and `view` is set.
   void Run();
-  // Like Run(), but reads from the suspended view `held`. Releases the view afterwards.
+  // Like Run(), but reads from `held` instead of `view`, and releases `held` afterwards.
   void RunHeld();
 
  private:

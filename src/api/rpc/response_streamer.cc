@@ -72,13 +72,13 @@ void ResponseStreamer::CheckProgress() {
     return;
   }
   const size_t enough = call_.loop().services().options().slow_progress_bytes_min;
-  // Count the client as slow only if it read too little although output was waiting for it. If no
-  // output is waiting, the delay is the server's and not the client's.
+  // The client is slow if it has read less than `enough` bytes and more output is waiting for it.
+  // If no output is waiting, the server is causing the delay.
   const bool slow = std::exchange(written_, 0) < enough && (unwritten_ > 0 || awaits_capacity_);
   pressure_periods_ = limit_.under_pressure() ? pressure_periods_ + 1 : 0;
   if (pressure_periods_ > 0 && (slow || pressure_periods_ == limit_.pressure_periods_max)) {
     done_ = true;
-    // End the call. That destroys this streamer, and so frees the old data that `produce` holds.
+    // End the call. Doing so destroys this streamer and frees the old data that the response pins.
     return FinishSlowReader(
         call_, limit_.error,
         slow ? "the client read too little of a response that keeps old data alive"

@@ -26,14 +26,16 @@ namespace mainstay::rpc {
 
 class ResponseStreamer {
  public:
-  // The output of one call of `produce`.
+  // The output of one step. A step is one run of the `produce` function, which generates the next
+  // parts of the response.
   struct Step {
     std::vector<BufferChain> parts;
     bool done = false;
     GrpcStatus status;  // The final status of the call. It is used only if `done` is true.
     // The error of a failed read from the store. If it is not OK, FinishFailedRead() ends the call.
     Status read_error = {};
-    size_t held_bytes = 0;  // Memory that `produce` keeps for later steps; see Start().
+    // Bytes that the `produce` function keeps in memory for its later steps. See Start().
+    size_t held_bytes = 0;
   };
   using Produce = absl::AnyInvocable<Step()>;
   using UnderPressure = absl::AnyInvocable<bool()>;
@@ -46,23 +48,23 @@ class ResponseStreamer {
   ResponseStreamer(const ResponseStreamer&) = delete;
   ResponseStreamer& operator=(const ResponseStreamer&) = delete;
   ~ResponseStreamer();
-  // Starts sending. `held_bytes` is the size of the data that `produce` keeps in memory for its
-  // later steps. It counts toward the connection's memory budget until a step reports a new size in
-  // Step::held_bytes. If the budget is exceeded, the call ends.
+  // Starts sending the response. `held_bytes` is the amount of memory that the `produce` function
+  // holds at the start. This memory counts toward the connection's memory budget, and each step
+  // updates the amount through Step::held_bytes. The call ends if the budget is exceeded.
   void Start(size_t held_bytes = 0);
-  // Keeps a slow client from pinning data indefinitely. Once per `period`, calls `under_pressure`,
-  // which returns true if the data that `produce` holds needs to be freed. If it does, and the
-  // client has read less than ServicesOptions::slow_progress_bytes_min in that period, the call
-  // ends with `error`.
+  // Keeps a slow client from pinning old data indefinitely. Once per `period`, the streamer ends
+  // the call with `error` if both of these conditions hold:
+  //   - under_pressure() returns true, meaning that the response's data needs to be freed.
+  //   - The client has read less than ServicesOptions::slow_progress_bytes_min in that period.
   void EndIfSlow(std::chrono::nanoseconds period, UnderPressure under_pressure, Error error);
-  // Like EndIfSlow(), for a `produce` that reads from range cursors. `read_revision` is the oldest
+  // Like EndIfSlow(), for a response that is read from range cursors. `read_revision` is the oldest
   // revision that the cursors read. The cursors need to be freed in any of these cases:
-  //   - A compaction past `read_revision` is waiting for them.
-  //   - A snapshot from another member has replaced the store that they read.
-  //   - They hold memory for sorting (`uses_sort_budget`), and half of the store's budget for
-  //     sorting is in use.
-  // If that lasts for ServicesOptions::slow_range_periods_max consecutive periods, the call ends
-  // even if the client reads quickly.
+  //   - The cursors block a compaction past `read_revision`.
+  //   - The member has installed a Raft snapshot, and the cursors still read the old store.
+  //   - The cursors hold memory for sorting (`uses_sort_budget`), and half of the store's memory
+  //     budget for sorting is in use.
+  // If the cursors need to be freed in ServicesOptions::slow_range_periods_max consecutive periods,
+  // the call ends even if the client reads quickly.
   void EndIfSlowWithCursors(int64_t read_revision, bool uses_sort_budget, Error error);
   // Reports that `bytes` bytes of the response have been written to the connection. The
   // StreamHandler that owns this streamer must call it from its own OnWritten().
@@ -92,7 +94,8 @@ class ResponseStreamer {
   Error Rejection(Error error) const;
   void ScheduleProgressCheck();
   void CheckProgress();
-  // Starts the next step, unless a step is running or too much output is buffered.
+  // Runs the `produce` function on the worker pool to generate more output. Does nothing if the
+  // function is already running or too much output is buffered.
   void Kick();
   void OnStep();
 
@@ -103,7 +106,7 @@ class ResponseStreamer {
   Limit limit_;
   size_t unwritten_ = 0;
   size_t written_ = 0;  // Bytes written since the last progress check.
-  // Number of consecutive progress checks in which `limit_.under_pressure` returned true.
+  // Number of consecutive progress checks which found that the response's data needs to be freed.
   int pressure_periods_ = 0;
   bool running_ = false;
   // True while waiting for capacity in the connection's memory budget.

@@ -149,10 +149,10 @@ Error Services::CheckGate(Call& call, bool stream) {
 }
 
 void Services::FinishAsNotReady(Call& call) {
-  // etcd's Go client retries a write on another endpoint only if it fails with the exact message
-  // "there is no connection available". Send that message to clients that set "client-api-version":
-  // etcd's Go client does, and so do Mainstay's client library and gRPC proxy, which retry in the
-  // same way.
+  // Choose an error message that makes the client retry. etcd's Go client retries a write on
+  // another endpoint only after the exact message "there is no connection available". Mainstay's
+  // client library and gRPC proxy do the same. All three can be recognized by the metadata
+  // "client-api-version".
   const bool repeats = call.Metadata("client-api-version").has_value();
   call.Finish({Code::kUnavailable,
                std::string(repeats ? "there is no connection available" : kStartingText)});
@@ -184,9 +184,10 @@ void Services::Begin(const CallPtr& call) {
 }
 
 bool Services::MustCatchUp(const Call& call) {
-  // There is no login to wait for if authentication is disabled, or if this member is known to be
-  // up to date without a read barrier (as the only voter is). A starting member has no quorum, so
-  // it cannot wait for a read barrier.
+  // Do not wait for recent logins to be applied in three cases:
+  //   - Authentication is disabled, so there are no logins.
+  //   - This member is known to be up to date, for example because it is the only voter.
+  //   - This member is still starting, and has no quorum to catch up with.
   if (!p_.server.authorizer().enabled() || p_.server.ReadBarrierInline() || starting()) {
     return false;
   }

@@ -35,9 +35,9 @@
 
 namespace mainstay::rpc {
 
-// A function that opens `state`, a point-in-time view of the member's data, as a byte stream in the
-// format of an etcd snapshot file. The stream does not include the file's trailing checksum, and it
-// fails once `control` is canceled. Both the function and the stream are used on a worker pool.
+// A function that turns a point-in-time view of the member's data (`state`) into a stream of bytes.
+// The bytes are an etcd snapshot file without its trailing checksum. Reading the stream fails once
+// `control` is canceled. Both the function and the stream are used on a worker pool.
 using SnapshotOpener = std::function<StatusOr<std::unique_ptr<ByteStream>>(
     server::PinnedState state, const WorkControl& control)>;
 
@@ -55,13 +55,13 @@ struct ServicesOptions {
   // The maximum size of a response message. A larger response ends the call with ResourceExhausted.
   // etcd has the same limit.
   size_t response_bytes_max = INT32_MAX;
-  // The interval at which the client of a streamed range response is checked for slowness. If the
-  // client is slow and its unread response blocks a compaction, the call is ended.
+  // How often the server checks whether the client of a streamed range response reads too slowly. A
+  // slow client's call is ended if the unread response blocks a compaction.
   std::chrono::nanoseconds slow_range_period = std::chrono::seconds(30);
   // If a streamed range response blocks a compaction for this many slow_range_periods in a row, the
   // call is ended even if its client reads quickly.
   int slow_range_periods_max = 10;
-  // The interval at which the client of a snapshot download is checked for slowness. A slow
+  // How often the server checks whether the client of a snapshot download reads too slowly. A slow
   // download is always ended, because it keeps the disk space of deleted files from being freed.
   std::chrono::nanoseconds slow_snapshot_period = std::chrono::minutes(5);
   size_t snapshots_max = 8;  // Maximum number of concurrent snapshot downloads.
@@ -92,8 +92,8 @@ struct ServicesMetrics {
   Counter* slow_readers_ended = nullptr;
 };
 
-// The values of the `type` label of etcd_server_request_duration_seconds for reads. server::Server
-// records the durations of writes.
+// The kinds of read, as used in the `type` label of etcd_server_request_duration_seconds. Writes
+// are not listed, because server::Server records their durations.
 enum class ReadType : uint8_t { kRange, kReadonlyTxn, kCount };
 
 // The error message for requests that are rejected while Services::starting() is true.
@@ -108,8 +108,8 @@ class Services {
     Clock& clock;
     // The general-purpose worker pool, which is shared with server::Server.
     WorkPool& pool;
-    // The worker pool that reads the data of large, streamed responses. It is separate from `pool`,
-    // which writes also depend on, so that many large responses cannot delay writes.
+    // The worker pool that reads the data of large, streamed responses. These reads have their own
+    // pool so that they cannot delay writes, which depend on `pool`.
     WorkPool& long_response_pool;
     WorkPool& maintenance_pool;
     MetricRegistry& metrics;
@@ -126,13 +126,15 @@ class Services {
   // Returns the method with this gateway path, such as "/v3/kv/range", or null if there is none.
   const Method* FindRoute(std::string_view path) const;
   const std::vector<Method>& methods() const { return methods_; }
-  // Registers the metrics of `method`. A method that is not in methods() needs this before its
-  // first call.
+  // Registers the metrics of `method`. For a method that is not listed in methods(), call this
+  // function before the method serves its first RPC.
   void MakeMethodMetrics(const Method& method);
 
   // Admits a new call, or ends it with an error. The call is rejected if the member is starting or
-  // its store is faulty. After that, three checks of etcd follow: a learner must support the
-  // method, `client-api-version` must be valid UTF-8, and a call with `hasleader` needs a leader.
+  // its store is damaged or has diverged. As in etcd, the call is also rejected in these cases:
+  //   - This member is a learner, and learners do not serve the method.
+  //   - The metadata `client-api-version` is not valid UTF-8.
+  //   - The call has the metadata `hasleader`, and there is no leader.
   //
   // For an admitted streaming call, the handler is created now. The handler of a unary call runs
   // when the request message arrives.
@@ -166,8 +168,8 @@ class Services {
   // Returns the queue for password hashing. A hash takes tens of milliseconds, so only one runs at
   // a time and the rest of the pool stays free for reads.
   CallQueue& passwords() { return passwords_; }
-  // Returns the queue for LeaseTimeToLive requests that list keys. Each such request copies all
-  // keys of the lease before a memory budget can count them, so only a few may run at once.
+  // Returns the queue for LeaseTimeToLive requests that list the lease's keys. Only a few such
+  // requests may run at once, because each copies all of the keys without any memory limit.
   CallQueue& lease_key_lists() { return lease_key_lists_; }
   // Returns the total size of the requests that still wait in a queue after their clients have
   // disconnected. The counter is a shared_ptr because a Call that updates it may outlive this

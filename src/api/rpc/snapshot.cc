@@ -80,7 +80,8 @@ class Sending {
     for (size_t i = 0; status.ok() && i < kChunksPerStep && sent_ < snapshot_->size(); ++i) {
       status = AddChunk(&step, &blobs);
     }
-    // While clients are writing, hash on this thread, so that the snapshot uses at most one core.
+    // Normally a second thread computes the snapshot's checksum. While clients are writing, compute
+    // it on this thread instead, so that the download uses at most one core.
     const bool throttle = OthersWrite();
     digest_.Add(std::move(blobs), throttle ? 0 : kUnhashedBytesMax);
     if (absl::IsCancelled(status)) {
@@ -100,9 +101,10 @@ class Sending {
   }
 
  private:
-  // Returns true if the member replaced the store that this download reads more than
-  // slow_snapshot_period ago. The download must then end even if the client reads quickly, because
-  // it keeps the old store's index in memory and its files on disk.
+  // Returns true if this download has been reading an obsolete store for longer than
+  // slow_snapshot_period. A store becomes obsolete when the member installs a Raft snapshot. The
+  // download must then end even if the client reads quickly, because it keeps the old store's
+  // memory and files from being freed.
   bool KeepsReplacedStoreTooLong() {
     const MonoTime now = services_.clock().Now();
     if (snapshot_ == nullptr || services_.server().stores_installed() == stores_installed_) {
@@ -110,9 +112,9 @@ class Sending {
     }
     return now - current_at_ > services_.options().slow_snapshot_period;
   }
-  // Returns true if clients have written within about the last second, judging by the store's
-  // revision. Next() gives up the CPU to other threads only in that case. On an idle member, doing
-  // so would just slow down the download.
+  // Returns true if the store's revision has changed within about the last second, which means that
+  // clients are writing. Next() throttles the download only while this is true. On an idle member,
+  // throttling would have no benefit.
   bool OthersWrite() {
     const MonoTime now = services_.clock().Now();
     if (const int64_t revision = services_.server().View().revision(); revision != revision_) {
@@ -121,9 +123,9 @@ class Sending {
     }
     return now < throttle_until_;
   }
-  // Pins the store's current state and opens it as a snapshot. The first Next() calls this, and not
-  // the constructor. A client that is not reading can delay the first Next() for minutes, and no
-  // old data should stay pinned during that time.
+  // Pins the store's current state and opens it as a snapshot. This is done in the first Next()
+  // instead of in the constructor. A client that is not reading can delay the first Next() for
+  // minutes, and no old data should stay pinned during that time.
   mainstay::Status Open() {
     stores_installed_ = services_.server().stores_installed();
     MS_ASSIGN_OR_RETURN(snapshot_, services_.open_snapshot()(services_.server().PinState(),
@@ -148,8 +150,7 @@ class Sending {
   // The value of Server::stores_installed() when Open() ran. A different value means that the
   // member has replaced its store since then.
   uint64_t stores_installed_ = 0;
-  // The last time at which the store that this download reads was seen to be the member's current
-  // store.
+  // The last time at which the member had not yet replaced the store that this download reads.
   MonoTime current_at_{0};
   int64_t revision_;  // The latest store revision that OthersWrite() has seen.
   MonoTime throttle_until_{0};
@@ -179,9 +180,9 @@ class SnapshotHandler : public StreamHandler {
     server::Server& server = ServerOf(call_);
     sending_ =
         std::make_shared<Sending>(call_.loop().services(), server.GetStatus().storage_version);
-    // Move the download's slot into the lambda. The lambda lives until its last run on the pool has
-    // finished, so the download counts toward `snapshots_max` until then, even if the call ends
-    // earlier.
+    // Move `slot`, this download's share of the `snapshots_max` limit, into the lambda. The
+    // download then counts toward the limit until its last job on the worker pool has finished,
+    // even if the call ends earlier.
     streamer_.emplace(call_, ResponseStreamer::Mode::kMessages, services.maintenance_pool(),
                       [sending = sending_, slot = std::move(slot)] { return sending->Next(); });
     streamer_->EndIfSlow(

@@ -15,8 +15,8 @@ class StreamDigest::Queue {
     bytes_ += chunk.size();
     chunks_.push_back(std::move(chunk));
   }
-  // Records that a hashing job exists for the worker pool. Returns true if there was none before.
-  // The caller must then submit the job, or call EndJob() if that fails.
+  // Ensures that at most one hashing job is submitted to the worker pool at a time. Returns true if
+  // there is no job yet. The caller must then submit a job, and call EndJob() if submitting fails.
   bool ClaimJob() {
     MutexLock lock(mu_);
     return !std::exchange(has_job_, true);

@@ -20,9 +20,8 @@
 namespace mainstay::rpc {
 
 // Fills `out` with the result of one range of a transaction, and adds the range's encoded size to
-// `*response_bytes`. If `*response_bytes` is then at most `whole_max`, reads all key-values from
-// `cursor` now. Otherwise stores the cursor in `out`, so that the key-values are read while the
-// response is sent.
+// `*response_bytes`. If the response still fits in `whole_max` bytes, all key-values are read from
+// `cursor` now. Otherwise the cursor is stored in `out`, and is read while the response is sent.
 Status FinishRange(mvcc::RangeCursor cursor,
                    uint64_t whole_max,
                    uint64_t* response_bytes,
@@ -31,9 +30,10 @@ Status FinishRange(mvcc::RangeCursor cursor,
 // Returns true if `result` contains a deferred range, which is a range that the store left unread
 // when it applied the transaction. ReadDeferred() reads those ranges.
 bool HasDeferred(const mvcc::TxnResult& result);
-// Opens the ranges that the store left unread when it applied the transaction, including those in
-// nested transactions, and passes each to FinishRange(). Stops early if the response exceeds
-// `response_max` bytes, because such a response is rejected anyway.
+// Opens each deferred range in `result`, including those in nested transactions, and passes it to
+// FinishRange(). A deferred range is one that the store left unread when it applied the
+// transaction. Stops early if the response exceeds `response_max` bytes, because such a response is
+// rejected anyway.
 Status ReadDeferred(uint64_t whole_max,
                     uint64_t response_max,
                     uint64_t* response_bytes,

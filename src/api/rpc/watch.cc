@@ -29,8 +29,8 @@ watch::CreateRequest ToCreateRequest(etcdserverpb::WatchCreateRequest&& from) {
 }
 
 // A watch stream stops reading from its client when kPendingRequestsMax of its requests are waiting
-// in the watch hub, and continues when only kPendingRequestsResume are left. The hub itself rejects
-// requests only at a higher number.
+// to be processed. Reading resumes when only kPendingRequestsResume are left. Pausing keeps the
+// stream below the limit at which watch::Hub rejects requests.
 constexpr size_t kPendingRequestsMax = 256;
 constexpr size_t kPendingRequestsResume = 64;
 // A watch stream also stops reading from its client while its waiting requests are larger than this
@@ -44,14 +44,14 @@ std::string RefusalReason(Error error) {
          " desc = " + std::string(ErrorText(error));
 }
 
-// Handles a Watch stream. The handler ends the call with FinishUnread(), which discards the events
-// that the client has not read. They must be freed immediately, because the watch hub's memory
-// limit no longer counts them once the stream is closed.
+// Handles a Watch stream. The handler always ends the call with FinishUnread(), which frees the
+// events that the client has not read. Keeping those events would be unsafe, because no memory
+// limit counts them after the stream is closed.
 class WatchHandler : public StreamHandler, public HubListener {
  public:
   explicit WatchHandler(Call& call) : call_(call), stream_(call, *this) {
-    // Exempt this stream's output from the connection's memory budget. Many streams share the same
-    // event buffers, so the watch hub limits their memory instead.
+    // Exempt this stream's output from the connection's memory budget. Event buffers are shared by
+    // many streams, so watch::Hub limits their memory centrally instead.
     call_.memory().Exempt();
     if (!stream_.open()) {
       call_.FinishUnread(ToStatus(Error::kTooManyRequests));
@@ -103,14 +103,14 @@ class WatchHandler : public StreamHandler, public HubListener {
   void OnHubMessage(BufferChain body) override {
     call_.Send(std::move(body));
     if (pending_bytes_ > 0) {
-      // Sending a message ends this stream's reservation in the connection's memory budget. Reserve
-      // the memory of the pending requests again.
+      // Send() has released this stream's reservation in the connection's memory budget. The
+      // client's unprocessed requests still use memory, so reserve it again.
       ReservePending();
     }
   }
-  // Reserves `pending_bytes_` in the connection's memory budget. The pending requests must be
-  // counted, because they stay in the watch hub for as long as the client does not read its
-  // responses. If the budget is exceeded, ends the call and returns false.
+  // Counts the client's unprocessed requests toward the connection's memory budget. These requests
+  // stay in memory for as long as the client does not read its responses. If the budget is
+  // exceeded, ends the call and returns false.
   bool ReservePending() {
     if (call_.ended() || call_.memory().Reserve(pending_bytes_)) {
       return true;
@@ -119,8 +119,8 @@ class WatchHandler : public StreamHandler, public HubListener {
     return false;
   }
   void OnHubFailed(Error error) override { call_.FinishUnread(ToStatus(error)); }
-  // Removes the oldest pending request, and resumes reading from the client if few enough are left.
-  // Resuming may call OnMessage() before this method returns.
+  // Removes the request that was just processed from `pending_`. If few enough requests are left,
+  // resumes reading from the client. Resuming may call OnMessage() before this method returns.
   void OnHubRequestHandled() override {
     pending_bytes_ -= pending_.front();
     pending_.erase(pending_.begin());
@@ -132,17 +132,16 @@ class WatchHandler : public StreamHandler, public HubListener {
       call_.SetInputPaused(false);
     }
   }
-  // Returns the cancel_reason if the client may not read the watched keys, and otherwise an empty
-  // string.
+  // Checks that the client may read the watched keys. Returns an empty string if so, and otherwise
+  // the cancel_reason for the WatchResponse.
   std::string Refusal(const watch::CreateRequest& create) const {
     if (create.start_revision < 0) {
       // Skip the permission check. The watch hub rejects a negative revision as compacted, and that
       // error takes precedence.
       return {};
     }
-    // Check the read permission for the watched range. `range_end` is passed unchanged, so "\0"
-    // requires permission for all keys from `key` on. An empty key stands for the smallest key,
-    // "\0".
+    // Check the read permission for the watched range. An empty key stands for the smallest key,
+    // "\0". A `range_end` of "\0" requires permission for all keys from `key` on.
     const server::Operation read{
         .access = server::Access::kRead,
         .key = create.key.empty() ? std::string_view("\0", 1) : std::string_view(create.key),
@@ -153,7 +152,7 @@ class WatchHandler : public StreamHandler, public HubListener {
 
   Call& call_;
   HubStream stream_;
-  // Sizes of the requests that the hub has not processed yet, oldest first.
+  // Sizes in bytes of the client's requests that watch::Hub has not processed yet, oldest first.
   std::vector<size_t> pending_;
   size_t pending_bytes_ = 0;
   bool paused_ = false;
