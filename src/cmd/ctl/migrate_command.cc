@@ -58,9 +58,9 @@ constexpr int kRehearsalsMax = 20;
 constexpr int kPausesMax = 3;
 constexpr int kSessionBits = 32;
 
-// Returns the made-up member ID for the CORRUPT alarm with which `migrate` blocks writes to the
-// source cluster. The ID shows who raised the alarm: the high 32 bits are the random tag of this
-// migration, and the low 32 bits are the session number, which grows with each attempt.
+// Returns the fake member ID for the CORRUPT alarm that blocks writes to the source cluster. The ID
+// shows which attempt raised the alarm. Its high 32 bits are the migration's random tag, and its
+// low 32 bits are the attempt's session number.
 uint64_t AlarmIdOf(const migrationpb::State& state) {
   return uint64_t{state.tag()} << kSessionBits | state.session();
 }
@@ -276,8 +276,9 @@ class LiveMigration {
     step.set_action(action);
     step.set_session(state_.session());
     step.set_session_key(session_key_);
-    // SEAL and OPEN are sent while neither cluster accepts client writes. Give them a short
-    // timeout, so that if the member hangs, the retry on another member starts soon.
+    // Use a short timeout for SEAL and OPEN, the two final requests of the migration. Neither
+    // cluster accepts client writes during these requests. If the member hangs, we must retry on
+    // another member soon.
     const bool urgent = action == StepRequest::SEAL || action == StepRequest::OPEN;
     const client::CallOptions call =
         urgent ? client::CallOptions{flags_.Duration("max-pause")} : budget_.Next();
@@ -289,9 +290,9 @@ class LiveMigration {
     return state.session_key_hash() == Hex(Sha256Of(session_key_));
   }
 
-  // Fails if the new cluster's member at `endpoint` has not recorded our secret session key. Such a
-  // member runs an older Mainstay version that does not check the key, so it would also accept
-  // migration requests from other clients.
+  // Checks that the new cluster's member at `endpoint` has recorded the secret key that
+  // authenticates our migration requests. A member that has not recorded the key runs an older
+  // Mainstay version. Such a member would accept migration requests from any client.
   Status CheckKnowsSessionKey(const std::string& endpoint, const migrationpb::State& state) const {
     if (state.session() != own_session_ || HasOwnKey(state)) {
       // Either the member knows our key, or another `migrate` command has started its own session.
@@ -307,18 +308,18 @@ class LiveMigration {
     return alarm.alarm() == pb::CORRUPT && alarm.memberid() >> kSessionBits == state_.tag();
   }
 
-  // Starts a new migration session on the new cluster. `action` is BEGIN or UNSEAL. Then clears the
-  // CORRUPT alarms that earlier sessions have left on the source, so that the source accepts
-  // writes.
+  // Starts a new session (a numbered attempt at the migration) on the new cluster. `action` is
+  // BEGIN or UNSEAL. Afterwards, unblocks writes to the source by clearing the CORRUPT alarms of
+  // earlier sessions.
   Status BeginSession(StepRequest::Action action) {
     StepRequest step;
     step.set_source_cluster_id(source_->cluster_id());
     own_session_ = state_.session() + 1;
     const std::pair before(state_.session(), state_.phase());
     if (const Status begun = Step(action, step); !begun.ok()) {
-      // The request can fail because a delayed request from an interrupted attempt changed the
-      // migration state after we read it. Read the state again to find out. If it has changed,
-      // return Aborted, which makes Run() retry.
+      // Read the migration state again. If it has changed, return Aborted, which makes Run() retry.
+      // Such a change can come from a delayed request of an interrupted attempt, and makes our own
+      // request fail.
       const bool overtaken = absl::IsFailedPrecondition(begun) && Step(StepRequest::GET).ok() &&
                              std::pair(state_.session(), state_.phase()) != before;
       return overtaken ? absl::AbortedError(begun.message()) : begun;
@@ -337,10 +338,11 @@ class LiveMigration {
     return absl::OkStatus();
   }
 
-  // Fails if the source has an alarm that this migration did not raise, because a handover would
-  // then be unsafe. A foreign CORRUPT alarm may mean that the source is being migrated to a third
-  // cluster. With a NOSPACE alarm, the danger is that someone disarms it: etcd 3.4 and 3.5 then
-  // accept writes again, even though our CORRUPT alarm is still active.
+  // Fails if the source has an alarm that this migration did not raise. Such an alarm makes it
+  // unsafe to switch to the new cluster:
+  //   - Another CORRUPT alarm may mean that the source is being migrated to a third cluster.
+  //   - If someone disarms a NOSPACE alarm, etcd 3.4 and 3.5 accept writes again, even though our
+  //     CORRUPT alarm should still block them.
   Status CheckNoOtherAlarm() {
     MS_ASSIGN_OR_RETURN(const std::vector<pb::AlarmMember> alarms, source_->Alarms());
     for (const pb::AlarmMember& alarm : alarms) {
@@ -355,8 +357,8 @@ class LiveMigration {
 
   // ---- Hash comparison
 
-  // Returns the source's current HashKV result. Before returning, it copies the source's changes
-  // and its compaction up to the hashed revision, so that the new cluster can compute a comparable
+  // Returns the source's current HashKV result. This function also brings the new cluster up to the
+  // result's revision and compaction revision, so that the new cluster can compute a comparable
   // hash.
   StatusOr<pb::HashKVResponse> HashSource(ClusterCopy& copy) {
     MS_ASSIGN_OR_RETURN(pb::HashKVResponse hash,
@@ -453,14 +455,16 @@ class LiveMigration {
     }
     MS_ASSIGN_OR_RETURN(const pb::HashKVResponse expected, HashSource(copy));
     const Status compared = CompareMember(*target_, to_.endpoints.front(), expected);
-    // Turn a hash mismatch into Aborted, so that Run() retries. The retry compares the hashes again
-    // without blocking writes to the source, and fails if they still differ.
+    // Report a hash mismatch (DataLoss) as Aborted, so that Run() retries the migration. The next
+    // attempt compares the hashes before it blocks writes to the source, and fails if they still
+    // differ.
     return absl::IsDataLoss(compared) ? absl::AbortedError(compared.message()) : compared;
   }
 
-  // Cancels a handover by clearing our CORRUPT alarm, so that the source accepts writes again. Call
-  // this only if no SEAL request of this session can have succeeded. Otherwise both clusters could
-  // end up accepting writes. If the alarm cannot be cleared, may_be_closed_ is set to true.
+  // Cancels the handover to the new cluster by clearing our CORRUPT alarm, so that the source
+  // accepts writes again. If the alarm cannot be cleared, sets may_be_closed_ to true.
+  // REQUIRES: The new cluster has certainly not accepted this session's SEAL request, which marks
+  // the copy as final. Otherwise both clusters could end up accepting writes.
   void DisarmUnsealed() {
     const auto disarm = [this] { return source_->Disarm(AlarmIdOf(state_)).ok(); };
     may_be_closed_ = !disarm() && !(ConnectSource().ok() && disarm());
@@ -489,9 +493,9 @@ class LiveMigration {
     StepRequest seal;
     seal.set_revision(copy.state().revision());
     const Status sealed = Step(StepRequest::SEAL, seal);
-    // FailedPrecondition means that the new cluster has definitely rejected SEAL and will not serve
-    // clients, so the source may accept writes again. After any other error, SEAL may still take
-    // effect, so writes to the source must stay blocked.
+    // Unblock writes to the source only if the new cluster has definitely rejected SEAL
+    // (FailedPrecondition). After any other error, SEAL may still take effect, and the new cluster
+    // could then start to accept writes too.
     if (absl::IsFailedPrecondition(sealed)) {
       DisarmUnsealed();
     }
@@ -585,10 +589,10 @@ class LiveMigration {
     return absl::AbortedError("the sealed copy differs from the source");
   }
 
-  // Handles the case that the new cluster already serves clients, because an earlier handover has
-  // finished. If the source is reachable, this function checks that writes to it are still blocked.
-  // An operator may have unblocked them after a trial migration, and then both clusters accept
-  // writes.
+  // Handles a migration that an earlier attempt has already finished, so the new cluster is serving
+  // clients. If the source is reachable, this function checks that the source still rejects writes.
+  // An operator may have unblocked the source after a trial migration, leaving two writable
+  // clusters.
   Status ResumeDone() {
     may_be_closed_ = false;
     if (flags_.Bool("abort") || flags_.Bool("follow")) {
@@ -643,15 +647,17 @@ class LiveMigration {
   // The migration state that the new cluster last reported to this class. While a ClusterCopy is
   // copying data, ClusterCopy::state() is more recent.
   migrationpb::State state_;
-  // Number of the last migration session that this process has tried to start, or 0 if there is
-  // none. A higher number on the new cluster means that another `migrate` command has taken over.
+  // Number of the last session (migration attempt) that this process has tried to start, or 0 if
+  // there is none. A higher number on the new cluster means that another `migrate` command has
+  // taken over.
   uint32_t own_session_ = 0;
   const std::string session_key_ = NewSessionKey();
   // True if this process has written or verified all data in the new cluster. Any other data there
   // may have come from an unauthorized client, and must be verified against the source.
   bool copy_is_trusted_ = false;
   uint64_t failures_ = 0;  // Failed attempts since the copy last made progress.
-  // Number of handovers that this process has attempted. Each one pauses writes to the source.
+  // Number of times that this process has tried the handover, the final phase that pauses writes to
+  // the source.
   int pauses_ = 0;
   // When the current handover began to block writes to the source.
   std::optional<MonoTime> closed_at_;

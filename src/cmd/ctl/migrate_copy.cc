@@ -20,9 +20,9 @@ namespace {
 
 using migrationpb::StepRequest;
 
-// A batch of changes is sent to the new cluster once it reaches this size. A batch can therefore be
-// as large as this size plus one put. The new cluster accepts that, because its limit for migration
-// requests is --max-request-bytes plus 512 KiB.
+// A batch of changes is sent to the new cluster once it reaches this size. The last put can take a
+// batch beyond this size. The batch still fits, because the new cluster accepts migration requests
+// of up to --max-request-bytes plus 512 KiB.
 constexpr size_t kStepBytes = 256 << 10;
 // Estimated protobuf overhead (tag and length) of each change in a batch.
 constexpr size_t kChangeFrameBytes = 4;
@@ -188,9 +188,9 @@ Status ClusterCopy::Send(StepRequest::Action action, StepRequest step) {
 
 Status ClusterCopy::Append(migrationpb::Change change) {
   if (batch_bytes_ >= kStepBytes) {
-    // Send the full batch, and tell the new cluster whether it then has an exact state of the
-    // source. That is true only if the batch ends with a complete revision, so `change` must be the
-    // first change of the next revision. It is never true while the snapshot is still being copied.
+    // Send the full batch. The argument tells the new cluster whether it will then exactly match
+    // the source at some revision. That requires the snapshot to be fully copied (`following_`).
+    // The batch must also end at a revision boundary, so `change` must have sub-revision 0.
     MS_RETURN_IF_ERROR(Flush(following_ && change.sub() == 0));
   }
   batch_bytes_ += change.ByteSizeLong() + kChangeFrameBytes;
@@ -226,10 +226,10 @@ Status ClusterCopy::Start(bool trusted) {
   // Start the watch before downloading the snapshot, so that a compaction during the download
   // cannot remove the watch's start revision.
   //
-  // The watch starts at the last revision that the copy has, not at the next one. If the source
-  // were compacted at exactly the next revision, old etcd versions would silently drop that
-  // revision's delete events. A watch that starts one revision earlier fails with a compaction
-  // error instead.
+  // Start the watch at the last revision that was already copied, not at the next one. If the
+  // source is compacted at exactly a watch's start revision, old etcd versions silently drop that
+  // revision's delete events. Starting one revision earlier turns this silent loss into a
+  // compaction error.
   watch_ = p_.source.client().StartWatch({.key = std::string(1, '\0'),
                                           .range_end = std::string(1, '\0'),
                                           .start_revision = resumes ? state_.revision() : head,
@@ -287,10 +287,10 @@ Status ClusterCopy::CopySnapshot(const File& file, int64_t head) {
     }
     return Append(std::move(change));
   };
-  // The source may have compacted revisions that the new cluster has not received. Keys that were
-  // deleted in those revisions have left no tombstone in the snapshot, but still exist in the new
-  // cluster. Delete these keys at revision `open`, the lowest revision to which the new cluster can
-  // still add changes. The compaction at the end of this function removes the resulting tombstones.
+  // Delete the keys that still exist in the new cluster but that the source has deleted and
+  // compacted away. The snapshot has no tombstones for these keys, so copying it would not delete
+  // them. Use revision `open`, the lowest revision to which the new cluster can still add changes.
+  // The compaction at the end of this function removes the resulting tombstones.
   const int64_t open = std::max(state_.revision(), state_.compact_revision() + 1);
   if (state_.revision() > 1 && open <= compacted) {
     std::set<std::string> live;
@@ -416,13 +416,13 @@ Status ClusterCopy::CatchUp() {
   return CatchUpTo(head);
 }
 
-// Returns the granted TTL of lease `id` on the source, or 0 if the lease no longer exists. It also
-// remembers one of the lease's keys in witnesses_. A later watch event for that key shows that the
-// lease may have been revoked, and that its TTL must be read again.
+// Returns the granted TTL of lease `id` on the source, or 0 if the lease no longer exists. This
+// function also records one of the lease's keys in witnesses_. Revoking the lease deletes that key,
+// so a watch event for the key signals that the TTL must be read again.
 StatusOr<int64_t> ClusterCopy::ReadLeaseTtl(int64_t id) {
-  // Request the lease's keys, unless the handover is in progress (it sets budget.end). The keys
-  // only help to detect later changes to the lease, which no longer matter then. A long key list
-  // would also prolong the time during which writes are blocked.
+  // Request the lease's keys too, because events on a key reveal later changes to the lease. Skip
+  // the keys during the final handover (when `budget.end` is set). Later changes no longer matter
+  // then, and a long key list would keep writes blocked for longer.
   const bool with_keys = p_.budget.end == kNever;
   MS_ASSIGN_OR_RETURN(const auto found,
                       p_.source.client().LeaseTimeToLive(id, with_keys, p_.budget.Next()));
@@ -445,9 +445,10 @@ Status ClusterCopy::SyncLeases() {
     leases_.try_emplace(lease.id(), LeaseProof::kNone);
   }
   const MonoTime now = SystemClock().Now();
-  // If a lease has no keys, no watch event shows that it was revoked and granted again with another
-  // TTL. So the TTLs of such leases are read again during the handover, until `spare_until`. This
-  // uses at most a third of the handover's remaining time. Outside the handover they are skipped.
+  // Leases without keys need an extra check. Such a lease can be revoked and granted again with
+  // another TTL without causing any watch event. Read their TTLs again only during the final
+  // handover, and only until `spare_until`. That deadline allows a third of the handover's
+  // remaining time.
   const MonoTime spare_until = p_.budget.end == kNever ? now : now + (p_.budget.end - now) / 3;
   leases_unchecked_ = 0;
   StepRequest step;
@@ -469,8 +470,9 @@ Status ClusterCopy::SyncLeases() {
     }
   }
   std::erase_if(leases_, [&](const auto& lease) { return !listed.contains(lease.first); });
-  // Send the request even if it contains no leases. The new cluster rejects it if another `migrate`
-  // command has taken over, so we find out about that even while the source is idle.
+  // Send the request even if it contains no leases. The new cluster rejects the request if another
+  // `migrate` command has taken over the migration. We thus notice the other command even while the
+  // source is idle.
   return Send(StepRequest::LEASES, std::move(step));
 }
 

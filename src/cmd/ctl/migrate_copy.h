@@ -46,9 +46,9 @@ class MigrationDisplay {
   bool drawn_ = false;  // True while a progress line is on the terminal.
 };
 
-// A fingerprint of a snapshot's content, used to verify that a copy equals its source. HashKV
-// cannot prove that, because it is a CRC: a malicious client could add keys that leave it
-// unchanged.
+// A fingerprint of a snapshot's content, used to verify that a copy equals its source. HashKV is
+// too weak for this purpose, because it is a CRC. A malicious client could add keys without
+// changing the CRC.
 struct SnapshotContent {
   // SHA-256 of the compaction revision and of all key versions that the compaction keeps.
   std::string history;
@@ -56,8 +56,9 @@ struct SnapshotContent {
   std::map<int64_t, int64_t> lease_ttls;  // Granted TTL in seconds, by lease ID.
   friend bool operator==(const SnapshotContent&, const SnapshotContent&) = default;
 };
-// Downloads a snapshot from the single endpoint in `member` to a temporary file in `spool_dir`, and
-// returns its fingerprint. `source` only supplies the expected size, for the timeout.
+// Downloads a snapshot to a temporary file in `spool_dir`, and returns the snapshot's fingerprint.
+// `member` must contain exactly one endpoint, the server to download from. `source` is used only to
+// estimate the snapshot's size for the timeout.
 StatusOr<SnapshotContent> FetchContent(MigrationSource& source,
                                        const client::Options& member,
                                        const CallBudget& budget,
@@ -72,7 +73,8 @@ class ClusterCopy {
     const CallBudget& budget;
     MigrationDisplay& display;
     std::string spool_dir;
-    client::Options target_options;  // Connection options with the endpoint of `target` only.
+    // The options for connecting to the same member as `target`, and to no other endpoint.
+    client::Options target_options;
     // A random secret that is sent with every migration request. It lets the new cluster reject
     // migration requests from other clients.
     std::string session_key;
@@ -87,8 +89,8 @@ class ClusterCopy {
   //
   // Pass true for `trusted` if this process has written or verified all data in the new cluster.
   // Copying can then usually resume from the watch alone. If `trusted` is false, the method always
-  // copies a snapshot, including its users. It then returns DataLoss if the keys that the new
-  // cluster already had differ from the source's.
+  // copies a snapshot, including the users. It then returns DataLoss if the new cluster's existing
+  // keys differ from the source's.
   Status Start(bool trusted);
   // Sends the events that have arrived on the source's watch to the new cluster. If none has
   // arrived, it waits up to `wait` for the first one.
@@ -104,16 +106,17 @@ class ClusterCopy {
   // Returns Aborted if users or roles have changed on the source.
   Status SyncAll();
   // Returns the number of leases whose TTL the last SyncAll() did not check against the source.
-  // This affects only leases without keys, which SyncAll() checks only during the handover and only
-  // while time remains.
+  // Only leases without keys can go unchecked. SyncAll() checks those only during the final
+  // handover, and only while time remains.
   size_t leases_unchecked() const { return leases_unchecked_; }
 
  private:
   Status Send(migrationpb::StepRequest::Action action, migrationpb::StepRequest step);
-  // Adds `change` to batch_. If batch_ is already full, it is first sent to the new cluster.
+  // Adds `change` to batch_. If batch_ is already full, this method first sends the batch to the
+  // new cluster.
   Status Append(migrationpb::Change change);
-  // Sends batch_ to the new cluster. Pass true for `whole` if the new cluster will then have all of
-  // the source's changes up to and including the batch's last revision.
+  // Sends batch_ to the new cluster. Pass true for `whole` if this batch completes the copy of the
+  // source up to the batch's last revision.
   Status Flush(bool whole);
   Status CopySnapshot(const File& file, int64_t head);
   Status CopySnapshotAndVerify(int64_t head, bool verify);
@@ -129,16 +132,18 @@ class ClusterCopy {
   bool following_ = false;  // True once changes come from the watch, not from the snapshot.
   migrationpb::StepRequest batch_;  // Changes that have not been sent yet.
   size_t batch_bytes_ = 0;
-  // Says whether a lease's TTL must be read from the source again. A lease can be revoked and
-  // granted again with the same ID and a different TTL, and no watch event reports that directly.
-  // But the revocation deletes the lease's keys. So we pick one key of each lease, called its
-  // witness, and look for watch events on that key.
+  // Says whether the copied TTL of a lease is still known to be correct. A lease can be revoked and
+  // granted again with the same ID and a different TTL. No watch event reports this directly, but
+  // the revocation deletes the lease's keys. So we look for events on one key of each lease, called
+  // the lease's witness.
   //   kNone:      The TTL must be read again.
   //   kWitness:   The witness key has had no event, so the copied TTL is still correct.
   //   kHasNoKeys: The lease has no keys, so a change of its TTL cannot be detected.
   enum class LeaseProof : uint8_t { kNone, kWitness, kHasNoKeys };
   std::map<int64_t, LeaseProof> leases_;  // The leases in the new cluster, by ID.
-  std::map<std::string, int64_t> witnesses_;  // Maps each witness key to its lease ID.
+  // The one key of each lease whose events reveal a revocation (the witness), mapped to the lease
+  // ID.
+  std::map<std::string, int64_t> witnesses_;
   size_t leases_unchecked_ = 0;
 };
 

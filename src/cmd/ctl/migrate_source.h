@@ -54,8 +54,8 @@ class MigrationSource {
   // Returns the cluster's current revision, using a linearizable read.
   StatusOr<int64_t> Head();
   // Returns the revision at which the source was last compacted. `known` is the latest compaction
-  // revision that the caller already knows. It is returned if the source has no newer compaction,
-  // or was compacted only at revision 1.
+  // revision that the caller knows of. The result is `known` if there is no newer compaction. A
+  // compaction at revision 1 is not detected.
   StatusOr<int64_t> CompactRevision(int64_t known);
   // Returns true if the source's auth revision is `revision` and its authentication status is
   // `enabled`.

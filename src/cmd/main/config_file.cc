@@ -94,9 +94,9 @@ std::string YamlAsFlagText(const YAML::Node& node, FlagValue::Type type) {
   return node.Scalar();
 }
 
-// Returns the flag that replaces an experimental-* key of etcd 3.5 or 3.6. If that flag is
-// --feature-gates, Replacement::value holds the gate setting to use. For any other flag, the caller
-// should use the value of `node` instead.
+// Returns the flag that replaces an experimental-* configuration key of etcd 3.5 or 3.6. If the new
+// flag is --feature-gates, the result also has the value for that flag. For any other flag, the
+// caller should use the value in `node`.
 Replacement ReplacementOfKey(const std::string& key, const YAML::Node& node) {
   // ReplaceExperimental() does not know this key, because etcd spells it "catch-up" in the file but
   // "catchup" in the flag.
@@ -204,9 +204,9 @@ class YamlLoader {
                  : fmt::format("invalid value \"{}\" for {} in the configuration file: {}", text,
                                row.name, reason);
     }
-    // Record that the flag was set, except for listen-client-urls. Validate() would then require
-    // advertise-client-urls, which etcd requires only if the URLs come from the flag and not from
-    // the configuration file.
+    // Record that the flag was set explicitly. Skip listen-client-urls, because recording it would
+    // make Validate() require advertise-client-urls. etcd has that requirement for the command-line
+    // flag, but not for the configuration file.
     if (row.name != "listen-client-urls") {
       config_.set[std::string(row.name)] = true;
     }

@@ -18,9 +18,9 @@ Status LockMemory() {
   if (limit.rlim_cur == RLIM_INFINITY) {
     return absl::OkStatus();
   }
-  // There is a limit on locked memory, but a privileged process may exceed it. Find out whether
-  // this process may, by mapping more than the limit. If it may not, fail now. Otherwise the member
-  // would crash later, when an allocation reaches the limit.
+  // Test whether this process is privileged to exceed the limit on locked memory, by mapping more
+  // memory than the limit allows. An unprivileged process must fail now. It would otherwise crash
+  // later, when an allocation reaches the limit.
   const size_t size = limit.rlim_cur + 1;
   void* const probe = ::mmap(nullptr, size, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
   if (probe == MAP_FAILED) {

@@ -101,9 +101,9 @@ class SpdlogSink : public LogSink {
     taken_.fetch_add(1);
     logger_->log(ToSpdlog(level), spdlog::string_view_t(line.data(), line.size()));
   }
-  // Waits, for at most kFlushMax, until every line logged so far has been written or dropped. It
-  // counts the lines, because spdlog offers no way to wait: its flush only queues a request, and
-  // its queue is already empty while the last line is being written.
+  // Waits until every line logged so far has been written or dropped, but no longer than kFlushMax.
+  // This method polls line counters, because spdlog offers no way to wait. spdlog's flush only
+  // queues a request, and its queue becomes empty before the last line has been written.
   void Flush() override {
     const size_t taken = taken_.load();
     const auto end = std::chrono::steady_clock::now() + kFlushMax;

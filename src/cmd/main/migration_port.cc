@@ -38,10 +38,12 @@ Error ProposeAwait(server::Server& server) {
 Status BeginToWait(server::Server& server) {
   Error error = Error::kTimeout;
   for (int attempt = 0;; ++attempt) {
-    // Only an unused cluster may wait for a migration. Check that here, so that the AWAIT step
-    // never enters the Raft log of a cluster that has data. The state machine checks it too, so a
-    // step that was applied (`error` is kOk) without starting a migration also means that the
-    // cluster is in use.
+    // Only an empty cluster may become the target of a migration. Check for keys, leases and users
+    // before proposing the request (AWAIT), so that it never enters the Raft log of a cluster with
+    // data.
+    //
+    // The state machine repeats the check. So the cluster also has data if our previous proposal
+    // was applied (`error` is kOk) but no migration has started.
     const bool used = error == Error::kOk || server.View().revision() > 1 ||
                       !server.Leases().empty() || server.Users()->revision > 1;
     if (!server.Members()->migration.empty()) {

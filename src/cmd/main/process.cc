@@ -89,14 +89,13 @@ constexpr std::chrono::minutes kStableRun(5);
 constexpr std::chrono::seconds kRestartPause(1);
 constexpr size_t kPoolPendingMax = 10000;
 constexpr size_t kMigrationMemoryBytes = 64 << 20;
-// While the cluster waits for a migration, a client connection is left unanswered for this long and
-// then closed. The period must be well below 20 seconds. After that time, a gRPC client gives up on
-// the connection attempt and backs off, which would delay its switch to the new cluster.
+// While the cluster waits for `mainstayctl migrate`, client connections are left unanswered for
+// this long and then closed. The period must be well below gRPC's connect timeout of 20 seconds. A
+// client that hits the timeout backs off, and would then be slow to switch to the new cluster.
 constexpr std::chrono::seconds kClientHoldPeriod(5);
-// While a starting member has no quorum, it accepts pending client connections only once per this
-// period. A client that balances its requests over several members then sends at most one request
-// per period to this member. The period must be well below one second, which is the time that gRPC
-// C++ allows for connecting.
+// While a starting member has no quorum, it accepts new client connections only once per this
+// period. This limits how many requests a load-balancing client wastes on this member. The period
+// must be well below one second, the connect timeout of gRPC C++.
 constexpr std::chrono::milliseconds kClientTricklePeriod(250);
 
 constexpr StartStep kClaimOpenFiles{"failed to start", "raise the limit on open files (ulimit -n)"};
@@ -132,10 +131,10 @@ void OnSignal(int signal) {
   WakeMainThread();
 }
 
-// Returns a factory that opens every store on one dedicated thread of normal priority. This keeps
-// RocksDB's background threads at normal priority: they inherit the priority of the thread that
-// opens the store, and cannot raise it. Without the dedicated thread, a low-priority maintenance
-// thread would open the store for a received snapshot.
+// Returns a factory that opens every store on a dedicated thread of normal priority. RocksDB's
+// background threads inherit the priority of the thread that opens the store, and cannot raise it.
+// Without the dedicated thread, the store for a received Raft snapshot would be opened by a
+// low-priority maintenance thread.
 server::BackendFactory StoreOpener(const backend::RocksOptions& options) {
   const std::shared_ptr<WorkPool> thread = NewThreadPool("open", 1, kPoolPendingMax);
   return [thread, options](const std::string& dir) {
@@ -186,9 +185,9 @@ class Process {
 
   // Creates the components. After an error, step() returns the step that failed.
   //
-  // All steps that can fail because of a wrong configuration run before OpenServer(). That is the
-  // first step that creates a member on disk or takes over etcd's data, so a wrong configuration
-  // does neither.
+  // A wrong configuration must not create a member on disk or convert etcd's data directory. All
+  // steps that check the configuration therefore run before OpenServer(), which makes those
+  // changes.
   Status Build() {
     MS_ASSIGN_OR_RETURN(open_files_, ClaimOpenFiles());
     connections_ = std::make_unique<net::ConnectionLimit>(open_files_.connections);
@@ -280,9 +279,9 @@ class Process {
     }
   }
 
-  // Logs a warning for each flag that contradicts the existing data directory. The check needs the
-  // stored membership, which may not contain this member until the WAL has been replayed. This
-  // method is therefore called twice during startup, and checks at most once.
+  // Logs a warning for each flag that contradicts the existing data directory. Startup calls this
+  // method twice, because the stored membership may not contain this member until the WAL has been
+  // replayed. Only the first call that finds this member performs the check.
   void CompareFlagsWithDirectory() {
     const std::shared_ptr<const membership::View> cluster = server_->Members();
     const MemberId self = server_->Header().member_id;
@@ -295,10 +294,10 @@ class Process {
   const Status& fatal() const { return fatal_; }
   bool ready() const { return ready_.load(); }
 
-  // If the member is not ready and has found that it has no quorum, starts accepting client
-  // connections for status and health requests only, so that an operator can diagnose the problem.
-  // During an ordinary restart this does not happen. Connections then wait in the kernel's accept
-  // queue until the member is ready, and no request is rejected.
+  // Starts serving status and health requests if the starting member cannot reach a quorum, so that
+  // an operator can diagnose the problem. During an ordinary restart, this method does nothing.
+  // Client connections then wait in the kernel's accept queue until the member is ready, so no
+  // request is rejected.
   void ServeStatusIfStuck() {
     if (cannot_serve_.load() && !services_->starting() && migration_ == nullptr && !migrating()) {
       services_->set_starting(true);
@@ -381,9 +380,9 @@ class Process {
   }
 
  private:
-  // Checks that the data and WAL directories are accessible, and waits while another process has
-  // locked the data directory. That process is usually this member's previous run, which also still
-  // holds the ports, so call this before binding them.
+  // Checks that the data and WAL directories are accessible, and waits until no other process holds
+  // the data directory's lock. Call this method before binding the ports. The lock holder is
+  // usually this member's previous process, which still has the ports open too.
   Status AwaitDataDir(const server::Options& options) {
     step_ = kOpenDataDir;
     FileSystem& files = DataFileSystem();
@@ -439,9 +438,9 @@ class Process {
     return problem;
   }
 
-  // If the data directory was created by etcd and is about to be taken over (converted to
-  // Mainstay's format), checks that the member could then serve clients with the current settings.
-  // If it could not, returns an error while the directory is still unchanged.
+  // Checks that the member will be able to serve clients after it converts an etcd data directory
+  // to Mainstay's format. A wrong setting thus causes an error while the directory is still
+  // unchanged. Does nothing if no conversion is about to start.
   Status CheckTakeover(const server::Options& options) {
     step_ = kOpenDataDir;
     MS_ASSIGN_OR_RETURN(const server::DataDir dir,
@@ -470,7 +469,8 @@ class Process {
     }
   }
 
-  // Transfers leadership while clients are still served, so that their requests complete.
+  // Transfers Raft leadership to another member. Call this before closing the client listeners, so
+  // that requests in progress can complete.
   void HandOver(std::chrono::nanoseconds timeout) {
     const auto done = std::make_shared<std::promise<void>>();
     std::future<void> handed_over = done->get_future();
@@ -503,8 +503,9 @@ class Process {
     MS_ASSIGN_OR_RETURN(transport::NetworkOptions network, PeerNetworkOptions(config_));
     network.connections = connections_.get();
     network.memory_bytes_max = MemoryBudgetBytes(config_, network.memory_bytes_max);
-    // Report an expired or invalid peer certificate only if the other members verify it. They do
-    // not verify it with --peer-auto-tls, or if all peer URLs are plaintext.
+    // `verified` says whether the other members verify this member's peer certificate. They do not
+    // with --peer-auto-tls or with plaintext peer URLs. The TLS monitor reports an expired or
+    // invalid certificate only if `verified` is true.
     const bool verified = network.server_tls && !network.client_tls.skip_verify;
     network.client_tls.watch = {tls_monitor_.get(), kPeerDialRole, verified};
     if (network.server_tls) {
@@ -582,10 +583,10 @@ class Process {
     return RetryWhileLocked([&] { return TryOpenServer(options); });
   }
 
-  // Calls `attempt` and returns its result, but retries in two cases. If the result is Unavailable,
-  // another process has locked the data directory, and `attempt` is retried indefinitely. (etcd
-  // waits too, because a restart may begin before the old process has exited.) If the result is a
-  // transient disk error, `attempt` is retried for up to kStartupDiskErrorsMax.
+  // Calls `attempt` and returns its result, but retries after two kinds of error:
+  //   - Unavailable means that another process has locked the data directory. As in etcd, this is
+  //     retried indefinitely, because a restart may begin before the old process has exited.
+  //   - A transient disk error is retried for up to kStartupDiskErrorsMax.
   template <class Attempt>
   std::invoke_result_t<Attempt> RetryWhileLocked(const Attempt& attempt) {
     constexpr std::chrono::milliseconds kRetry(100);

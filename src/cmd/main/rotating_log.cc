@@ -140,9 +140,8 @@ std::string RotatingLog::BackupPath(WallTime time) const {
 }
 
 Status RotatingLog::CleanUp(WallTime now) const {
-  // Compute `oldest`, the name that a file would have if it had been rotated exactly at the age
-  // limit. The names differ only in their timestamps, so a file whose name sorts before `oldest` is
-  // too old.
+  // Rotated files have a timestamp in their names, so their ages can be compared by name. `oldest`
+  // is the name for the timestamp at the age limit. Any file that sorts before `oldest` is too old.
   const bool by_age =
       rotation_.age_days_max > 0 && rotation_.age_days_max < now / std::chrono::days(1);
   const std::string oldest =

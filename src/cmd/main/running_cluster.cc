@@ -170,9 +170,9 @@ bool IsCompatible(const std::vector<membership::Member>& others,
       versions.emplace_back(member.id, *version);
     }
   }
-  // Normally this member can join any cluster version from kLowest up to its own. A cluster that is
-  // being downgraded to this member's version still has the next higher minor version, so in that
-  // case accept only that version.
+  // Normally this member can join a cluster of any version from kLowest to kOwn. During a
+  // downgrade, the cluster must instead be exactly one minor version above kOwn. That is the
+  // version of a cluster that is being downgraded to this member's version.
   const bool downgrading = IsDowngrading(others, call_url, timeout);
   const Version highest = downgrading ? Version{kOwn.major, kOwn.minor + 1} : kOwn;
   const Version lowest = downgrading ? highest : kLowest;

@@ -133,8 +133,9 @@ void StartCleanup::Run() const {
 
 StartStep ExplainFailure(StartStep step, const Status& error) {
   const std::string text = absl::AsciiStrToLower(error.message());
-  // Opening the peer port loads the TLS files and binds the address in one step, so `step` would
-  // blame TLS for a failed bind. Recognize a failed bind by its error text instead.
+  // Recognize a failure to bind an address by its error text, because `step` can be wrong in this
+  // case. The peer port is bound during the step that loads the TLS files, so the log would blame
+  // TLS.
   if (text.starts_with("listen ")) {
     step = {"failed to listen", "check the --listen-*-urls flags"};
   }
@@ -174,8 +175,8 @@ void WarnOfContradictingFlags(const Config& config,
     urls.insert(urls.end(), member.peer_urls.begin(), member.peer_urls.end());
     stored_urls.insert(member.peer_urls.begin(), member.peer_urls.end());
   }
-  // An --initial-cluster that cannot be parsed is treated as empty, so it differs from the stored
-  // members.
+  // Collect the peer URLs from --initial-cluster. A malformed value yields no URLs, and so triggers
+  // the warning below.
   for (const auto& [name, urls] :
        membership::ParseInitialCluster(config.initial_cluster).value_or(server::UrlsByName())) {
     given_urls.insert(urls.begin(), urls.end());

@@ -19,13 +19,13 @@ namespace mainstay::main {
 // error names `flag` and the directory's owner. Does not create anything.
 Status CheckDirectoryAccess(std::string_view flag, const std::string& path);
 
-// Removes what a failed startup created before it got as far as creating a member: empty
+// Cleans up after a startup that failed before it created a member. It removes the empty
 // directories, the lock file, and the certificates of --auto-tls and --peer-auto-tls. It never
 // removes a member's data.
 class StartCleanup {
  public:
-  // Records which of the files and directories that startup may create do not exist yet. Construct
-  // this object before startup begins.
+  // Records which paths do not exist yet, among those that startup may create. Construct this
+  // object before startup begins.
   explicit StartCleanup(const Config& config);
   // Removes the files and directories that did not exist when this object was constructed. Does
   // nothing while any process, including this one, holds the lock on the data directory.

@@ -219,8 +219,8 @@ std::string SetAutoCompaction(Config* c) {
                        c->auto_compaction_mode);
   }
   // Parse the retention as a duration in both modes, as etcd does. In periodic mode, a number
-  // without a unit means hours. In revision mode it means revisions, so it is parsed as
-  // nanoseconds, and the count of nanoseconds is used as the number of revisions.
+  // without a unit means hours. In revision mode, the number is parsed as nanoseconds, and each
+  // nanosecond then stands for one revision.
   const bool periodic = c->auto_compaction_mode == "periodic";
   std::string text = c->auto_compaction_retention.empty() ? "0" : c->auto_compaction_retention;
   if (const Parsed<int64_t> number = GoParseInt(text, 10); number.ok() && number.value >= 0) {

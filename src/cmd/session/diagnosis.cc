@@ -81,7 +81,7 @@ std::string DescribeUnresponsiveMembers(client::Options options, const std::stri
   const auto member = client::Client::Create(options, kProbeTimeout);
   const auto list = member.ok() ? (*member)->MemberList(false, {kProbeTimeout}) : member.status();
   if (!list.ok()) {
-    // Without the member list we cannot name any member. The caller prints its hint anyway.
+    // Without the member list, we cannot tell which members are unresponsive.
     return "";
   }
   std::vector<std::pair<std::string, std::future<bool>>> others;
@@ -286,8 +286,9 @@ int ExplainFailure(int exit_code) {
     Finding found = probe.get();
     findings.emplace(found.kind, std::move(found.text));
   }
-  // Drop the hints about healthy endpoints, unless they help to explain the failure. They help only
-  // if the command timed out and no other endpoint has reported that it cannot serve requests.
+  // Drop the hints which say that an endpoint is healthy, unless they help to explain the failure.
+  // They help only if the command timed out and no endpoint has reported a problem with serving
+  // requests.
   if (!absl::IsDeadlineExceeded(shown) || findings.contains(Finding::Kind::kCannotServe)) {
     findings.erase(Finding::Kind::kHealthy);
   }

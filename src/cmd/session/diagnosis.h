@@ -19,8 +19,8 @@ namespace mainstay::cli {
 // callback for client::Options::on_no_response.
 //
 // `still_waits` is true if the request is still being retried. The command may then never finish,
-// so this function probes the endpoint and prints the hint immediately, at most once for each
-// endpoint.
+// and ExplainFailure() would never run. In that case this function probes the endpoint itself and
+// prints a hint, at most once for each endpoint.
 void NoteNoResponse(const client::Options& options, const std::string& endpoint, bool still_waits);
 
 // Records the latest error that was shown to the user, so that ExplainFailure() can add advice for

@@ -123,8 +123,9 @@ Status AddBackupRows(backup::Archive archive,
   return absl::OkStatus();
 }
 
-// Lists the backups of the histories that match --history and --cluster-id. The most recently
-// written history comes last.
+// Lists the backups that match --history and --cluster-id. The backups are grouped by history (a
+// cluster's lifetime from one bootstrap or restore to the next). The most recently written history
+// comes last.
 Status ListBackups(const Invocation& in) {
   MS_ASSIGN_OR_RETURN(const backup::HistoryFilter filter, ReadHistoryFilter(in.flags));
   MS_ASSIGN_OR_RETURN(const OpenedBackups opened, OpenBackups(in.flags, in.args[0]));
@@ -141,9 +142,8 @@ Status ListBackups(const Invocation& in) {
       in.flags, {"name", "revision", "keys", "size", "hash", "log to revision", "history"}, rows);
 }
 
-// `snapshot ls` groups keys by prefix, and this function returns the prefix for `key`. The prefix
-// consists of the key's first `from` bytes, followed by its next `depth` slash-separated path
-// components.
+// Returns the prefix under which `snapshot ls` groups `key`. The prefix is the key's first `from`
+// bytes plus its next `depth` slash-separated path components.
 std::string_view GroupOf(std::string_view key, size_t from, uint64_t depth) {
   for (; depth > 0 && from < key.size(); --depth) {
     from = std::min(key.find('/', from + 1), key.size() - 1) + 1;
@@ -162,8 +162,8 @@ Status RunLs(const Invocation& in) {
   MS_ASSIGN_OR_RETURN(const std::string path,
                       FindSnapshot(in.flags, in.args[0], scratch->path() + "/db"));
   struct Space {
-    // The keys of this group that currently exist. It maps each key, without the group's prefix, to
-    // the combined size in bytes of the key and its value.
+    // Maps each existing key with this prefix to the combined size of the key and its value, in
+    // bytes. The keys are stored without the prefix.
     std::map<std::string, uint64_t> live;
     uint64_t live_bytes = 0, versions = 0, bytes = 0;
   };
@@ -235,9 +235,9 @@ StatusOr<pb::RangeResponse> ReadKeys(const Invocation& in,
   return out;
 }
 
-// Returns the keys that `snapshot get` prints, or that it writes back to a cluster with --deleted.
-// If --deleted names a single key that has already been deleted at the selected revision, the
-// result has the key's last value before the deletion.
+// Returns the keys that `snapshot get` prints or, with --deleted, writes back to a cluster. With
+// --deleted and a single key, the key may already be deleted at the selected revision. The result
+// then has the key's last value before the deletion.
 StatusOr<pb::RangeResponse> FindKeys(const Invocation& in) {
   if (in.args.size() != 2) {
     return InvalidArgument("snapshot get requires a source and a key");

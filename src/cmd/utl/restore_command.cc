@@ -56,9 +56,9 @@ StatusOr<server::RestoreOptions> ReadRestoreFlags(const Invocation& in) {
 }
 
 // Returns true if the command is `snapshot restore DIR/member/snap/db --skip-hash-check` and the
-// member's WAL is available. Many etcd runbooks contain this command. etcdutl restores only the
-// database file, and so loses the newest writes, which exist only in the WAL. If this function
-// returns true, the caller replays the WAL too.
+// member's WAL is available. The caller then replays the WAL in addition to restoring the database
+// file. Many etcd runbooks contain this command, although with etcdutl it loses the newest writes,
+// which exist only in the WAL.
 bool NamesEtcdMemberWithWal(const Invocation& in) {
   const std::optional<MemberDirectory> member = FindMemberDirectory(in.args[0]);
   if (!member || !in.flags.Bool("skip-hash-check")) {
@@ -107,8 +107,8 @@ Status RestoreFromBackups(const Invocation& in) {
   RebuiltState rebuilt;
   options.make_snapshot = [&]() -> Status {
     MS_ASSIGN_OR_RETURN(rebuilt, RebuildFrom(in.flags, in.flags.String("from"), options.snapshot));
-    // parent_history and bump_revision depend on the backup that was just chosen, so they are set
-    // here. That is not too late: RestoreMember() reads both only after this callback has returned.
+    // Set parent_history and bump_revision now, because they depend on the backup that was just
+    // chosen. RestoreMember() reads both options only after this callback has returned.
     options.parent_history = rebuilt.history;
     if (options.bump_revision > 0) {
       MS_ASSIGN_OR_RETURN(const int64_t highest, rebuilt.highest_revision);

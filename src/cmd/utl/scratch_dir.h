@@ -24,7 +24,8 @@ class ScratchDir {
   static StatusOr<std::unique_ptr<ScratchDir>> Make(std::string parent);
   ScratchDir(const ScratchDir&) = delete;
   ScratchDir& operator=(const ScratchDir&) = delete;
-  // Tells the child process that Make() started to remove the directory, and waits until it has.
+  // Tells the cleaner, a child process started by Make(), to remove the directory. Waits until the
+  // directory is gone.
   ~ScratchDir();
 
   const std::string& path() const { return path_; }

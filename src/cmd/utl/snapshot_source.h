@@ -16,15 +16,17 @@
 
 namespace mainstay::cli {
 
-// Returns `flags` plus the flags of all commands that read backups. Those flags say how to access
-// the backup target, which cluster history on it to use, and where to put temporary files.
+// Returns `flags` plus the flags that all commands for reading backups share. The added flags give
+// the credentials, select the cluster whose backups are read, and set the directory for temporary
+// files.
 std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags);
 // Like WithBackupFlags(), but also adds --backup, --at and --revision, which select a point in
 // time.
 std::vector<FlagSpec> WithPointInTimeFlags(std::vector<FlagSpec> flags);
 
-// An open backup target, which is the storage location that holds backups. `codec` decodes the
-// target's files, and `catalog` lists the cluster histories that have backups there.
+// An open backup target, which is the storage location that holds backups. `codec` decrypts and
+// decompresses the target's files. `catalog` lists the cluster histories that have backups there. A
+// history is a cluster's lifetime from one bootstrap or restore to the next.
 struct OpenedBackups {
   std::unique_ptr<backup::Target> target;
   backup::FrameCodec codec;
@@ -37,9 +39,9 @@ struct OpenedBackups {
 };
 // Opens the backup target `source`, which is a URL or a directory path, and reads its catalog.
 StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& source);
-// Returns the filter for cluster histories that the flags --history and --cluster-id specify.
-// `snapshot diff` passes "to-" as `flag_prefix` for its second source. In that case --to-history,
-// if given, replaces both flags.
+// Reads --history and --cluster-id, which select the cluster whose backups are used. For its second
+// source, `snapshot diff` passes "to-" as `flag_prefix`. The flag --to-history then overrides both
+// flags, if it is set.
 StatusOr<backup::HistoryFilter> ReadHistoryFilter(const FlagSet& flags,
                                                   const std::string& flag_prefix = "");
 
@@ -61,16 +63,17 @@ StatusOr<RebuiltState> RebuildQuietly(const FlagSet& flags,
                                       const std::string& source,
                                       const std::string& path,
                                       const std::string& flag_prefix = "");
-// Like RebuildQuietly(), but prints to stderr which cluster history was chosen. If the cluster may
-// have had later writes that are missing from the backups, this function fails. If the user gave
-// --at, it only prints a warning in that case.
+// Like RebuildQuietly(), but prints to stderr which cluster history was chosen. If the newest
+// writes may be missing from the backups, this function fails, unless the user gave --at. With
+// --at, it only prints a warning.
 StatusOr<RebuiltState> RebuildFrom(const FlagSet& flags,
                                    const std::string& source,
                                    const std::string& path,
                                    const std::string& flag_prefix = "");
 // Returns a one-line description of the state for the user, including its revision, time and hash.
 std::string Describe(const RebuiltState& rebuilt);
-// Prints a warning if clients may have seen a higher revision than the rebuilt one.
+// Prints a warning if clients may already have seen a higher revision than that of the rebuilt
+// snapshot.
 void WarnIfRevisionGoesBack(const RebuiltState& rebuilt);
 
 // Returns true if `source` is a backup target, which means a URL or any directory other than a

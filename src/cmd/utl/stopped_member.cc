@@ -122,8 +122,8 @@ StatusOr<StoreAndLog> ReadEtcdMember(const std::string& member_dir,
   dir.member = member_dir;
   dir.wal = wal_dir;
   server::Options options;
-  // If a member has the name options.name, ReadEtcdDir() checks that the WAL belongs to that
-  // member. We do not know the member's name, so skip the check by using a name that no member has.
+  // ReadEtcdDir() normally checks that the WAL belongs to the member called options.name. We do not
+  // know the member's name, so pass a name that no member has, which skips the check.
   options.name = "(any member)";
   options.learners_max = std::numeric_limits<int>::max();
   MS_ASSIGN_OR_RETURN(takeover::EtcdMember etcd, takeover::ReadEtcdDir(files, dir, options));
