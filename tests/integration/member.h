@@ -96,7 +96,8 @@ class TestMember {
     rpc::SnapshotOpener open_snapshot;
     rpc::StreamFn snapshot_handler = nullptr;
     int loops = 2;
-    // The pool that produces large responses. If it is null, the member uses its read pool.
+    // The thread pool that builds large responses. If it is null, the member uses the same pool as
+    // for other reads.
     WorkPool* long_response_pool = nullptr;
   };
   static Config DefaultConfig() {

@@ -26,19 +26,19 @@ class ClientChecker {
 
   // Returns a unique value, padded to `size` bytes.
   std::string NewValue(size_t size);
-  // Records that the write of `value` was refused. It is a violation if the write is ever applied.
+  // Records that the write of `value` was refused. The run fails if that write is ever applied.
   void Refused(std::string_view value);
 
   // Returns the newest revision that any client has seen.
   int64_t seen() const { return seen_; }
-  // Checks that a linearizable response is not older than `seen_before`, the result of seen() when
-  // the request was sent. `what` names the operation in a violation message.
+  // Checks that the revision of a linearizable response is at least `seen_before`. Pass the value
+  // that seen() had when the request was sent. `what` names the operation in the failure message.
   void CheckFresh(std::string_view what, const Response& response, int64_t seen_before);
-  // Checks that the response's revision has been committed, and advances seen(). Returns false if
-  // the check fails.
+  // Checks that the response's revision has been committed, and records it as seen by a client.
+  // Returns false if the check fails.
   bool CheckKnown(std::string_view what, const Response& response);
-  // Checks that a range response matches the History at revision `at`. A `limit` of 0 means no
-  // limit.
+  // Checks that a range response matches the recorded History at revision `at`. A `limit` of 0
+  // means no limit.
   void CheckRange(
       std::string_view key, std::string_view end, int64_t at, int64_t limit, const Response& response);
   // Returns true if the encoded key-value `record` equals `version`.

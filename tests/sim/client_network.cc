@@ -101,9 +101,9 @@ server::Responder ClientNetwork::ResponderOf(uint64_t call, bool barrier) {
   });
 }
 
-// Handles the server's reply to `call`. If `barrier` is true, a successful reply means that the
-// member is up to date for a linearizable read. The read then runs in a separate event, because
-// this method is called from inside one of the member's tasks.
+// Handles the server's reply to `call`. If `barrier` is true, the reply is for the ReadIndex step
+// of a linearizable read. The read itself is then scheduled as a separate simulator event, so that
+// it does not run inside the member's current task.
 void ClientNetwork::OnReply(uint64_t call, server::Reply&& reply, bool barrier) {
   const auto found = calls_.find(call);
   if (found == calls_.end() || Serving(found->second.node, found->second.incarnation) == nullptr) {

@@ -68,8 +68,8 @@ class ClientNetwork {
   // Returns the server that runs on `node`. Returns null if that server is not ready, if its
   // machine has lost power, or if the member has restarted since startup number `incarnation`.
   server::Server* Serving(int node, uint64_t incarnation) const;
-  // Runs `what` after the delay `after`. If the member is paused then, `what` waits until it
-  // resumes.
+  // Runs a callback after the given delay. If the member on `node` is paused at that time, the
+  // callback waits until the member resumes.
   void WhenAwake(int node, Span after, std::function<void()> what);
   const Node& node(int number) const { return *nodes_[static_cast<size_t>(number)]; }
 
@@ -81,8 +81,9 @@ class ClientNetwork {
     Span timeout;
     std::string request;  // The encoded request, for writes and ranges.
   };
-  // Delivers a request after a network delay and calls `start` with the server. The request is
-  // refused if the member is not serving, or if it is a learner and `also_by_learner` is false.
+  // Delivers a request to the member on `node` after a network delay, and then calls `start`. The
+  // request is refused if the member is not ready. A learner also refuses it unless
+  // `also_by_learner` is true.
   void Begin(int node,
              bool also_by_learner,
              Span timeout,
@@ -100,9 +101,8 @@ class ClientNetwork {
 
   World& world_;
   std::vector<std::unique_ptr<Node>>& nodes_;
-  // While a request is being submitted to the server, this holds its call number. Otherwise it is
-  // 0. A reply that arrives during the submission means that the server refused the request, so the
-  // request will never be applied.
+  // The call number of the request that is being submitted to the server right now, or 0. A reply
+  // that arrives during the submission is a refusal, so the request will never be applied.
   uint64_t refusable_ = 0;
   uint64_t next_call_ = 1;
   std::map<uint64_t, Call> calls_;

@@ -14,7 +14,8 @@ Cluster::Cluster(uint64_t seed, ClusterOptions options)
       network(world,
               options.quality,
               [this, one_history = options.one_history](int from, const raft::Message& message) {
-                // Ignore messages from an OldMember, whose node number lies outside the cluster.
+                // Check only messages from the cluster's own nodes. A higher node number belongs to
+                // an OldMember, which deliberately runs on outdated data.
                 if (one_history && static_cast<size_t>(from) < nodes.size()) {
                   CheckMessage(from, message);
                 }
@@ -81,8 +82,8 @@ int Cluster::Leader() const {
 void Cluster::CheckMessage(int from, const raft::Message& message) {
   using enum raft::MessageType;
   if (message.term == Term(0)) {
-    // Skip a message without a term. It is a snapshot that repairs a peer's lost store, which even
-    // a follower may send.
+    // Skip a message without a term. Such a message is a snapshot that repairs a peer's lost store.
+    // Followers send those too, so the sender need not be a leader.
     return;
   }
   if (message.type == kApp || message.type == kHeartbeat || message.type == kSnap) {

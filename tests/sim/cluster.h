@@ -41,7 +41,7 @@ class Cluster {
   Cluster(uint64_t seed, ClusterOptions options);
   ~Cluster();
 
-  // Starts every stopped member that is not marked absent. A failed startup is a violation.
+  // Starts every stopped member that is not marked absent. Fails the run if a member cannot start.
   void StartAll();
   // Returns the number of the node that a majority regards as leader, or -1 if there is none.
   int Leader() const;

@@ -72,9 +72,9 @@ class WalSizeTest : public ::testing::Test {
     cluster_.StartAll();
     cluster_.world.RunFor(seconds(10));
   }
-  // Sends `request` `count` times, and returns the highest number of WAL segments that the leader
-  // had meanwhile. The writes finish before the next periodic flush of the store, so the member
-  // cannot rely on that flush to release old segments.
+  // Sends `request` the given number of times, and returns the leader's peak number of WAL
+  // segments. The writes finish before the store's next periodic flush, so the member must release
+  // old segments without that flush.
   size_t Write(int count, server::RequestKind kind, const std::string& request) {
     const int leader = cluster_.Leader();
     size_t most = 0;

@@ -43,8 +43,8 @@ void DrawSettings(Dice& dice, server::Options* out) {
     out->watch_log_bytes = 1000;
     out->watch_chunk_bytes = 1000;
   }
-  // Set the limits on the memory and disk space that slow readers may hold very low, so that a
-  // stalled reader exceeds them even in a short run.
+  // Allow slow readers to retain only very little memory and disk space, so that a stalled reader
+  // exceeds these limits even in a short run.
   out->held_view_bytes_max = 8 << 10;
   out->reader_growth_bytes_max = 4 << 10;
   out->lease_checkpoint = dice.Chance(30);

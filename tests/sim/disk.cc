@@ -86,8 +86,8 @@ struct Disk::Inode {
     sizes.clear();
   }
 
-  // Simulates a power loss. The file gets one of the sizes that it has had since the last sync, and
-  // each sector keeps a random prefix of its pending writes.
+  // Simulates a power loss. The file reverts to a random size that it has had since the last sync.
+  // In each sector, the unsynced writes survive only up to a random point.
   void LoseAtRandom(Random& random) {
     sizes.push_back(durable.size());
     const uint64_t size = sizes[random.Below(sizes.size())];
@@ -178,8 +178,8 @@ class SimFile : public File {
     MS_RETURN_IF_ERROR(disk_.Alive(epoch_));
     const bool fits = Fits(offset + bytes.size());
     const Status status = disk_.Step();
-    // A write that the power loss interrupts still counts as pending, so some of its sectors may
-    // reach the disk.
+    // Record the write even if a power loss has just interrupted it, because some of its sectors
+    // may still reach the disk.
     if (fits && (status.ok() || disk_.off_)) {
       inode_->Put(offset, bytes);
     }

@@ -67,8 +67,9 @@ class Disk : public FileSystem {
   // Returns the number of steps so far. A step is an operation that modifies or syncs a file or a
   // directory. Steps are numbered from 1.
   uint64_t steps() const;
-  // Cuts the power during step `step`. An interrupted write or directory change may or may not
-  // reach the disk, and an interrupted sync has no effect. Passing 0 cancels the power cut.
+  // Cuts the power during the disk operation with the number `step` (see steps()). An interrupted
+  // write or directory change may or may not reach the disk, and an interrupted sync has no effect.
+  // Passing 0 cancels the power cut.
   void PowerOffAt(uint64_t step);
   // Cuts the power now. File operations fail until PowerOn() is called.
   void PowerOff();
@@ -76,12 +77,13 @@ class Disk : public FileSystem {
   // Restores the power and discards unsynced data according to `survival`. Files that were open
   // before remain unusable, and all file locks are released.
   void PowerOn(Survival survival, Random& random);
-  // Makes step `step` fail with `status` and have no effect. Other steps are unaffected.
+  // Makes the disk operation with the number `step` (see steps()) fail with `status` and have no
+  // effect. Other operations are unaffected.
   void FailAt(uint64_t step, Status status);
   // While `fails(path)` returns true, reading, opening and listing that path fail with EIO, and
   // Exists() returns false. The stored data does not change.
   void FailReadsWhile(std::function<bool(const std::string& path)> fails);
-  // Returns the error that a read of `path` would get from FailReadsWhile() now, or OK.
+  // Returns the error that FailReadsWhile() currently injects for `path`, or OK if there is none.
   Status TryRead(const std::string& path);
   // Returns how many operations have failed because of FailAt(), FailReadsWhile() or a full disk.
   uint64_t refusals() const;
@@ -98,7 +100,8 @@ class Disk : public FileSystem {
   void FlipBit(const std::string& path, uint64_t byte, int bit);
   // Returns the current content of a file, including unsynced writes. REQUIRES: the file exists.
   std::string Content(const std::string& path) const;
-  // Creates or replaces a file durably, without counting a step.
+  // Creates or replaces a file durably. The call does not count toward steps(), so it triggers no
+  // injected fault.
   void SetContent(const std::string& path, std::string bytes);
 
  private:

@@ -23,9 +23,9 @@ void Faults::FailDisk(Span length) {
   StartLater(node, length);
 }
 
-// Makes reads fail for a while, on one member or on all members, and restarts some of the affected
-// members meanwhile. If the errors last longer than a member retries (DiskRetry::kRetryTimeout),
-// that member may discard its store or its WAL.
+// Makes disk reads fail for a while, on one member or on all members. Some of the affected members
+// are restarted during that time. A member may discard its store or its WAL if the errors outlast
+// its retries (DiskRetry::kRetryTimeout).
 void Faults::FailReads(Span length) {
   if (DataIsMissing()) {
     return;
@@ -78,9 +78,9 @@ bool Faults::DataIsMissing() {
 // member must then recover without help. Returns null if no member may lose data at the moment.
 Node* Faults::StopVictim(Span length) {
   Node& node = AnyNode();
-  // Skip the fault if the member's saved copy of the member list is outdated, as it can be for a
-  // second after a membership change. A member that has lost its store needs that copy to find its
-  // peers.
+  // Skip the fault if the member list in the member's members.copy file is outdated. A member that
+  // has lost its store needs that file to find its peers. The file can lag for a second after a
+  // membership change.
   membership::Cluster noted(membership::Cluster::Options{});
   if (!node.running() || DataIsMissing() || cluster_.nodes.size() < 3 ||
       !server::LoadMembersCopy(node.disk(), node.member_dir(), &noted).ok() ||

@@ -96,7 +96,7 @@ void Faults::End() {
     node->disk().PowerOffAt(0);
     node->FailReads(Span(0));
     node->disk().SetCapacity(~uint64_t{0});
-    // FailDisk() may have scheduled an error for one of the next 20 steps. Cancel it.
+    // Cancel any error that FailDisk() has scheduled for one of the next 20 disk operations.
     for (uint64_t step = 1; step <= 20; ++step) {
       node->disk().FailAt(node->disk().steps() + step, absl::OkStatus());
     }
@@ -151,8 +151,8 @@ void Faults::StopGracefully(Span length) {
   }
 }
 
-// Stops a member for more than a minute, so that it may need a snapshot to catch up. In that time
-// the other members flush their stores and then discard old Raft log entries.
+// Stops a member for more than a minute, so that it may need a snapshot to catch up. A minute is
+// long enough for the other members to flush their stores and discard old Raft log entries.
 void Faults::StopForLong(Span length) {
   if (Node& node = AnyNode(); node.running()) {
     node.Stop();

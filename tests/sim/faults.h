@@ -22,7 +22,8 @@ struct FaultOptions {
   Span pause_max = std::chrono::seconds(20);  // The longest time between two faults.
   // The longest duration of a fault.
   Span length_max = std::chrono::seconds(10);
-  std::vector<std::string> only = {};  // The names of the enabled faults. Empty enables all.
+  // The names of the enabled faults. An empty list enables all faults.
+  std::vector<std::string> only = {};
 };
 
 class Faults {
@@ -81,8 +82,8 @@ class Faults {
   // Like Replace(), but may pause another member for `length` before each step.
   void ReplaceWhileFreezing(Span length);
   void FreezeThen(absl::AnyInvocable<void()> step);
-  // Sends a membership change to the member on node `via`. Reports a violation if the cluster
-  // accepts the change although the responsive voters no longer form a quorum afterward.
+  // Sends a membership change to the member on node `via`. Fails the run if the cluster accepts a
+  // change that leaves it without a quorum of responsive voters.
   void ChangeMembers(int via, server::MemberChange change, ClientNetwork::Done done);
   // The next four methods are the steps of Replace(), in order. Each step retries until it succeeds
   // and then starts the next step.
@@ -90,7 +91,7 @@ class Faults {
   void AddMember();
   void Join(const server::MembersResult& members);
   void Promote(MemberId id);
-  // Returns the number of a random node other than `than`.
+  // Returns the number of a random node other than the given one.
   int OtherNode(int than);
 
   // The minimal-quorum fault (quorum_faults.cc) changes the network partition at the moment when a
@@ -100,8 +101,8 @@ class Faults {
     // If true, the trigger matches messages when they arrive. If false, it matches them when they
     // are sent.
     bool arrives;
-    Term after;  // Only messages with a higher term match.
-    uint64_t count;  // The trigger fires at the `count`-th matching message.
+    Term after;  // Only messages with a term above this one match.
+    uint64_t count;  // The trigger fires when this many messages have matched.
   };
   void KeepMinimalQuorum(Span length);
   void IsolateMinority(int isolated);
@@ -131,15 +132,18 @@ class Faults {
   Node* damaged_ = nullptr;  // The node that has lost data and is recovering, or null.
   // True from the injection of read errors until all members have recovered from them.
   bool unreadable_ = false;
-  bool as_learner_ = false;  // True if the replacement joins as a learner and is not promoted yet.
-  // The members that were started on a data directory from before a restore. All except the last
-  // one have been stopped.
+  // True if Replace() adds the new member as a learner. It is reset once the learner is promoted.
+  bool as_learner_ = false;
+  // The members that StartOldMember() has started on a data directory from before a restore. Only
+  // the last of them can still be running.
   std::vector<std::unique_ptr<OldMember>> old_members_;
-  // How long members are paused during the current replacement. Zero means no pauses.
+  // How long FreezeThen() pauses a member during the current member replacement. Zero means no
+  // pauses.
   Span freeze_length_{0};
   std::optional<Trigger> trigger_;
   MonoTime minimal_quorum_until_{0};
-  bool isolate_leaders_ = false;  // True if the minimal-quorum fault isolates each new leader.
+  // True if the minimal-quorum fault (quorum_faults.cc) currently isolates each new leader.
+  bool isolate_leaders_ = false;
   Term newest_term_;  // The highest term seen in an append message.
   uint64_t partition_changes_ = 0;
   bool ended_ = false;

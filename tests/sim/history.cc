@@ -24,10 +24,11 @@ const std::string& ScheduledCompaction() {
   return key;
 }
 
-// Returns true for the backend entries that are left out when members are compared. These are the
-// revision of the last finished compaction, Mainstay's per-member metadata, and the auth revision.
-// The auth revision can differ because a snapshot in etcd's format always contains it, while a
-// member that never changed its auth data has no such entry.
+// Returns true if this backend entry may differ between healthy members:
+// - the revision of the last finished compaction;
+// - Mainstay's per-member metadata;
+// - the auth revision. A member that never changed its auth data has no such entry, unless it has
+//   installed a snapshot in etcd's format.
 bool IsMemberLocal(std::string_view entry_key) {
   static const std::string local_metadata = backend::StateKey("meta", "mainstay");
   static const std::string auth = backend::StateKey("auth", "authRevision");

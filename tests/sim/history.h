@@ -36,8 +36,8 @@ struct Change {
 // The changes of one revision.
 struct Commit {
   std::vector<Change> changes;
-  uint64_t hash = 0;  // A hash of the revision's backend keys and value log records.
-  Index index;  // The applied index of the first batch that contained the revision.
+  uint64_t hash = 0;  // A hash of the keys and values that this revision wrote to the backend.
+  Index index;  // The applied Raft index of the first write batch that contained this revision.
   MonoTime first_seen{0};
 };
 
@@ -60,12 +60,12 @@ class History {
   // Applies `batch` to `replica`, and reports a violation if the result differs from other members.
   void OnWrite(const backend::WriteBatch& batch, backend::AppliedPosition position, Replica* replica);
   // Returns the state of a store that a member has just opened, and checks it against the state
-  // that was recorded at the same applied index. `from_snapshot` means that a snapshot will be
-  // loaded into the store if it is empty.
+  // that was recorded at the same applied index. `from_snapshot` is true if an empty store is about
+  // to be filled from a snapshot.
   Replica OnOpen(int node, const backend::Backend& store, bool from_snapshot);
 
-  // Registers `replica` until Unregister(). A violation message compares the registered replicas to
-  // name the entries that differ.
+  // Registers `replica` until Unregister() is called. When stores diverge, the History compares the
+  // registered replicas so that its error message can name the differing entries.
   void Register(const Replica& replica) { replicas_.push_back(&replica); }
   void Unregister(const Replica& replica) { std::erase(replicas_, &replica); }
 
@@ -82,7 +82,8 @@ class History {
   const Commit& commit(int64_t revision) const {
     return commits_[static_cast<size_t>(revision - first_revision_)];
   }
-  // A change of a key and its revision. `change` is null if the key has never been written.
+  // A put or delete of a key, with the revision at which it happened. `change` is null if the key
+  // has never been written.
   struct Version {
     int64_t revision = 0;
     const Change* change = nullptr;
@@ -105,12 +106,13 @@ class History {
     uint64_t state = 0;
   };
   void Add(int64_t revision, Commit&& commit);
-  // Checks `replica` against the state first recorded at its applied index.
+  // Checks that `replica` has the same state as the first member that reached the same applied
+  // index.
   void Compare(const Replica& replica);
   std::string Differences(const Replica& replica) const;
   void TakeCommit(int64_t revision, Commit&& commit, Index index, Replica* replica);
-  // Checks a revision that member `node` loaded from a snapshot against the recorded revision. The
-  // loaded one may lack changes that a compaction has removed.
+  // Checks one revision that member `node` has loaded from a snapshot. It must match the recorded
+  // revision, apart from changes that a compaction has removed.
   void CheckLoaded(int64_t revision, const Commit& loaded, int node);
   // Checks that a fully loaded snapshot contains the current version of every live key.
   void FinishLoading(backend::AppliedPosition position, Replica* replica);
@@ -122,8 +124,8 @@ class History {
   std::vector<Commit> commits_;
   int64_t compacted_ = -1;
   std::map<std::string, std::vector<ChangeRef>, std::less<>> keys_;
-  // Maps an applied index to the state of the first member whose write batch ended at that index.
-  // Other members must have the same state there.
+  // The expected state at each applied index. The first member whose write batch ends at an index
+  // defines that state.
   std::unordered_map<uint64_t, Applied> applied_;
 };
 

@@ -1,6 +1,7 @@
-// Tests history IDs on a simulated cluster. Each new, restored or forced cluster must get its own
-// ID, and a member of another history must never disrupt it. Each scenario runs with many seeds,
-// which vary the timing.
+// Tests history IDs on a simulated cluster. A history ID tells a cluster apart from its restored
+// copies. Each bootstrap, restore and --force-new-cluster must create a new ID. A member with a
+// different ID must never disrupt the cluster. Each scenario runs with many seeds, which vary the
+// timing.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -36,8 +37,8 @@ class HistoryRig {
   int64_t RevisionOf(int i) { return node(i).server().View().revision(); }
 
   void Start(int i) { ASSERT_EQ(node(i).Start(), Status()); }
-  // Starts those of `members` that are stopped, at different times. Returns true if all of them
-  // become ready within 30 seconds.
+  // Starts each of `members` that is not running, with a random delay in between. Returns true if
+  // all `members` become ready within 30 seconds.
   bool Serve(const std::vector<int>& members) {
     for (const int i : members) {
       if (!node(i).running()) {
@@ -77,8 +78,8 @@ class HistoryRig {
     }
     return revision;
   }
-  // Raises the cluster's Raft term and lengthens its log. A member that keeps this data would then
-  // win any election against members that were restored from the earlier snapshot.
+  // Raises the cluster's Raft term and lengthens its log. A member with this data would win any
+  // election against members that were restored from an earlier snapshot.
   void AdvanceTermAndLog() {
     for (int term = 0; term < 3; ++term) {
       ASSERT_TRUE(Serve({0, 1, 2}));
@@ -128,9 +129,9 @@ class HistoryRig {
     node(i).Replace(std::move(joined));
   }
 
-  // Starts members 0 and 1, which were restored from a snapshot, and member 2, which still has its
-  // old data. The order is random. Expects that members 0 and 1 keep their new writes through
-  // elections, and that they never admit member 2.
+  // Starts members 0 and 1 (restored from a snapshot) and member 2 (still on its old data) in
+  // random order. Checks that members 0 and 1 always refuse member 2, and that their new writes
+  // survive elections.
   void ExpectOldMemberIsRefused() {
     if (Chance(50)) {
       Start(2);
@@ -312,8 +313,8 @@ TEST(HistoryIdTest, AnEtcdMemberOfTheSameRestoreIsAdmittedHoweverLateItStarts) {
     }
     rig.cluster.network.ActAs(2, Network::Implementation::kEtcd);
     ASSERT_TRUE(rig.Serve({0, 1}));
-    // Keep member 1 stopped while member 2, which acts as etcd, joins and becomes leader. When
-    // member 1 returns, it must follow that leader although it has never seen it.
+    // Stop member 1 while member 2, which imitates etcd, joins and becomes the leader. After its
+    // restart, member 1 must follow member 2 even though the two have never been connected.
     rig.node(1).Stop();
     ASSERT_TRUE(rig.Serve({0, 2}));
     ASSERT_GT(rig.Write(5), 0);
@@ -376,14 +377,14 @@ TEST(HistoryIdTest, AMemberThatRejoinsEmptyRefusesTheOldEtcdMemberOnceItHasCaugh
     rig.Start(2);
     ASSERT_TRUE(rig.Serve({0, 1}));
     const int64_t acknowledged = rig.Write(5);
-    // Let member 1 vote although it rejoins without data. Member 0 could not form a quorum
-    // otherwise, because member 2 is refused.
+    // Let member 1 vote although it rejoins without data. Member 0 needs that vote for a quorum,
+    // because it refuses member 2, whose data predates the restore.
     rig.node(1).options().force_vote = true;
     rig.EmptyAndRejoin(1, /*served_before=*/false);
     rig.Run(std::chrono::seconds(5));
-    // Let the old member 2 connect to member 1 while member 1 is still empty. Then block member 2's
-    // messages until member 1 has caught up. Member 1 must refuse member 2 from then on, although
-    // the connection is already open.
+    // Let member 2, which has data from before the restore, connect to member 1 while member 1 is
+    // still empty. Block member 2's messages until member 1 has caught up. Member 1 must then
+    // refuse member 2, even on the connection that is already open.
     rig.Start(1);
     ASSERT_TRUE(rig.cluster.network.HaveStream(1, 2));
     rig.cluster.network.Cut(2, 1);

@@ -172,8 +172,8 @@ class Auditor : public Client {
   }
 
  private:
-  // Maps a compaction revision to a hash. Only hashes with equal compaction revisions are
-  // comparable.
+  // The HashKV results so far, by compact revision. Two hashes are comparable only if their compact
+  // revisions are equal.
   using Hashes = std::map<int64_t, uint32_t>;
   void RequestHash(int member, int64_t at, Hashes found) {
     if (member == c_.members) {

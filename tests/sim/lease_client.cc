@@ -39,8 +39,8 @@ class LeaseClient : public Client {
   }
 
  protected:
-  // Returns the wait before the next operation. Unlike other clients, this one does not pause
-  // during the run's quiet periods, because its lease would expire.
+  // Returns the delay before the next operation. Unlike the other clients, this client stays active
+  // while the simulated load is idle, because its lease would otherwise expire.
   Span NextPause() override {
     // Sometimes time the renewal so that it races with the expiry of the lease.
     const Span left = until_ - c_.world.now();

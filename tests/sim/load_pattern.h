@@ -16,8 +16,8 @@ class LoadPattern {
     Advance();
     return !steady_ && world_.now() >= from_;
   }
-  // Returns how long a client waits before its next request. The wait lasts until the next busy
-  // period, plus a random time of at most `pause_max`.
+  // Returns how long a client waits before its next request: until the next period of load begins,
+  // plus a random time of at most `pause_max`.
   Span Pause(Span pause_max) {
     if (steady_) {
       return world_.Between(Span(0), std::max(pause_max, kSteadyPauseMax));

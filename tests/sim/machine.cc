@@ -76,8 +76,8 @@ void Process::Schedule(const std::shared_ptr<Thread>& thread, MonoTime at) {
     return;
   }
   thread->at = at;
-  // The event does nothing if the task has been stopped or rescheduled by the time it fires.
-  // Capturing only `thread` keeps the lambda small enough to avoid a heap allocation.
+  // Schedule the run. The callback does nothing if the task has meanwhile been stopped or
+  // rescheduled. It captures only `thread`, which keeps it small enough to avoid a heap allocation.
   world_.At(at, [thread] {
     if (!thread->stopped && thread->at == thread->process->world_.now()) {
       thread->process->Run(thread);

@@ -18,7 +18,7 @@ namespace mainstay::sim {
 // its wall time can jump.
 class MachineClock : public Clock {
  public:
-  // The clock gains `drift_ppm` microseconds per second, or loses them if the value is negative.
+  // The clock runs fast by `drift_ppm` microseconds per second. A negative value makes it run slow.
   MachineClock(World& world, int64_t drift_ppm);
   MonoTime Now() const override { return ToMachine(world_.now()); }
   WallTime WallNow() const override { return ToMachine(world_.now()) - mono_ + wall_; }
@@ -26,7 +26,7 @@ class MachineClock : public Clock {
   void StepWall(Span by) { wall_ += by; }
   // Converts the simulator's global time to the monotonic time of this machine.
   MonoTime ToMachine(MonoTime at) const { return at + at * drift_ppm_ / kMillion + mono_; }
-  // Converts a time of this clock to World time, rounding up.
+  // Converts a monotonic time of this machine to the simulator's global time, rounding up.
   MonoTime ToWorld(MonoTime at) const {
     const Span ran = at - mono_;
     return ran - ran * drift_ppm_ / (kMillion + drift_ppm_) + Span(drift_ppm_ == 0 ? 0 : 1);
@@ -43,7 +43,8 @@ class MachineClock : public Clock {
 
 // The scheduling and disk latencies of a machine.
 struct Latencies {
-  // The longest usual delay between Wake() and RunOnce().
+  // The longest normal delay between waking a task and running it. `late_percent` adds longer
+  // delays.
   Span wake_max = std::chrono::microseconds(50);
   // The delay between consecutive RunOnce() calls of a busy task.
   Span step = std::chrono::microseconds(10);

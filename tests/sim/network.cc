@@ -13,8 +13,8 @@ namespace {
 constexpr Span kNotifyDelayMax = std::chrono::milliseconds(2);
 // The percentage of snapshots that are sent in etcd's database format.
 constexpr double kDatabasePercent = 25;
-// The percentage of snapshot chunks in which a lossy network flips a bit. This applies only to
-// snapshots in Mainstay's entry stream format.
+// The percentage of snapshot chunks in which a lossy network flips a bit. Only snapshots in
+// Mainstay's own format are damaged, not those in etcd's database format.
 constexpr double kDamagedPercent = 2;
 constexpr uint64_t kSnapshotChunks = 4;
 
@@ -85,7 +85,8 @@ class Network::Links : public transport::Peers {
     return up == network_.up_.end() ? kNever : clock_.ToMachine(up->second);
   }
 
-  // Runs `what` after a random delay of at most `within`, unless this process has exited by then.
+  // Runs a callback after a random delay of at most `within`, unless this process has exited by
+  // then.
   template <class What>
   void Later(Span within, What what) {
     network_.world_.After(
@@ -279,9 +280,9 @@ void Network::Links::SendCall(MemberId to,
 
 // ---- Snapshots
 
-// The state of one snapshot transfer. The scheduled events of the transfer share ownership of this
-// object, so it is destroyed when the transfer finishes or is abandoned. The destructor then
-// reports the result to the sender and releases the receiver's sink.
+// The state of one snapshot transfer. The transfer's scheduled events share ownership of this
+// object, so it is destroyed when the transfer finishes or is abandoned. The destructor reports the
+// result to the sender and releases the receiver's SnapshotSink.
 struct Network::Links::Transfer {
   ~Transfer() {
     const std::shared_ptr<Network*> alive = network.lock();

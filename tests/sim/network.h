@@ -59,8 +59,8 @@ class Network {
   void HealAll();
   bool IsCut(int from, int to) const { return cuts_.contains({from, to}); }
   // The server implementations that a node can imitate. kEtcd and kOlderMainstay (version 0.1.0)
-  // neither send nor check a history ID. In addition, kEtcd does not serve the peer requests that
-  // only Mainstay has.
+  // neither send nor check a history ID, which tells a cluster apart from its restored copies.
+  // kEtcd also lacks Mainstay's additional peer endpoints.
   enum class Implementation : uint8_t { kCurrent, kOlderMainstay, kEtcd };
   // Makes the peer transport of `node` behave like that of `implementation` from now on.
   void ActAs(int node, Implementation implementation) { implementations_[node] = implementation; }
@@ -83,12 +83,11 @@ class Network {
   Links* Find(MemberId id) const;
   Span Delay();
   bool KnowsHistories(int node) { return implementations_[node] == Implementation::kCurrent; }
-  // Returns true if the member `to` accepts requests from the member `from`. A member refuses a
-  // peer whose history ID shows that it belongs to a different history.
+  // Returns true if member `to` accepts requests from member `from`. A member refuses a peer with a
+  // different history ID, such as a peer whose data predates a restore.
   bool Admits(Links& to, Links& from);
-  // Returns true if the peer stream between two processes is open. Opening it requires that each
-  // process admits the other. After a refusal, the next attempt is made no sooner than kRedial
-  // later.
+  // Returns true if the peer stream between two processes is open. The stream opens only if
+  // Admits() is true in both directions. After a refusal, the next attempt waits at least kRedial.
   bool HaveStream(Links& a, Links& b);
   MonoTime Arrival(Direction direction);
   void Attach(Links& links);
@@ -106,13 +105,14 @@ class Network {
   Tap tap_;
   Incarnation next_incarnation_ = 1;
   uint64_t next_transfer_ = 1;
-  // Each snapshot transfer holds a weak pointer to `self_`, to detect that the Network has been
-  // destroyed. Events that remain in the World can keep a transfer alive beyond that point.
+  // Lets a snapshot transfer detect, through a weak pointer, that this Network has been destroyed.
+  // A transfer can outlive the Network, because scheduled simulator events keep the transfer alive.
   const std::shared_ptr<Network*> self_ = std::make_shared<Network*>(this);
   std::map<int, Links*> links_;  // The transport of each running process, by node number.
   std::map<Direction, bool> cuts_;
   std::map<int, Implementation> implementations_;
-  // The next dial time of the stream between two processes, or kNever if the stream is open.
+  // For each pair of processes, the earliest time of the next connection attempt, or kNever if
+  // their stream is open.
   std::map<std::pair<Incarnation, Incarnation>, MonoTime> next_dial_;
   // The time at which each working link came up. The key is the pair of node numbers, smaller
   // number first.

@@ -58,8 +58,8 @@ Status Node::Start() {
   return absl::OkStatus();
 }
 
-// Handles a fatal server error as main() does, by exiting without further disk writes. The error is
-// a violation unless a disk fault, a power loss or the member's removal explains it.
+// Handles a fatal server error as main() does: the member exits without further disk writes. Also
+// fails the run, unless a disk fault, a power loss or the member's removal explains the error.
 void Node::OnFatal(const Status& status) {
   const bool disk_failed = disk_.refusals() > refusals_;
   if (disk_.powered() && !disk_failed && !server::WasRemoved(status)) {
@@ -125,8 +125,8 @@ void Node::EraseDataDir() {
                 p_.world.random());  // The power cycle cancels all scheduled disk faults.
   disk_.SetCapacity(~uint64_t{0});
   MS_CHECK(disk_.RemoveTree(p_.options.data_dir).ok());
-  // Make the removal durable before the member writes anything new. A power cycle in which all data
-  // survives has the effect of a sync.
+  // Make the removal durable before the member writes anything new. A power cycle with
+  // Survival::kEverything syncs the whole simulated disk.
   disk_.PowerOff();
   disk_.PowerOn(Survival::kEverything, p_.world.random());
 }

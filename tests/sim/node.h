@@ -99,9 +99,9 @@ class Node {
   MachineClock clock_;
   Disk disk_;
   MonoTime reads_fail_until_{0};
-  // Retries failed disk reads. A real member sleeps between attempts, but virtual time cannot
-  // advance inside a call. The callback simulates the sleep by making the read fault end that much
-  // earlier.
+  // Retries failed disk reads. A real member sleeps between attempts, but simulated time cannot
+  // advance during a call. So instead of sleeping, the callback shortens the read fault by the
+  // length of the sleep.
   DiskRetry retry_{clock_, [this](Span pause) { reads_fail_until_ -= pause; }};
   const std::unique_ptr<FileSystem> files_ = NewRetryingFileSystem(disk_, retry_);
   Survival survival_ = Survival::kEverything;

@@ -1,8 +1,8 @@
 // OldMember simulates a member that is started on a data directory from before a restore.
 //
-// The old member has the same cluster ID and member ID as a current member, but another history ID.
-// Its Raft term is usually higher and its log longer, so it would win an election if the other
-// members admitted it.
+// The old member has the same cluster ID and member ID as a current member. Only its history ID,
+// which changes at each restore, tells it apart. Its Raft term is usually higher and its log
+// longer, so it would win an election if the other members accepted it.
 #pragma once
 
 #include <cstdint>
@@ -14,15 +14,15 @@ namespace mainstay::sim {
 
 class OldMember {
  public:
-  // Creates the old data by running a second cluster with the same flags in a separate World. Then
-  // takes the data directory of the member that has the same ID as `current`, and starts a member
-  // with that directory on the network of `cluster`.
+  // Starts a member with an outdated data directory on the network of `cluster`. The directory
+  // comes from a second cluster, which runs with the same flags in a separate World. The started
+  // member has the same ID as `current`.
   // REQUIRES: `current` is not running.
   OldMember(Cluster& cluster, Node& current);
   ~OldMember();
 
   bool running() const { return node_->running(); }
-  // Stops the member. It is a violation if the member has followed a leader or applied an entry.
+  // Stops the member. Reports a violation if it has followed a leader or applied an entry.
   void Leave();
 
  private:

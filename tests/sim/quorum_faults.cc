@@ -17,16 +17,17 @@ using raft::MessageType;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-// If the awaited Raft message does not occur, the network partition changes anyway, after a random
-// time between kStepMin and kStepMax.
+// The minimal-quorum fault normally changes the network partition when it sees a chosen Raft
+// message. If that message never comes, the partition changes after a random time between kStepMin
+// and kStepMax.
 constexpr Span kStepMin = seconds(1);
 constexpr Span kStepMax = seconds(6);
 constexpr Span kStallTimeMax = seconds(3);
 constexpr uint64_t kCountMax = 8;
-// When the fault isolates new leaders, it picks one of these limits at random. The new leader may
-// send at most that many append messages before it is cut off. With the smallest limit it
-// replicates nothing, with the middle ones it replicates some entries of earlier terms, and with
-// the largest it works normally for a while.
+// How many append messages a new leader may send before the minimal-quorum fault isolates it. The
+// fault picks one limit at random. The smallest limit lets the leader replicate nothing, and the
+// largest lets it work normally for a while. The middle limits let it replicate some entries of
+// earlier terms.
 constexpr uint64_t kLeaderMessageLimits[] = {1, 2, 6, 100};
 
 constexpr MessageType kTriggerTypes[] = {
@@ -53,9 +54,9 @@ void Faults::KeepMinimalQuorum(Span length) {
   IsolateMinority(ChooseIsolatedNode());
 }
 
-// Replaces the current network partition with a new one that cuts off the node `isolated`. In
-// larger clusters more nodes are cut off, but always a minority. Then chooses the trigger for the
-// next change. If the fault has ended, this method heals the network instead.
+// Replaces the current network partition with one that cuts off a minority, including the node
+// `isolated`. Then chooses the Raft message that will trigger the next partition change. If the
+// fault has ended, heals the network instead.
 void Faults::IsolateMinority(int isolated) {
   cluster_.network.HealAll();
   const uint64_t step = ++partition_changes_;
@@ -103,9 +104,9 @@ void Faults::OnMessage(int from, int to, const raft::Message& message, bool arri
   if (trigger_ && trigger_->type == message.type && trigger_->arrives == arrives &&
       message.term > trigger_->after && --trigger_->count == 0) {
     trigger_.reset();
-    // Handle the trigger in a separate event. The handler may crash the member, and that member's
-    // code is still on the call stack here. The delay is usually zero, so that the fault strikes
-    // before the message has any further effect.
+    // Inject the fault in a separate simulator event, because the fault may crash a member whose
+    // code is still on the call stack. Usually schedule that event without delay, so that the
+    // message has no further effect first.
     const Span delay =
         isolate_leaders_ || world_.Chance(60) ? Span(0) : world_.Between(Span(0), milliseconds(2));
     world_.After(delay, [this, from, to, step = partition_changes_] {

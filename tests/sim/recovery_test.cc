@@ -51,7 +51,7 @@ class Rig {
     }
   }
   // Starts all members. Returns true if each becomes ready and has every acknowledged revision. The
-  // History checks that the content of those revisions is the same on all members.
+  // History class separately checks that the members agree on the content of those revisions.
   bool AllServeEverything() {
     cluster.StartAll();
     const auto whole = [this](const std::unique_ptr<Node>& one) {
@@ -143,9 +143,9 @@ TEST(RecoveryTest, DamagedMemberRecoversFromItsPeers) {
   }
 }
 
-// A member installs a snapshot and then loses one WAL segment before it has flushed the new store.
-// It must recover, whichever segment is lost. This case is difficult because an unflushed store
-// looks the same as one whose installation was interrupted by a crash.
+// A member installs a snapshot, and then loses one WAL segment before its first flush of the new
+// store. The member must recover, whichever segment is lost. This is difficult because the
+// unflushed store looks like an interrupted snapshot installation.
 TEST(RecoveryTest, RecoversFromLosingAnyWalSegmentAfterASnapshot) {
   for (const bool store_was_faulty : {false, true}) {
     for (size_t lost = 0, count = 1; lost < count; ++lost) {
@@ -165,8 +165,8 @@ TEST(RecoveryTest, RecoversFromLosingAnyWalSegmentAfterASnapshot) {
       }
       ASSERT_TRUE(rig.AllServeEverything());
       ASSERT_THAT(rig.node(0).store_dir(), HasSubstr("/store-"));
-      // Keep the new store unflushed during the following writes by stalling the timer task, which
-      // would start the flush.
+      // Stall the timer task, which starts the store's flushes, so that the newly installed store
+      // stays unflushed during the following writes.
       rig.node(0).process().Stall("timer", rig.cluster.world.now() + seconds(10));
       rig.Write(40);
       const std::vector<std::string> segments = rig.Kill(0).FilesBelow("/m0/member/wal");
@@ -179,7 +179,7 @@ TEST(RecoveryTest, RecoversFromLosingAnyWalSegmentAfterASnapshot) {
   }
 }
 
-// Commits writes on members 0 and 1 only. Then removes the path `lost` from member 1, and restarts
+// Commits writes on members 0 and 1 only. Then deletes the given path on member 1, and restarts
 // members 1 and 2 while member 0 stays down.
 void LoseTheSecondCopy(Rig& rig, const std::string& lost) {
   ASSERT_TRUE(rig.AllServeEverything());
@@ -231,7 +231,7 @@ TEST(RecoveryTest, WrongWalDirOnAllMembersCanBeReverted) {
   }
 }
 
-// Returns the paths of all files that exist only if a member has discarded its store or its WAL.
+// Returns the paths of all files that show that a member has discarded its store or its WAL.
 std::vector<std::string> DiscardedFiles(Rig& rig) {
   std::vector<std::string> out;
   for (const std::unique_ptr<Node>& node : rig.cluster.nodes) {

@@ -55,8 +55,9 @@ void Faults::ReplaceWhileFreezing(Span length) {
   FreezeThen([this, id] { RemoveMember(id); });
 }
 
-// Runs `step`, and sometimes pauses another member first. A pause is harder for the leader to
-// detect than a crash, because the connections of a paused process stay open.
+// Sometimes pauses a member other than the one being replaced, and then runs `step`. A pause is
+// harder for the leader to detect than a crash, because the connections of a paused process stay
+// open.
 void Faults::FreezeThen(absl::AnyInvocable<void()> step) {
   Node& node = *cluster_.nodes[static_cast<size_t>(OtherNode(replaced_->number()))];
   if (freeze_length_ == Span(0) || ended_ || !node.running() || world_.Chance(25)) {
@@ -121,8 +122,8 @@ void Faults::AddMember() {
         if (response.ok()) {
           return Join(std::get<server::MembersResult>(response.body));
         }
-        // The request may have failed because an earlier attempt, whose response was lost, already
-        // added the member. If the member list contains the new member, continue with Join().
+        // Check whether the member was added despite the error, and if so, continue with Join(). An
+        // earlier attempt may have added it and lost the response.
         if (const Node& node = *cluster_.nodes[static_cast<size_t>(via)];
             response.outcome == Response::Outcome::kResponded && node.running()) {
           server::MembersResult members{MemberId(0), node.server().Members()};
@@ -154,9 +155,9 @@ void Faults::Join(const server::MembersResult& members) {
   FreezeThen([this, id = members.changed] { Promote(id); });
 }
 
-// Promotes the new member if it is a learner. Then waits until the new member is ready before it
-// allows the next replacement. An earlier replacement could remove the only member that knows about
-// the new member, and the remaining members would then wait forever for the removed one.
+// Promotes the new member if it is a learner, and allows the next replacement only once the new
+// member is ready. Otherwise that replacement could remove the only member that knows about the new
+// member. The remaining members would then wait forever for the removed one.
 void Faults::Promote(MemberId id) {
   if (!as_learner_) {
     if (replaced_->ready()) {

@@ -13,16 +13,16 @@ namespace mainstay::sim {
 struct RunOptions {
   uint64_t seed = 1;
   int members = 3;
-  // The simulated time with faults. A recovery phase of 75 seconds follows it.
+  // How long faults are injected, in simulated time. A recovery phase of 75 seconds follows.
   Span length = std::chrono::seconds(60);
-  std::string workload = "mixed";  // One of kv, objects, watch, lease and mixed.
-  // The names of the enabled faults. Empty enables all, and "none" disables all.
+  std::string workload = "mixed";  // One of "kv", "objects", "watch", "lease" and "mixed".
+  // The names of the enabled faults. An empty list enables all faults, and "none" disables all.
   std::vector<std::string> faults = {};
 };
 
 struct RunResult {
   std::vector<std::string> violations;  // Empty if all checks passed.
-  // A hash of the run's events. The same options always give the same trace.
+  // A hash of the run's events. The same options always give the same hash.
   uint64_t trace = 0;
   Span simulated{0};
   uint64_t events = 0;
@@ -32,7 +32,7 @@ struct RunResult {
   int64_t revision = 0;
 };
 
-// Runs a simulation until it ends or until the first violation.
+// Runs a simulation until it ends or a check fails.
 RunResult Run(const RunOptions& options);
 // Returns the command line that reproduces a run.
 std::string CommandOf(const RunOptions& options);

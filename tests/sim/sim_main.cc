@@ -1,5 +1,5 @@
-// The mainstay_sim command runs the cluster simulator on a range of seeds. At the first violation
-// it prints the command that reproduces the run and exits with status 1. See
+// The mainstay_sim command runs the cluster simulator on a range of seeds. At the first failed
+// check it prints the command that reproduces the run and exits with status 1. See
 // docs/internals/simulator.md.
 #include <algorithm>
 #include <cstdio>
@@ -36,8 +36,8 @@ struct Command {
   bool log = false;
 };
 
-// Prints log lines with their virtual time. A failed MS_CHECK aborts the process, so a fatal line
-// is followed by the command that reproduces the run.
+// Prints log lines with their simulated time. After a fatal line it also prints the command that
+// reproduces the run, because the process is about to abort.
 class SeedSink : public LogSink {
  public:
   explicit SeedSink(const Command& command) : command_(command) {}

@@ -47,10 +47,10 @@ class StalledReader : public std::enable_shared_from_this<StalledReader> {
 
  private:
   static constexpr Span kPollInterval = std::chrono::milliseconds(100);
-  // The member must abort a reader that delays a compaction once the store has grown by
-  // reader_growth_bytes() (one "budget"). The check tolerates this many budgets of growth. More
-  // than one is needed because an earlier compaction may use up a budget of its own, and because a
-  // batch of writes can overshoot each budget.
+  // How far the store may grow while this reader delays a compaction, in multiples of
+  // reader_growth_bytes(). The member should abort the reader after one multiple. The test allows
+  // more, because an earlier compaction may take a multiple of its own and write batches can
+  // overshoot.
   static constexpr int kBudgetsMax = 4;
 
   void SchedulePoll() {
@@ -86,8 +86,8 @@ class StalledReader : public std::enable_shared_from_this<StalledReader> {
 
   void CheckRetainedMemory() {
     constexpr std::string_view kGauge = "\nmainstay_readers_retained_bytes ";
-    // Rendering all metrics is slow, so check the gauge in only 3 % of the polls and in the final
-    // poll.
+    // Skip this check in 97 % of the polls, because rendering the metrics page is slow. Never skip
+    // it in the final poll.
     if (world_.now() < until_ && !world_.Chance(3)) {
       return;
     }
@@ -119,7 +119,7 @@ class StalledReader : public std::enable_shared_from_this<StalledReader> {
   bool delays_compaction() const {
     return node_.server().View().compact_revision() > cursor_->read_revision();
   }
-  // Returns true if `status` is OK. Any error but an injected read error is a violation.
+  // Returns true if `status` is OK. Fails the run on any error other than an injected read error.
   bool Check(const Status& status) {
     if (!status.ok() && !IsTransientDiskError(Message(status))) {
       Fail("got an error: " + std::string(Message(status)));
@@ -135,16 +135,17 @@ class StalledReader : public std::enable_shared_from_this<StalledReader> {
   const uint64_t incarnation_;
   const uint64_t stores_installed_;
   const MonoTime until_;
-  // If true, the reader reads one key-value at each poll. If false, it reads nothing until
-  // `until_`.
+  // If true, the reader reads one key-value at each poll. If false, it reads nothing before the
+  // time `until_`.
   const bool crawls_;
   std::optional<mvcc::RangeCursor> cursor_;
-  // A second hold on the same revision. It simulates another request of this client that is still
-  // waiting for a thread.
+  // Holds the same revision as `cursor_`. It simulates a second request of this client that is
+  // still waiting for a thread.
   mvcc::HeldView queued_;
   BufferChain expected_, received_;
-  // The store's size from which its growth is measured while this reader delays a compaction. It is
-  // reset each time the growth exceeds reader_growth_bytes().
+  // The baseline for measuring the store's growth while this reader delays a compaction. Whenever
+  // the growth exceeds reader_growth_bytes(), the baseline is reset and `budgets_used_` is
+  // incremented.
   int64_t budget_start_size_ = INT64_MAX;
   int budgets_used_ = 0;
 };

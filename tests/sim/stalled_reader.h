@@ -13,8 +13,9 @@
 
 namespace mainstay::sim {
 
-// Starts a stalled reader on `node`. It reads the rest of its response after `length`, and gives up
-// if the member stops. REQUIRES: node.ready().
+// Starts a client that requests all keys from `node` and then stalls. After the duration `length`,
+// the client reads the rest of the response. It gives up if the member stops.
+// REQUIRES: node.ready().
 void StartStalledReader(World& world, Node& node, Span length);
 
 }  // namespace mainstay::sim

@@ -201,8 +201,8 @@ class WatchClient : public Client {
   }
 
   void OnCanceled(Watch& watch, const etcdserverpb::WatchResponse& message) {
-    // Compute the oldest revision that the watch needs. With prev_kv, that is the revision before
-    // `watch.next`, which holds the previous values.
+    // Compute the oldest revision that the watch needs. With prev_kv, the watch also needs revision
+    // `watch.next` - 1 for the previous values.
     const int64_t needed = watch.next - (watch.prev_kv ? 1 : 0);
     if (message.compact_revision() == 0 || message.compact_revision() > c_.history.compacted() ||
         needed >= message.compact_revision()) {
@@ -271,7 +271,8 @@ class WatchClient : public Client {
       return !event.has_prev_kv();
     }
     const History::Version before = c_.history.Find(change.key, revision - 1);
-    // The previous value may be missing only if there was none or it has been compacted.
+    // An event may lack prev_kv only if the key did not exist before, or if the previous value has
+    // been compacted.
     return event.has_prev_kv()
                ? before.live() && event.prev_kv().mod_revision() == before.revision &&
                      event.prev_kv().value() == before.change->value

@@ -16,9 +16,9 @@ constexpr Span kPing = std::chrono::seconds(5);
 
 }  // namespace
 
-// The state of a watch stream, shared by the client's WatchStream and the member's watch::Hub. It
-// can outlive the WatchStream, because the hub keeps it until the hub has processed the end of the
-// stream.
+// The state of a watch stream, shared by the client's WatchStream and the member's watch::Hub. The
+// hub keeps this state alive until it has processed the end of the stream, possibly after the
+// WatchStream is gone.
 class WatchStream::Connection : public watch::StreamSink, public std::enable_shared_from_this<Connection> {
  public:
   Connection(World& world, ClientNetwork& client_network, const Node& node, size_t fragment_bytes, Events events)
@@ -43,13 +43,15 @@ class WatchStream::Connection : public watch::StreamSink, public std::enable_sha
     closed_ = true;
     SendToMember([](watch::Hub& hub, watch::StreamId id) { hub.CloseStream(id); });
   }
-  // Runs `what` on the member after a network delay. The requests of one stream stay in order.
+  // Runs the given callback on the member after a network delay. The callbacks of one stream run in
+  // order.
   void SendToMember(std::function<void(watch::Hub&, watch::StreamId)> what) {
     to_member_ = std::max(to_member_, world_.now() + client_network_.Delay());
     requests_.push_back(std::move(what));
     world_.At(to_member_, [self = shared_from_this()] {
-      // Run the oldest queued request rather than the one that scheduled this event. If the member
-      // is paused, the events can fire out of order, but the requests must stay in order.
+      // Run the oldest queued request, which need not be the request that scheduled this callback.
+      // The callbacks can run out of order after the member was paused, but the requests must stay
+      // in order.
       self->client_network_.WhenAwake(self->node_, Span(0), [self] {
         const auto oldest = std::move(self->requests_.front());
         self->requests_.pop_front();

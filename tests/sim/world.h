@@ -41,19 +41,21 @@ class World {
                       random_.Below(static_cast<uint64_t>((to - from).count()) + 1)));
   }
 
-  // Schedules `what` to run at `when`. A time in the past counts as now.
+  // Schedules a callback to run at the time `when`. A time in the past counts as now.
   void At(MonoTime when, absl::AnyInvocable<void()> what);
-  // Schedules `what` to run after `delay`.
+  // Schedules a callback to run after `delay`.
   void After(Span delay, absl::AnyInvocable<void()> what) { At(now_ + delay, std::move(what)); }
-  // Runs events until the time `end` or until the first violation.
+  // Runs events until the time `end`, or until a check fails.
   void RunUntil(MonoTime end);
-  // Runs events for the virtual duration `span`, or until the first violation.
+  // Runs events for the virtual duration `span`, or until a check fails.
   void RunFor(Span span) { RunUntil(now_ + span); }
 
-  // Returns the most recently created World that still exists, or null. Log lines use its time.
+  // Returns the most recently created World that still exists, or null. The log sink takes its
+  // timestamps from that World.
   static const World* current() { return current_; }
 
-  // Records a failed check, which stops the run. Later violations may be effects of the first.
+  // Records a failed check (a violation) and stops the run. If several are recorded, the later ones
+  // may be consequences of the first.
   void Violation(std::string what);
   bool failed() const { return !violations_.empty(); }
   const std::vector<std::string>& violations() const { return violations_; }
@@ -67,7 +69,9 @@ class World {
   struct Event {
     MonoTime at;
     uint64_t number;
-    uint32_t slot;  // The index of the callback in `slots_`. This keeps heap elements small.
+    // Index of the event's callback in `slots_`. The callback is stored separately to keep heap
+    // elements small.
+    uint32_t slot;
     // The order is reversed so that the earliest event is at the top of the max-heap.
     bool operator<(const Event& other) const {
       return at != other.at ? at > other.at : number > other.number;
@@ -93,8 +97,8 @@ class World {
   };
   static constexpr Span kNear = std::chrono::milliseconds(1);
 
-  // Returns true if an event is due at or before `end`. In that case, the earliest event is at the
-  // top of the heap `near_` when this method returns.
+  // Returns true if an event is due at or before `end`. If so, it leaves the earliest event at the
+  // top of the heap `near_`.
   bool NextBy(MonoTime end);
 
   static inline const World* current_ = nullptr;

@@ -122,9 +122,9 @@ class ManualExecutor : public Executor {
     Task* task;
     Handle* handle;
   };
-  // Runs a task once, and returns true if it did any work. If the task then claims to be idle
-  // (HasMore() is false and it was not woken), runs it again to check that claim. A real thread
-  // would go to sleep at that point and leave any remaining work undone.
+  // Runs a task once, and returns true if it did any work. If the task then reports that it is
+  // idle, runs it again to verify that no work is left. A real thread would go to sleep at that
+  // point and leave such work undone.
   bool Run(Handle* handle) {
     Entry* entry = Find(handle);
     handle->woken = false;

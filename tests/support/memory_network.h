@@ -36,8 +36,8 @@ class MemoryNetwork {
       }
     }
   }
-  // Isolates `a` and immediately tells the other members that it has disconnected. `a` itself is
-  // not notified.
+  // Cuts member `a` off from all other members, and tells them at once that `a` has disconnected.
+  // Member `a` itself is not notified.
   void HangUp(MemberId a) {
     Isolate(a);
     for (const auto& [id, endpoint] : endpoints_) {

@@ -201,8 +201,8 @@ class Load {
 }  // namespace mainstay::bench
 
 int main(int argc, char** argv) {
-  // SIGUSR1 ends the run. The parent may have blocked that signal, so that it cannot kill this
-  // process during startup. Install the handler first, and then unblock all signals.
+  // Install the handler for SIGUSR1, which ends the run, and only then unblock all signals. The
+  // parent process may have blocked SIGUSR1 so that an early signal cannot kill this process.
   std::signal(SIGUSR1, [](int) { mainstay::bench::stop_requested = 1; });
   sigset_t none;
   sigemptyset(&none);

@@ -32,8 +32,9 @@ struct Options {
   std::string order;
   std::string prefix = "/registry/bench/";
   bool fill = true;
-  std::vector<int> pids;  // The first process is the server that the clients connect to.
-  std::string count;  // A comma-separated list of perf events.
+  // IDs of the server processes to measure. The clients connect to the first one.
+  std::vector<int> pids;
+  std::string count;  // The perf events to count, separated by commas.
   TlsFiles tls;
 
   int workers() const { return connections * streams; }

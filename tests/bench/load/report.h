@@ -13,7 +13,9 @@ namespace mainstay::bench {
 struct Tally {
   LatencyHistogram all;
   std::array<LatencyHistogram, kKinds> of_kind;
-  LatencyHistogram of_events;  // The time from a put to its watch event. Needs --noise=1.
+  // The time from a put to its watch event. It is measured only with --noise=1, which puts a
+  // timestamp into each value.
+  LatencyHistogram of_events;
   uint64_t bytes = 0;
   uint64_t events = 0;
   uint64_t missing_events = 0;

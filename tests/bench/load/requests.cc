@@ -99,9 +99,9 @@ std::string Requests::Key(int64_t i) const {
   return fmt::format("{}{:012}", o_.prefix, i);
 }
 
-// Returns the value for the next put. With --noise, the value is a timestamp followed by new random
-// bytes. Otherwise it is a slice of one fixed string of random letters, which is cheaper to produce
-// but which some stores can compress.
+// Returns the value for the next put. With --noise, the value is a timestamp followed by fresh
+// random bytes. Otherwise it is a slice of a fixed random string. Such slices are cheaper to
+// produce, but some stores can compress them.
 std::string_view Requests::Value() {
   const auto bytes = static_cast<size_t>(o_.value_bytes);
   if (!o_.noise) {
@@ -172,8 +172,9 @@ std::vector<Request> Requests::ListRevisions() const {
 void Requests::LearnAll(std::string_view response) {
   for (WireReader r(response); r.Next();) {
     if (r.field() == 1) {
-      // The first compaction uses store_revision_, and the second uses the revision in the first
-      // one's response. Subtract one, so that the two differ even if nothing is written.
+      // Set the target of the first compaction to one below the current revision. The second
+      // compaction targets the then-current revision, so the two targets differ even if nothing is
+      // written.
       store_revision_ = HeaderRevision(r.bytes()) - 1;
     } else if (r.field() == 2) {
       std::string_view key;
@@ -185,8 +186,8 @@ void Requests::LearnAll(std::string_view response) {
 }
 
 // Builds a write transaction for key number `slot`, as a kube-apiserver does. If the key's
-// mod_revision equals the last known one, the transaction writes the key. Otherwise it reads the
-// key. The write is a put, except that a spare key (slot >= o_.keys) is deleted if it exists.
+// mod_revision is unchanged, the transaction puts the key. Otherwise it reads the key. An existing
+// key with slot >= o_.keys is deleted instead of put.
 Request Requests::GuardedWrite(int64_t slot) {
   const int64_t revision = revisions_[static_cast<size_t>(slot)];
   std::string compare;
@@ -255,8 +256,8 @@ Request Requests::LeaseGrant() {
   return {"/etcdserverpb.Lease/LeaseGrant", std::move(out), Kind::kWrite};
 }
 
-// Compacts to the revision that the previous compaction's response reported. Like a kube-apiserver,
-// this keeps one interval of history.
+// Compacts to the store revision that the response to the previous compaction reported. This keeps
+// the history since the previous compaction, as a kube-apiserver does.
 Request Requests::Compact() {
   std::string out;
   AppendVarintField(&out, 1, static_cast<uint64_t>(store_revision_));

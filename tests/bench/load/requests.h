@@ -19,7 +19,7 @@ struct Request {
   std::string_view path;
   std::string message;
   Kind kind = Kind::kRead;
-  // For a transaction that compares a key's mod_revision, the number of that key. Otherwise -1.
+  // The number of the key whose mod_revision this transaction compares, or -1 for other requests.
   int64_t slot = -1;
   bool compaction = false;  // True for a compaction, whose response reports the store's revision.
 };

@@ -11,8 +11,8 @@
 namespace mainstay::bench {
 
 struct ServerUse {
-  double cpu_us = 0;  // User plus system CPU time of the first process.
-  double cluster_cpu_us = 0;  // CPU time of all processes.
+  double cpu_us = 0;  // User plus system CPU time of the server that the clients use.
+  double cluster_cpu_us = 0;  // CPU time of all measured server processes together.
   uint64_t disk_bytes = 0;
   uint64_t rss_kb = 0;
   uint64_t peak_rss_kb = 0;  // The peak since the process started.

@@ -86,8 +86,8 @@ class KeepAliveCaller : public Caller {
   std::vector<Stream> streams_;
 };
 
-// Gives each worker its own watch stream. One request is a watch that starts at the oldest
-// available revision and ends at the last revision from before the run.
+// Gives each worker its own watch stream. Each request is a watch that replays the history, from
+// the oldest available revision to the last revision written before the run.
 class CatchUpCaller : public Caller {
  public:
   CatchUpCaller(const Options& options, Client& client) : o_(options), client_(client) {}
@@ -123,8 +123,8 @@ class CatchUpCaller : public Caller {
     Call* call = nullptr;
     uint64_t watch_id = 0;
     uint64_t events = 0;
-    // The callbacks of this worker's requests, oldest first. Only the first request has an open
-    // watch. The others start when their turn comes.
+    // The callbacks of this worker's requests, oldest first. Only the oldest request has an open
+    // watch. The others wait until it has finished.
     std::deque<Done> waiting;
   };
 

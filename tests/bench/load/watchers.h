@@ -10,7 +10,8 @@ namespace mainstay::bench {
 
 class Watchers {
  public:
-  // The watch streams use the connections of `client` from index `options.connections` upward.
+  // The watch streams use their own connections of `client`, starting at index
+  // `options.connections`. The lower indexes carry the other requests.
   Watchers(const Options& options, Client& client) : o_(options), client_(client) {}
   // Creates all watches and waits for the server to confirm them. Exits the process if that takes
   // more than a minute.

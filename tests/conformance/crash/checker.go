@@ -50,8 +50,8 @@ func describe(group []pair) string {
 // sighting records what a read observed about one key at the revision in its response header.
 type sighting struct {
 	key    string
-	mod    int64 // 0 means that the key did not exist.
-	not    bool  // If true, the read observed that the mod revision differs from mod.
+	mod    int64 // The key's mod revision, or 0 if the key did not exist.
+	not    bool  // If true, the read saw only that the mod revision is not `mod`.
 	reader string
 }
 
@@ -63,16 +63,18 @@ type checker struct {
 	open      map[int64]*operation // Operations that were sent but have not appeared in the history yet.
 	acked     map[int64]*operation // Acknowledged writes, by the revision in their response.
 	sightings map[int64][]sighting
-	highest   int64            // The newest revision in any response.
-	leases    map[int64]string // Granted leases: "long", "short", or "revoking" if a revocation has no response yet.
-	revoked   map[int64]bool   // Leases whose revocation was acknowledged.
-	history   map[int64]string // Recently replayed revisions, to compare with what the live watchers saw.
-	failures  []string
+	highest   int64 // The newest revision in any response.
+	// The state of each granted lease: "long" or "short" (its TTL), or "revoking" while a revocation
+	// has no response.
+	leases   map[int64]string
+	revoked  map[int64]bool   // Leases whose revocation was acknowledged.
+	history  map[int64]string // Recently replayed revisions, to compare with what the live watchers saw.
+	failures []string
 	// stragglers is true if a request that got no response may still be applied at any later time.
 	// This happens in a cluster, where the request can wait in the Raft log or in a queue of a member
 	// that was unreachable.
 	stragglers bool
-	checked    int64 // The number of replayed revisions.
+	checked    int64 // The number of revisions that the checker has replayed.
 }
 
 func newChecker() *checker {
@@ -91,8 +93,9 @@ func (c *checker) begin(o *operation) {
 	c.open[o.id] = o
 }
 
-// saw records the revision of a response, and reports a failure if that revision is older than
-// `sent`. `sent` is the newest revision that any client had seen when the request was sent.
+// saw records the revision of a response. It reports a failure if the response is stale, which
+// means older than a revision that some client had seen before the request. `sent` is the newest
+// such revision.
 func (c *checker) saw(revision, sent int64, who string) {
 	if revision < sent {
 		c.fail("%s responded at revision %d, after %d was known", who, revision, sent)
@@ -184,9 +187,9 @@ func (c *checker) checkFields(p pair) {
 	}
 }
 
-// explain returns the client operation that wrote `group`, the events of one revision. It returns
-// nil if the events come from an expired lease. If nothing explains them, it reports a failure and
-// returns nil.
+// explain returns the client operation that caused `group`, the events of one revision. It returns
+// nil if a lease expiry caused the events. If it finds no cause, it reports a failure and returns
+// nil.
 func (c *checker) explain(revision int64, group []pair) *operation {
 	if o := c.acked[revision]; o != nil {
 		delete(c.acked, revision)
@@ -195,11 +198,12 @@ func (c *checker) explain(revision int64, group []pair) *operation {
 		}
 		return o
 	}
-	// If the events delete exactly the keys of one lease, attribute them to the revocation or expiry
-	// of that lease, even if an unacknowledged delete request matches too. That request must stay
-	// open, because it may still be applied later. If the delete request was the real cause, no harm
-	// is done: a revoked lease gets no new keys, so its revocation produces no later events that would
-	// need an explanation.
+	// If the events delete exactly the keys of one lease, treat them as that lease's revocation or
+	// expiry. An unacknowledged delete request may match the same events. Leave such a request in
+	// c.open, because it may still be applied later.
+	//
+	// A wrong guess is harmless. The lease has no keys left and gets no new ones, so its real
+	// revocation will produce no events.
 	if lease := c.leaseOf(group); lease != 0 {
 		for _, o := range c.open {
 			if o.kind == "revoke" && o.lease == lease && revision > o.after && (!o.acked || o.revision == revision) {
@@ -304,8 +308,8 @@ func (c *checker) settle(revision int64, all []pair) {
 	}
 	c.acked, c.sightings = map[int64]*operation{}, map[int64][]sighting{}
 	if !c.stragglers {
-		// Forget the requests that got no response and do not appear in the history. The only member was
-		// killed, so they can no longer be applied.
+		// Forget the requests that got no response and do not appear in the history. The cluster has a
+		// single member, and killing that member has discarded them for good.
 		c.open = map[int64]*operation{}
 	}
 }
@@ -317,9 +321,9 @@ func (c *checker) settleLeases(there map[int64]bool) {
 		if kind == "long" && !there[id] {
 			c.fail("lease %x is lost", id)
 		}
-		// Forget a lease that no longer exists, unless it has a short TTL. A short lease may have expired
-		// after the last replayed revision, and the next replay needs the lease to explain the deletion
-		// of its keys.
+		// Forget a lease that no longer exists, unless it has a short TTL. Such a lease may have expired
+		// after the last replayed revision. The next replay then needs the lease to explain why its keys
+		// were deleted.
 		if !there[id] && kind != "short" {
 			delete(c.leases, id)
 		} else if kind == "revoking" && !c.stragglers {

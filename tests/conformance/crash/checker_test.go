@@ -9,7 +9,8 @@ func put(key, value string, create, mod, version int64) pair {
 	return pair{key: key, value: value, create: create, mod: mod, version: version}
 }
 
-// Each history contains at most one violation, which the checker must report.
+// Each test case feeds the checker a history with at most one inconsistency, which the checker must
+// report.
 func TestCheckerFindsEachFault(t *testing.T) {
 	write := func(c *checker, id int64, key, value string, revision int64) {
 		o := &operation{id: id, kind: "put", puts: map[string]string{key: value}}

@@ -18,7 +18,7 @@ import (
 	"mainstay/harness"
 )
 
-// member adds the state of fault injection to a harness member.
+// member is a harness.Member plus the state that fault injection needs.
 type member struct {
 	*harness.Member
 	namespace  string // The member's network namespace. Empty if it uses the machine's network.

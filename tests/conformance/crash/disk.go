@@ -28,7 +28,8 @@ func (c *cluster) buildDiskShim() error {
 
 func (m *member) diskFaults() string { return m.DataDir + ".disk" }
 
-// setDisk adds a delay to each of the member's syncs, and makes its disk full or not.
+// setDisk sets the member's simulated disk faults: a delay for each sync, and whether the disk is
+// full.
 func (m *member) setDisk(syncDelay time.Duration, full bool) error {
 	var state [8]byte
 	binary.NativeEndian.PutUint32(state[:], uint32(syncDelay.Milliseconds()))
@@ -51,9 +52,9 @@ func slowDisk(_ *cluster, victim *member, rng *rand.Rand) (func() error, error) 
 	return repair, victim.setDisk(time.Duration(20+rng.Intn(1500))*time.Millisecond, false)
 }
 
-// fullDisk makes the victim's disk full. Ordinary writes may still fit into preallocated space, so
-// fullDisk also requests a defragmentation, which needs new space. The victim may exit because of
-// the full disk. It is therefore marked as supervised, which makes cluster.agree restart it.
+// fullDisk makes the victim's disk full. It also requests a defragmentation to force an allocation,
+// because ordinary writes may still fit into preallocated space. The victim may then exit, so
+// fullDisk sets `supervised`, which makes cluster.agree restart the victim.
 func fullDisk(c *cluster, victim *member, _ *rand.Rand) (func() error, error) {
 	victim.supervised = true
 	if err := victim.setDisk(0, true); err != nil {

@@ -19,8 +19,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// fault describes one kind of failure. The test injects it under load, lets it last for a while,
-// and then repairs it.
+// fault describes one kind of failure. The test injects a fault under load and repairs it after a
+// while.
 type fault struct {
 	name       string
 	namespaces bool // True if the fault needs network namespaces (the -namespaces flag).
@@ -105,7 +105,8 @@ type clusterProgram struct {
 	recovery map[string][]time.Duration // For each fault name, the times from a repair to the first successful write.
 }
 
-// worker sends requests through a random member, and picks another one after an error, until ctx is done.
+// worker sends requests through a random member until ctx is done. After an error it picks a new
+// member.
 func (p *clusterProgram) worker(ctx context.Context, rng *rand.Rand) {
 	for ctx.Err() == nil {
 		l := &load{c: p.clients[rng.Intn(len(p.clients))], check: p.check, ids: &p.ids, acked: &p.acked, liveNext: &p.liveLow}
@@ -260,9 +261,9 @@ func runCluster(c *cluster, names string, rounds int, seed int64, roundMs int) e
 	return nil
 }
 
-// runHold runs a cluster for external clients, and injects a fault into one member after each pause of `every`. It
-// writes the endpoints to `file` and prints one line per fault. After `span` it prints "quiet" and keeps the cluster
-// running until standard input is closed.
+// runHold runs a cluster for external clients, and writes its endpoints to `file`. At intervals of
+// `every`, it injects a fault into one member and prints a line. After the duration `span`, it
+// prints "quiet" and keeps the cluster running until standard input is closed.
 func runHold(c *cluster, file string, span, every time.Duration, seed int64) error {
 	if err := c.startAll(); err != nil {
 		return err

@@ -69,7 +69,8 @@ func (l *load) put(ctx context.Context, rng *rand.Rand, lease int64) error {
 	return nil
 }
 
-// unlessLeaseGone ignores a "lease not found" error, because a short lease may expire before it is used.
+// unlessLeaseGone returns err, unless err is "lease not found". That error is expected, because a
+// lease with a short TTL may expire before it is used.
 func (l *load) unlessLeaseGone(o *operation, lease int64, err error) error {
 	if lease == 0 || err.Error() != "etcdserver: requested lease not found" {
 		return err
@@ -181,8 +182,8 @@ func (l *load) revoke(ctx context.Context, lease int64) error {
 	l.check.Unlock()
 	r, err := l.c.Revoke(ctx, clientv3.LeaseID(lease))
 	if err != nil && err.Error() == "etcdserver: requested lease not found" {
-		// The lease either expired or was revoked by this request, because the client library retries when a response is
-		// lost. The outcome therefore stays unknown.
+		// Leave the outcome of this operation unknown. The lease may have expired. Or this request
+		// revoked it, the response was lost, and the client library's retry found no lease.
 		return nil
 	}
 	if err != nil {
@@ -190,9 +191,9 @@ func (l *load) revoke(ctx context.Context, lease int64) error {
 	}
 	l.check.Lock()
 	defer l.check.Unlock()
-	// Do not call acknowledge, which would expect this request to have written the response's
-	// revision. A revocation writes a revision only if the lease had keys, so the replay of the
-	// history has to decide that.
+	// Record the response without calling acknowledge, which assumes that the request created a new
+	// revision. A revocation creates one only if the lease had keys, and only the later replay can
+	// tell.
 	l.check.saw(r.Header.Revision, sent, "revoke")
 	o.acked, o.revision = true, r.Header.Revision
 	l.check.revoked[lease] = true

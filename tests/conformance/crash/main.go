@@ -42,7 +42,8 @@ func toPair(e *clientv3.Event) pair {
 		create: kv.CreateRevision, mod: kv.ModRevision, version: kv.Version, lease: kv.Lease}
 }
 
-// history watches from the revision `from` and passes all events of each revision to take, until take returns false.
+// history watches from the revision `from`. It calls `take` once per revision with that revision's
+// events, until `take` returns false.
 func history(ctx context.Context, c *clientv3.Client, from int64, take func(group []pair) bool) error {
 	var group []pair
 	for r := range c.Watch(ctx, "k/", clientv3.WithPrefix(), clientv3.WithRev(from)) {
@@ -74,7 +75,8 @@ func history(ctx context.Context, c *clientv3.Client, from int64, take func(grou
 	return ctx.Err()
 }
 
-// verify replays the revisions since its last call, and compares the result with the store's content.
+// verify feeds the checker all revisions that were written since the previous call. It then
+// compares the checker's model with the store's content.
 func verify(c *clientv3.Client, check *checker) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
 	defer cancel()
@@ -119,7 +121,8 @@ func verify(c *clientv3.Client, check *checker) error {
 	return nil
 }
 
-// watcher follows the live history across kills. The events that it sees must equal the later replay.
+// watcher watches all writes as they happen, and resumes after each kill of the server. The events
+// that it records must equal those that the checker later reads from the store's history.
 type watcher struct {
 	next atomic.Int64
 	mu   sync.Mutex
@@ -210,7 +213,8 @@ func (p *program) round(last bool) error {
 	}
 	time.Sleep(time.Duration(20+p.rng.Intn(2*p.roundMs)) * time.Millisecond)
 	p.s.Kill()
-	time.Sleep(20 * time.Millisecond) // Lets responses that were already sent arrive.
+	// Wait for the responses that the server sent just before the kill.
+	time.Sleep(20 * time.Millisecond)
 	cancel()
 	group.Wait()
 	return nil

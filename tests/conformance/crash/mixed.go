@@ -38,7 +38,7 @@ func (p *mixture) say(format string, args ...any) {
 	fmt.Printf("%6.1f s, %6d operations: %s\n", time.Since(p.began).Seconds(), p.load.done.Load(), fmt.Sprintf(format, args...))
 }
 
-// eventually repeats `try` until it succeeds or the limit passes. Each attempt gets five seconds.
+// eventually calls `try` until it succeeds, for at most `limit`. Each attempt gets five seconds.
 func eventually(limit time.Duration, try func(ctx context.Context) error) error {
 	return harness.Eventually(limit, func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
@@ -68,8 +68,8 @@ func (p *mixture) id(ctx context.Context, m *member) (id uint64, err error) {
 	return id, err
 }
 
-// join adds a new member, either as a learner that is then promoted or directly as a voter. If `place` is not nil,
-// the new member reuses the ports of that removed member.
+// join adds a new member, either directly as a voter or as a learner that is then promoted. `place`
+// is nil or a removed member, whose ports the new member then reuses.
 func (p *mixture) join(binary string, asLearner bool, place *member) (*member, error) {
 	p.names++
 	m, err := p.c.newMember(fmt.Sprintf("m%d", p.names), binary)
@@ -215,8 +215,8 @@ func (p *mixture) serves(m *member) error {
 	return nil
 }
 
-// install makes `leader` send a snapshot to m. To force that, it keeps m stopped until the other
-// members have discarded the Raft entries that m needs.
+// install makes `leader` send a snapshot to member m. It keeps m stopped until the other members
+// have discarded the Raft entries that m needs.
 func (p *mixture) install(m, leader *member) error {
 	if err := p.lead(leader); err != nil {
 		return err
@@ -229,8 +229,8 @@ func (p *mixture) install(m, leader *member) error {
 	if err := p.load.more(int64(4 * p.logKept)); err != nil {
 		return err
 	}
-	// Defragment the leader, which makes Mainstay flush its store. Mainstay discards old Raft entries
-	// only after a flush has made their effects durable.
+	// Defragment the leader, so that a Mainstay leader can truncate its Raft log. Mainstay truncates
+	// the log only after it has flushed its store, and a defragmentation forces a flush.
 	err := eventually(time.Minute, func(ctx context.Context) error {
 		return p.through(leader, func(cl *clientv3.Client) error {
 			_, err := cl.Defragment(ctx, leader.ClientURL())
@@ -408,9 +408,9 @@ func (p *mixture) leases(follower, leader *member) error {
 	})
 }
 
-// alarm raises an alarm through the member `by` and clears it through the member `back`, while
-// clients write. It then compares the members' hashes, which are equal only if all members rejected
-// the same writes during the alarm.
+// alarm raises an alarm through one member (`by`) and clears it through another (`back`), while
+// clients write. It then compares the members' hashes. The hashes are equal only if all members
+// rejected the same writes.
 func (p *mixture) alarm(which pb.AlarmType, by, back *member) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -477,9 +477,9 @@ func (p *mixture) oneOf(binary string) *member {
 	return nil
 }
 
-// together tests a cluster that has both etcd and Mainstay members. Until the load has completed
-// `operations` requests, it moves the leadership between the two kinds of member and restarts
-// members of both kinds.
+// together tests a cluster that has both etcd and Mainstay members. It repeatedly moves the
+// leadership between etcd and Mainstay and restarts members of both kinds. It stops when the load
+// has completed `operations` requests.
 func (p *mixture) together(operations int64) error {
 	for _, way := range [][2]string{{p.etcd, p.mainstay}, {p.mainstay, p.etcd}} {
 		follower, leader := p.oneOf(way[0]), p.oneOf(way[1])
@@ -518,8 +518,8 @@ func (p *mixture) together(operations int64) error {
 	return p.equal()
 }
 
-// replace replaces all three members, one at a time, with members that run the binary `by`. It
-// calls `half` at the moment when the cluster has two old and two new members. The last old member
+// replace replaces all three members, one at a time, with members that run the given binary. It
+// calls the callback `half` when the cluster has two old and two new members. The last old member
 // is removed before its successor joins, so that the successor can reuse its ports.
 func (p *mixture) replace(by string, half func() error) error {
 	old := append([]*member(nil), p.c.members...)
@@ -551,8 +551,9 @@ func (p *mixture) replace(by string, half func() error) error {
 	return nil
 }
 
-// runMixed replaces three etcd members with Mainstay and back, one member at a time and under load. While the cluster
-// is mixed, it runs `operations` requests and tests every interaction between the two kinds.
+// runMixed replaces three etcd members with Mainstay and back, one member at a time and under load.
+// While the cluster is mixed, it sends `operations` requests and tests every interaction between
+// etcd and Mainstay members.
 func runMixed(c *cluster, etcd, mainstay string, operations, seed int64) error {
 	const count, catchup = 500, 200
 	c.extra = append(c.extra, fmt.Sprintf("--snapshot-count=%d", count), fmt.Sprintf("--snapshot-catchup-entries=%d", catchup),

@@ -504,7 +504,8 @@ func TestEveryMethodChecksAuthorization(t *testing.T) {
 		for _, who := range []struct{ name, token, expected string }{
 			{"nobody", "", c.nobody}, {"u", s.user, c.user}, {"root", s.root, c.root}} {
 			got := textOf(c.call(as(t, who.token)))
-			// "?" means that the call must pass authorization but may fail for another reason.
+			// The expected value "?" means that the call must pass authorization but may fail for another
+			// reason.
 			if who.expected == "?" {
 				if got == userEmpty || got == denied {
 					t.Errorf("%s by %s: %q", c.name, who.name, got)

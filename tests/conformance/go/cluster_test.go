@@ -190,9 +190,9 @@ func authAcrossMembers(t *testing.T, flags ...string) {
 		s.root = s.login("root", "root-pw")
 		s.user = s.login("u", "u-pw")
 		for j, other := range servers {
-			// Log in at one member and use the token at once at another, which may not have applied the
-			// login yet. Mainstay must wait for the login entry and accept the token. etcd 3.7.1 waits only
-			// for the preceding entry and may reject the token, so the put is retried for etcd.
+			// Log in at one member and use the token immediately at another member, which may not have
+			// applied the login yet. Mainstay must accept the token. etcd 3.7.1 may reject it at first, so
+			// with etcd the test retries the put.
 			token := s.login("u", "u-pw")
 			put := func() string {
 				_, err := other.kv.Put(as(t, token), &pb.PutRequest{Key: []byte("own")})

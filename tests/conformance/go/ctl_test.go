@@ -70,8 +70,8 @@ func fieldsNamed(v any, name string) (out []any) {
 	return out
 }
 
-// With a Raft term of 10 or more, every output format stays valid under --hex. IDs may be hexadecimal, but the term
-// is always decimal.
+// With --hex, every output format must stay valid and must print the Raft term in decimal. The test
+// needs a term of at least 10, where decimal and hexadecimal differ.
 func TestHexOutputIsValidInEveryFormat(t *testing.T) {
 	needCtl(t)
 	m := startMember(t)
@@ -208,8 +208,8 @@ func checkFields(t *testing.T, text string, term uint64, once bool) {
 		}
 	}
 	for name, n := range seen {
-		// Unless `once` is set, allow a repeated RaftTerm, because etcdctl 3.7.1 prints it twice for an
-		// endpoint status.
+		// Fail if a field is printed twice. "RaftTerm" is exempt unless `once` is set, because etcdctl
+		// 3.7.1 prints it twice in `endpoint status`.
 		if n > 1 && (once || name != `"RaftTerm"`) {
 			t.Fatalf("%s %d times in %q", name, n, text)
 		}

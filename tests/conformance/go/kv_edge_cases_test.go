@@ -23,8 +23,8 @@ const (
 	future       = "etcdserver: mvcc: required revision is a future revision"
 )
 
-// A txn is rejected if it puts a key that it also deletes. As in etcd, the exception is an
-// open-ended delete (range end "\x00"): such a txn is accepted, and its operations are applied in
+// A txn is rejected if it puts a key that it also deletes. As in etcd, an open-ended delete (range
+// end "\x00") is exempt. A txn with such a delete is accepted, and its operations are applied in
 // order.
 func TestOverlappingWritesInATxn(t *testing.T) {
 	c, p := newClient(t), prefix(t)
@@ -128,7 +128,7 @@ func TestFailedTxnWritesNothing(t *testing.T) {
 	want(t, "after a restart", mustGet(t, c, "m").Header.Revision, head)
 }
 
-// The count of a range ignores its revision filters.
+// The Count field of a range response ignores the request's revision filters.
 func TestCountIgnoresRevisionFilters(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	r1 := mustPut(t, c, p+"k1", "v").Header.Revision

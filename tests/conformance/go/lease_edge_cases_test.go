@@ -20,7 +20,8 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// Revoking a lease without keys takes no revision; with keys it takes one, shared by all its deletions.
+// Revoking a lease without keys creates no revision. Revoking a lease with keys deletes them all in
+// one revision.
 func TestRevokeTakesAtMostOneRevision(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	before := mustPut(t, c, p+"x", "v").Header.Revision

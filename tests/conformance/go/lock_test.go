@@ -153,8 +153,8 @@ func TestCanceledLockCallDeletesItsKey(t *testing.T) {
 	canceled, cancel := context.WithCancel(ctx(t))
 	done := lockLater(canceled, locks, p, b)
 	awaitEvent(t, keys, mvccpb.PUT)
-	// Wait a moment before canceling. Just after creating its key, etcd's Lock call makes a read, and
-	// it does not delete the key if it is canceled during that read.
+	// Wait a moment, so that the cancellation does not hit the read that etcd's Lock makes right after
+	// creating its key. If canceled during that read, etcd leaves the key behind.
 	time.Sleep(200 * time.Millisecond)
 	cancel()
 	want(t, "code", status.Code(outcome(t, done).err), codes.Canceled)

@@ -14,8 +14,8 @@ const (
 	emptyHash = uint32(1084519789)
 )
 
-// For a negative revision, a range reads the current revision, a range in a txn fails as compacted, and HashKV hashes
-// no keys.
+// Tests requests with a negative revision. A range reads the current revision. A range inside a txn
+// fails with a "compacted" error. HashKV hashes no keys.
 func TestNegativeRevisions(t *testing.T) {
 	m := startMember(t)
 	conn := m.rawConn()
@@ -55,8 +55,8 @@ func TestNegativeRevisions(t *testing.T) {
 	}
 	for _, revision := range []int64{-1, -2, math.MinInt64} {
 		hash(revision, -1)
-		// A range in a txn fails as compacted if its revision is below the compact revision. This store
-		// has never been compacted, so its compact revision is -1.
+		// Expect the txns to fail with a "compacted" error only for revisions below -1. The store has
+		// never been compacted, so its compact revision is -1.
 		txns(revision, revision < -1)
 		r, err := kv.Range(ctx(t), &pb.RangeRequest{Key: []byte("a"), Revision: revision})
 		if err != nil {
@@ -104,9 +104,9 @@ func TestNegativeLimitsAndFilters(t *testing.T) {
 	}
 }
 
-// The first compaction at revision 0 succeeds, and a second one fails. Afterward, HashKV for
-// revision 0 returns the hash that the compaction stored, although revision 0 normally selects the
-// current revision.
+// The first compaction at revision 0 succeeds, and a second one fails. Afterward, HashKV at
+// revision 0 returns the hash that was saved at that compaction. It no longer hashes the current
+// revision.
 func TestCompactAtZero(t *testing.T) {
 	conn := startMember(t).rawConn()
 	kv, maintenance := pb.NewKVClient(conn), pb.NewMaintenanceClient(conn)

@@ -139,7 +139,7 @@ func TestStalledTLSHandshakesAreClosed(t *testing.T) {
 		memory = append(memory, m.residentMiB())
 	}
 	t.Logf("MiB after each round: %v", memory)
-	// The allocator returns freed memory with a delay, which is longer on a busy machine.
+	// Poll, because the server's allocator returns freed memory to the system only after a delay.
 	eventually(t, "memory is back where it was after the first round", 20*time.Second,
 		func() bool { return m.residentMiB() <= memory[0]+50 })
 }
@@ -182,8 +182,8 @@ func TestSlowPlaintextConnectionsAreClosed(t *testing.T) {
 		}
 	}()
 	mustPut(t, m.newClient(), "k", "a new client while they wait")
-	// Mainstay must close all these connections within 45 seconds. With etcd 3.7.1, only log the count
-	// after one second: it waits five minutes for request headers, and forever on a silent connection.
+	// Mainstay must close all these connections within 45 seconds. etcd 3.7.1 keeps them open for five
+	// minutes or longer. So with etcd, the test waits one second and only logs how many are open.
 	limit := 45 * time.Second
 	if !mainstay {
 		limit = time.Second

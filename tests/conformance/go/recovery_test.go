@@ -110,7 +110,8 @@ func TestHashIsUnaffectedByAnInterruptedCompaction(t *testing.T) {
 		}
 		wanted := hash(twin)
 		m, _ := prepare("--compaction-batch-limit", "10", "--compaction-sleep-interval", "30ms")
-		// `twin` was also compacted at head-15 in the first iteration, so do the same to this new member.
+		// Give the new member the same compactions as `twin`, the reference member. The first loop
+		// iteration compacted `twin` at head-15.
 		if at == head {
 			if _, err := m.newClient().Compact(ctx(t), head-15, clientv3.WithCompactPhysical()); err != nil {
 				t.Fatal(err)
@@ -257,8 +258,8 @@ func checkWatch(t *testing.T, m *member, history []change, rev int64) {
 	}
 }
 
-// A member must restart correctly after it has applied many Raft entries that change no key and was
-// then killed. Such entries must advance the persisted applied index too, or that index would fall
+// The member applies many Raft entries that change no key, is killed, and must restart correctly.
+// Such entries must still advance the persisted applied index. Otherwise that index would fall
 // behind the member's Raft snapshot.
 func TestRestartAfterEntriesThatChangeNoKey(t *testing.T) {
 	m := startMember(t, "--snapshot-count", "10")

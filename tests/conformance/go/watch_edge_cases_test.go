@@ -132,9 +132,9 @@ func TestProgressNeverOvertakesEventsOfAnyWatch(t *testing.T) {
 		if time.Now().After(deadline) {
 			t.Fatalf("%d responses within 20 s", responses)
 		}
-		// Send another progress request every 50 ms. etcd 3.7.1 needs the repetition, because it drops a
-		// progress request while any watch of the stream is catching up. Mainstay must respond to the
-		// initial requests, so it gets further ones only after its first response.
+		// Repeat the progress request every 50 ms, because etcd 3.7.1 drops such requests while a watch
+		// is catching up. Mainstay must not drop them, so with Mainstay the repetition starts only after
+		// the first response.
 		if time.Since(asked) > 50*time.Millisecond && (responses > 0 || !mainstay) {
 			w.progress()
 			asked = time.Now()
@@ -151,7 +151,8 @@ func TestProgressNeverOvertakesEventsOfAnyWatch(t *testing.T) {
 	}
 }
 
-// A watch on a key that never changes responds to a progress request that arrived before the watch had caught up.
+// The server must respond to a progress request that arrives while a watch is still catching up,
+// even if the watched key never changes.
 func TestEarlyProgressRequestOnAnIdleWatch(t *testing.T) {
 	m := startMember(t)
 	mainstay := isMainstay(t)
@@ -201,7 +202,8 @@ func TestEarlyProgressRequestOnAnIdleWatch(t *testing.T) {
 	}
 }
 
-// A compaction at the revision of a delete keeps the delete event for a watch that starts there.
+// A watch that starts at the compact revision must still get a delete event of that revision, also
+// after a restart.
 func TestDeleteEventAtTheCompactRevisionSurvivesRestarts(t *testing.T) {
 	check := func(t *testing.T, conn *grpc.ClientConn, k string, at int64) {
 		t.Helper()
@@ -350,7 +352,8 @@ func TestPrevKvIsNotSilentlyLostToCompaction(t *testing.T) {
 	t.Logf("events without prev_kv: %d", silent)
 }
 
-// A watch below the compact revision is created and then canceled without events. Its stream stays usable.
+// A watch that starts below the compact revision gets a "created" response and then a "canceled"
+// response, but no events. The stream stays usable.
 func TestWatchBelowTheCompactRevision(t *testing.T) {
 	m := startMember(t)
 	c := m.newClient()

@@ -169,8 +169,8 @@ def main():
         c.check("the watch saw every object's changes in order", not behind and not disorder, (behind[:3], disorder[:3]))
     finally:
         if apiserver:
-            # Kill the API server, because a graceful shutdown could block on requests to the
-            # members.
+            # Kill the API server, because its graceful shutdown could hang on requests to the etcd
+            # cluster.
             os.kill(apiserver, signal.SIGKILL)
         cluster.stdin.close()
         try:

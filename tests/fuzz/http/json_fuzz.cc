@@ -190,9 +190,9 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     default: {
       const std::vector<std::string> whole = Split(rest, rest.size() + 1);
       const std::vector<std::string> cut = Split(rest, data[1] % 16 + size_t{1});
-      // Reading the body in small chunks (`cut`) must give the same documents as reading it all at
-      // once (`whole`). `cut` may end early, because Split() stops at an oversized document and
-      // detects one sooner in small chunks.
+      // Reading the body in small chunks must give the same documents as reading it all at once.
+      // The chunked read may return fewer documents, because it can detect an oversized document
+      // and stop earlier.
       if (cut.size() > whole.size() || !std::equal(cut.begin(), cut.end(), whole.begin())) {
         std::abort();
       }

@@ -155,7 +155,8 @@ class EchoRouter : public GrpcRouter {
     return call.path() == "/a.B/C" ? std::make_unique<Sink>(call, *this) : nullptr;
   }
   bool HasService(std::string_view) const override { return false; }
-  // Makes one of the live calls perform an action. `what` selects both the call and the action.
+  // Makes one of the open gRPC calls perform an action. The byte `what` selects both the call and
+  // the action.
   void Act(uint8_t what) {
     if (!live.empty()) {
       live[what % live.size()]->Act(what / 16);

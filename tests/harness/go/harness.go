@@ -23,12 +23,13 @@ type Member struct {
 	DataDir, LogPath     string
 	Scheme, Host         string // The scheme and host of both the client URL and the peer URL.
 	ClientPort, PeerPort int
-	InitialCluster       []string          // Entries of the form name=URL. If it is empty, the member is alone.
-	Joins                bool              // Selects --initial-cluster-state=existing.
-	Flags                []string          // These flags come last, so they override the generated ones.
-	Env                  []string          // Variables to add to the environment, as NAME=VALUE.
-	CommandPrefix        []string          // A command that execs the server, such as "ip netns exec NAME".
-	Certificates         []tls.Certificate // The client certificates that Get presents.
+	// Entries of the form name=URL. An empty list means a single-member cluster.
+	InitialCluster []string
+	Joins          bool              // If true, the member starts with --initial-cluster-state=existing.
+	Flags          []string          // These flags come last, so they override the generated ones.
+	Env            []string          // Variables to add to the environment, as NAME=VALUE.
+	CommandPrefix  []string          // A command that execs the server, such as "ip netns exec NAME".
+	Certificates   []tls.Certificate // The client certificates that Get presents.
 
 	cmd     *exec.Cmd
 	exited  chan struct{} // Closed when the process has exited.
@@ -46,9 +47,9 @@ func NewMember(binary, dir, name string) (*Member, error) {
 	return m, errors.Join(clientErr, peerErr, os.WriteFile(m.LogPath, nil, 0o600))
 }
 
-// ReservePort returns a loopback port that the kernel chose and that stays reserved until this program exits.
-// A socket stays bound to the port without listening. The kernel therefore gives the port to no other test, even while
-// a member is down, but a server that sets SO_REUSEADDR can listen on it.
+// ReservePort returns a free loopback port and reserves it until this program exits. It keeps a
+// socket bound to the port without listening, so the kernel gives the port to no other test. A
+// server that sets SO_REUSEADDR can still listen on the port.
 func ReservePort() (int, error) {
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -122,7 +123,8 @@ func (m *Member) Launch() error {
 	return nil
 }
 
-// WaitReady waits until /readyz succeeds. It fails if the process exits or the limit passes.
+// WaitReady waits until /readyz succeeds. It returns an error if the process exits or the wait
+// exceeds `limit`.
 func (m *Member) WaitReady(limit time.Duration) error {
 	for deadline := time.Now().Add(limit); time.Now().Before(deadline); {
 		if status, _ := m.Get("/readyz"); status == http.StatusOK {
@@ -156,7 +158,7 @@ func (m *Member) Pause() {
 	_ = m.cmd.Process.Signal(syscall.SIGSTOP)
 }
 
-// Resume continues a paused process. Otherwise it does nothing.
+// Resume continues the process if it is paused.
 func (m *Member) Resume() {
 	if m.paused {
 		m.paused = false
@@ -164,8 +166,8 @@ func (m *Member) Resume() {
 	}
 }
 
-// Stop sends the signal and waits for the process to exit. If the limit passes, it kills the process and fails.
-// It does nothing if the member is not running.
+// Stop sends the signal and waits for the process to exit. If that takes longer than `limit`, Stop
+// kills the process and returns an error. Stop does nothing if the member is not running.
 func (m *Member) Stop(signal syscall.Signal, limit time.Duration) error {
 	if !m.Running() {
 		return nil
@@ -190,7 +192,8 @@ func (m *Member) Kill() {
 	m.paused = false
 }
 
-// WaitExit waits for the process to exit by itself. It fails if the limit passes or the exit status is not 0.
+// WaitExit waits for the process to exit by itself. It returns an error if that takes longer than
+// `limit`, or if the exit status is not 0.
 func (m *Member) WaitExit(limit time.Duration) error {
 	select {
 	case <-m.exited:
@@ -240,7 +243,8 @@ func (m *Member) RunCtl(binary, input string, args ...string) (stdout, stderr st
 	return out.String(), errOut.String(), cmd.ProcessState.ExitCode(), nil
 }
 
-// Eventually calls try until it returns nil. If the limit passes, it returns the last error.
+// Eventually calls try repeatedly until try returns nil. If that takes longer than `limit`,
+// Eventually returns the last error.
 func Eventually(limit time.Duration, try func() error) error {
 	deadline := time.Now().Add(limit)
 	for {

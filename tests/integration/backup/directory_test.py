@@ -84,9 +84,9 @@ class OneMemberTest(TestCase):
         m.call('kv/compaction', {'revision': 3})
         m.call('kv/txn', {'compare': [{'key': encode('leased7'), 'target': 'CREATE', 'create_revision': 0}],
                           'success': [{'request_put': {'key': encode(key), 'value': encode('t')}} for key in 'ab']})
-        # Raise an alarm for a learner and then remove that learner, which clears the alarm. When a
-        # restore replays the archived WAL, it must clear the alarm at the same point, or it would
-        # lose the put of 'c'.
+        # Raise a NOSPACE alarm for a learner, and clear the alarm by removing the learner. A
+        # restore that replays the archived WAL must clear the alarm at the same point. Otherwise
+        # the replay would reject the put of 'c'.
         learner = m.call('cluster/member/add', {'peerURLs': ['http://127.0.0.1:1'], 'isLearner': True})['member']['ID']
         m.call('maintenance/alarm', {'action': 'ACTIVATE', 'memberID': learner, 'alarm': 'NOSPACE'})
         self.assertNotEqual(m.post('kv/put', {'key': encode('refused')})[0], 200)
@@ -160,7 +160,7 @@ class OneMemberTest(TestCase):
             self.assertIn('permission denied', ctl(name, 'put', 'k', 'v'))
             self.assertIn(admin_error, ctl(name, 'role', 'add', 'r'))
         self.assertEqual(m.call('maintenance/status', {})['raftIndex'], index)
-        # As in etcd, a certificate name that is not a known user may still grant a lease.
+        # As in etcd, a client may grant a lease even if its certificate names an unknown user.
         self.assertIn('granted', ctl('stranger', 'lease', 'grant', '900'))
         self.assertEqual(ctl('root', 'put', 'k', 'v'), 'OK\n')
 
@@ -332,8 +332,9 @@ class OneMemberTest(TestCase):
         objects = self.files('*/*')
         shutil.rmtree(m.dir)
         self.start('--backup-every=100ms', '--backup-keep=1s', '--backup-keep-log=1s')
-        # Write to a new cluster that backs up to the same target. It has the old cluster's ID and
-        # reaches a higher revision, but its backups must neither hide nor prune the old ones.
+        # Write to a new cluster that backs up to the same target. The new cluster has the old
+        # cluster's ID and reaches a higher revision. Its backups must neither hide nor prune the
+        # old cluster's backups.
         new = self.save({'a': '1', 'b': '2'})
         wait_until(lambda: metric(m, 'successes_total') > 3, m.log)
         m.stop()
@@ -371,8 +372,8 @@ class OneMemberTest(TestCase):
         foreign = shutil.copy(max(twin.target.glob('*/log/*')), self.files('log')[0])
         self.assertIn('belongs to another history', c.restore_error())
         os.remove(foreign)
-        # Stop the original member, and let its diverged copy back up to the same target. The copy
-        # must start a separate history there instead of continuing the original's backups.
+        # Stop the original member, and let its diverged copy back up to the same target. The target
+        # must then hold two separate backup histories, one for the original and one for the copy.
         m.stop()
         other.start('--backup-to', c.url)
         theirs = twin.wait_until_archived(other)
@@ -557,9 +558,9 @@ class ThreeMembersTest(TestCase):
         c.wait_until_archived(behind)
         behind.stop()
         others[0].put({f'k{i}': 'v' for i in range(20)})
-        # Restart the other members, so that `behind` needs a snapshot to catch up. A restart drops
-        # the applied entries from the Raft log, but the WAL segments that contain them stay on
-        # disk.
+        # Restart the other members, so that the stopped member (`behind`) needs a snapshot to catch
+        # up. A restart drops the applied entries from a member's Raft log, although its WAL
+        # segments keep them on disk.
         for member in others:
             member.stop()
         away, (leader, third) = c.target.rename(c.work / 'away'), others
@@ -584,8 +585,9 @@ class ThreeMembersTest(TestCase):
         before = c.wait_until_archived(saver)
         saver.stop()
         others[0].put({f'k{i}': 'v' for i in range(20)})
-        # Restart the other members, which drops the applied entries from their Raft logs. `saver`
-        # then has to catch up from a snapshot, which leaves a gap in its archived WAL.
+        # Restart the other members, so that they drop the applied entries from their Raft logs. The
+        # stopped member (`saver`) must then catch up from a snapshot, so it cannot archive the
+        # entries that it missed.
         for member in others:
             member.stop()
         for member in others:

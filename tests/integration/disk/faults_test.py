@@ -172,8 +172,8 @@ class DiskFaultTest(TestCase):
         # below.
         for member in leader, other:
             member.pause()
-        # Damage the value of 'first'. The snapshot and the stalled range have already read that
-        # value, so only the next request finds the damage.
+        # Damage the value of 'first' on disk, and read it with a new request. The open snapshot and
+        # range streams are already past that value, so they cannot find the damage.
         zero_a_block(min(follower.dir.rglob('*.rec')))
         follower.begin_call('kv/range', {'key': encode('first'), 'serializable': True}).getresponse()
         wait_until(lambda: '\nmainstay_store_faulty 1\n' in follower.metrics(), follower.log)
@@ -302,9 +302,9 @@ class DiskFaultTest(TestCase):
         self.assertEqual(member.contents(), written)
 
     def test_a_data_directory_from_an_older_copy_is_detected(self):
-        # Use a long election timeout to keep the same leader throughout. Only that leader knows
-        # which entries the follower has acknowledged, which is what reveals that the follower's
-        # directory is outdated.
+        # Use a long election timeout so that the leader does not change. The leader detects the
+        # outdated directory because it remembers which entries the follower has acknowledged. A new
+        # leader would not know that.
         leader, follower, third = self.cluster(3, '--election-timeout', '10000').start()
         follower.stop()
         older = shutil.copytree(follower.dir, follower.cluster.work / 'older')
@@ -320,8 +320,8 @@ class DiskFaultTest(TestCase):
     def test_a_member_started_with_force_new_cluster_and_its_former_peers_do_not_disturb_each_other(self):
         leader, forced, third = self.cluster(3).start()
         before = forced.put(pairs('a', 10))
-        # --force-new-cluster keeps only entries that the WAL marks as committed. Write once more,
-        # because that WAL sync also persists the commit index that covers the earlier puts.
+        # Write once more, so that the WAL records a commit index that covers the puts above.
+        # --force-new-cluster keeps only the entries up to that index.
         forced.put({'a9': before['a9']})
         forced.kill()
         after = leader.put(pairs('b', 3))
@@ -374,8 +374,8 @@ class DiskFaultTest(TestCase):
             member.start()
             newest = member.wal_segments()[-1]
             wait_until(lambda: member.put(pairs('k', 1, 10000)) and member.wal_segments()[-1] != newest, member.log)
-        # Old WAL segments can be purged only after the store is flushed. Write enough entries that
-        # the next startup flushes the store after replaying them.
+        # Write so many entries that the next startup flushes the store after replaying them. The
+        # member can purge old WAL segments only after such a flush.
         member.put(pairs('k', 1100, 1))
         member.kill()
         member.start()
@@ -387,8 +387,9 @@ class DiskFaultTest(TestCase):
         member, = self.cluster(1).members
         member.start()
         store = member.dir / 'member' / 'store'
-        # Trigger an index checkpoint with few puts. A checkpoint is due after a number of index
-        # changes, and each put of this 1 MB key counts as thousands of changes.
+        # Make the member write a checkpoint of its key index. The member does that after a certain
+        # number of index changes. A put of a 1 MB key counts as thousands of changes, so a few puts
+        # are enough.
         for i in range(70):
             written = member.put({'k' * 1000000: str(i)})
         wait_until((store / 'key-index').exists, member.log)

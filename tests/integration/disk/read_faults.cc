@@ -70,8 +70,8 @@ ssize_t FaultyPread64(int fd, void* to, size_t bytes, off_t offset) {
   return FaultyPread(fd, to, bytes, offset);
 }
 
-// Always reports a page cache miss. The server calls preadv2 only to read data that is already
-// cached. After a miss it falls back to pread, where the faults above are injected.
+// Always reports a page cache miss, so that the server falls back to pread, where the faults are
+// injected. The server calls preadv2 only to read data that is already cached.
 ssize_t FaultyPreadv2(int, const iovec*, int, off_t, int) {
   errno = EAGAIN;
   return -1;

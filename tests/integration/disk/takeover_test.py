@@ -97,8 +97,9 @@ class TakeoverTest(TestCase):
         member.start('--enable-v2=false', '--proxy=off', '--experimental-initial-corrupt-check=true')
         member.log_in()
         for learner in member.call('cluster/member/list', {})['members']:
-            # Remove the learner. The cluster version can rise only when the version of every member
-            # is known, and this learner has never run.
+            # Remove the learner, because it would block an upgrade of the cluster version. An
+            # upgrade needs the version of every member, and the learner has never run to report
+            # one.
             if learner.get('isLearner'):
                 member.call('cluster/member/remove', {'ID': learner['ID']})
         member.stop()
@@ -111,8 +112,8 @@ class TakeoverTest(TestCase):
         member.stop()
         member.start()
         member.log_in()
-        # Enabling a downgrade lowers the cluster version to 3.6. Canceling it must restore 3.7,
-        # even though the member now runs without --raise-cluster-version.
+        # Enabling a downgrade lowers the cluster version to 3.6. Canceling the downgrade must
+        # restore 3.7, even though the member now runs without --raise-cluster-version.
         for action, version in (('ENABLE', '3.6'), ('CANCEL', '3.7')):
             member.call('maintenance/downgrade', {'action': action, 'version': '3.6'})
             wait_until(lambda: cluster_version(member) == version, member.log)

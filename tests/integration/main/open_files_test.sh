@@ -10,8 +10,8 @@ set -u
 use_binaries "$1"
 trap '' PIPE
 if [ "$2" = idle_connections ]; then limit=400:400; else limit=300:1000; fi
-# Listen on port 0, so that the kernel chooses the ports. Each listener gets its own IP address, by
-# which the loop below finds its port in /proc/net/tcp.
+# Listen on port 0, so that the kernel chooses the ports. Give each listener its own IP address, so
+# that the loop below can look up its port in /proc/net/tcp.
 spawn m1 prlimit --nofile=$limit "$server" --data-dir "$work/m1" --advertise-client-urls http://127.0.0.1:0 \
   --listen-client-urls http://127.0.0.1:0 --listen-peer-urls http://127.0.0.2:0 --listen-metrics-urls http://127.0.0.3:0
 wait_ready 1

@@ -57,7 +57,8 @@ std::string HowEnded(Ended::Kind kind) {
   return "ended " + std::to_string(static_cast<int>(kind));
 }
 
-// Returns a socket that is bound to a free loopback port but does not listen yet. Sets `url` to it.
+// Returns a socket that is bound to a free loopback port but does not listen yet. Stores the
+// socket's address in `url`.
 int BindLoopback(std::string* url) {
   const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
   sockaddr_in address{};
@@ -162,7 +163,8 @@ void CloseOnSecondRequest(int listener) {
   ::close(second);
 }
 
-// GET /members/hashkv carries the revision to hash in its body.
+// A retried GET must send its body again. Members depend on this, because GET /members/hashkv
+// carries the revision in its body.
 TEST_F(ClientTest, ARetriedGetKeepsItsBody) {
   std::string target;
   const int listener = BindLoopback(&target);
@@ -173,7 +175,8 @@ TEST_F(ClientTest, ARetriedGetKeepsItsBody) {
     request.body.Append(Buffer::Copy(body));
     EXPECT_EQ(RoundTrip(target, std::move(request)), "200 " + body);
   }
-  ::shutdown(listener, SHUT_RDWR);  // Wakes the peer if the client never retried.
+  // Unblocks the peer thread's accept() if the client never retried.
+  ::shutdown(listener, SHUT_RDWR);
   peer.join();
   ::close(listener);
 }

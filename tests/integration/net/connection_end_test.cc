@@ -73,13 +73,13 @@ class Waits : public Handler {
 
 struct ConnectionState {
   const char* name;
-  const char* path;  // The request path. If it is null, the client sends an incomplete handshake.
+  const char* path;  // The request path, or null if the client never finishes its handshake.
   bool whole_body = true;
   // The number of extra bytes that the client sends after its HTTP/1.1 request.
   size_t extra_bytes = 0;
   bool half_closed = false;
-  // The number of seconds after which the server must close an HTTP/1.1 connection in this state if
-  // the client stays silent. 0 means never.
+  // The server must close an HTTP/1.1 connection in this state after this many seconds of client
+  // silence. 0 means never.
   int http1_timeout_s = 0;
 };
 constexpr ConnectionState kConnectionStates[] = {

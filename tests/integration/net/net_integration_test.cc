@@ -351,7 +351,7 @@ TEST_F(NetTest, ACallEndsAtItsDeadlineAndNotBefore) {
   while (client.statuses.size() < 2) {
     ASSERT_TRUE(client.Step());
   }
-  // The call without a deadline lives as long as its connection.
+  // Shut the server down to cancel the third call, which has no deadline.
   server->Shutdown(std::chrono::nanoseconds(0));
   MutexLock lock(router.mu);
   EXPECT_EQ(router.gone,

@@ -144,8 +144,8 @@ TEST_F(TlsTest, ServesHttp1WithoutAlpnAndHttp2WithIt) {
   EXPECT_EQ(RoundTrip("\x08http/1.1\x02h2").alpn, "h2");
 }
 
-// Regression test: OpenSSL writes with write(), so a disconnected client once killed the server
-// with SIGPIPE.
+// Regression test: a disconnected client once killed the server with SIGPIPE, which OpenSSL's
+// write() call raised.
 TEST_F(TlsTest, SurvivesAClientResetDuringAResponse) {
   ServeTls({});
   for (int round = 0; round < 20; ++round) {
@@ -201,8 +201,8 @@ class ClientCertTest : public TlsTest {
     EXPECT_EQ(RoundTrip("", TLS1_2_VERSION, own).text.find("/tls") != std::string::npos, served);
     return served;
   }
-  // Connects with a certificate for `spec`. Returns the common name that the server saw, or
-  // "refused".
+  // Connects with a client certificate that is issued from `spec`. Returns the common name that the
+  // server saw, or "refused".
   std::string UserOf(const CertificateSpec& spec) {
     authority.Issue("it", spec);
     if (!Served("it")) {
@@ -223,7 +223,8 @@ class ClientCertTest : public TlsTest {
     }
     return dir + "/bundle";
   }
-  // Checks that TLS 1.2 and 1.3 sessions can be resumed before `change` and are rejected after it.
+  // Checks that the callback `change` invalidates TLS 1.2 and 1.3 sessions. Resuming a session must
+  // succeed before the callback runs, and fail afterward.
   void ExpectEndsSessions(const std::string& own, const std::function<void()>& change) {
     std::vector<Result> saved;
     for (const int version : {TLS1_2_VERSION, TLS1_3_VERSION}) {
@@ -375,8 +376,9 @@ class TlsMonitorTest : public ClientCertTest {
     clock.Advance(seconds(1));
     EXPECT_TRUE(Eventually([&] { return !connection.Works(); }));
   }
-  // Waits until the event loop has run its periodic check of all connections. To detect the check,
-  // this method opens a connection that sends nothing and waits until the loop closes it.
+  // Waits until the event loop has run its periodic timeout check on all connections. The method
+  // opens a silent connection and waits for the server to close it, which shows that the check has
+  // run.
   void AwaitLoopTick(size_t open_connections) {
     Socket silent(port);
     ASSERT_TRUE(Eventually([&] { return server->connection_count() == open_connections + 1; }));
@@ -481,8 +483,8 @@ TEST_F(TlsMonitorTest, TheServersCertificateIsReportedWhileItIsExpiredRevokedOrU
     return text;
   };
   ServeWatched(Bundle({authority.ca_file()}), authority.Revoke(0x1234));
-  // At first the server's certificate is self-signed. That is no problem, because the CA file
-  // applies to client certificates and the server may use a different CA.
+  // The monitor must not complain about the server's self-signed certificate. The CA file is for
+  // verifying clients, so the server's own certificate may come from a different CA.
   EXPECT_EQ(problem(), "");
   Present("alice");
   EXPECT_THAT(problem(), HasSubstr("revoked"));
@@ -673,7 +675,8 @@ TEST_F(TlsTest, KeepsTheOldKeyPairWhileTheNewOneIsInvalid) {
   EXPECT_EQ(RoundTrip("").names, "other");
 }
 
-// The server must close a handshake that stalls at any byte, and must keep working connections.
+// The server must close a connection whose handshake stalls, at whichever byte. Established
+// connections must stay open.
 TEST_F(TlsTest, StalledHandshakesTimeOut) {
   ServeTls({});
   // Generate a complete ClientHello, which the clients below truncate.

@@ -41,8 +41,8 @@ StatusOr<Revision> NewestPut(const backend::Backend& store, const std::string& k
   return newest;
 }
 
-// Appends a new copy of the value log record that `entry` refers to, and points `entry` at the
-// copy. If `changes` is true, the copy gets a different value.
+// Appends a copy of the key-value that `entry` points to in the value log, and points `entry` at
+// the copy. If `changes` is true, the copy gets a different value.
 Status Rewrite(backend::Backend& store, mvcc::RevisionEntry entry, bool changes) {
   std::string bytes;
   const backend::RecordRef ref = entry.version.ref();
@@ -66,9 +66,9 @@ Status Rewrite(backend::Backend& store, mvcc::RevisionEntry entry, bool changes)
   return store.Write(batch, store.applied());
 }
 
-// Changes the newest value of `key` or, if `key` is empty, the values written at `revision`. A
-// changed record is appended to the end of the value log. The records of all later revisions are
-// then appended again too, because the value log must stay in revision order.
+// Changes the newest value of `key` or, if `key` is empty, the values written at `revision`. Values
+// live in the append-only value log, which must stay in revision order. So the function appends the
+// changed value and then a copy of every later value.
 Status ChangeValues(const std::string& dir, const std::string& key, int64_t revision) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, backend::OpenRocks(dir, {}));
   MS_ASSIGN_OR_RETURN(const Revision newest, NewestPut(*store, key));

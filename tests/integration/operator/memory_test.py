@@ -29,7 +29,8 @@ def field(number, payload):
 
 LARGE_KEYS = field(1, b'large') + field(2, b'largf')
 SORTED_BY_MOD = bytes([5 << 3, 2, 6 << 3, 3])
-# The method and request of each kind of call whose response the server reads from the store in chunks.
+# The kinds of large reads, each with its gRPC method and encoded request. The server builds their
+# responses in chunks.
 LARGE_READS = {
     'range': ('Range', LARGE_KEYS),
     'sorted range': ('Range', LARGE_KEYS + SORTED_BY_MOD),
@@ -88,8 +89,8 @@ def peak_resident_bytes(member):
 
 
 class MemoryTest(FastTestCase):
-    # Use more than 64 keys, so that the server streams the response and a client can stall it. The
-    # server builds the response for up to 64 cached keys all at once.
+    # Use more than 64 keys, so that the server streams the response and a client can stall it. With
+    # 64 keys or fewer, the server may build the whole response at once.
     VALUES, VALUE_BYTES = 80, 30000
 
     def member_with_large_keys(self, *flags):

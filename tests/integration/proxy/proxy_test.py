@@ -125,9 +125,9 @@ class ProxyTest(TestCase):
     def test_watchers_share_one_upstream_watch_and_survive_the_loss_of_its_member(self):
         self.start(3).put({'k0': 'v'})
         port = self.proxy()
-        # Make a linearizable read at every member, so that all of them have applied the put. The
-        # proxy lets other watchers join an upstream watch only when that watch is exactly level
-        # with its member's revision, and a lagging member could prevent that.
+        # Make a linearizable read at every member, so that all members have applied the put. The
+        # proxy shares an upstream watch only if that watch is at exactly the revision that its
+        # member reports. A lagging member could prevent the sharing.
         for member in self.members:
             self.assertIn('k0', member.contents())
         watchers = [self.follow(port, 'watch', 'k', '--prefix', '--rev=2')]

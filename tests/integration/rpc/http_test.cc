@@ -502,7 +502,8 @@ TEST_F(SlowClientTest, AReaderThatStopsDoesNotStopCompactions) {
 
 TEST_F(SlowClientTest, ASlowReaderCannotDelayACompactionForever) {
   member_.Stop();
-  // Turn off the minimum read rate, so that only the time limit on the next line can end the call.
+  // Turn off the minimum read rate, so that only the overall time limit (slow_range_periods_max)
+  // can end the call.
   member_.config().services.slow_progress_bytes_min = 0;
   member_.config().services.slow_range_periods_max = 2;
   member_.Start();
@@ -694,7 +695,7 @@ class AbandonedRequestTest : public RpcTest {
 };
 
 TEST_F(AbandonedRequestTest, RequestsThatStillWaitAfterTheirClientHasGoneAreLimitedInBytes) {
-  // Holding this view keeps the physical compaction below from finishing.
+  // Keep a read view open, so that the physical compaction below cannot finish.
   mvcc::ReadView view = member_.server().View();
   pb::CompactionRequest request;
   request.set_revision(Put("k", "v").header().revision());

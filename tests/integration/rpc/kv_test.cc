@@ -211,8 +211,8 @@ class FullResponsePoolTest : public RpcTest {
   }
 };
 
-// Clients treat "too many requests" as proof that a write was not applied. So a transaction that
-// was applied, but whose response cannot be produced, must fail with a timeout instead.
+// If a transaction was applied but its response cannot be built, the call must fail with a timeout.
+// It must not fail with "too many requests", which tells clients that the write was not applied.
 TEST_F(FullResponsePoolTest, AnAppliedTxnIsNotReportedAsRejected) {
   for (int i = 0; i < 300; ++i) {
     Put("long/" + std::to_string(i), std::string(3000, 'a'));

@@ -167,9 +167,9 @@ TEST_F(LockTest, ObserverSeesEachLeaderAndProclamationOnce) {
   v3electionpb::CampaignResponse won;
   ASSERT_EQ(Call(*elections, &Stub::Campaign, campaign, &won), kOkOutcome);
   EXPECT_EQ(next(), "e/1=0");
-  // Add a second candidate before the leader proclaims 50 new values. When the leader resigns,
-  // Observe must report this candidate, although its key has an older revision than the last value
-  // that Observe reported.
+  // Add a second candidate, and then let the leader proclaim 50 new values. The candidate's key is
+  // now older than the last value that Observe reported. Observe must still report the candidate
+  // when the leader resigns.
   Put("e/2", "second", 2);
   for (int i = 1; i <= 50; ++i) {
     v3electionpb::ProclaimRequest proclaim;

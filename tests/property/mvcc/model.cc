@@ -280,8 +280,8 @@ std::string Model::Run(const TxnRequest& request,
   std::string out = yes ? "yes\n" : "no\n";
   for (const Op& op : yes ? request.success : request.failure) {
     if (const auto* range = std::get_if<RangeRequest>(&op.request)) {
-      // Read a range that has no explicit revision at revision_ + 1, so that it sees the earlier
-      // writes of this transaction.
+      // A range without an explicit revision must see the earlier writes of this transaction, so
+      // read it at revision_ + 1.
       out += Describe(RangeAt(*range, range->revision > 0 ? range->revision : revision_ + 1));
     } else if (const auto* put = std::get_if<PutRequest>(&op.request)) {
       out += PutIn(*put, w);

@@ -254,8 +254,8 @@ class Pair {
   }
 
   void Batch() {
-    // Each transaction's result and its expected text. They are compared only after the batch has
-    // been written.
+    // The store's result for each transaction, paired with the model's result as text. The two are
+    // compared only after the batch has been written.
     std::vector<std::pair<TxnResult, std::string>> txns;
     for (uint64_t n = 1 + generator_.Below(4); n > 0; --n) {
       log_.push_back(generator_.Next(model_.revision(), model_.compacted()));
@@ -422,9 +422,8 @@ class Pair {
                                           .compaction_batch = 3,
                                           .txn_read_keys_max = 2,
                                           .txn_read_bytes_max = 100,
-                                          // With this small budget, some ranges lose their old
-                                          // version of the key index and must continue on a newer
-                                          // one.
+                                          // This limit is so low that some open ranges must give up
+                                          // their old copy of the key index.
                                           .held_view_bytes_max = 1000,
                                           .index_checkpoint = index_checkpoint_});
     ASSERT_TRUE(opened.ok()) << opened.status().ToString();

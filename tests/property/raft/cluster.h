@@ -39,7 +39,8 @@ struct ClusterPlan {
 class RandomCluster {
  public:
   RandomCluster(uint64_t seed, const ClusterPlan& plan);
-  // Injects faults and then heals them. Returns the first violation, or an empty string.
+  // Injects faults and then heals them. Returns a description of the first failed check, or an
+  // empty string.
   std::string Run();
   Index committed() const { return Index(states_.size() - 1); }
   size_t leader_count() const { return leaders_.size(); }
@@ -90,7 +91,7 @@ class RandomCluster {
   struct KnownState {
     uint64_t hash;
     EntryId id;
-    Term seen_in;  // A term at or after the one in which the entry was committed.
+    Term seen_in;  // The entry was committed in this term or an earlier one.
   };
   std::map<std::pair<uint64_t, uint64_t>, KnownEntry> entries_;
   // states_[i] is the state that a member must have after applying index i.

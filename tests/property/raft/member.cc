@@ -96,7 +96,8 @@ void TestMember::Start(uint64_t seed, bool omit_applied) {
     }
     CutFront(cut, &front, &initial.entries);
     if (initial.entries.empty()) {
-      // Keep the last entry even though it is applied, because real WAL recovery always returns it.
+      // Give the core the last log entry even though it is already applied. Recovery of a real WAL
+      // always returns that entry too.
       initial.entries.push_back(disk_log_.back());
       if (initial.term_starts.back().index == disk_log_.back().index) {
         initial.term_starts.pop_back();

@@ -39,13 +39,15 @@ class TestMember {
   MemberId id() const { return options_.id; }
   CoreOptions& options() { return options_; }
 
-  // Starts the core from the disk and the flushed store. If `omit_applied` is true, the core's
-  // initial state leaves out the entries that are already applied.
+  // Starts raft::Core from the log on disk and the last flushed store. If `omit_applied` is true,
+  // the core is not given the log entries that are already applied.
   void Start(uint64_t seed, bool omit_applied = false);
-  // Discards all volatile state. Only the oldest `writes_kept` pending writes reach the disk.
+  // Simulates a crash. The oldest `writes_kept` pending writes still reach the disk, and all other
+  // volatile state is lost.
   void Crash(size_t writes_kept = 0);
 
-  // Takes one Output from the core, queues the work in it, and returns its messages.
+  // Takes one Output from raft::Core. Queues its writes, applies and requests, and returns its Raft
+  // messages.
   std::vector<Message> Pump();
   // Pump() fills four queues: log writes, entries to apply, log reads and snapshot requests. Each
   // method below processes the oldest item of one queue, and returns false if no item is ready.
@@ -62,17 +64,17 @@ class TestMember {
   const StoreState& store() const { return store_; }
   const HardState& disk_hard_state() const { return disk_hard_; }
   Index disk_last() const { return disk_compacted_.index + disk_log_.size(); }
-  // Returns true if the entry is on this member's disk, in the log or in a snapshot.
+  // Returns true if this member's disk has the entry, either in the log or in a snapshot.
   bool HasDurably(EntryId id) const;
-  // Returns the term at `index` in the log including pending writes, or std::nullopt if the log has
-  // no such index.
+  // Returns the term of the log entry at `index`, or std::nullopt if there is no such entry.
+  // Entries that are not yet persisted count too.
   std::optional<Term> ViewTermAt(Index index) const;
   Index view_compacted() const { return view_compacted_.index; }
   const std::vector<Entry>& view() const { return view_; }
 
   // These vectors record the member's output. The test reads and clears them.
   std::vector<ReadResult> reads;
-  std::vector<Entry> written;  // In the order in which the core submitted them for writing.
+  std::vector<Entry> written;  // Log entries, in the order in which raft::Core asked to write them.
   std::vector<Entry> applied;
   std::vector<SoftState> soft_states;
   bool writes_pending() const { return !writes_.empty(); }

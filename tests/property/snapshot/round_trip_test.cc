@@ -206,7 +206,8 @@ class RoundTrip {
     std::string conf_state;
     EXPECT_TRUE(*backend_->Get(nullptr, backend::StateKey("meta", "confState"), &conf_state));
     EXPECT_EQ(conf_state, NonKeyBuckets()["meta"]["confState"]);
-    // The applied position replaces these two entries, so the import must not store them.
+    // The import must not copy etcd's "consistent_index" and "term" entries. Mainstay's backend
+    // stores the applied index and term separately.
     EXPECT_FALSE(
         *backend_->Get(nullptr, backend::StateKey("meta", "consistent_index"), &conf_state));
     EXPECT_FALSE(*backend_->Get(nullptr, backend::StateKey("meta", "term"), &conf_state));

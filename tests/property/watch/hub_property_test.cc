@@ -20,7 +20,7 @@ struct ModelWatch {
   KeyRange range;
   int64_t next = 0;  // The first revision that has not been delivered yet.
   bool dead = false;
-  // The number of events of revision `next` that earlier fragments have delivered.
+  // How many events of the revision `next` have already arrived in fragments.
   int64_t open_fragment = 0;
   int64_t progress_revision = 0;  // The revision of the last progress notification.
 };
@@ -84,7 +84,7 @@ KeyRange RangeOf(const CreateRequest& request) {
 void HubProperty::OpenClient() {
   auto client = std::make_unique<Client>();
   client->stream = &Open({.fragment_bytes = 200 + rng_->Below(2000)});
-  client->stream->slow = true;  // The stream drains only when a step calls Read().
+  client->stream->slow = true;  // The client reads responses only when the test calls Read().
   clients_.push_back(std::move(client));
 }
 
@@ -255,7 +255,7 @@ void HubProperty::OnResponse(Client& client, const WatchResponse& r) {
     ASSERT_FALSE(watch.dead);
     ASSERT_EQ(watch.open_fragment, 0);
     // The hub may cancel a watch as compacted only if the watch needs a revision below the compact
-    // revision. A watch needs `next`, and with prev_kv also the revision before `next`.
+    // revision. A watch needs revision `watch.next`, and with prev_kv also the revision before it.
     ASSERT_LE(r.compact_revision(), store_.compacted_revision());
     ASSERT_LT(watch.next, r.compact_revision() + (watch.request.prev_kv ? 1 : 0));
     watch.dead = true;

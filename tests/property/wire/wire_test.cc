@@ -33,11 +33,12 @@ using google::protobuf::Descriptor;
 using google::protobuf::Message;
 using google::protobuf::util::MessageDifferencer;
 
-// Scans an input for features on which the parsers are known to differ. It deliberately shares no
-// code with WireReader.
+// Scans an encoded message for constructs that the protobuf parsers under test are known to treat
+// differently. The scanner deliberately shares no code with WireReader, which is being tested.
 struct Features {
   bool go_and_cpp_differ = false;
-  bool raft_codec_differs = false;  // src/raft/codec.h lists these differences.
+  // True if the input hits a known difference listed in src/raft/codec.h.
+  bool raft_codec_differs = false;
 
   uint64_t Varint(std::string_view* in, bool tag_or_length) {
     uint64_t value = 0;
@@ -194,13 +195,13 @@ bool CheckLogEntry(const std::string& bytes, const Message* expected) {
   server::DecodedEntry ours;
   const bool ok = server::DecodeEntry(bytes, &ours) && ours.supported;
   if (ours.header.proposer != 0) {
-    // Skip an entry that Mainstay proposed. For compatibility with old logs, such entries are
-    // decoded by different rules, which the test OldLogsKeepTheirMeaning covers.
+    // Skip an entry that a Mainstay member proposed. Such entries are decoded by different rules,
+    // for compatibility with old Raft logs. The test OldLogsKeepTheirMeaning covers those rules.
     return true;
   }
   if (expected == nullptr) {
-    // The decoder must reject the entry, unless its only flaw is invalid UTF-8. That is tolerated
-    // because older Mainstay versions wrote such user names to the Raft log.
+    // The decoder must reject the entry, unless the entry's only flaw is invalid UTF-8. Older
+    // Mainstay versions wrote user names with invalid UTF-8 to the Raft log.
     return !ok || server::EntrySchema().Inspect(bytes) == Form::kInvalidUtf8;
   }
   const auto& theirs = static_cast<const pb::InternalRaftRequest&>(*expected);

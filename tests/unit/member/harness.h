@@ -54,8 +54,8 @@ class MemberTest : public ::testing::Test {
     EXPECT_TRUE(PosixFileSystem().RemoveTree(root_).ok());
   }
 
-  // Opens the member without starting it. The member uses the WAL in disk_, and the backend in
-  // next_backend_ or an empty backend if that is null.
+  // Opens the member without starting it. The member's WAL is disk_. Its backend is next_backend_,
+  // or a new empty backend if next_backend_ is null.
   StatusOr<std::unique_ptr<Server>> Open() {
     metrics_ = std::make_unique<MetricRegistry>();
     Environment env{clock_,
@@ -131,7 +131,7 @@ class MemberTest : public ::testing::Test {
   }
 
   // Submits a request and returns its call number. If the member rejects the request immediately,
-  // the error is stored in `*rejected`, or the test fails if `rejected` is null.
+  // the error is stored in `*rejected`. If `rejected` is null, a rejection fails the test.
   uint64_t Propose(RequestKind kind, const std::string& bytes, Error* rejected = nullptr) {
     const uint64_t call = next_call_++;
     Proposal proposal;

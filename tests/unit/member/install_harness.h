@@ -101,10 +101,9 @@ class TestNet {
   std::function<void(MemberId to)> on_snapshot;
   // Called with each chunk of a snapshot. The callback may modify the chunk.
   std::function<void(std::string* chunk)> on_chunk;
-  // If this is set to a member's ID, the snapshots that this member sends make no progress, but do
-  // not fail either.
+  // The member whose outgoing snapshots hang without failing, if any.
   MemberId silent;
-  // A Raft message is dropped if this predicate returns true for it.
+  // If this predicate returns true for a Raft message, the message is dropped.
   std::function<bool(const raft::Message&)> lose;
 
   // Delivers the queued calls and messages, and one chunk of each snapshot. Returns true if it did
@@ -359,7 +358,7 @@ class DiskClusterTest : public ::testing::Test {
       executor_.RunUntilIdle();
     } while (pool_.Run() || net_.Run());
   }
-  // Advances the clock by `span`, and runs the members after each kStep.
+  // Advances the clock by `span` in steps of kStep, and runs the members after each step.
   void Pass(std::chrono::nanoseconds span) {
     for (const MonoTime end = clock_.Now() + span; clock_.Now() < end; clock_.Advance(kStep)) {
       Run();

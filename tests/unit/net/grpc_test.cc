@@ -269,9 +269,9 @@ TEST_F(GrpcTest, AnUnknownEncodingIsUnimplemented) {
 }
 
 TEST_F(GrpcTest, DecompressionPerLoopIterationIsLimited) {
-  // Each thread may decompress only a limited number of bytes per event loop iteration. Run on a
-  // new thread to start with the full allowance. The event loop does not run in this test, so
-  // decompression must pause for good once the allowance is used up.
+  // Run on a new thread, so that the per-thread limit on decompressed bytes starts fresh. An event
+  // loop would reset that limit at each iteration. This test runs no event loop, so decompression
+  // must stop for good at the limit.
   std::thread([this] {
     stream.request().headers.Add("grpc-encoding", "gzip");
     auto sink = Start();

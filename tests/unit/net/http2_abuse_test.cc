@@ -170,7 +170,8 @@ TEST_F(Http2AbuseTest, RapidResetsCloseTheConnection) {
   EXPECT_LE(silent.most_open, 1);
 }
 
-// A legitimate client resets thousands of streams at once when all of its calls time out.
+// The server must tolerate thousands of stream resets at once. A legitimate client sends that many
+// when all of its calls time out.
 TEST_F(Http2AbuseTest, ThousandsOfResetsAtOnceAreTolerated) {
   Open();
   std::string calls, resets;
@@ -288,7 +289,8 @@ TEST_F(Http2AbuseTest, PingsFasterThanAllowedAreStrikes) {
     Send(Ping());
     host.clock.Advance(options.ping_min_interval - std::chrono::milliseconds(1));
   }
-  // The first ping is allowed, and the next two violations (strikes) are tolerated.
+  // The server allows the first ping and tolerates two more that come too early. It disconnects at
+  // the fourth.
   EXPECT_EQ(sent, 4);
   EXPECT_EQ(GoawayCode(), NGHTTP2_ENHANCE_YOUR_CALM);
 }

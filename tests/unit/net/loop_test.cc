@@ -1,6 +1,6 @@
-// Tests the event loop. It must keep processing events, on its standby thread, while its primary
-// thread is blocked in an inline task. The file also tests the heuristics for handing the loop over
-// between threads, and for spinning before a thread sleeps.
+// Tests the event loop, which has a primary thread and a standby thread. While the primary thread
+// is blocked in a task, the standby thread must keep processing events. The file also tests when
+// the threads hand the loop over, and when they spin before they sleep.
 #include "net/io/loop.h"
 
 #include <gtest/gtest.h>
@@ -97,7 +97,7 @@ TEST(LoopTest, ShortWorkRunsInlineInsideAnInlineRunner) {
   EXPECT_NE(ran_on.load(), std::this_thread::get_id()) << "without an InlineRunner, the work runs on the event loop's thread";
 }
 
-// An inline task that simulates a disk write. It blocks until the test counts down `released`.
+// A task that simulates a blocking disk write. It blocks until the test counts down `released`.
 struct BlockingTask : InlineTask {
   void RunInline() override {
     started.count_down();
@@ -155,8 +155,8 @@ TEST(LoopTest, StandbyThreadSleepsWhileThePrimaryIsAvailable) {
   }
 }
 
-// While an event loop's primary thread is blocked, its standby thread runs the loop. A timer that
-// is set during that time must still fire on time after the primary thread has taken over again.
+// While an event loop's primary thread is blocked, a standby thread runs the loop. A timer that is
+// set on the standby thread must still fire punctually after the primary thread resumes.
 TEST(LoopTest, TimersSetOnTheStandbyThreadFireOnTime) {
   Loop loop("test", SystemClock());
   ASSERT_TRUE(loop.Start().ok());

@@ -1,6 +1,5 @@
 // Tests the server's HTTP/1.1 and HTTP/2 sessions: request parsing, flow control, timeouts, limits
-// and the rejection of dangerous input. The sessions have no socket, and the tests pass in the
-// time.
+// and the rejection of dangerous input. The sessions run without a socket or a real clock.
 #include "net/server/session.h"
 
 #include <gtest/gtest.h>
@@ -468,8 +467,8 @@ TEST_F(Http2SessionTest, OversizedHeadersResetOnlyTheirStream) {
   Get("/y");
   Exchange();
   EXPECT_EQ(body, "GET /y? ");
-  // The timer for incomplete headers must have stopped when the first request was rejected. Check
-  // this by advancing an hour, with keepalive turned off: the connection must stay open.
+  // Advance the time by an hour, with keepalive turned off. The connection must stay open, because
+  // rejecting the first request must have stopped the header timeout.
   options.keepalive_interval = seconds(0);
   EXPECT_TRUE(session->OnTick(seconds(3600)));
 }

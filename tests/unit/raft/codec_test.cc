@@ -62,9 +62,8 @@ TEST(HardStateCodecTest, WritesAllFieldsAsEtcd37Does) {
 }
 
 TEST(ConfChangeCodecTest, WritesTheBytesOfEtcd37) {
-  // `first` is a change like those that bootstrap a cluster. etcd omits its ID, but writes its type
-  // even though the type is 0. `learner` is a later change, which has an ID and type 3 (add
-  // learner).
+  // The first change is like those that bootstrap a cluster. etcd omits its zero ID but writes its
+  // zero type. The second change has an ID and type 3 (add learner).
   const ConfChange first{.node_id = MemberId(0x66), .context = Buffer::Static("{}")};
   EXPECT_EQ(HexOf(first, AppendConfChange), "1000186622027b7d");
   const ConfChange learner{

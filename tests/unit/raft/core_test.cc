@@ -263,8 +263,8 @@ TEST(CoreReadTest, EveryReadFailsWhenLeadershipIsLost) {
 }
 
 TEST(CoreNetworkTest, ALostLeaderIsReplacedBeforeTheElectionTimeout) {
-  // When the connection to the leader breaks, the followers campaign in the order of their IDs.
-  // This member has the lowest ID, so it must campaign after a single tick.
+  // When the connection to the leader breaks, the followers start elections early, in the order of
+  // their IDs. This member has the lowest ID, so it must campaign after a single tick.
   Harness member((CoreSetup()));
   member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
   member.core().ReportDisconnected(MemberId(2));
@@ -519,8 +519,8 @@ TEST(CoreRecoveryTest, RecoveringMemberFollowsOnlyALeaderElectedWithoutIt) {
   member.core().BeginRecovery();
   member.Tick(100);
   member.Step(Harness::VoteRequest(3, 4, Id(1, 1)));
-  // The recovering member must not respond to this append, because the sender might be a deposed
-  // leader.
+  // The member is recovering from a lost log. It must not respond to this append, because the
+  // sender might be a deposed leader.
   member.Step(Harness::Append(2, 4, Id(1, 1), {4}, 2));
   EXPECT_TRUE(member.messages.empty());
 

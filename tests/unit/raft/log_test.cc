@@ -183,9 +183,9 @@ TEST(LogTest, ApplyRequestsEvictedEntries) {
   EXPECT_EQ(log.NeededForApply(MemberId(1))->first, Index(3));
 }
 
-// If applying falls behind, the entries to apply have been evicted from memory and must be read
-// from disk. After a few such reads, applying must reach the entries that are still in memory, even
-// though new entries keep arriving.
+// When the state machine falls behind, its next entries are no longer in memory and must be read
+// from disk. After a few such reads it must reach the entries in memory, even though new entries
+// keep arriving.
 TEST(LogTest, ApplyCatchesUpWhileEntriesCome) {
   constexpr size_t kCost = Entry::kOverheadBytes + 1;
   CoreOptions options = Limits();
@@ -226,9 +226,9 @@ TEST(LogTest, ApplyCatchesUpWhileEntriesCome) {
   log.CheckInvariants();
 }
 
-// The leader reads entries from disk for a lagging follower until the follower reaches
-// memory_begin(), the first entry in memory. Entries must be evicted in large batches, so that
-// memory_begin() rarely moves and the follower can catch up with it.
+// Entries must be evicted from memory in large batches, so that memory_begin() (the first entry in
+// memory) rarely moves. A lagging follower is sent entries from disk until it reaches
+// memory_begin(), and it might never reach a target that keeps moving.
 TEST(LogTest, EntriesAreEvictedInBatches) {
   CoreOptions options = Limits();
   options.tail_bytes_max = 100 * (Entry::kOverheadBytes + 1);
@@ -277,7 +277,7 @@ TEST(LogTest, KnowsOfUnappliedConfChanges) {
   std::vector<Entry> change = Entries(2, {1});
   change[0].type = EntryType::kConfChange;
   log.Append(std::move(change));
-  // Only committed changes count, and this one is not committed yet.
+  // HasUnappliedConfChange() ignores the configuration change until it is committed.
   EXPECT_FALSE(log.HasUnappliedConfChange());
   log.BeginPersist();
   log.RecordWrite(1);

@@ -32,8 +32,8 @@ TEST(RaftPaper51Test, MessagesOfOldTermsDoNothing) {
   member.Step(Harness::Append(2, 4, Id(0, 0), {4}, 1));
   EXPECT_EQ(member.core().leader(), kNoMember);
   EXPECT_EQ(member.core().GetStatus().last, Id(0, 0));
-  // The member responds with its own newer term. Otherwise the sender might never learn that it is
-  // no longer the leader.
+  // The member must respond with its own newer term, so that the deposed leader learns that it has
+  // to step down.
   const std::vector<Message> responses = member.Sent(MessageType::kAppResp);
   ASSERT_EQ(responses.size(), 1u);
   EXPECT_EQ(responses[0].term, Term(5));
@@ -368,8 +368,8 @@ TEST(RaftThesis421Test, ALearnerDoesNotCampaign) {
 }
 
 TEST(RaftThesis421Test, ALearnerMayGrantAVote) {
-  // A learner must grant its vote when asked. It may already have been promoted to a voter in a
-  // configuration that the candidate has and the learner has not received yet.
+  // A learner must grant its vote when asked. The candidate may have a newer configuration in which
+  // the learner is already a voter.
   CoreSetup setup = NoPreVote();
   setup.id = 4;
   setup.learners = {4};

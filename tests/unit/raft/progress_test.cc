@@ -101,7 +101,8 @@ TEST(ProgressTest, TracksTheCommitIndexSentToTheFollower) {
   // therefore commit at most entry 6.
   EXPECT_EQ(progress.commit_sent(), Index(6));
   progress.BecomeProbe();
-  // In the probe state, the leader assumes that the append was lost, along with its commit index.
+  // In the probe state, the leader assumes that the follower received neither the append nor the
+  // commit index in it.
   EXPECT_EQ(progress.commit_sent(), Index(4));
 }
 

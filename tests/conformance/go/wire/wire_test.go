@@ -1,6 +1,6 @@
-// Package wire verifies the claims that Mainstay's tests make about Go's protobuf parser. It parses each input in
-// tests/property/wire/differences.txt, or in the file that WIRE_DUMP names, with etcd's own message types. It needs
-// no server.
+// Package wire checks that Go's protobuf parser behaves as Mainstay's C++ tests assume. It parses
+// sample inputs with etcd's own message types, and needs no server. The inputs come from
+// tests/property/wire/differences.txt, or from the file that WIRE_DUMP names.
 package wire
 
 import (

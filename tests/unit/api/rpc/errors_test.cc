@@ -1,5 +1,5 @@
-// Tests that every error has exactly etcd's gRPC code and text. The expected values are those of
-// etcd 3.7.1, and were not copied from the table under test.
+// Tests that every error has exactly etcd's gRPC code and text. The expected values come from etcd
+// 3.7.1, independently of Mainstay's error table.
 #include "api/rpc/errors.h"
 
 #include <gtest/gtest.h>

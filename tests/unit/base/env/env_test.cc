@@ -57,8 +57,8 @@ TEST_F(FileSystemTest, AtomicWriteReplaces) {
   EXPECT_THAT(fs_.List(dir_).value(), testing::ElementsAre("a"));
 }
 
-// A background thread frees the blocks of a large deleted file in steps. That thread must not
-// truncate the file while a reader has it open.
+// A deleted file must stay readable while it is open. This needs a test because a background thread
+// truncates large deleted files step by step.
 TEST_F(FileSystemTest, RemovedFileStaysReadableWhileOpen) {
   const std::string path = dir_ + "/a";
   const std::string text(40 << 20, 'x');
@@ -180,9 +180,9 @@ TEST(InlineExecutionTest, UnboundedTaskRunsOnItsOwnThread) {
   }
 }
 
-// A task runs inline, on the thread that requested it, only if the task's own thread is asleep. The
-// test cannot control when that thread sleeps. So it makes 2,000 requests, and requires that at
-// least one of them runs inline.
+// A task can run inline, which means on the thread that wakes it. That happens only while the
+// task's own thread is asleep, which the test cannot control. So the test makes 2,000 requests and
+// requires at least one inline run.
 TEST(InlineExecutionTest, CpuOnlyTaskRunsInlineWhileItsThreadSleeps) {
   ThreadRecordingTask task(Cost::kCpuOnly);
   auto executor = NewThreadExecutor(SystemClock());

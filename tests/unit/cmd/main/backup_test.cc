@@ -1,5 +1,6 @@
-// Tests the backup logic that needs a fake clock or forged data, such as retention, redaction, the
-// choice of a history and the backup lease. tests/integration/backup tests backups end to end.
+// Tests the backup logic that needs a fake clock or forged data. That includes retention, the
+// redaction of secrets, the choice of which backups to restore, and the choice of the member that
+// writes backups. tests/integration/backup tests backups end to end.
 #include <algorithm>
 #include <chrono>
 #include <cstdlib>
@@ -102,9 +103,9 @@ TEST(BackupRetentionTest, NewEmptyClusterNeverExpiresTheLastBackupOfTheOldOne) {
 }
 
 TEST(BackupRetentionTest, WritesAfterTheLastBackupOfAReplacedHistoryStay) {
-  // Timeline 2 has replaced timeline 1 and has been running for 100 hours. The only backup of
-  // timeline 1 was taken before any write, so that timeline's writes exist only in one archived WAL
-  // segment. Restoring them needs both the backup and the segment, so neither may expire.
+  // The cluster was restored 100 hours ago, which ended backup timeline 1 and started timeline 2.
+  // Timeline 1 has an empty base backup and one archived WAL segment with all its writes. Retention
+  // must keep both, because a restore of those writes needs both.
   HourlyBackups h{*ParseRetention("2h", "7h")};
   const Label backup{1, 5, h.time, 1}, writes{1, 105, h.time, 101, 6};
   h.timeline = 2;
@@ -196,11 +197,11 @@ TEST(BackupRedactionTest, RemovesAnonymousWritesOnlyWhileAuthIsKnownToBeEnabled)
   EXPECT_THAT(nameless.data.view(), Not(HasSubstr("key")));
 }
 
-// ---- Choosing which history to restore
+// ---- Choosing which history to restore. Each bootstrap or restore starts a new backup history.
 
-// Returns a catalog entry for the history `id` of cluster 1, which covers the revisions `first` to
-// `highest`. The history began at hour `id` and lasted 30 minutes. It was restored from `parent`,
-// unless `parent` is null.
+// Returns a catalog entry for a backup history of cluster 1 (the backups between two restores). The
+// history covers the revisions `first` to `highest`, began at hour `id` and lasted 30 minutes.
+// `parent` is the history from which it was restored, or null.
 StoredHistory Stored(uint64_t id, const StoredHistory* parent, int64_t first, int64_t highest) {
   const WallTime began = std::chrono::hours(id);
   const History history{id, parent != nullptr ? parent->id : 0,
@@ -214,7 +215,7 @@ StoredHistory Stored(uint64_t id, const StoredHistory* parent, int64_t first, in
           .last_seen = began + 30min};
 }
 
-// Returns the ID of the history that ChooseHistory() selects, or 0 if it returns an error.
+// Returns the ID of the backup history that ChooseHistory() selects, or 0 if ChooseHistory() fails.
 uint64_t Chosen(const Catalog& catalog, const Moment& moment, const HistoryFilter& filter = {}) {
   const StatusOr<HistoryChoice> choice = ChooseHistory(catalog, filter, moment);
   return choice.ok() ? choice->history->id : 0;
@@ -228,8 +229,8 @@ TEST(BackupCatalogTest, FollowsTheLineageToTheHistoryThatContainsTheRestorePoint
   EXPECT_EQ(Chosen(catalog, {.time = 2h + 40min}), 2u);
   EXPECT_EQ(Chosen(catalog, {.revision = 50}), 1u);
   EXPECT_EQ(Chosen(catalog, {.revision = 1020}), 2u);
-  // Histories 2 and 3 both contain revision 1085, so ChooseHistory() fails unless a filter picks
-  // one.
+  // Two cluster histories (2 and 3) contain revision 1085. ChooseHistory() must fail unless a
+  // filter selects one of them.
   EXPECT_EQ(Chosen(catalog, {.revision = 1085}), 0u);
   EXPECT_EQ(Chosen(catalog, {.revision = 1085}, {.history = 2}), 2u);
   EXPECT_EQ(Chosen(catalog, {.backup = first.backups[0]}), 1u);
@@ -256,8 +257,8 @@ TEST(BackupCatalogTest, RevisionBumpExceedsEveryPossiblyRelatedHistory) {
   EXPECT_EQ(*HighestRelatedRevision(catalog, catalog[0]), 7000);
   catalog[2].dir.cluster = ClusterId(2);
   EXPECT_EQ(*HighestRelatedRevision(catalog, catalog[0]), 1090);
-  // If the other cluster was restored from an unknown snapshot file, it may be a copy of our
-  // cluster. Its revisions must then count again.
+  // Mark the other cluster as restored from an unknown snapshot file. It might now be a copy of our
+  // cluster, so HighestRelatedRevision() must include its revisions again.
   catalog[2].record->history.start = HistoryStart::kRestored;
   EXPECT_EQ(*HighestRelatedRevision(catalog, catalog[0]), 7000);
   catalog[2].error = Unavailable("EIO");
@@ -324,8 +325,8 @@ class BackupArchiveTest : public testing::Test, public Clock {
     return label;
   }
   // Advances the clock by 2 seconds, and lets `member` try once to acquire or renew the backup
-  // lease. If `offered` is true, the member offers the lease to other members. Returns true if the
-  // member held the lease at the start of this round.
+  // lease (the right to write backups). If `offered` is true, the member offers to hand the lease
+  // over. Returns true if the member held the lease at the start of this round.
   bool Round(BackupLease& backup_lease, uint64_t member, bool offered = false) {
     now_ += 2s;
     EXPECT_EQ(backup_lease.Read(), Status());
@@ -499,8 +500,9 @@ class FakeMember : public MemberSource {
 class BackupMemberTest : public BackupArchiveTest {
  protected:
   LogHead Head() { return *FindLogHead(member_, member_.Pin(), {}, *this, {}); }
-  // Archives two WAL entries of `member_`, as an older Mainstay version without history IDs would.
-  // They go to the backup directory for clusters that have no history ID.
+  // Archives two WAL entries of `member_` as an older Mainstay version would. That version had no
+  // history IDs (which tell a cluster apart from its restored copies), so the entries go to the
+  // backup directory without an ID.
   void SetUp() override {
     member_.Append(1, 2);
     ASSERT_TRUE(archiver_.Resume(Head(), {}, false)->ready);
@@ -535,9 +537,9 @@ TEST_F(BackupMemberTest, ReusingAnOlderVersionsDirectoryNeedsAnInheritedHistoryA
   member_.own_history.start = HistoryStart::kInherited;
   member_.first_index = 6;
   EXPECT_EQ(Placed(member_), own);
-  // This member no longer has the WAL entries that would prove that the old backup directory
-  // belongs to its cluster. Another member might still have them, so Placement must have waited
-  // before it chose a new directory.
+  // Placement::Find() must have waited before it chose a new backup directory. This member lacks
+  // the WAL entries that would prove that the old directory belongs to its cluster, but another
+  // member might still have them.
   EXPECT_TRUE(waited_);
 }
 
@@ -620,8 +622,8 @@ TEST_F(BackupArchiveTest, RestoreRejectsATimeLongBeforeAnUntimedRequestWasArchiv
 
 TEST_F(BackupArchiveTest, LeaseMovesOnlyWhenItIsOfferedOrExpires) {
   BackupLease a(archive_, *this, 4s), b(archive_, *this, 4s);
-  // The first round writes the lease object. A member holds the lease only once it has read its own
-  // write back in the next round.
+  // In the first round, member 1 only writes the lease file to the backup target. It holds the
+  // lease from the second round on, after it has read that file back.
   EXPECT_FALSE(Round(a, 1));
   for (int i = 0; i < 10; ++i) {
     EXPECT_TRUE(Round(a, 1));

@@ -22,8 +22,8 @@ class MigrationStepTest : public MemberTest {
   std::string RejectionOf(const std::string& text) {
     return std::string(std::get<MigrateResult>(Send(text).body).refusal);
   }
-  // Starts the member and a migration with session 1. Afterward the store is at revision 9 and has
-  // one key, which is attached to lease 7.
+  // Starts the member, begins migration session 1 and sends it some data. Afterward the store is at
+  // revision 9 and has one key, which is attached to lease 7.
   void Fill() {
     Start();
     ASSERT_EQ(RejectionOf("action: AWAIT"), "");

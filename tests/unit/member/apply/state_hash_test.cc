@@ -1,6 +1,6 @@
-// Tests StateHash and the comparison of state hashes between members. Members that apply the same
-// entries must agree, regardless of batch boundaries, restarts and starting points. A member may be
-// declared wrong only if a quorum disagrees with it.
+// Tests StateHash, a running hash of everything that a member applies, and its comparison between
+// members. Members that apply the same entries must agree, regardless of batch boundaries, restarts
+// and starting points. A member may be declared wrong only if a quorum disagrees with it.
 #include "member/apply/state_hash.h"
 
 #include <gtest/gtest.h>
@@ -15,8 +15,8 @@ namespace {
 
 using Kind = HashVerdict::Kind;
 
-// Adds to `batch` the data that the store writes for a put of `key` at `revision`: a value log
-// record, and the backend entry that points to that record.
+// Adds a put of `key` at `revision` to `batch`, in the store's format: a record in the value log,
+// and a backend entry that points to that record.
 void AddPut(backend::WriteBatch& batch, uint64_t revision, const std::string& key) {
   const Revision id{static_cast<int64_t>(revision), 0};
   const std::string record = key + " at " + std::to_string(revision);
@@ -115,16 +115,16 @@ TEST(StateHashTest, SummaryRoundTripsAndRejectsMalformedBytes) {
   ++other[7];  // Changes the format version.
   EXPECT_FALSE(DecodeHashSummary(other));
   other = bytes;
-  other[23] = 2;  // Makes the sample indexes non-ascending.
+  other[23] = 2;  // Puts the Raft indexes in the summary out of order.
   EXPECT_FALSE(DecodeHashSummary(other));
   other = bytes;
-  other[8] = 1;  // Makes the sample count exceed the available bytes.
+  other[8] = 1;  // Makes the summary claim more hashes than it contains.
   EXPECT_FALSE(DecodeHashSummary(other));
 }
 
-// The state hash covers only what Raft entries write, so it misses corrupted data that is never
-// written again. To find such data, members also compare the key-value hashes that they compute at
-// each compaction. A member counts as corrupt only if a quorum of voters agrees on another hash.
+// The state hash covers only the data that Raft entries write, so it misses damage to data that is
+// never written again. Members therefore also compare a hash of all key-values at each compaction.
+// A member counts as corrupt only if a quorum of voters agrees on a different hash.
 TEST(StateHashTest, CompactionHashesAreComparedByQuorum) {
   const HashSummary own{{}, {{1, 10, 20}, {5, 20, 30}}};
   const auto report = [](uint64_t member, uint32_t hash, int64_t compact_revision = 20,
@@ -146,7 +146,8 @@ TEST(StateHashTest, ContinuesFromTheStoredPositionAfterARestart) {
   StateHash never_stopped, before;
   Apply(never_stopped, 0, 5000);
   Apply(before, 0, 4500);
-  // After a crash, the store is at index 4500 and the member replays the WAL from there.
+  // Simulate a restart after a crash: resume from the hash that was stored at index 4500, and
+  // replay the later entries.
   StateHash after(backend::AppliedPosition{Index(4500), Term(1), before.metadata()});
   Apply(after, 4500, 5000);
   EXPECT_EQ(after.metadata(), never_stopped.metadata());
@@ -169,9 +170,9 @@ TEST(StateHashTest, ContinuesFromTheStoredPositionAfterARestart) {
   EXPECT_EQ(verdict.after, Index(4096));
 }
 
-// A store has no earlier state hash if it came from a snapshot, from etcd, or from an older
-// Mainstay version. Its running hash therefore differs from that of the other members. This must
-// not count as a divergence, but a difference in any later Raft entry must.
+// A store that came from a snapshot, from etcd or from an older Mainstay starts its running state
+// hash afresh. That hash therefore differs from the other members' hashes, which must not count as
+// corruption. A difference in any later Raft entry must still be detected.
 TEST(StateHashTest, NewStoreIsComparedFromItsFirstSample) {
   StateHash old, fresh(backend::AppliedPosition{Index(777), Term(1)});
   Apply(old, 0, 900);
@@ -221,7 +222,8 @@ TEST_F(CompareStateHashesTest, MembersAreComparedWhileTheyLag) {
 }
 
 TEST_F(CompareStateHashesTest, NoMemberIsDeclaredWrongWithoutAQuorum) {
-  // With the third voter down, the other two disagree and neither has a quorum.
+  // Two of three voters report different hashes, and the third voter is down. Neither hash has a
+  // quorum.
   const HashReport two[] = {Report(1, At(100)), Report(2, At(100, 50))};
   HashVerdict verdict = CompareStateHashes(two, 2);
   EXPECT_EQ(verdict.kind, Kind::kUndecided);
@@ -262,7 +264,7 @@ TEST_F(CompareStateHashesTest, ForgottenDifferencesAreNotReported) {
   Apply(b, 100, 120);
   const HashReport reports[] = {Report(1, a), Report(2, b)};
   EXPECT_EQ(CompareStateHashes(reports, 2).kind, Kind::kSame);
-  // The difference that Forget() discarded must not be reported after member 2 restarts either.
+  // Restart member 2. The hash mismatch that Forget() discarded above must not be reported again.
   const StateHash again(backend::AppliedPosition{Index(120), Term(1), b.metadata()});
   const HashReport later[] = {Report(1, a), Report(2, again)};
   EXPECT_EQ(CompareStateHashes(later, 2).kind, Kind::kSame);

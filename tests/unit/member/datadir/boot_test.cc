@@ -138,7 +138,8 @@ TEST_F(BootTest, ForceNewClusterLeavesExactlyOneMemberAndTheData) {
   AppendConf(raft::ConfChangeType::kAddNode, 3, MemberJson(3));
   AppendConf(raft::ConfChangeType::kAddLearnerNode, 4, MemberJson(4, true));
   CommitAll();
-  Append(last_put);  // This entry is uncommitted, so no client was told that it succeeded.
+  // This entry stays uncommitted, so no client has been told that the put succeeded.
+  Append(last_put);
   Start();
   Pass(seconds(5));
   EXPECT_EQ(server_->Members()->members.size(), 4u);

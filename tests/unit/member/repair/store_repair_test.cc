@@ -27,7 +27,7 @@ class StoreRepairTest : public DiskClusterTest {
   static std::string StoreDir(size_t) { return "/data/member/store"; }
 
   // Stops member i, calls `change` to edit the member's store on disk, and restarts the member.
-  // This works only if a repair has not yet replaced that store.
+  // REQUIRES: the member still uses its original store directory (no repair has replaced it).
   template <class Change>
   void ChangeStore(size_t i, Change change) {
     Stop(*nodes_[i]);
@@ -130,8 +130,8 @@ TEST_F(StoreRepairTest, DivergedFollowerRejectsClientsUntilItIsRepaired) {
   EXPECT_FALSE(At(bad).GetHealth().serving);
   EXPECT_EQ(Metric(bad, "mainstay_store_faulty"), 1);
 
-  // With the other follower cut off, a write must still commit, because the faulty member keeps
-  // acknowledging Raft entries. When the leader is cut off next, the healthy follower must win the
+  // Cut off the healthy follower. A write must still commit, because the faulty member keeps
+  // acknowledging Raft entries. Then cut off the leader instead. The healthy follower must win the
   // election, not the faulty member.
   const size_t other = 3 - bad - *Leader();
   net_.Cut(Id(other));
@@ -278,8 +278,8 @@ TEST_F(StoreRepairTest, WithoutAMajorityNoStoreIsReplacedAndTheAlarmIsRaised) {
   const std::vector<AlarmMember> unknown{{MemberId(0), AlarmType::kCorrupt}};
   EXPECT_EQ(At(bad).GetStatus().alarms, unknown);
   EXPECT_FALSE(Faulty(bad) || Faulty(*Leader()));
-  // When the third member restarts, its hash gives the leader's hash a majority. The diverged
-  // member must then replace its store.
+  // Restart the third member. Its hash agrees with the leader's, so the diverged member is outvoted
+  // and must replace its store.
   Start(away);
   Pass(seconds(10));
   EXPECT_EQ(Metric(bad, "mainstay_store_replaced_total"), 1);
@@ -290,7 +290,8 @@ TEST_F(StoreRepairTest, WithoutAMajorityNoStoreIsReplacedAndTheAlarmIsRaised) {
   ExpectHealthy();
 }
 
-// After an operator has disarmed the alarm, the same divergence must not raise it again.
+// After an operator has disarmed a CORRUPT alarm, the same hash mismatch must not raise the alarm
+// again.
 TEST_F(StoreRepairTest, ADisarmedAlarmDoesNotComeBack) {
   StartAllWithPeerCalls();
   const size_t bad = Follower(1);
@@ -309,8 +310,8 @@ TEST_F(StoreRepairTest, ADisarmedAlarmDoesNotComeBack) {
   Pass(seconds(5));
 }
 
-// etcd members and older Mainstay members do not report a state hash. A missing report must not
-// count as a difference.
+// etcd members and older Mainstay members do not report a hash of their state. A missing hash must
+// not count as a mismatch.
 TEST_F(StoreRepairTest, MissingReportsAreNotDifferences) {
   StartAllWithPeerCalls();
   const size_t bad = Follower(1);
@@ -371,8 +372,8 @@ TEST_F(StoreRepairTest, DamagedStoreIsReplacedAtStartup) {
   EXPECT_EQ(Leader(), bad);
 }
 
-// The damaged member receives two replacement stores while its apply thread is stalled. It must
-// install only one of them, and must end up healthy.
+// The damaged member receives two snapshots for its repair while its apply thread is stalled. It
+// must install only one of them, and must end up healthy.
 TEST_F(StoreRepairTest, OnlyOneOfTwoConcurrentStoresIsInstalled) {
   StartAllWithPeerCalls();
   const size_t bad = Follower();
@@ -380,7 +381,8 @@ TEST_F(StoreRepairTest, OnlyOneOfTwoConcurrentStoresIsInstalled) {
   Pass(seconds(3));
   net_.pause_snapshots = true;
   Damage(bad);
-  // Transfers are paused, so the member repeats its request for a replacement store several times.
+  // Wait with snapshot transfers paused, so that the damaged member asks its peers for a snapshot
+  // several times.
   Pass(seconds(7));
   executor_.Hang("apply");
   net_.pause_snapshots = false;
@@ -390,8 +392,8 @@ TEST_F(StoreRepairTest, OnlyOneOfTwoConcurrentStoresIsInstalled) {
   ExpectHealthy();
 }
 
-// The leader does not respond to the damaged member's request for a replacement store, just like a
-// leader that runs etcd. The damaged member must get the store from the other follower instead.
+// The leader ignores the damaged member's request for a snapshot, as an etcd leader would. The
+// damaged member must get the snapshot from the other follower instead.
 TEST_F(StoreRepairTest, FollowerSendsTheStoreIfTheLeaderCannot) {
   StartAllWithPeerCalls();
   const size_t bad = Follower(1);

@@ -29,8 +29,8 @@ class InstallTest : public DiskClusterTest {
   }
   // Returns the number of a member that is not the leader.
   size_t Follower() { return (*Leader() + 1) % nodes_.size(); }
-  // Disconnects `lagging`, and then writes until the other members have discarded the Raft entries
-  // that it needs.
+  // Disconnects the member `lagging`. Then writes until the other members have discarded the Raft
+  // entries that the disconnected member needs.
   void LeaveBehind(size_t lagging, int puts = 100) {
     net_.Cut(Id(lagging));
     Pass(seconds(5));
@@ -38,7 +38,8 @@ class InstallTest : public DiskClusterTest {
     for (int i = 0; i < puts; ++i) {
       Put(leader, "k" + std::to_string(i % 17), std::string(300, static_cast<char>('a' + i % 26)));
     }
-    Pass(seconds(65));  // The store flushes once a minute, and the WAL is then truncated.
+    // Wait for the store's once-a-minute flush, which lets the members truncate their WALs.
+    Pass(seconds(65));
   }
   bool Installed(size_t i) { return nodes_[i]->disk.Exists("/data/member/store.current"); }
   ptrdiff_t Stores(size_t i) {
@@ -188,8 +189,8 @@ TEST_F(InstallTest, SnapshotIncludesMembershipChanges) {
   ExpectEqual();
 }
 
-// A member ignores a snapshot whose member list does not include it, as in etcd. So the leader must
-// not send a newly added member the snapshot that it created earlier. It must create a new one.
+// The leader must create a new snapshot for a newly added member instead of reusing an earlier one.
+// As in etcd, a member ignores a snapshot whose member list lacks that member.
 TEST_F(InstallTest, NewMemberGetsASnapshotThatListsIt) {
   StartAll();
   const size_t lagging = Follower();
@@ -219,9 +220,9 @@ TEST_F(InstallTest, NewMemberGetsASnapshotThatListsIt) {
   nodes_.push_back(std::make_unique<Node>());
   Start(3);
   Pass(seconds(5));
-  // At startup, a member proposes a Raft entry with its name and client URLs. The member must
-  // become ready even if it never applies that entry itself, because the snapshot already includes
-  // it.
+  // The new member must become ready. It normally waits until it has applied the Raft entry that
+  // publishes its name and client URLs. In this test it never applies that entry, because the entry
+  // arrives as part of a snapshot.
   EXPECT_TRUE(At(3).ready());
   EXPECT_EQ(net_.snapshots(), 2);
   ExpectEqual();
@@ -291,8 +292,8 @@ TEST_F(InstallTest, LeaderKeepsTheLogForAFollowerThatCatchesUpSlowly) {
     Put(*Leader(), "large", std::string(520 << 10, 'x'));
   }
   Pass(seconds(1));
-  // Make the follower catch up slowly. Every 20 seconds, deliver one append message that directly
-  // follows the end of its log. Drop all other messages that carry entries to it.
+  // Make the follower catch up slowly. Every 20 seconds, let one append message through that
+  // continues the follower's log. Drop all other messages with entries for the follower.
   MonoTime next = clock_.Now();
   net_.lose = [&](const raft::Message& message) {
     if (message.to != Id(lagging) || message.entries.empty()) {
@@ -374,7 +375,8 @@ TEST_F(InstallTest, InterruptedTransferLeavesNoFiles) {
   }
 }
 
-// The snapshot would fit on the disk, but it would leave no space for the next WAL segment.
+// The follower must reject a snapshot that would fit on its disk but leave no space for the next
+// WAL segment.
 TEST_F(InstallTest, SnapshotThatWouldFillTheDiskIsRejected) {
   StartAll();
   const size_t lagging = Follower();

@@ -23,8 +23,9 @@ int64_t MinuteOf(MonoTime t) {
   return std::chrono::duration_cast<minutes>(t).count();
 }
 
-// Runs a compactor until `end` and returns its compactions. The revision is 1000 plus the current
-// minute. The member is the leader from minute `leads_from` onward.
+// Runs an AutoCompactor until the time `end`, and returns its compactions. The simulated store's
+// revision is 1000 plus the elapsed minutes. The member is the leader from minute `leads_from`
+// onward.
 std::vector<Compaction> RunClock(const Options& options, MonoTime end, int64_t leads_from = 0) {
   std::vector<Compaction> out;
   AutoCompactor compactor(options, MonoTime{0});

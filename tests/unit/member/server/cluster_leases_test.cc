@@ -94,8 +94,8 @@ TEST_F(ClusterLeasesTest, StalledLeaderRevokesNothingWhenItWakes) {
     Pass(milliseconds(1666));
   }
   Thaw(old);
-  // Right after it resumes, the old leader still believes that it is the leader. Its responses must
-  // be correct nevertheless.
+  // The old leader has just resumed and does not know yet that it was replaced. It must still
+  // respond correctly to lease requests.
   const Reply late = Await(StartRenew(old, 1));
   EXPECT_EQ(late.error, Error::kOk);
   EXPECT_EQ(std::get<LeaseRenewResult>(late.body).ttl_s, 5);
@@ -108,10 +108,9 @@ TEST_F(ClusterLeasesTest, StalledLeaderRevokesNothingWhenItWakes) {
   }
 }
 
-// When the leader's connections close, the followers elect a new leader at once. The old leader can
-// take two election timeouts to notice that it has lost its quorum, and until then it still accepts
-// lease renewals. The new leader does not see those renewals, but it must not expire the lease
-// before the renewed TTL has run out.
+// When the leader's connections close, the followers elect a new leader at once. The old leader may
+// keep accepting lease renewals for two more election timeouts. The new leader never sees those
+// renewals, but must not expire the lease before the renewed TTL has run out.
 TEST_F(ClusterLeasesTest, RenewalsByADeposedLeaderAreHonored) {
   constexpr milliseconds kStep(50);
   for (int phase = 0; phase < 10; ++phase) {

@@ -145,8 +145,8 @@ TEST_F(ClusterMembersTest, RemovedMemberExitsAndCannotRestart) {
   EXPECT_EQ(Remove(via, id).error, Error::kMemberNotFound);  // The member is already removed.
   Stop(gone);
   const Status again = TryOpen(gone);
-  // The restart succeeds if the member's store has not recorded the removal. The member must then
-  // detect its removal soon after it starts, and must not become ready.
+  // The removed member can still start if its store has not recorded the removal. In that case it
+  // must detect its removal soon, and must not become ready.
   if (again.ok()) {
     EXPECT_TRUE(PassUntil(seconds(3), [&] { return WasRemoved(nodes_.at(gone)->fatal); }));
     EXPECT_FALSE(At(gone).ready());
@@ -199,8 +199,8 @@ TEST_F(ClusterMembersTest, RemovalIsRejectedIfItEndangersTheQuorum) {
   EXPECT_EQ(Remove(Leader(), IdOf(3)).error, Error::kOk);
 }
 
-// A frozen member does not respond, although its connections stay open. The quorum check for a
-// membership change must treat it as down.
+// The test freezes a member: it stops responding, but its connections stay open. The quorum check
+// before a membership change must count that member as down.
 TEST_F(ClusterMembersTest, FrozenMemberDoesNotCountTowardsTheQuorumOfAChange) {
   StartThreeHealthy();
   const int leader = Leader();
@@ -246,7 +246,8 @@ TEST_F(ClusterMembersTest, LeadershipIsNotOfferedToAMemberThatIsDown) {
 }
 
 TEST_F(ClusterMembersTest, LeadershipTransferSkipsAFollowerThatJustFroze) {
-  // Freeze each follower in turn, because we do not know which one the leader tries first.
+  // Run the test once for each follower as the frozen member, because the leader may choose either
+  // follower as its successor.
   for (const int offset : {0, 1}) {
     SetUp();
     StartThreeHealthy();
@@ -263,9 +264,9 @@ TEST_F(ClusterMembersTest, LeadershipTransferSkipsAFollowerThatJustFroze) {
   }
 }
 
-// Each member keeps a copy of the member list in the file members.copy, so that it can find its
-// peers if it loses its store. An outdated copy might list only removed peers. So if writing the
-// file fails, the member must try again later.
+// If a member fails to write the file members.copy, it must try again later. The file holds the
+// member list, which the member needs to find its peers after losing its store. An outdated list
+// might contain only removed peers.
 TEST_F(ClusterMembersTest, FailedWriteOfMembersCopyIsRetried) {
   StartThreeHealthy();
   const std::string copy_path = nodes_.at(1)->options.data_dir + "/member/members.copy";

@@ -58,8 +58,8 @@ TEST_F(ClusterTest, IsolatedMemberDrainsItsClientsOncePerOutage) {
   EXPECT_EQ(nodes_.at(2)->drain_count, 0);
 }
 
-// A write that a follower has forwarded to the leader is lost if that leader fails. The follower
-// must report a timeout soon after a new leader is elected. etcd takes seven seconds to report it.
+// A write that a follower has forwarded is lost if the leader fails. The follower must report a
+// timeout soon after a new leader is elected. etcd takes seven seconds to report that timeout.
 TEST_F(ClusterTest, WritesThatWereLostWithALeaderTimeOutSoon) {
   StartCluster(3);
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));

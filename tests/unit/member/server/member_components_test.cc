@@ -1,6 +1,6 @@
 // Tests components of a member in isolation: lease routing, membership changes, downgrades,
-// background jobs on the store, WAL truncation and the state machine. A fake replaces Raft, so each
-// test sees every request to Raft and chooses its result.
+// background jobs on the store, WAL truncation and the state machine. Raft is replaced by a fake,
+// so each test sees every request to Raft and chooses its result.
 #include <gtest/gtest.h>
 
 #include <deque>
@@ -59,8 +59,8 @@ class NoLeases : public mvcc::LeaseLookup {
   bool Exists(LeaseId) const override { return false; }
 };
 
-// A backend that runs a callback during garbage collection, and then records whether the collection
-// was canceled.
+// A backend whose CollectGarbage() runs a test callback, and then records whether the garbage
+// collection has been canceled.
 class InterruptedBackend : public testing::FileBackend {
  public:
   explicit InterruptedBackend(std::function<void()> meanwhile)
@@ -287,8 +287,8 @@ TEST_F(MemberComponentsTest, HashesOfCompactionsDoNotPileUpOnALargeStore) {
   std::vector<mvcc::LeaseChange> changes;
   const NoLeases leases;
   mvcc::WriteContext context{batch_, leases, changes};
-  // The limit on pending hashes counts index entries by size. Use a huge key, so that a few puts
-  // make the store count as large.
+  // Use a huge key, so that a few puts make the key index large. The limit on pending hash
+  // computations depends on the size of that index.
   const std::string key(256 << 10, 'k');
   for (int i = 0; i < 10; ++i) {
     ASSERT_TRUE(store_->Put({.key = key}, context).ok());

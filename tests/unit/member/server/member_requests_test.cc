@@ -191,8 +191,9 @@ TEST_F(MemberRequestsTest, PhysicalCompactionKeepsOlderViewsReadable) {
   EXPECT_EQ(Take(call).error, Error::kOk);
 }
 
-// The newest revisions are deletions, so compacting them removes the store's newest entries. The
-// store's revision must not go backward if the member crashes during that compaction.
+// The test's last writes are deletions, so a compaction removes every trace of the newest
+// revisions. The store's revision must not go backward if the member crashes during that
+// compaction.
 TEST_F(MemberRequestsTest, RevisionSurvivesACrashInCompaction) {
   Start();
   for (int i = 0; i < 300; ++i) {
@@ -435,8 +436,8 @@ TEST_F(QuotaMemberTest, AlarmClearsAfterAMinuteBelowTheQuota) {
 TEST_F(QuotaMemberTest, WriteThatCrossesTheQuotaIsAppliedButReturnsNoSpace) {
   options_.quota_backend_bytes = 1 << 20;
   Start();
-  // All puts pass the quota check before they are proposed, because none has been applied yet. The
-  // later puts exceed the quota when they are applied.
+  // Propose all puts before any is applied, so that each passes the quota check at proposal time.
+  // The later puts then exceed the quota when they are applied.
   std::vector<uint64_t> calls;
   for (int i = 0; i < 8; ++i) {
     calls.push_back(

@@ -1,6 +1,6 @@
-// Tests the takeover of an etcd data directory, and the export back to etcd's format. Neither may
-// lose data, wherever it is interrupted, and a rejected directory must stay unchanged. The input is
-// a directory that a real etcd 3.5 left after kill -9, copied to the simulated disk.
+// Tests the takeover (in-place conversion) of an etcd data directory, and the export back to etcd's
+// format. An interruption at any point must lose no data, and a rejected directory must stay
+// unchanged. The input is a directory that a real etcd 3.5 left after kill -9.
 #include "member/takeover/takeover.h"
 
 #include <gmock/gmock.h>
@@ -360,13 +360,16 @@ TEST_F(TakeoverTest, ATornLastRecordIsLeftOut) {
   ExpectServes();
 }
 
-// When etcd receives a snapshot from the leader, it saves the database under a temporary name. It
-// then writes a snapshot record and a hard state to its WAL, and finally renames the database. If
-// etcd stopped before the rename, the takeover must use the received database only if the hard
-// state was written.
+// etcd installs a snapshot from the leader in three steps:
+// 1. It saves the received database under a temporary name.
+// 2. It writes a snapshot record and a hard state to its WAL.
+// 3. It renames the database.
+// This test takes over a data directory in which step 3 has not happened. Mainstay must use the
+// received database only if step 2 is complete.
 TEST_F(TakeoverTest, ALeadersSnapshotCountsOnceTheHardStateCoversIt) {
-  // `ahead` is the distance from the commit index to the snapshot's index. With 1, the snapshot
-  // conflicts with an entry in the WAL. With 100, it lies beyond the end of the WAL.
+  // The snapshot's index is `ahead` entries past the commit index. With ahead = 1, the snapshot
+  // conflicts with an entry in the WAL. With ahead = 100, the snapshot lies beyond the end of the
+  // WAL.
   for (const uint64_t ahead : {1u, 100u}) {
     Reset();
     const Index commit = Read().value().log.entries.back().index;

@@ -37,8 +37,7 @@ class PeerTlsTest : public ::testing::Test {
     return out;
   }
   // Starts the members a_ and b_. If `rejected` is false, checks that they connect in both
-  // directions. If `rejected` is true, checks that a_ can connect to b_, but that a_ rejects the
-  // connections from b_.
+  // directions. If `rejected` is true, checks that only connections from a_ to b_ succeed.
   void Run(bool rejected) {
     a_ = std::make_unique<Node>(1, a_options_);
     b_ = std::make_unique<Node>(2, b_options_);
@@ -48,8 +47,8 @@ class PeerTlsTest : public ::testing::Test {
       return;
     }
     ASSERT_TRUE(a_->host->WaitForEvent(b_->id, "connected", 2));
-    // A call from b_ to a_ must fail. To let the test wait for the result, the callback records an
-    // "unreachable" event for the made-up member ID 99.
+    // A call from b_ to a_ must fail. The callback signals its completion by recording an
+    // "unreachable" event for the unused member ID 99, and the test waits for that event.
     b_->network->SendCall(a_->id, {}, seconds(20), [&](const StatusOr<CallResponse>& response) {
       EXPECT_TRUE(absl::IsUnavailable(response.status())) << response.status();
       b_->host->OnUnreachable(MemberId(99));
@@ -159,8 +158,8 @@ TEST_F(PeerTlsTest, DialErrorExplainsWhyTheServerWasRejected) {
   EXPECT_NE(error().find("serial 0a revoked"), std::string::npos);
 }
 
-// The backoff applies both when the server rejects the client and when the client rejects the
-// server.
+// After a failed TLS handshake, a member must wait before it dials again. The test covers both a
+// server that rejects the client and a client that rejects the server.
 TEST_F(PeerTlsTest, RejectedCertificatesAreRetriedWithBackoff) {
   for (const bool server_rejects : {true, false}) {
     a_options_ = b_options_ = Options("a", "a");
@@ -181,8 +180,8 @@ TEST_F(PeerTlsTest, RejectedCertificatesAreRetriedWithBackoff) {
       ASSERT_TRUE(a.host->WaitForEvent(MemberId(99), "unreachable", calls));
     }
     // The backoff must keep the number of connections far below the 300 calls. After each backoff
-    // pause, member a may open at most four: two for Raft streams, one for the health probe and one
-    // for a call.
+    // pause, member a may open at most four connections: two Raft streams, a health probe and a
+    // call.
     const int dials = relay.accepted();
     EXPECT_LE(dials, 4 * (12 + (SystemClock().Now() - began) / net::Backoff::kPauseMax));
   }

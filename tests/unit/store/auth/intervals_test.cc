@@ -68,14 +68,13 @@ TEST(IntervalsTest, AgreesWithAPerKeyModel) {
     if (!to.empty() && to != kAll && to <= from) {
       continue;
     }
-    // Compute the expected result. First, a range without an end (kAll) can be covered only if some
-    // permission also has no end.
+    // A range without an end (kAll) can be covered only by a permission without an end.
     bool expected = to != kAll || std::any_of(permissions.begin(), permissions.end(),
                                               [](const auto& p) { return p.second == kAll; });
     for (const char c : letters) {
-      // Every key in the range must be covered by a permission. Besides each letter, test a key
-      // between two letters, such as "ax". A permission for the single key "a" does not cover the
-      // range ["a", "b").
+      // Compute the expected result by checking that a permission covers each key in the range.
+      // Also check keys between two letters, such as "ax". Otherwise a permission for the single
+      // key "a" would seem to cover the range ["a", "b").
       for (const std::string& key : {std::string(1, c), std::string(1, c) + "x"}) {
         if (!holds(key, from, to)) {
           continue;

@@ -14,9 +14,8 @@ const std::string kToTheEnd(1, '\0');
 
 class StoreTest : public ::testing::Test {
  protected:
-  // Applies `change` as one Raft entry and returns its error. Also checks the resulting write
-  // batch. It must be empty if `change` failed or `expects_writes_` is false, and non-empty
-  // otherwise.
+  // Applies `change` as one Raft entry and returns its error. Also checks that `change` wrote to
+  // the batch exactly if it succeeded and `expects_writes_` is true.
   Error Do(const std::function<Error(backend::WriteBatch&)>& change) {
     backend::WriteBatch batch;
     const Error error = change(batch);

@@ -141,7 +141,7 @@ TEST_F(LessorTest, TimeToLiveOfUnknownLease) {
   EXPECT_FALSE(lessor_->GetTimeToLive(LeaseId(1), true, now_, &primary).has_value());
 }
 
-// The stored state must not depend on the time or on which member is the leader (invariant I1 in
+// The stored leases must not depend on the clock or on which member is the leader (invariant I1 in
 // lessor.h).
 TEST_F(LessorTest, EntriesDoNotDependOnTheClock) {
   const uint64_t seed = SystemRandom().Next64();

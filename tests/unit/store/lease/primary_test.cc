@@ -1,5 +1,5 @@
 // Tests the primary lessor, which runs on the leader: lease expiry, renewals and TTL checkpoints.
-// The tests pass in a fake monotonic time.
+// The tests use a fake clock.
 #include <gmock/gmock.h>
 
 #include <algorithm>
@@ -290,9 +290,9 @@ TEST_F(PrimaryTest, RenewalWaitsForACheckpointInFlight) {
   ASSERT_EQ(lessor_->DueCheckpoints(now_, 1000).size(), 1U);
   RenewResult result = lessor_->Renew(LeaseId(1), now_);
   ASSERT_EQ(result.outcome, Outcome::kClearCheckpoint);
-  // The renewal must first clear the checkpointed TTL, by a checkpoint with TTL 0. Here that
-  // request overtakes the pending checkpoint with TTL 700, which would then undo it. Renew() must
-  // therefore ask for the TTL to be cleared a second time.
+  // A renewal must first clear the checkpointed TTL, with a checkpoint of TTL 0. In this test, the
+  // clearing checkpoint is applied before the pending checkpoint of TTL 700, which sets the TTL
+  // again. Renew() must therefore ask for a second clearing checkpoint.
   ApplyCheckpoint(1, 0);
   lessor_->OnCheckpointsProposed();
   result = lessor_->Renew(LeaseId(1), now_, result.checkpoint_round);

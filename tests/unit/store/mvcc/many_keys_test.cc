@@ -302,9 +302,9 @@ TEST_F(ManyKeysTest, GarbageCollectionRunsConcurrentlyWithWritesAndReads) {
   ExpectSameAfterOpen();
 }
 
-// With an index checkpoint, the store could start without reading its data files (.sst and .rec).
-// It must verify those files anyway. Otherwise damage would stay hidden until a client reads the
-// damaged data.
+// The store must verify its data files (.sst and .rec) at startup, even if it loads the key index
+// from a checkpoint file and so does not need to read them. Otherwise damage would stay hidden
+// until a client reads the damaged data.
 TEST_F(ManyKeysTest, DamageIsFoundAtStartupEvenWithACheckpoint) {
   for (const std::string_view extension : {".sst", ".rec"}) {
     Fill(3'000);

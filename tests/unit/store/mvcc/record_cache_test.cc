@@ -1,6 +1,6 @@
 // Tests the cache of encoded key-values (records). A lookup must return the right record or
-// nothing. A newly written record first goes into a small area for recent writes. It is promoted to
-// the main cache only if it is read while it is there.
+// nothing. A newly written record first goes into a small area for recent writes. Only a read
+// during that time promotes the record to the main cache.
 #include "store/mvcc/record_cache.h"
 
 #include <gtest/gtest.h>
@@ -98,8 +98,8 @@ TEST(RecordCache, ReadPromotesARecentRecord) {
   Write(cache, 1, {1, 1, 1});
   const Buffer written = cache.recent().Get({1, 0});
   const Buffer read = cache.Get({1, 0});
-  // Get() has copied the record into the main cache. Without the copy, one cached record would keep
-  // the buffer of its whole write batch alive.
+  // Get() must have copied the record into the main cache. A shared reference would keep the buffer
+  // of the record's whole write batch alive.
   EXPECT_NE(read.data(), written.data());
   std::vector<Buffer> records(2);
   cache.GetAll(std::vector<Revision>{{1, 0}, {2, 0}}, records.data(), RecordCache::Recent::kLeave);
@@ -110,8 +110,8 @@ TEST(RecordCache, ReadPromotesARecentRecord) {
     Write(cache, revision, {1});
   }
   EXPECT_EQ(cache.Get({1, 0}).view(), TextOf({1, 0}));
-  // Revision 2 was read only with kLeave, which does not copy a record into the main cache. The
-  // later writes have therefore evicted it.
+  // The later writes have evicted revision 2. It never entered the main cache, because it was read
+  // only with kLeave.
   EXPECT_TRUE(cache.Get({2, 0}).empty());
   EXPECT_TRUE(cache.Get({3, 0}).empty());
 }
@@ -124,8 +124,8 @@ TEST(RecordCache, GetAllReturnsRecordsInTheRequestedOrder) {
   for (int64_t revision = 50; revision > 0; --revision) {
     wanted.push_back({revision, 0});
   }
-  // Round 0 finds the records among the recent writes, and copies them into the main cache
-  // (kPromote). Round 1 finds those copies.
+  // The first round finds the records in the cache's area for recent writes, and kPromote copies
+  // them into the main cache. The second round finds those copies.
   for (int round = 0; round < 2; ++round) {
     std::vector<Buffer> records(wanted.size());
     cache.GetAll(wanted, records.data(), RecordCache::Recent::kPromote);

@@ -31,9 +31,8 @@ Op TxnOf(TxnRequest txn) {
   return op;
 }
 
-// A transaction deletes all keys from "b" onward, and then puts one of them with ignore_value or
-// ignore_lease. Mainstay must reject it. etcd accepts it, and all etcd members then panic when they
-// apply it.
+// A transaction deletes all keys from "b" onward, and then puts one of those keys with ignore_value
+// or ignore_lease. Mainstay must reject this transaction. In etcd, it makes all members panic.
 TEST(CheckTxnTest, PutMustNotReuseAKeyThatAnOpenEndedDeleteHasRemoved) {
   const auto reuse = [](std::string_view key, bool PutRequest::* flag) {
     Op op = PutOf(key);

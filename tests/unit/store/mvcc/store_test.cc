@@ -114,7 +114,8 @@ TEST_F(StoreTest, HashesMatchEtcd) {
   // The hash must already ignore the compacted versions, although they are not deleted yet.
   EXPECT_EQ(Hash(4), 1078105330u);
   // HashKvWith(revision, compact_revision) computes the hash as if the store had last been
-  // compacted at `compact_revision`. With -1, it must return the hashes from before the compaction.
+  // compacted at `compact_revision`. Passing -1 (never compacted) must reproduce the hashes from
+  // before the compaction.
   EXPECT_EQ(store_->View().HashKvWith(3, -1)->hash, 1497393236u);
   EXPECT_EQ(store_->View().HashKvWith(4, 3)->hash, 1078105330u);
   EXPECT_EQ(store_->View().HashKvWith(4, -1)->hash, 718558968u);
@@ -253,7 +254,8 @@ TEST_F(StoreTest, AViewOutlivesCompaction) {
   const ReadView old = store_->View();
   ASSERT_EQ(store_->Compact(21, batch_), Error::kOk);
   Publish();
-  // The compaction must wait, because the old view can still read the old revisions.
+  // CompactSome() must not remove anything yet, because the open view `old` can still read the
+  // compacted revisions.
   EXPECT_FALSE(store_->CompactSome(batch_));
   Record r;
   const Buffer bytes = *old.Get("k", 5);
@@ -287,8 +289,8 @@ TEST_F(StoreTest, ExchangeShowsTheNewContentAndKeepsOldViews) {
   before.reset();
   EXPECT_EQ(old->open_views(), 1) << "only the old store's own view is left, so it may be destroyed";
   old.reset();
-  // After Exchange(), the next write must get revision 5, which follows the new content's revision
-  // 4, and must go to the new backend.
+  // Exchange() has switched the store to the new backend, which is at revision 4. The next write
+  // must go to that backend and get revision 5.
   batch.Clear();
   ASSERT_TRUE(store_->Put({.key = "b", .value = "x"}, context).ok());
   ASSERT_TRUE(other_backend->Write(batch, {Index(10), Term(2)}).ok());
@@ -335,8 +337,8 @@ TEST_F(StoreTest, RangeOverManyDeletedKeysIsNotServedInline) {
   EXPECT_EQ(Keys({.key = "a", .range_end = "k1", .revision = before}), "a=1 k0=v ");
 }
 
-// Tests of slow readers, which keep a view or a cursor open while the store changes. The store's
-// budgets for such readers are set very low.
+// Tests slow readers, which keep a view or a cursor open while the store changes. The fixture sets
+// very low limits on the memory and disk space that such readers may retain.
 class WaitingReaderTest : public StoreTest {
  protected:
   static constexpr size_t kMemoryBudget = 20'000;

@@ -61,8 +61,8 @@ TEST(TreeEditorTest, AgreesWithAMap) {
   Garbage garbage;
   std::map<std::string, KeyVersion> model;
   std::vector<Kept> versions;
-  // The result of an earlier Find(), which is passed to later calls as a search hint. Find() must
-  // be correct even if the hint is for another key or the tree has changed since.
+  // The position that an earlier Find() returned. The test passes it to later calls as a search
+  // hint. Find() must be correct even if the hint is stale or belongs to another key.
   Position hint;
   for (int64_t step = 1; step <= 60'000; ++step) {
     const std::string key = KeyOf(random.Below(kKeys));
@@ -99,7 +99,7 @@ TEST(TreeEditorTest, AgreesWithAMap) {
 }
 
 TEST(KeyRecordTest, ASearchFindsEachVersionOfALongHistory) {
-  // The history is so long that a linear search would make the test time out.
+  // Give the key so many versions that a linear search would make the test time out.
   constexpr int64_t kVersions = 300'003;
   std::vector<KeyVersion> versions;
   for (int64_t i = kVersions; i-- > 1;) {

@@ -90,9 +90,9 @@ TEST(BoltTest, RoundTripsRandomDatabases) {
   }
 }
 
-// The meta pages come first in a bbolt file, but they depend on the layout of all other pages. To
-// stream a snapshot, the sender therefore computes the layout in advance, from the keys and the
-// value sizes alone. That layout must equal the one that is actually written.
+// The page layout that is computed from keys and value sizes alone must equal the layout that is
+// actually written. A snapshot sender needs the layout in advance, because bbolt's meta pages
+// describe it and come first in the file.
 TEST(BoltTest, TheLayoutIsKnownWithoutValues) {
   for (uint64_t seed = 1; seed <= 12; ++seed) {
     const Tree tree = RandomTree(seed);
@@ -113,9 +113,9 @@ TEST(BoltTest, TheLayoutIsKnownWithoutValues) {
   }
 }
 
-// The keys are 1,500 bytes long, so that 70 keys already need five levels of branch pages. The test
-// writes a database for every key count up to 70, so that the last page of each level occurs with
-// every possible number of children.
+// Writes and reads back a bbolt database for every key count from 1 to 70. The last branch page of
+// each tree level thus occurs with every possible number of children. The keys are 1,500 bytes
+// long, so 70 keys are enough for five levels.
 TEST(BoltTest, BranchPagesAreWrittenEarlyAndHaveAtLeastTwoChildren) {
   Tree tree;
   for (int count = 1; count <= 70; ++count) {

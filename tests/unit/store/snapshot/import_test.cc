@@ -1,6 +1,6 @@
-// Tests importing a snapshot file or an entry stream into a backend: what is accepted, which errors
-// are reported, and that an interrupted import is never mistaken for a valid store. The expected
-// hashes come from etcdutl 3.7.1.
+// Tests importing a snapshot into a backend, both in etcd's file format and in Mainstay's streaming
+// format. The tests cover what is accepted and which errors are reported. An interrupted import
+// must never be mistaken for a valid store. The expected hashes come from etcdutl 3.7.1.
 #include "store/snapshot/import.h"
 
 #include <gtest/gtest.h>
@@ -250,9 +250,9 @@ TEST_F(ImportTest, DigestIsCheckedAsConfigured) {
   EXPECT_TRUE(load(DigestCheck::kSkip).ok());
 }
 
-// An import with bump_revision raises the revision by writing an empty placeholder key-value at the
-// new revision. It also marks all earlier revisions as compacted. The resulting store must open,
-// compact and export normally, although the placeholder has no key.
+// An import with bump_revision writes an empty placeholder key-value at the new revision, and marks
+// all earlier revisions as compacted. The resulting store must open, compact and export normally,
+// although the placeholder has no key.
 TEST_F(ImportTest, ABumpedStoreIsCompactedUpToItsNewRevision) {
   const auto imported = Import({.bump_revision = 1000});
   ASSERT_TRUE(imported.ok()) << imported.status().ToString();
@@ -272,15 +272,15 @@ TEST_F(ImportTest, ABumpedStoreIsCompactedUpToItsNewRevision) {
     store.Publish([](std::vector<mvcc::EventBatch>&&) {});
   }
   EXPECT_EQ((*store.View().HashKv(0))->hash, hash);
-  // After the compaction, only two entries remain: the key "k" and the placeholder that raised the
-  // revision.
+  // After the compaction, only two entries remain: the key "k", and the placeholder entry that the
+  // import wrote to bump the revision.
   size_t entry_count = 0;
   for (auto scan = to_->NewIterator(nullptr, "r", "s"); scan->Valid(); scan->Next()) {
     ++entry_count;
   }
   EXPECT_EQ(entry_count, 2u);
   // Export the store to a snapshot file, which must have the same hash as the store. Then import
-  // that file and raise its revision once more.
+  // that file with another revision bump.
   disk_ = std::make_unique<sim::Disk>();
   BucketEntries out;
   out["meta"]["consistent_index"] = Be64(1);

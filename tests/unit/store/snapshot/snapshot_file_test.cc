@@ -107,8 +107,8 @@ TEST_F(SnapshotFileTest, ExampleSnapshotMatchesEtcdutl) {
 
 TEST_F(SnapshotFileTest, HashRespectsTheCompactionRevision) {
   buckets_["meta"]["scheduledCompactRev"] = Revision(3, 0);
-  // The compaction at revision 3 is scheduled but not finished, so the file still contains revision
-  // 2. A hash at revision 2 must fail nevertheless.
+  // Hashing at revision 2 must fail, because a compaction at revision 3 is scheduled. That holds
+  // even though the file still contains revision 2.
   Write(false);
   EXPECT_EQ(HashAt(0), 1078105330u);
   EXPECT_EQ(Message(ReadSnapshotFileHash(*disk_, kSnapshotFilePath, 2).status()),

@@ -100,8 +100,8 @@ class History {
     return absl::OkStatus();
   }
 
-  // Returns the index of the recorded state that matches `found`. Returns nullopt if neither the
-  // last acknowledged state nor a later state matches.
+  // Returns the index in states_ of the state that matches the recovered WAL. Only the last
+  // acknowledged state and later states qualify. Returns nullopt if none of them matches.
   std::optional<size_t> Find(const Recovered& found) const {
     for (size_t i = states_.size(); i-- > acknowledged_;) {
       if (Same(states_[i], found)) {
@@ -110,8 +110,8 @@ class History {
     }
     return std::nullopt;
   }
-  // Call this after a recovery, with the result of Find(). It makes states_[state] the only
-  // expected state, so that further operations continue from the recovered WAL.
+  // Makes states_[state] the only WAL content that the test expects from now on. Call this after a
+  // recovery, and pass the index that Find() returned for the recovered content.
   void Settle(size_t state) {
     states_ = {states_[state]};
     acknowledged_ = 0;
@@ -336,8 +336,8 @@ TEST(WalFaultTest, AFailedCallIsNotRetriedAndNothingAcknowledgedIsLost) {
       disk.FailAt(step, DataLoss("input/output error"));
       const Status status = history.Run(disk, kOperations);
       if (!status.ok()) {
-        // Run() may succeed, because the WAL tolerates a failure to prepare the next segment in
-        // advance. If Run() fails, it must return the injected error.
+        // A failure must report the injected error. Run() need not fail, because the WAL ignores
+        // errors while it preallocates the next segment.
         EXPECT_TRUE(absl::IsDataLoss(status)) << status.ToString();
       }
       disk.PowerOff();

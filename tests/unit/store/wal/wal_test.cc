@@ -248,10 +248,10 @@ TEST_F(WalTest, WalSwitchesEarlyFromASegmentThatIsNotZeroed) {
   writer->PrepareNext();
   write(3000);
   ASSERT_EQ(sizes().size(), 2u);
-  EXPECT_LT(sizes()[0], 8000u);  // The first segment was truncated to the size that it used.
+  EXPECT_LT(sizes()[0], 8000u);  // The first segment was truncated to its used size.
   EXPECT_EQ(sizes()[1], kSegmentBytes);
-  // The second segment was filled with zeros in advance, so the WAL has no reason to leave it
-  // early. The writer asks for a third segment only when the second is a quarter full.
+  // The writer must request a third segment only when the second segment is a quarter full. There
+  // is no hurry to switch segments, because the second one is already preallocated with zeros.
   write(kSegmentBytes / 8);
   EXPECT_FALSE(writer->wants_next());
   write(kSegmentBytes / 8);
@@ -448,8 +448,9 @@ TEST_F(WalTest, ReleasedSegmentsAreKeptAsConfiguredAndSkippedByRecovery) {
   }
   ASSERT_TRUE(writer->Release(last_).ok());
   EXPECT_EQ(ListSegments(fs_, dir_)->size(), 11u);
-  // The running writer can still read the released segments. Recovery must skip them, so
-  // overwriting the first one with garbage must not make Reopen() fail.
+  // Release() has marked the old segments as unneeded but has kept their files. The running writer
+  // can still read them. Recovery must skip them, so garbage in the first segment must not make
+  // Reopen() fail.
   EXPECT_TRUE(writer->Read(Index(1), Index(2), 100).ok());
   ASSERT_TRUE(WriteFileAtomically(fs_, FirstSegmentPath(), "rotten").ok());
   options_.segments_kept = 5;

@@ -1,6 +1,5 @@
-// Tests two helper classes of the watch hub in isolation. StreamCredit limits how many bytes may be
-// waiting for a client to read them. CatchUpQueue decides which lagging watcher may read its missed
-// events next.
+// Tests two helper classes of the watch hub in isolation. StreamCredit limits the unread bytes on a
+// stream. CatchUpQueue decides which lagging watcher may read its missed events next.
 #include <chrono>
 #include <vector>
 

@@ -1,5 +1,5 @@
-// Tests the in-memory log of recent watch events. It must return consecutive revisions or report
-// that they were evicted, and it must stay within its size limit.
+// Tests EventLog, which keeps recent watch events in memory. A read must return consecutive
+// revisions or report that they were evicted. The EventLog must stay within its size limit.
 #include "store/watch/event_log.h"
 
 #include <gtest/gtest.h>

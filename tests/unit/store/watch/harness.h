@@ -238,7 +238,8 @@ class HubFixture : public testing::Test {
   }
   void Put(const std::string& key, const std::string& value = "v") { Write({{key, value}}); }
   void Delete(const std::string& key) { Write({{key, std::nullopt}}); }
-  // Runs the hub's shards until they are idle, and drains every stream that is not marked as slow.
+  // Runs the watch hub's tasks until they are idle. Also reads all responses of each stream that is
+  // not marked as slow.
   void Run() {
     bool did = true;
     while (did) {
@@ -271,7 +272,7 @@ class HubFixture : public testing::Test {
     stream.sink->responses.pop_front();
     return out;
   }
-  // Returns true if `stream` has no unchecked response.
+  // Returns true if the test has consumed all responses on `stream`.
   bool Quiet(const TestStream& stream) { return stream.sink->responses.empty(); }
   // Creates a watch, and consumes the response that confirms its creation.
   void CreateOk(TestStream& stream, CreateRequest request) {

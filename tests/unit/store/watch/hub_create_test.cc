@@ -143,8 +143,8 @@ TEST_F(HubCreateTest, CancelRespondsOnceAndIgnoresUnknownIds) {
   EXPECT_TRUE(Quiet(s));
 }
 
-// A watch that starts below the compaction revision is first created and then canceled, without any
-// event. The stream stays usable.
+// A watch that starts below the compact revision gets a "created" response and then a "canceled"
+// response, but no events. The stream stays usable.
 TEST_F(HubCreateTest, BelowCompactedIsCreatedThenCanceled) {
   for (int i = 0; i < 100; ++i) {
     Put("k");
@@ -250,7 +250,7 @@ TEST_F(HubCreateTest, FullInboxRejectsRequests) {
   EXPECT_TRUE(hub_->Create(s.id, {.key = "k"}));
   EXPECT_FALSE(hub_->Create(s.id, {.key = "k"}));
   EXPECT_FALSE(hub_->OpenStream(std::make_shared<TestSink>()).has_value());
-  // Closing a stream must work even while the hub's queue of requests (its inbox) is full.
+  // Closing a stream must work even while the watch hub's request queue is full.
   hub_->CloseStream(s.id);
   Run();
   EXPECT_EQ(Metric("etcd_debugging_mvcc_watch_stream_total"), 0);

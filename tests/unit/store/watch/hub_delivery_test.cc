@@ -181,13 +181,14 @@ TEST_F(HubDeliveryTest, CompactionExactlyAtTheStartRevision) {
   }
 }
 
-// The event log is the hub's in-memory buffer of recent events. It must store nothing while no
-// watch stream is open. A later watch must get the events from that time by reading the store.
+// The watch hub normally keeps recent events in memory (the event log). While no watch stream is
+// open, it must keep none. A later watch must still get those events, by reading them from the
+// store.
 TEST_F(HubDeliveryTest, WithoutStreamsTheEventLogIsEmptyAndNothingIsLost) {
   Put("k");  // Revision 2.
   Put("k");  // Revision 3.
   TestStream& s = Open();
-  Put("k");  // Revision 4 is the first that the event log keeps.
+  Put("k");  // Revision 4 is the first whose event the hub keeps in memory.
   CreateOk(s, {.key = "k", .start_revision = 4});
   EXPECT_THAT(Events(Next(s)), ElementsAre("PUT k@4"));
   EXPECT_EQ(store_.reads, 0);
@@ -197,16 +198,16 @@ TEST_F(HubDeliveryTest, WithoutStreamsTheEventLogIsEmptyAndNothingIsLost) {
   EXPECT_TRUE(Quiet(s));
 }
 
-// If a stream opens just while a revision is being published, that revision may be missing from the
-// hub's in-memory event log. The watcher must then read the revision from the store. If the
-// revision is not visible in the store yet, the watcher must wait for it.
+// The watch hub can miss a revision's events if a stream opens while that revision is being
+// published. The watcher must then read the events from the store, and wait if the store does not
+// show the revision yet.
 TEST_F(HubDeliveryTest, RevisionMissingFromTheEventLogComesFromHistory) {
   TestStream& s = Open();
   CreateOk(s, {.key = "k"});
   store_.set_visible(1);
   store_.Write({{"k", "v"}});
-  // Advance the hub to revision 2 without giving it the event. Publish() does the same when no
-  // stream is open.
+  // Advance the watch hub to revision 2 without giving it that revision's event. This imitates
+  // Publish(), which drops events while no watch stream is open.
   hub_->Reset(2);
   Run();
   EXPECT_TRUE(Quiet(s));
@@ -327,8 +328,8 @@ TEST_F(HubDeliveryTest, ASlowStreamHoldsBoundedBytesAndLosesNothing) {
   EXPECT_EQ(Metric("etcd_debugging_mvcc_pending_events_total"), 0);
 }
 
-// When a client reads its responses, the hub's task for that stream (its shard) should be woken
-// only if it was waiting to send more. The metrics must be updated even without a wake-up.
+// When a client reads its responses, the task that sends them (the stream's shard) must be woken
+// only if it has more to send. The metrics must be updated even without a wake-up.
 TEST_F(HubDeliveryTest, DrainWakesTheShardOnlyIfNeeded) {
   struct Counter : Executor {
     std::unique_ptr<TaskHandle> Start(std::string, Task&) override {
@@ -384,8 +385,8 @@ TEST_F(HubDeliveryTest, TricklingClientIsEndedWhenTheSharedBudgetIsFull) {
   late.slow = true;
   Put("k", std::string(200'000, 'x'));
   Run();
-  // `drip` reads one byte per second. From second 8 on, `late` has unread data too. The hub must
-  // end only `drip`, whose data has been waiting much longer.
+  // The client `drip` reads one byte per second. After 8 seconds, the client `late` has unread data
+  // too. The hub must end only the stream of `drip`, whose data has been waiting much longer.
   for (int i = 0; i < 12; ++i) {
     if (i == 8) {
       Put("l", std::string(50'000, 'x'));
@@ -440,8 +441,8 @@ TEST_F(HubDeliveryTest, UnreadStreamsAreBoundedTogether) {
     Advance(std::chrono::seconds(1));
     Run();
   }
-  // The hub must have ended only a few of the 50 streams. The test has not closed the ended streams
-  // yet, and their data must not make the hub end further streams.
+  // The hub must have ended only a few of the 50 streams. Ended streams still hold their unread
+  // data at this point, and the hub must not count that data against the remaining streams.
   size_t ended = 0;
   for (TestStream* stream : unread) {
     if (stream->sink->failed != Error::kOk) {
@@ -605,7 +606,8 @@ TEST_F(HubDeliveryTest, WatchersAtDifferentRevisionsShareHistoryReads) {
   EXPECT_LE(store_.reads, 2 * kChunks);
 }
 
-// A snapshot from the leader replaces the store. Watches must continue from their current revision.
+// Simulates the installation of a snapshot from the leader. Existing watches must continue without
+// a repeated or missing event.
 TEST_F(HubDeliveryTest, ResetContinuesWithoutRepeatOrGap) {
   TestStream& s = Open();
   CreateOk(s, {.key = "k"});
@@ -613,7 +615,7 @@ TEST_F(HubDeliveryTest, ResetContinuesWithoutRepeatOrGap) {
   Put("k");
   Run();
   for (int i = 0; i < 2000; ++i) {
-    store_.Write({{"k", "v"}});  // The hub does not see these writes. They arrive in the snapshot.
+    store_.Write({{"k", "v"}});  // Bypass the watch hub, as writes that arrive in a snapshot do.
   }
   hub_->Reset(store_.revision());
   Run();

@@ -188,8 +188,8 @@ TEST_F(HubProgressTest, SteadyWritesDoNotStarveManualProgress) {
   EXPECT_GT(notifications, 30);
 }
 
-// After one watch was canceled because its start revision is compacted, its stream must still
-// respond to progress requests. etcd stops responding to them in this case.
+// A stream must still respond to progress requests after one of its watches was canceled because of
+// a compaction. etcd stops responding in this case.
 TEST_F(HubProgressTest, AWatchCanceledByCompactionDoesNotMuteTheStream) {
   for (int i = 0; i < 10; ++i) {
     Put("k");
@@ -213,7 +213,7 @@ TEST_F(HubProgressTest, PeriodicComesPerWatcherWithJitterWhenIdle) {
   Advance(minutes(10) - milliseconds(1));
   Run();
   EXPECT_TRUE(Quiet(s));
-  // Random jitter can delay the notification by up to 10% of the interval, which is one minute.
+  // Advance one more minute, because random jitter can add up to 10% to the ten-minute interval.
   Advance(minutes(1) + milliseconds(1));
   Run();
   const WatchResponse r = Next(s);
