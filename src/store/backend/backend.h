@@ -79,10 +79,10 @@ struct NewRecord {
 // references. `record` is valid only during the call.
 using RecordVisitor = absl::FunctionRef<void(size_t position, std::string_view record)>;
 
-// The index of a Raft entry and a checksum of its data. At startup, the member compares this
-// checksum with the same entry in the WAL. A mismatch shows that the store and the WAL come from
-// different copies of a data directory. Comparing terms would not be enough, because diverged
-// copies can reuse the same index and term.
+// The index of a Raft entry and a checksum of the entry's data. The backend stores these for the
+// last applied entry, and startup compares them with the WAL. A mismatch shows that the store and
+// the WAL come from different copies of a data directory. Comparing terms would not be enough,
+// because diverged copies can reuse the same index and term.
 struct EntryChecksum {
   Index index;
   uint32_t crc = 0;  // CRC-32C of the entry's data
@@ -102,8 +102,8 @@ class WriteBatch {
   // Marks the batch as invalid, so that Backend::Write() rejects it with the error `why`. Call this
   // if a read failed while the batch was being built. Does nothing if `why` is OK.
   void Invalidate(const Status& why) { status_.Update(why); }
-  // Records the index and checksum of this batch's last Raft entry, ignoring entries that hold no
-  // request. Backend::Write() stores both values, and Backend::LastEntry() returns them.
+  // Sets the index and checksum of the last Raft entry that this batch applies. Empty Raft entries
+  // do not count. Backend::Write() stores both values, and Backend::LastEntry() returns them.
   void set_last_entry(EntryChecksum entry) { last_entry_ = entry; }
   // Returns the value from set_last_entry(), or nullopt if it was not called.
   const std::optional<EntryChecksum>& last_entry() const { return last_entry_; }
@@ -265,9 +265,9 @@ class Backend {
   // at once and the check runs in the background. failure() and read_error() then report any
   // problem.
   virtual Status CheckFiles(const CheckJob& /*job*/) { return absl::OkStatus(); }
-  // Returns the index and checksum of the last applied Raft entry, ignoring entries that hold no
-  // request. The value comes from WriteBatch::set_last_entry(). Returns nullopt if no batch has
-  // stored a value, and DataLoss if the stored value is malformed.
+  // Returns the index and checksum of the last non-empty Raft entry that was applied, as set by
+  // WriteBatch::set_last_entry(). Returns nullopt if no batch has stored them, and DataLoss if the
+  // stored value is malformed.
   virtual StatusOr<std::optional<EntryChecksum>> LastEntry() const { return std::nullopt; }
   // Writes a backend entry that belongs to this member only and is not part of the replicated
   // state. The entry is durable after the next flush. Thread-safe. Returns an error if the write

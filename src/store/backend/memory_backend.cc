@@ -12,8 +12,8 @@ namespace {
 
 using Entries = std::map<std::string, std::string, std::less<>>;
 
-// The map key that holds the address of the next record. The in-memory backend has no value log.
-// Instead, it stores each record in the same map as the entries, under the key RecordKey(address).
+// The map key under which the end address of the value log is stored. This backend only simulates a
+// value log: it keeps each record in the map, under the key RecordKey(address).
 constexpr char kRecordsEndKey[] = "w";
 std::string RecordKey(uint64_t address) {
   std::string out = "v";

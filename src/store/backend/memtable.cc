@@ -224,9 +224,9 @@ void FreeLater(void* memory) {
 // snapshot.
 class TableIterator final : public rocksdb::MemTableRep::Iterator {
  public:
-  // `deleted` tells how the owner will dispose of the iterator. Pass true if the owner uses
-  // `delete`. Pass false if the owner only calls the destructor, in which case the iterator frees
-  // its own memory.
+  // Set `deleted` to true if the caller will destroy the iterator with `delete`. Set it to false if
+  // the caller will only run the destructor. In that case, the destructor frees the iterator's
+  // memory.
   TableIterator(Table& table, bool deleted) : table_(table), deleted_(deleted) {}
   TableIterator(const TableIterator&) = delete;
   TableIterator& operator=(const TableIterator&) = delete;
@@ -272,8 +272,8 @@ class TableIterator final : public rocksdb::MemTableRep::Iterator {
   static constexpr size_t kAhead = 4;
 
  private:
-  // The iterator's position in one of the sorted lists that it merges. `at` is the index of the
-  // list's first entry at or after the iterator's current entry.
+  // The iterator merges several sorted lists of entries. A RunCursor is its position in one list,
+  // `run`. `at` is the index of the next entry to take from that list.
   struct RunCursor {
     const Run* run;
     size_t at;
@@ -297,7 +297,7 @@ class TableIterator final : public rocksdb::MemTableRep::Iterator {
   Table& table_;
   const bool deleted_;
   size_t partition_ = 0;
-  std::shared_ptr<const Runs> runs_;  // The sorted runs of the current partition.
+  std::shared_ptr<const Runs> runs_;  // The sorted lists of entries that the iterator is merging.
   std::vector<RunCursor> cursors_;
   size_t current_ = 0;  // Index in cursors_ of the cursor that points to entry_.
   const char* entry_ = nullptr;
@@ -339,8 +339,8 @@ class Table : public rocksdb::MemTableRep {
            });
   }
   size_t ApproximateMemoryUsage() override { return Bytes(); }
-  // Calls RocksDB's default Get(), and then frees the iterator that it created. The default Get()
-  // obtains that iterator from GetDynamicPrefixIterator() and never frees it.
+  // Wraps RocksDB's default Get() to fix a memory leak. The default Get() obtains an iterator from
+  // GetDynamicPrefixIterator() and never frees it, so this method frees the iterator afterwards.
   void Get(const rocksdb::LookupKey& key,
            void* arguments,
            bool (*wants_more)(void*, const char*)) override {
@@ -382,8 +382,8 @@ class Table : public rocksdb::MemTableRep {
     static thread_local std::unique_ptr<TableIterator> iterator;
     return iterator;
   }
-  // The memory overhead of one memtable entry: a pointer to it in a Partition::Block, and another
-  // in a sorted Run.
+  // The memory overhead of one memtable entry, which is two pointers. One is in a list in insertion
+  // order (Partition::Block), and the other is in a sorted list (Run).
   static constexpr size_t kBytesPerEntry = 2 * sizeof(const char*);
 
   const Comparator& compare_;

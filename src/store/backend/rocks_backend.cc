@@ -210,14 +210,14 @@ class Rocks : public Backend, public rocksdb::EventListener {
     // buffer for each file that it reads or writes.
     o.compaction_readahead_size = 256 << 10;
     o.writable_file_max_buffer_size = 256 << 10;
-    // Keep table files small, so that RocksDB's compactions stay cheap. New keys mostly sort after
-    // the existing keys with the same prefix. So each compaction has to rewrite only the last file
-    // of that prefix.
+    // Keep table files small, so that RocksDB's compactions rewrite little data. Most new keys sort
+    // after all existing keys of the same kind, as revisions do. A compaction therefore has to
+    // rewrite only the last table file of each kind of key.
     o.target_file_size_base = 8 << 20;
     o.level_compaction_dynamic_level_bytes = true;
     o.level0_file_num_compaction_trigger = 24;
-    // Raise the numbers of level 0 files at which RocksDB slows down and stops writes, so that they
-    // are rarely reached. RocksDB's slowdown is severe, and can lower the write rate to a few MB/s.
+    // RocksDB slows down writes, and then stops them, when too many files pile up in level 0. Set
+    // both limits high, because the slowdown can cut the write rate to a few MB/s.
     o.level0_slowdown_writes_trigger = 240;
     o.level0_stop_writes_trigger = 320;
     o.memtable_factory = NewMemtables();
@@ -300,8 +300,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
     const PositionBytes bytes = EncodePosition({position, end, id_});
     MS_RETURN_IF_ERROR(
         Convert(out.Put(ToSlice(kAppliedPositionKey), rocksdb::Slice(bytes.data(), bytes.size())), "batch"));
-    // The RocksDB batch must hold all changes plus the applied position, so that they are written
-    // atomically (I1 in backend.h).
+    // Check that the RocksDB batch holds all changes of `batch`, plus one put for the applied Raft
+    // index. Being in one batch makes them atomic (I1 in backend.h).
     MS_CHECK_EQ(out.Count(), batch.count() + 1);
     if (const std::optional<EntryChecksum>& entry = batch.last_entry()) {
       char value[kLastEntryBytes];

@@ -39,11 +39,13 @@ Status Convert(const rocksdb::Status& s, std::string_view what);
 // writes until the store is reopened.
 Status ConvertWrite(const rocksdb::Status& s, std::string_view what);
 
-// The RocksDB key that holds the StoredPosition. It cannot collide with the keys of etcd's buckets,
-// which also start with 's' but are longer.
+// The RocksDB key that holds the applied Raft index and the other fields of StoredPosition. The
+// keys of etcd's buckets also start with 's', but they are longer, so they cannot collide with this
+// key.
 inline constexpr std::string_view kAppliedPositionKey = "s";
 
-// The value that is written under kAppliedPositionKey as part of every batch.
+// Records how far the store has advanced in the Raft log and in the value log. Every batch writes
+// this struct to RocksDB, under kAppliedPositionKey.
 struct StoredPosition {
   AppliedPosition applied;
   uint64_t records_end = 0;  // End address of the value log after this batch.
@@ -59,8 +61,8 @@ using PositionBytes = std::array<char, kRecordsEndOffset + 16>;
 
 // Returns the on-disk encoding of `position`.
 PositionBytes EncodePosition(const StoredPosition& position);
-// Decodes a stored position. Fields that an older data format lacks are 0. Returns DataLoss if
-// the value has an unknown length.
+// Decodes a result of EncodePosition(). Older data formats stored fewer fields, and the missing
+// fields are set to 0. Returns DataLoss if `found` has an unexpected length.
 StatusOr<StoredPosition> DecodePosition(std::string_view found);
 
 // Writes `index`, the Raft index up to which the store is flushed, to the file "flushed" in `dir`.
@@ -72,12 +74,12 @@ Status WriteFlushedIndex(const std::string& dir, Index index);
 // RocksDB would create a new, empty database in `dir` and delete the existing table files.
 Status CheckTablesAreListed(const std::string& dir);
 
-// Checks that RocksDB still has all data that was once flushed. Opens the database read-only, and
-// returns DataLoss if its applied index is below the index in the file "flushed".
+// Returns DataLoss if RocksDB has lost data that it had already flushed. The check opens the
+// database read-only. It then compares the applied Raft index with the index that
+// WriteFlushedIndex() saved after the last flush.
 //
-// This catches a RocksDB MANIFEST file that has lost its tail. RocksDB would mistake the loss for a
-// crash. Opening the store for writing would then delete the unlisted table files, along with their
-// value log records.
+// Such a loss occurs if RocksDB's MANIFEST file is truncated. Call this before opening the database
+// for writing, which would delete all table files that the MANIFEST no longer lists.
 Status CheckNoFlushIsLost(const rocksdb::Options& options, const std::string& dir);
 
 // Returns a logger that forwards RocksDB's warnings and errors to the server log. RocksDB's default

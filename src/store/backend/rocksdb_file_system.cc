@@ -50,9 +50,9 @@ class TableFile : public rocksdb::FSRandomAccessFileOwnerWrapper {
 };
 
 // A sequential file that repeats each read until two consecutive reads return the same bytes. This
-// protects RocksDB's MANIFEST against a single faulty read. A read that returns zeros or ends early
-// looks to RocksDB like a MANIFEST truncated by a crash. RocksDB would then delete the table files
-// listed in the unread part.
+// protects against one faulty read of RocksDB's MANIFEST, the list of table files. After a short or
+// zero-filled read, RocksDB would assume that the list ends there. It would then delete the
+// remaining table files as unused.
 class TwiceReadFile : public rocksdb::FSSequentialFile {
  public:
   explicit TwiceReadFile(std::unique_ptr<File> file) : file_(std::move(file)) {}

@@ -14,9 +14,8 @@ constexpr std::chrono::milliseconds kPauseAfterFailure{500};
 // The store is declared damaged once a check has found a checksum mismatch this many times in a
 // row.
 constexpr int kMismatchesForDamage = 4;
-// Limits how much of a failed read CheckAgain() repeats: only the records that start within this
-// many bytes of the first record. The limit is larger than what one read system call normally
-// covers, so the retry includes the part that failed.
+// When CheckAgain() retries a failed read of many records, it rereads only about this many bytes,
+// starting at the first record. That is more than one read system call normally covers.
 constexpr uint64_t kFailedReadBytesMax = 512 << 10;
 
 }  // namespace
@@ -137,9 +136,9 @@ Scrubber::Outcome Scrubber::Step() {
 }
 
 Scrubber::Outcome Scrubber::ScanValues(const CheckJob& job, ValueScan scan, const WorkControl& control) {
-  // Check for a pending MVCC compaction before reading the records, not afterwards. The compaction
-  // may finish during the read, and delete a corrupt record that the read has found. That record
-  // must not mark the store as damaged.
+  // Note whether an MVCC compaction is pending. If so, a corrupt record does not count as damage,
+  // because the compaction may delete that record anyway. Ask before reading the records, because
+  // the compaction could finish during the read.
   const bool compaction_pending = job.compaction_pending();
   if (const Status checked = p_.check_values(job, &scan, control); !checked.ok()) {
     return {checked, compaction_pending};

@@ -40,9 +40,9 @@ class ValueLog {
   // Opens the segments that hold the addresses before `end`, and removes any data that a crash left
   // beyond `end`. `applied` is the store's applied index. Returns DataLoss if records are missing.
   Status Open(uint64_t end, Index applied);
-  // Deletes the old segment files that garbage collection had already replaced when a crash
-  // interrupted it. Open() finds these files but keeps them, in case their replacement is invalid
-  // (for example, copied from another data directory).
+  // Deletes leftover segment files. A crash during garbage collection can leave old segments on
+  // disk next to the new segment that replaces them. Open() does not delete the old segments,
+  // because the new segment has not been verified at that point.
   // REQUIRES: all live records have been verified, and CollectGarbage() is not running.
   Status RemoveCoveredSegments();
 
@@ -69,11 +69,11 @@ class ValueLog {
   // Ends ("seals") the current segment and starts a new one, if the current segment is larger than
   // `bytes_min`. Call this before CollectGarbage(), which skips the current segment.
   void Seal(uint64_t bytes_min = 0);
-  // Removes the garbage from the segments that end at or before the address `end`. A record is
-  // garbage if the iterator `entries` yields no entry that points to it.
+  // Removes the garbage from the segments that end at or before the address `end`. The iterator
+  // `entries` yields the backend entries, and a record is garbage if none of them points to it.
   // REQUIRES: `entries` covers the key range [job.lower, job.upper).
-  // REQUIRES: the store is durable up to the Raft index `flushed`, and `entries` reflects no later
-  // deletion.
+  // REQUIRES: the store is durable up to the Raft index `flushed`, and `entries` still includes
+  // every entry that was deleted after that index.
   Status CollectGarbage(
       const GarbageCollectionJob& job, Iterator& entries, uint64_t end, Index flushed, const WorkControl& control);
 
@@ -88,7 +88,8 @@ class ValueLog {
 
   const ValueLogDir dir_;
   const uint64_t segment_bytes_min_;
-  std::vector<std::string> covered_paths_;  // The files that RemoveCoveredSegments() will remove.
+  // Old segment files that garbage collection replaced, but did not delete before a crash.
+  std::vector<std::string> covered_paths_;
 
   // Serializes writes and syncs. Unlike mu_, it is held during disk I/O.
   Mutex write_mu_ ABSL_ACQUIRED_BEFORE(mu_);

@@ -81,8 +81,8 @@ StatusOr<uint64_t> ValueLogSegment::Open(Index applied) {
   StatusOr<std::unique_ptr<File>> opened =
       dir_.files.Open(path_, compacted() ? OpenMode::kRead : OpenMode::kReadWrite);
   if (!opened.ok()) {
-    // Convert every open error, even NotFound, to Internal. The backend reports I/O errors on
-    // RocksDB's files with the same code.
+    // Return Internal for every failure to open the file, even if the file is missing. Internal is
+    // the status code that the backend uses for I/O errors.
     return Internal("store: " + std::string(Message(opened.status())));
   }
   file_ = *std::move(opened);
@@ -278,8 +278,7 @@ Status ValueLogSegment::VerifyCompacted(const WorkControl& control) const {
     offset += stored.size();
     address = ref.end();
     if (offset - paced >= kWindowBytes) {
-      // Stop if garbage collection was canceled. Pass no byte count to Check(), because it counts
-      // only written bytes and this loop only reads.
+      // Stop if garbage collection was canceled.
       MS_RETURN_IF_ERROR(control.Check());
       paced = offset;
     }

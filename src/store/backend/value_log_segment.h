@@ -47,8 +47,8 @@ struct ValueLogDir {
 class ValueLogSegment {
  public:
   // Parses a segment's file name and returns the address range in it. Returns nullopt if `name` is
-  // not the name of a segment. The result's `end` is 0 unless garbage collection wrote the segment,
-  // because only those segments have the end address in their name.
+  // not the name of a segment. Only a segment written by garbage collection has an end address in
+  // its name. For any other segment, the result's `end` is 0.
   static std::optional<Extent> ParseName(std::string_view name);
   // The temporary name of a segment file while garbage collection is writing it.
   static constexpr char kUnfinishedName[] = "packing.tmp";
@@ -56,9 +56,9 @@ class ValueLogSegment {
   // Creates the object without accessing the disk. `named` is the address range in the segment's
   // file name (see ParseName()). `dir` must outlive the segment.
   ValueLogSegment(const ValueLogDir& dir, Extent named);
-  // Opens the existing file and returns the segment's end address. Returns DataLoss if garbage
-  // collection wrote the segment at a Raft index beyond `applied`, the store's applied index. Such
-  // a segment may lack records that the store still needs.
+  // Opens the existing file and returns the segment's end address. `applied` is the store's applied
+  // Raft index. Returns DataLoss if garbage collection wrote this segment at a later Raft index,
+  // because it may have dropped records that the store still needs.
   StatusOr<uint64_t> Open(Index applied);
   // Truncates the segment at `address` and syncs it. REQUIRES: !compacted().
   Status CutAt(uint64_t address);
@@ -67,10 +67,10 @@ class ValueLogSegment {
   Status Append(std::span<const NewRecord* const> records, std::string* scratch);
   // Makes the appended records durable.
   Status Sync() { return file_->DataSync(); }
-  // Creates this segment's file for garbage collection, by copying the address ranges `live` from
-  // the segments `sources`. The file replaces any file of the same name, and is durable once the
-  // directory is synced. `flushed` is the store's durable Raft index, which is stored in the file
-  // for Open() to check.
+  // Creates this segment's file during garbage collection, by copying the address ranges `live`
+  // from the old segments `sources`. Replaces any file of the same name. The caller must sync the
+  // directory afterwards. `flushed` is the Raft index up to which the store is durable. It is saved
+  // in the file, so that Open() can reject a segment that is newer than the store.
   // REQUIRES: each range in `live` lies within one segment of `sources`.
   // REQUIRES: as of index `flushed`, all other records in `sources` are garbage.
   Status WriteCompacted(std::span<const std::shared_ptr<ValueLogSegment>> sources,
@@ -81,9 +81,8 @@ class ValueLogSegment {
   uint64_t begin() const { return named_.begin; }
   bool compacted() const { return named_.end != 0; }
   const std::string& path() const { return path_; }
-  // Returns the total size of the segment's records, including their headers. `end` is the
-  // segment's end address. The caller has to supply it, because a segment that was written by
-  // appending does not track its end.
+  // Returns the total size of the segment's records, including their headers. Pass the segment's
+  // end address as `end`, because only a segment written by garbage collection knows its own end.
   uint64_t BytesUpTo(uint64_t end) const { return compacted() ? offsets_.back() : end - begin(); }
   // Returns the file offset at which the address range `extent` starts. Returns nullopt if garbage
   // collection has removed any part of that range.
@@ -96,7 +95,8 @@ class ValueLogSegment {
   Status Verify(RecordRef ref, const char* stored) const;
 
  private:
-  // Reads all records of this compacted segment. Returns DataLoss if any checksum does not match.
+  // Reads back all records of a segment that garbage collection has just written. Returns DataLoss
+  // if any checksum does not match.
   Status VerifyCompacted(const WorkControl& control) const;
   uint32_t Salt(uint64_t address) const;
   Status Damaged(std::string_view how) const;
@@ -111,9 +111,10 @@ class ValueLogSegment {
   const Extent named_;
   const std::string path_;
   std::unique_ptr<File> file_;
-  // The table that maps value log addresses to file offsets, for a segment that garbage collection
-  // wrote. Range i of live records starts at the address addresses_[i], and occupies the file
-  // offsets [offsets_[i], offsets_[i + 1]).
+  // A table that maps value log addresses to file offsets. Only a segment written by garbage
+  // collection needs it, because such a segment stores only some ranges of addresses. The i-th
+  // range starts at address addresses_[i], and occupies the file offsets [offsets_[i], offsets_[i +
+  // 1]).
   std::vector<uint64_t> addresses_;
   std::vector<uint32_t> offsets_{0};
 };
