@@ -81,9 +81,10 @@ void Store::Impl::AddRemovalEntry(std::string_view removals, backend::WriteBatch
   batch.Put(RemovalEntryKey(totals.next_removal++), removals);
 }
 
-// Returns true if `waiting_job`, the pending compaction, may start to delete versions because no
-// reader needs them. Also cancels the suspended readers (HeldViews) that block the compaction, once
-// the store has grown by more than reader_growth_bytes_max during the wait.
+// Returns true if no reader still needs the versions that the pending compaction will delete.
+//
+// Also limits how long suspended readers (HeldViews) can delay the compaction. It cancels those
+// readers if the store has grown by more than reader_growth_bytes_max during the wait.
 bool Store::Impl::ReadersAllowRemoval() {
   HeldViews& held = shared->held_views;
   held.ReleaseStates();
@@ -97,10 +98,9 @@ bool Store::Impl::ReadersAllowRemoval() {
           .Num("limit-bytes", options.reader_growth_bytes_max);
     }
   }
-  // The compaction may start only if no ReadView (`gate`), no HeldView and no DelayRemoval() token
-  // blocks it. Keep the three checks in this order. A concurrent reader can trade its ReadView for
-  // a HeldView, and its HeldView for a token. In any other order, the checks could miss that
-  // reader.
+  // Three kinds of objects block the compaction: a ReadView (tracked by `gate`), a HeldView and a
+  // DelayRemoval() token. Check them in this order, because a concurrent reader may release one
+  // kind after acquiring the next. Checks in another order could miss that reader.
   const bool allowed = waiting_job->gate.expired() && !held.AnyBelow(waiting_job->to) &&
                        shared->removal_delays.use_count() == 1;
   shared->compaction_wait_bytes.store(allowed ? 0 : growth, std::memory_order_relaxed);

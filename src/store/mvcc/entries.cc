@@ -22,9 +22,9 @@ void AppendRevisionKey(std::string* out, Revision revision, bool tombstone) {
   }
 }
 
-// Decodes the value of a revision entry into `*out`. Returns false if the value is malformed. The
-// caller must set out->version.mod first, because the value stores create_revision as a difference
-// from mod_revision.
+// Decodes the value of the backend entry for a put or delete into `*out`. Returns false if the
+// value is malformed. The caller must set out->version.mod first, because create_revision is stored
+// as a difference from mod_revision.
 bool DecodeRevisionValue(std::string_view value, RevisionEntry* out) {
   const std::string_view common = CommonPartOfRevisionEntry(value);
   if (common.size() < 5) {

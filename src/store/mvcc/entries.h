@@ -52,15 +52,15 @@ struct RevisionEntry {
   KeyVersion version;
   uint32_t record_crc = 0;
 };
-// Decodes a revision entry. The result's user_key points into `value`. Returns DataLoss if the
-// entry is malformed.
+// Decodes the backend entry that describes one put or delete. The result's user_key points into
+// `value`. Returns DataLoss if the entry is malformed.
 StatusOr<RevisionEntry> DecodeRevisionEntry(std::string_view entry_key, std::string_view value);
-// Returns the value log location of the key-value that a revision entry describes. `value` is the
-// entry's encoded value. Returns nullopt if `value` is malformed.
+// Returns where a put or delete has its key-value in the value log. `value` is the value of the
+// backend entry that describes the put or delete. Returns nullopt if `value` is malformed.
 std::optional<backend::RecordRef> RecordOfRevisionEntry(std::string_view value);
-// Returns the prefix of a revision entry's value that is identical on all members. The prefix holds
-// the key-value's checksum, its length and the user key. It excludes the value log address, which
-// can differ between members.
+// Takes the value of the backend entry for a put or delete, and returns the prefix that is
+// identical on all members. The prefix holds the key-value's checksum, its length and the user key.
+// It excludes the value log address, which can differ between members.
 std::string_view CommonPartOfRevisionEntry(std::string_view value);
 
 // Adds one version of a key to the batch, and returns the CRC-32C of `record`. The encoded

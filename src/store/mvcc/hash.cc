@@ -1,6 +1,6 @@
-// Implements the full scans of the store: etcd's HashKV and Hash, and RevisionSnapshot. The hashes
-// never read a value from the value log. Instead they combine checksums, because the backend entry
-// of each put or delete already stores the CRC-32C of its key-value.
+// Implements the full scans of the store: etcd's HashKV and Hash, and RevisionSnapshot. Hashing
+// reads no values. The backend already stores a CRC-32C for each key-value, and the hash is
+// computed by combining these CRCs.
 #include <algorithm>
 
 #include "base/common/crc32c.h"
@@ -10,16 +10,17 @@
 namespace mainstay::mvcc {
 namespace {
 
-// The number of backend entries that a scan processes between two chances to yield the CPU. That
-// many entries take a few milliseconds.
+// A scan offers the CPU to other threads after this many backend entries, which take a few
+// milliseconds to process.
 constexpr size_t kEntriesPerStep = 4096;
 constexpr uint64_t kJumpBytesMin = 16 << 20;
 
 // Returns the sorted value log addresses of the compacted versions that are still in the index. A
-// scan of the backend uses this list to skip those versions, and so does not need the index.
+// scan of the backend uses this list to skip those versions.
 //
-// Every version at or before revision `compacted` counts as compacted, with one exception per key.
-// The callback `keeps` returns that exception, or null.
+// The list covers all versions at or before revision `compacted`, except for at most one surviving
+// version of each key. The callback `keeps` returns a key's surviving version, or null if none
+// survives.
 template <class Keeps>
 std::vector<uint64_t> ExcludedAddresses(const Node* root, int64_t compacted, const Keeps& keeps) {
   std::vector<uint64_t> out;
@@ -103,10 +104,9 @@ StatusOr<ReadView::KvHash> ReadView::HashKvWith(int64_t at,
       any_alive = cursor.record()->LiveAt(at) != nullptr;
     }
   }
-  // Choose which versions at or below revision `compacted` to leave out of the hash. Normally, etcd
-  // hashes such a version only if it is still current at `at`. If the store is empty at `at`, etcd
-  // hashes every version that survived the compaction. Those are the versions that were current at
-  // `compacted`.
+  // List the versions that etcd leaves out of its hash. Of a key's versions at or below revision
+  // `compacted`, etcd hashes at most one. Normally that is the version that a read at `at` sees. If
+  // no key exists at `at`, it is the version that a read at `compacted` sees.
   const std::vector<uint64_t> excluded =
       ExcludedAddresses(published_->root, compacted,
               [&](const KeyRecord& key) { return key.LiveAt(any_alive ? at : compacted); });

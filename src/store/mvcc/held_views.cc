@@ -23,8 +23,8 @@ struct ViewHold {
   ~ViewHold() { shared->held_views.Remove(*this); }
 
   const std::shared_ptr<const Shared> shared;
-  // A reference that Store::open_views() counts. Installing a snapshot replaces the store, and this
-  // reference keeps the old store from being destroyed while the reader still needs it.
+  // A copy of Shared::workers, which marks the store as in use (see Store::open_views()). Without
+  // it, installing a snapshot could destroy the old store while this reader still needs it.
   const std::shared_ptr<const void> worker;
   const int64_t revision;
   const int64_t last_sub;

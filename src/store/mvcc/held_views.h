@@ -29,8 +29,8 @@ namespace mainstay::mvcc {
 struct PublishedState;
 struct ViewHold;
 
-// Tracks all suspended readers (HeldViews) of one store. Each reader has one registration object, a
-// ViewHold, which the comments below call a "hold".
+// Tracks all suspended readers (HeldViews) of one store, such as range reads that wait for a slow
+// client. Each reader is registered with one ViewHold object, called a "hold".
 class HeldViews {
  public:
   // Registers a suspended reader of `state`, and returns its registration (a "hold"). While the
@@ -39,16 +39,18 @@ class HeldViews {
   std::shared_ptr<ViewHold> Add(const std::shared_ptr<const PublishedState>& state,
                                 int64_t oldest_needed,
                                 bool keep_state);
-  // Lets a suspended reader continue. Returns a state with the same content as the one that the
-  // reader passed to Add(). Returns Aborted if RevokeBelow() has revoked `hold`. Compaction waits
-  // while the returned state exists, even if `hold` is revoked meanwhile.
+  // Lets the suspended reader with the registration `hold` continue. Returns a store state with the
+  // same content that the reader saw before it was suspended. Returns Aborted if RevokeBelow() has
+  // canceled the reader. The reader's revision stays safe from compaction while the returned state
+  // exists.
   StatusOr<std::shared_ptr<const PublishedState>> Resume(const std::shared_ptr<ViewHold>& hold);
   // Returns the number of suspended readers that currently protect their revisions against
   // compaction.
   size_t size() const;
 
-  // Registers the store's newest state. After ReleaseStates(), suspended readers continue on the
-  // key index of this newest state. Call this before any reader can see `newest`.
+  // Records `newest` as the store's newest state. A suspended reader uses this state's key index if
+  // ReleaseStates() has dropped the reader's own state. Call this before any reader can see
+  // `newest`.
   void SetNewest(const std::shared_ptr<PublishedState>& newest);
   // Frees memory by dropping the old store states that suspended readers passed to Add(). Those
   // states keep old index nodes alive. The readers can still continue, on the newest index.

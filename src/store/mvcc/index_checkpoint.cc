@@ -20,7 +20,7 @@ namespace {
 // types.
 constexpr char kName = 'n';  // The first block, with the ID of the checkpoint.
 constexpr char kKeys = 'k';  // Keys in ascending order, with their versions.
-// The last block. It holds the key count, the totals of LoadedIndex and the CheckpointPosition.
+// The last block, with the number of keys, the size totals and the CheckpointPosition.
 constexpr char kTotals = 't';
 // A block header holds the payload's length and checksum, 4 bytes each.
 constexpr size_t kBlockHeaderBytes = 8;
@@ -279,8 +279,8 @@ class IndexCheckpointLoader {
   // fills that block's LeafRun without holding mu_.
   std::deque<LeafRun> runs_ ABSL_GUARDED_BY(mu_);
   uint64_t keys_expected_ ABSL_GUARDED_BY(mu_) = 0;
-  // The totals from the file's last block. totals_.keys stays empty, because the keys are collected
-  // in runs_.
+  // The sizes and the CheckpointPosition, as read from the file's last block. totals_.keys stays
+  // empty, because the keys are collected in runs_.
   LoadedIndex totals_ ABSL_GUARDED_BY(mu_);
 };
 
@@ -320,7 +320,8 @@ Status WriteIndex(File& file, uint64_t checkpoint_id, const StateSource& newest)
       }
     }
     next = cursor.Valid() ? std::optional<std::string>(cursor.record()->key()) : std::nullopt;
-    // Drop the state before the slow disk write, so that it does not keep old index nodes alive.
+    // Release the store state before the slow disk write. Holding it would keep old index nodes in
+    // memory.
     state = nullptr;
     if (!block.empty()) {
       MS_RETURN_IF_ERROR(out.Write(kKeys, block));

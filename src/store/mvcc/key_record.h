@@ -82,8 +82,9 @@ struct VersionInfo {
     }
     return out;
   }
-  // Returns a pointer to the four varints that are stored after this struct: the sub-revision,
-  // mod_revision minus create_revision, the version and the lease ID.
+  // Returns a pointer to the four varints that are stored after this struct. They hold the
+  // sub-revision, the difference mod_revision - create_revision, etcd's `version` counter and the
+  // lease ID.
   const char* numbers() const {
     return tail() + (has_older ? sizeof(void*) + 1 : 0) + (has_jump() ? sizeof(Jump) : 0) +
            sizeof(uint16_t);
@@ -106,9 +107,9 @@ struct VersionInfo {
     return {mod, first < 0x80 ? first : Unpack().sub};
   }
   backend::RecordRef ref() const { return {address, bytes, short_crc(), UINT16_MAX}; }
-  // Returns true if this version has a lease, without decoding the lease ID. The ID is the last
-  // varint in the variable-length data after this struct. A varint ends in a zero byte only if its
-  // value is 0.
+  // Returns true if this version has a lease, which means a nonzero lease ID. The ID is a varint at
+  // the very end of tail(). Testing its last byte is enough, because only the varint for 0 ends in
+  // a zero byte.
   bool has_lease() const { return tail()[tail_bytes - 1] != 0; }
   // Returns this version with all fields decoded.
   KeyVersion Unpack() const;
@@ -123,8 +124,8 @@ struct KeyRecord {
   VersionInfo newest;
   std::string_view key() const { return {newest.tail() + newest.tail_bytes, newest.key_bytes}; }
   bool live() const { return !newest.tombstone; }
-  // Returns the newest version at or before `revision`, which may be a tombstone. Returns null if
-  // there is no such version.
+  // Returns the newest version at or before `revision`, or null if there is none. The result may be
+  // a tombstone.
   const VersionInfo* At(int64_t revision) const {
     return newest.mod <= revision ? &newest : UpTo({revision, INT64_MAX});
   }

@@ -66,8 +66,8 @@ bool CompactionPending(const backend::Backend& backend, Index last_compaction_en
   if (backend.applied().index < last_compaction_entry) {
     return true;
   }
-  // If these reads fail, return false. That is the safe result: a pending compaction would make
-  // Backend::CheckFiles() hold back its report of corrupt values.
+  // Return false if either read fails. Returning true would be unsafe, because
+  // Backend::CheckFiles() does not report corrupt values while a compaction is pending.
   const StatusOr<int64_t> scheduled = ReadCompactionRevision(backend, "scheduledCompactRev");
   const StatusOr<int64_t> finished = ReadCompactionRevision(backend, "finishedCompactRev");
   return scheduled.ok() && finished.ok() && *finished < *scheduled;
@@ -93,7 +93,8 @@ Status ReplaceIndexFile(const Shared& shared, const StateSource& newest) {
     MS_RETURN_IF_ERROR(AddCheckpointId(shared.backend, id));
     MS_RETURN_IF_ERROR(shared.backend.Flush());
     // Keep the old checkpoint file open during the rename. Otherwise the rename would free all of
-    // the old file's disk blocks at once. Closing `last` frees them gradually instead.
+    // the old file's disk blocks at once. Our File class frees a deleted file's blocks gradually
+    // when it is closed.
     const StatusOr<std::unique_ptr<File>> last = files.Open(path, OpenMode::kRead);
     return files.Rename(unfinished, path);
   }();
@@ -150,11 +151,12 @@ Status Store::WriteIndexCheckpoint(const WorkControl& control) const {
         saved = saved.value_or(state->totals);
         return state;
       });
-  // Make compaction keep the removal entries (lists of deleted versions) that are newer than this
-  // checkpoint. Startup needs them to bring the checkpoint up to date.
+  // Tell compaction which removal entries to keep. These backend entries list the versions that
+  // compaction has deleted. Startup needs those written after the checkpoint, to bring the
+  // checkpoint up to date.
   //
-  // After a failure, keep none of them, because they could pile up on a full disk. Startup may then
-  // have to rebuild the index without a checkpoint.
+  // If writing the checkpoint failed, keep none (UINT64_MAX), because they could pile up on a full
+  // disk. Startup may then have to rebuild the index from scratch.
   shared->removals_needed_from = status.ok() ? saved->next_removal : UINT64_MAX;
   if (status.ok()) {
     shared->saved_changes = saved->changes;
@@ -277,9 +279,9 @@ StatusOr<std::unique_ptr<Store>> Store::Open(backend::Backend& backend, Options 
   MS_ASSIGN_OR_RETURN(impl->compact_revision, ReadCompactionRevision(backend, "scheduledCompactRev"));
   MS_ASSIGN_OR_RETURN(impl->finished, ReadCompactionRevision(backend, "finishedCompactRev"));
   impl->compact_revision = std::max(impl->compact_revision, impl->finished);
-  // Start the store's revision at the compaction revision. LoadIndex() then raises it to the
-  // revision of the newest stored write. That write alone could give too low a revision, because
-  // compaction may have deleted later tombstones.
+  // Initialize the store's revision to the compaction revision. LoadIndex() raises it if the
+  // backend holds a newer write. The stored writes alone are not enough: if the last writes were
+  // deletes, compaction may have removed their tombstones.
   impl->revision = std::max(int64_t{1}, impl->compact_revision);
   Status checked;
   std::thread checks;

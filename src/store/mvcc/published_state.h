@@ -1,10 +1,10 @@
 // PublishedState is the immutable state of the store after one batch of writes. A ReadView is a
 // reference to such a state.
 //
-// The states also decide when old nodes of the copy-on-write index are freed. Each state owns the
-// nodes that the next batch replaced. Only that state and older states can reach those nodes. Each
-// state keeps its successor alive, so states are destroyed oldest first. A state can therefore free
-// its nodes when it is destroyed.
+// The states also decide when old nodes of the copy-on-write index are freed. When a batch replaces
+// nodes, the state before that batch takes ownership of the old nodes, and frees them in its
+// destructor. Older states may use those nodes too. So each state keeps its successor alive, which
+// makes older states get destroyed first.
 #pragma once
 
 #include <atomic>
@@ -39,9 +39,9 @@ struct Shared {
   mutable std::atomic<uint64_t> misses = 0;
   const size_t sort_bytes_max;
   mutable std::atomic<size_t> sort_bytes = 0;
-  // Counts the long-running jobs that use the store without holding a ReadView, such as a hash.
-  // Each job holds a copy of this pointer. Store::open_views() includes the reference count, so the
-  // store is not destroyed while a job runs.
+  // The reference count of this pointer counts the background jobs, such as hashes, that use the
+  // store without a ReadView. Each job holds a copy. Store::open_views() includes this count, so
+  // that the store is not destroyed while a job runs.
   const std::shared_ptr<const void> workers = std::make_shared<char>();
   // The token that ReadView::DelayRemoval() hands out. Only its reference count matters: while a
   // copy exists, no compaction starts to delete entries.
@@ -71,7 +71,7 @@ struct IndexTotals {
   // A measure of how much the index has changed since startup loaded the index checkpoint. It grows
   // by IndexWeight(key) whenever a key gets a new version or is compacted.
   int64_t changes = 0;
-  uint64_t next_address = 0;  // Value log address of the next key-value.
+  uint64_t next_address = 0;  // Value log address at which the next key-value will be written.
   // Sequence number for the next removal entry. A removal entry lists the versions that one
   // compaction step deleted.
   uint64_t next_removal = 0;
@@ -84,14 +84,17 @@ struct PublishedState {
   int64_t compact_revision = -1;
   bool compacting = false;
   IndexTotals totals;
-  // The last visible sub-revision of `revision`. It is below INT64_MAX only for a range inside a
-  // write transaction, where it hides the transaction's later changes.
+  // The last sub-revision of `revision` that readers of this state can see. It is normally
+  // INT64_MAX. A range inside a write transaction uses a lower value, to hide the transaction's
+  // later changes.
   int64_t last_sub = INT64_MAX;
-  // The registration of a suspended reader. It is set only if HeldViews::Resume() created this
-  // state for that reader. Such a state borrows its index (`root`) from the state `next`.
+  // Set only in a state that HeldViews::Resume() created for a suspended reader. It keeps that
+  // reader registered while the state exists. Such a state has no index of its own: `root` points
+  // into the index of `next`.
   std::shared_ptr<ViewHold> hold;
-  // True if the index at `root` also contains changes that are newer than `revision`. Reads must
-  // then ignore the key counts in the tree's nodes, because the counts include those changes.
+  // True if the index at `root` also contains changes that are newer than `revision`. Each inner
+  // node of the index stores how many keys are below it. Reads cannot use these counts if this flag
+  // is set.
   bool index_is_newer = false;
 
   // Returns the main revision and sub-revision of the last change that is visible to a read at
@@ -100,8 +103,8 @@ struct PublishedState {
     return requested > 0 && requested < revision ? Revision{requested, INT64_MAX}
                                                  : Revision{revision, last_sub};
   }
-  // Returns true if a read at revision `requested` can count keys with the counters in the tree's
-  // inner nodes. Those counters are correct only for the newest revision in the tree.
+  // Returns true if a read at revision `requested` can use the key counts that the index stores in
+  // its inner nodes. Those counts are correct only for the newest revision in the index.
   bool CountsApply(int64_t requested) const {
     return !index_is_newer && (requested <= 0 || requested >= revision);
   }
@@ -113,9 +116,9 @@ struct PublishedState {
   // these nodes, so they are freed together with this state.
   Garbage replaced;
 
-  // Releases the chain of successors (`next`) in a loop, because destroying a long chain
-  // recursively could overflow the stack. Only the outermost destructor call runs the loop. A
-  // nested call hands its own `next` to that loop through `following`, and returns.
+  // Destroying a state can destroy its successor `next`, and so on down a long chain. To avoid a
+  // stack overflow, the outermost destructor call releases the chain in a loop. A nested call only
+  // passes its own `next` to that loop, through the variable `following`.
   ~PublishedState() {
     if (replaced.bytes() > 0) {
       shared->replaced_bytes.fetch_sub(replaced.bytes(), std::memory_order_relaxed);

@@ -27,12 +27,13 @@ class RecordSource {
   // the key-values to the cache. Call this before Read().
   void set_bytes(uint64_t bytes) { cacheable_ = bytes <= kCacheableBytesMax; }
 
-  // Fetches the encoded key-value of each item, and calls take(position, record, owner) in any
-  // order:
+  // Fetches the encoded key-value of each item, and calls take(position, record, owner) for each,
+  // in any order:
   //
   // - `position` is the item's index in `items`.
   // - `record` is the encoded key-value. It is valid only during the call.
-  // - `owner` is a Buffer with the same bytes that the callback may keep, or is empty.
+  // - `owner` may be empty. If not, it is a Buffer with the bytes of `record`, which the callback
+  //   can keep instead of making a copy.
   template <class Take>
   Status Read(std::span<const Item> items, const Take& take) {
     missed_.clear();
@@ -255,16 +256,16 @@ struct RangeCursor::State {
     }
     return absl::OkStatus();
   }
-  // Erases the already read items from the front of `items`, once they make up half of the vector.
-  // Erasing them more often would take quadratic time.
+  // Erases the items that have been read from the front of `items`. Does so only once they make up
+  // half of the vector, because erasing on every call would take quadratic time.
   void Forget() {
     if (2 * at >= items.size()) {
       items.erase(items.begin(), items.begin() + static_cast<ptrdiff_t>(at));
       at = 0;
     }
   }
-  // Keeps alive the Shared object that `source` and `charge` refer to. Detach() sets this pointer
-  // before it drops `version`, which kept the object alive until then.
+  // Keeps the store's cache and memory budget alive after Detach(), because `source` and `charge`
+  // still use them. Before Detach(), this pointer is null and `version` keeps them alive.
   std::shared_ptr<const Shared> shared;
   // The store state that the cursor reads. After Detach(), this pointer is null except during
   // Read().
@@ -278,13 +279,14 @@ struct RangeCursor::State {
   std::optional<LiveWalk> walk;
   size_t unwalked = 0;
   RecordSource source;
-  // Counts this cursor's memory against the shared budget Options::sort_bytes_max. It covers
-  // `items` of a sorted or filtered range, and the keys that Detach() copies.
+  // Counts this cursor's memory against Options::sort_bytes_max, a budget that all range requests
+  // share. The counted memory is the `items` of a sorted or filtered range, and the keys that
+  // Detach() copies.
   SortCharge charge;
 
-  // The remaining fields let the cursor resume after Detach(). If the cursor was using `walk`, it
-  // continues at the key `walk_from`. Otherwise `saved_keys` holds all unread keys, concatenated,
-  // and the cursor looks them up one by one.
+  // The remaining fields let the cursor resume after Detach(). A range in key order without filters
+  // continues at the key `walk_from`. For any other range, `saved_keys` holds all unread keys,
+  // concatenated, and the cursor looks them up one by one.
   HeldView held;
   std::optional<std::string> walk_from;
   std::string saved_keys;
@@ -436,8 +438,8 @@ void RangeCursor::Measure(KeyRange range, const RangeRequest& request) {
   LiveWalk walk(*s.version, range.key, s.read_point);
   s.walk = walk;
   int64_t kvs = 0;
-  // If possible, take the key count from the counters in the tree's inner nodes, and visit only the
-  // keys within the limit. Otherwise count by walking the whole range.
+  // Count the keys in the range. At the newest revision, CountLive() gets the count without a scan,
+  // so visit only the keys within the limit. At an older revision, scan the whole range.
   if (s.version->CountsApply(request.revision)) {
     count_ = CountLive(*s.version, range);
     for (; kvs < std::min(count_, limit); ++kvs) {

@@ -33,9 +33,8 @@ Buffer RecentRecords::Get(Revision revision) const {
   if (records_.empty() || revision < records_.front().revision) {
     return {};
   }
-  // Compute the lowest position, `first`, at which the record can be. The record is exactly there
-  // if each revision in the queue wrote one record. If some revisions wrote several, the record is
-  // at a higher position, and the binary search below finds it.
+  // Guess the record's position by assuming one record per revision. If some revisions wrote
+  // several records, the guess `first` is too low, and the binary search below finds the record.
   const auto first = static_cast<size_t>(revision.main - records_.front().revision.main);
   if (first >= records_.size()) {
     return {};
@@ -86,8 +85,9 @@ void RecordCache::GetAll(std::span<const Revision> revisions, Buffer* records, R
     if (places.empty()) {
       continue;
     }
-    // Look up this shard's revisions in four passes. Each pass prefetches the memory that the next
-    // pass reads, so that the CPU cache misses of different lookups overlap.
+    // Look up the records of this cache shard in four loops instead of one. Each loop prefetches
+    // the memory that the next loop reads, so that the CPU cache misses of different lookups
+    // overlap.
     Shard& shard = shards_[s];
     MutexLock lock(shard.mu);
     for (const uint8_t i : places) {

@@ -34,9 +34,9 @@ struct WrittenRecord {
 class RecentRecords {
  public:
   explicit RecentRecords(size_t bytes_max) : bytes_max_(bytes_max) {}
-  // Moves the records into the queue, and evicts the oldest ones if the queue is full. Get()
-  // assumes that no main revision is skipped. After a skipped revision, Get() may report a queued
-  // record as missing.
+  // Moves the records into the queue, and evicts the oldest ones if the queue is full. The main
+  // revisions should be consecutive, because Get() calculates a record's position from its
+  // revision. If there is a gap, Get() may fail to find a record that is in the queue.
   // REQUIRES: records are added in ascending revision order.
   void Add(std::span<WrittenRecord> records);
   // Returns the record written at `revision`, or an empty buffer if it is not in the queue. Copy
@@ -64,9 +64,10 @@ class RecordCache {
   Buffer Get(Revision revision);
   // The largest number of revisions that one GetAll() call accepts.
   static constexpr size_t kBatchMax = 256;
-  // Selects what GetAll() does with a record that is only in the queue of recent writes. kPromote
-  // copies the record into the main cache. kLeave returns the queue's own buffer. The caller should
-  // release that buffer soon, because it may keep a large memory block alive.
+  // Newly written records wait in a queue, recent(), before they enter the main cache. This enum
+  // selects what GetAll() does with a record that it finds in that queue. kPromote copies the
+  // record into the main cache. kLeave returns the record without copying it. Release such a record
+  // soon, because it may keep a large memory block alive.
   enum class Recent { kPromote, kLeave };
   // Looks up many records at once. Sets records[i] to the record written at revisions[i], or leaves
   // it empty on a miss. This is much faster than repeated Get() calls, because it takes each of the

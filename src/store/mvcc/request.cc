@@ -61,8 +61,8 @@ bool DecodeCompare(std::string_view wire, Compare* out) {
         break;
     }
   }
-  // Use the decoded operand only if its oneof field (`held`) matches the compare's target. On a
-  // mismatch, the operand stays 0 or empty, as in etcd.
+  // Use the operand only if it has the type that the compare's target expects. For example, a
+  // compare of the version ignores a lease operand. The operand then stays 0 or empty, as in etcd.
   if (held == out->target) {
     out->number = held == CompareTarget::kValue ? 0 : number;
     out->value = held == CompareTarget::kValue ? value : std::string_view();
@@ -92,9 +92,9 @@ bool DecodeTxnAt(std::string_view wire, int depth, TxnRequest* out) {
   return r.ok();
 }
 
-// Returns the request of type T in `op`, for the caller to decode into. If `op` holds a request of
-// another type, first replaces that request by an empty T. This is protobuf's rule for a oneof: the
-// same field merges, and a different field replaces.
+// Returns the request of type T in `op`, for the caller to decode into. If `op` holds another type,
+// first resets `op` to an empty T. This follows protobuf's rule for a oneof that is set twice:
+// messages of the same type are merged, and otherwise the last one wins.
 template <class T>
 T& Alternative(Op* op) {
   T* const held = std::get_if<T>(&op->request);
@@ -313,8 +313,7 @@ Error CheckOps(const TxnRequest& request, size_t ops_max) {
 }
 
 // The set of keys that a list of operations puts or deletes. CheckTxn() uses it to detect a key
-// that is written twice. As in etcd 3.7.1, a range_end of "\0" has no special meaning in this
-// check, so an open-ended delete covers no keys.
+// that is written twice. As in etcd 3.7.1, this check ignores open-ended deletes (range_end "\0").
 //
 // The check must be fast, because it runs on an event loop and a 1.5 MiB request can hold 100,000
 // deeply nested operations. So lookups take logarithmic time, and merging two sets iterates only
@@ -402,8 +401,9 @@ Error CheckDuplicates(const std::vector<Op>& ops, Touched* touched) {
       touched->AddDelete(*remove);
     }
   }
-  // Check each nested transaction for duplicate keys. As in etcd, its puts must not overlap any
-  // delete in `ops`, or any write of an earlier nested transaction.
+  // Check each nested transaction for duplicate keys. As in etcd, a nested transaction must not put
+  // a key that a delete in `ops` covers. Nor may it put a key that an earlier nested transaction
+  // writes.
   for (const Op& op : ops) {
     const auto* txn = std::get_if<std::unique_ptr<TxnRequest>>(&op.request);
     if (txn == nullptr) {
@@ -434,8 +434,8 @@ Error CheckDuplicates(const std::vector<Op>& ops, Touched* touched) {
   return Error::kOk;
 }
 
-// Returns true if `txn` may delete a key with an open-ended delete (range_end "\0"), and then put
-// that key with ignore_value or ignore_lease.
+// Returns true if `txn` has a put with ignore_value or ignore_lease whose key an earlier operation
+// may have deleted. Only open-ended deletes (range_end "\0") are considered.
 //
 // `*deleted_from` is the lowest start key of all open-ended deletes seen so far. The function
 // updates it with the deletes in `txn`.

@@ -90,8 +90,8 @@ StatusOr<Selection> Select(const PublishedState& version,
       }
     }
   } else {
-    // Count the keys in the range. At the newest revision, the counters in the tree's inner nodes
-    // give the count directly. At an older revision, the loop below has to visit the whole range.
+    // Count the keys in the range. At the newest revision, CountLive() gets the count without a
+    // scan. At an older revision, the loop below has to visit the whole range.
     bool counted = false;
     if (newest && (range.open_ended() || range.key < range.end)) {
       out.count = CountLive(version, range);

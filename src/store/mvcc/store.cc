@@ -132,10 +132,10 @@ Buffer Store::Impl::Record(const VersionInfo& version) {
   }
   StatusOr<Buffer> record = FetchRecord(*shared, version);
   if (!record.ok()) {
-    // Record the failure, which stops the member even if the error is transient. The current Raft
-    // entry cannot be applied without this value. Skipping the entry would make this member diverge
-    // from the others. Applying it again is impossible too, because the index already holds part of
-    // the batch.
+    // Record the failure in read_failure, which stops the member even if the error is transient.
+    // There is no way to continue, because applying the current Raft entry needs this value.
+    // Skipping the entry would make this member diverge from the others. Retrying it is impossible,
+    // because the batch has already modified the index.
     const Status& why = record.status();
     read_failure.Update(absl::IsDataLoss(why) || absl::IsNotFound(why)
                             ? DataLoss(Message(why))
@@ -249,9 +249,9 @@ PutResult Store::Impl::PutIn(Txn* txn,
       out.prev_kv = held;
     }
   }
-  // With ignore_value or ignore_lease, keep the key's current value or lease, if the key exists
-  // (`lives`). Validation does not guarantee that: an earlier delete with range_end "\0" in the
-  // same transaction may have removed the key.
+  // For ignore_value or ignore_lease, reuse the key's current value or lease. Check `lives` (the
+  // key exists) first, even though the request was validated. An earlier delete with range_end "\0"
+  // in the same transaction may have removed the key.
   if (request.ignore_value && lives) {
     mvcc::Record fields;
     MS_CHECK(DecodeRecord(held.view(), &fields));
@@ -366,9 +366,9 @@ void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before
   Impl& s = *impl_;
   s.shared->cache.recent().Add(s.batch_records.all());
   s.batch_records.clear();
-  // Do not reset s.arena, the allocator of the encoded key-values, so that the next batch continues
-  // in the same memory block. Watch events keep whole blocks alive, so a new block for every small
-  // batch would waste much memory.
+  // s.arena, which allocates the encoded key-values, is deliberately not reset here. The next batch
+  // thus keeps filling the same memory block. A new block per batch would waste memory, because
+  // even one small watch event keeps its whole block alive.
   std::shared_ptr<PublishedState> next = s.State();
   s.tree.NextVersion();
   s.FillPredecessors();
@@ -378,8 +378,9 @@ void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before
   }
   s.shared->held_views.SetNewest(next);
   s.shared->replaced_bytes.fetch_add(s.garbage.bytes(), std::memory_order_relaxed);
-  // Add up the memory that this batch makes obsolete, because suspended readers may keep it alive.
-  // That memory is the replaced index nodes plus the previous PublishedState object.
+  // Count the memory that this batch makes obsolete: the replaced index nodes and the previous
+  // PublishedState. Suspended readers may keep this memory alive. Once the total exceeds a limit,
+  // the code below makes them release it.
   s.replaced_since_drop += s.garbage.bytes() + sizeof(PublishedState);
   std::shared_ptr<PublishedState> before;
   {
@@ -490,9 +491,9 @@ int64_t Store::published_logical_bytes() const {
 
 int64_t Store::open_views() const {
   MutexLock lock(mu_);
-  // Count the views first, and the background jobs (`workers`) second. A job registers in `workers`
-  // and then drops its view. In the opposite order, both counts could miss a job that is just
-  // starting.
+  // Read the number of views first, and the number of background jobs (`workers`) second. A
+  // starting job first joins `workers` and then drops its view. Reading the counts in the opposite
+  // order could miss that job in both.
   const int64_t views = current_.use_count();
   return views + current_->shared->workers.use_count() - 1;
 }

@@ -182,9 +182,9 @@ class ReadView {
   // a revision, once the result has `bytes_max` bytes or `revisions_max` revisions. If `prev_kv` is
   // true, each event also carries the key-value that it replaced.
   //
-  // Returns kCompacted if `from` is below compact_revision(). With `prev_kv`, also returns
-  // kCompacted if an event after the compaction revision has lost its previous key-value. A failed
-  // Status means that the backend could not be read.
+  // Returns kCompacted if `from` is below compact_revision(). Also returns kCompacted if an event
+  // after that revision needs a previous key-value that compaction has deleted. A failed Status
+  // means that the backend could not be read.
   StatusOr<ErrorOr<History>> ReadHistory(
       int64_t from, int64_t to, size_t bytes_max, size_t revisions_max, bool prev_kv) const;
 
@@ -267,9 +267,10 @@ class RevisionSnapshot {
   std::shared_ptr<const backend::Snapshot> content_;
   int64_t revision_;
   std::unique_ptr<backend::Iterator> entries_;  // Positioned at the next entry for Read().
-  // Shortcuts that let Read() seek past long gaps of deleted entries. Stepping over millions of
-  // deleted entries could make the receiver of a snapshot time out. The map key is the value log
-  // address where a gap starts. The map value is the first backend key after the gap.
+  // Lets Read() seek past long stretches of entries that compaction has deleted. Stepping through
+  // millions of them could take so long that the receiver of the snapshot times out. The map key is
+  // the value log address at which a stretch starts. The map value is the first backend key after
+  // the stretch.
   std::map<uint64_t, std::string> jumps_;
   // Sorted value log addresses of the compacted versions that Read() must skip.
   std::vector<uint64_t> excluded_;
@@ -357,9 +358,9 @@ class Store {
     // logical_bytes().
     int64_t reader_growth_bytes_max = 256 << 20;
     IndexFile index_checkpoint{};
-    // The Raft index of the last compaction request that startup replays from the WAL, or 0 if
-    // there is none. Until that request is applied, a corrupt value does not mark the store as
-    // damaged. The compaction may be about to delete that value anyway.
+    // The Raft index of the last compaction request in the WAL that startup will replay, or 0 if
+    // there is none. Until that request is applied, a corrupt value does not count as damage,
+    // because the compaction may delete the value anyway.
     Index last_compaction_entry{};
     // If true, Open() verifies all files before it returns, even for a large store.
     bool check_files_synchronously = false;
@@ -457,8 +458,8 @@ class Store {
 
   // Replaces this store's content with that of `next`, to install a snapshot. Calls
   // `before_visible` with the new revision before any reader can see the new content. Returns a
-  // Store that holds the old content. Existing views keep reading that old content, so destroy the
-  // returned Store only when its open_views() has dropped to 1.
+  // Store that holds the old content, which existing views keep reading. Destroy the returned Store
+  // only after those views are gone, which is when its open_views() returns 1.
   // REQUIRES: the caller is the apply thread, and no batch is in progress.
   std::unique_ptr<Store> Exchange(std::unique_ptr<Store> next,
                                   const std::function<void(int64_t revision)>& before_visible);
@@ -472,9 +473,9 @@ class Store {
   // Returns true if a compaction still had entries to delete at the last Publish(). This is the
   // thread-safe counterpart of compacting().
   bool published_compacting() const;
-  // Describes how stale the index checkpoint (the saved copy of the key index) is. `changes`
-  // measures the later changes, which startup would have to replay. `size` measures the whole
-  // index, for comparison. The unit is versions, with extra weight for long keys (see
+  // Describes how stale the index checkpoint (the saved copy of the key index) is. `changes` is the
+  // amount of change since the checkpoint, which startup would have to replay. `size` is the size
+  // of the whole index. Both count key versions, and a version with a long key counts extra (see
   // IndexWeight()).
   struct IndexLag {
     int64_t changes = 0, size = 0;

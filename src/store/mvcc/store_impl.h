@@ -166,23 +166,22 @@ struct Store::Impl {
   std::unique_ptr<backend::Iterator> job;
   // The most recently published state, which Store::View() returns. Store::current_ keeps it alive.
   std::weak_ptr<PublishedState> published;
-  // Expires when all ReadViews from before the last Compact() call are gone. The compaction deletes
-  // no entries until then. The pointer refers to the state that was current at that call, which
-  // every older state keeps alive.
+  // The state that was current at the last Compact() call. The compaction deletes no entries until
+  // this pointer expires. It expires once all ReadViews from before that call are gone, because
+  // each of them keeps this state alive.
   std::weak_ptr<const PublishedState> gate;
-  // A compaction that is waiting for readers before it can delete entries. `to` is its revision,
-  // and `gate` expires when the ReadViews that block it are gone. Later Compact() calls change
-  // neither field. Otherwise each call would add more readers to wait for, and the wait might never
-  // end.
+  // A compaction that is waiting for readers to finish before it deletes entries. `to` is the
+  // compaction revision, and `gate` expires when the blocking ReadViews are gone. A later Compact()
+  // call does not update these fields. If it did, new readers would keep extending the wait.
   struct WaitingJob {
     int64_t to = 0;
     std::weak_ptr<const PublishedState> gate;
     int64_t logical_bytes = 0;  // The value of totals.logical_bytes when the wait began.
   };
   std::optional<WaitingJob> waiting_job;
-  // Bytes of old index memory that suspended readers may be keeping alive. When this exceeds
-  // Options::held_view_bytes_max, Publish() frees that memory with HeldViews::ReleaseStates() and
-  // resets the count.
+  // The bytes of index memory that writes have replaced since Publish() last reset this count.
+  // Suspended readers (HeldViews) may be keeping that memory alive. When the count exceeds
+  // Options::held_view_bytes_max, Publish() makes those readers release the memory.
   size_t replaced_since_drop = 0;
 };
 

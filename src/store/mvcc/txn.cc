@@ -140,8 +140,8 @@ Error Store::Impl::Validate(const TxnRequest& request,
 }
 
 // Postpones a large range: returns a RangeResult that holds a DeferredRange instead of key-values.
-// Another thread later reads the range from the store state `seen`. By then, the current batch has
-// been written, so its key-values can be read from the backend.
+// Another thread later reads the range from the store state `seen`. That read happens after the
+// current batch has been written to the backend, so it also finds the values that this batch puts.
 RangeResult Store::Impl::DeferRange(std::shared_ptr<PublishedState> seen,
                                     const RangeRequest& request) {
   RangeResult out;
@@ -230,9 +230,9 @@ void Store::Impl::Execute(
 ErrorOr<TxnResult> Store::Txn(const TxnRequest& request, WriteContext& context) {
   Impl::Path path;
   impl_->Evaluate(request, &path);
-  // If a compare failed to read a value, mark the batch as invalid. Finish() normally does this,
-  // but a Validate() error below returns before Finish(). That error must not reach the client,
-  // because the failed compare may have chosen the wrong branch.
+  // If a compare could not read a value, mark the batch as invalid, so that the caller discards
+  // this call's result. Do this now instead of in Finish(), because Validate() may return an error
+  // first. That error could be wrong, since the failed compare may have chosen the wrong branch.
   context.batch.Invalidate(impl_->read_failure);
   if (const Error error = impl_->Validate(request, path, context); error != Error::kOk) {
     return error;
