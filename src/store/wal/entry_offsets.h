@@ -37,8 +37,9 @@ class EntryOffsets {
   // Starts a new segment. Later calls of Record() refer to this segment.
   void BeginSegment(uint64_t sequence, std::string name);
   // Records that Raft entry `index` starts at `offset` in the current segment. `crc` is the WAL's
-  // running checksum at that offset. Overwriting an entry discards the positions of that entry and
-  // all later ones. Skipping an index discards all earlier positions.
+  // running checksum at that offset. If `index` was recorded before, first forgets that entry and
+  // all later ones. If `index` leaves a gap after the last recorded entry, first forgets all
+  // entries.
   void Record(Index index, uint64_t offset, uint32_t crc);
   // Forgets all segments whose sequence number is below `sequence`.
   void Release(uint64_t sequence);

@@ -50,8 +50,8 @@ StatusOr<std::vector<raft::Entry>> Writer::Read(Index from, Index to, size_t byt
       }
       MS_ASSIGN_OR_RETURN(raft::Entry entry, raft::DecodeEntry(Buffer::Copy(frame.data)));
       if (entry.index < next) {
-        // Skip the entries before `from`. Reading starts earlier, because the WAL index stores only
-        // some entries' offsets.
+        // Skip this entry, which comes before the requested range. entry_offsets_ knows the file
+        // offsets of only some entries, so reading may have started a few entries early.
         continue;
       }
       if (entry.index > next) {

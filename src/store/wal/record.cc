@@ -14,14 +14,15 @@ namespace {
 
 // Field numbers of walpb.Record.
 constexpr uint32_t kRecordTypeField = 1, kRecordCrcField = 2, kRecordDataField = 3;
-// Field numbers of etcdserverpb.Metadata. Mainstay adds the instance field, which etcd ignores.
+// Field numbers of etcdserverpb.Metadata. Mainstay adds kInstanceField, a random ID of the data
+// directory, which etcd ignores.
 constexpr uint32_t kMemberField = 1, kClusterField = 2, kInstanceField = 20000;
 // Field numbers of walpb.Snapshot.
 constexpr uint32_t kIndexField = 1, kTermField = 2, kConfStateField = 3;
 
-// Zero() fills a segment with writes of this size. Small writes keep later WAL syncs fast. The
-// kernel caches each write as one group of pages (a folio), and a sync has to process each modified
-// folio as a whole.
+// Zero() fills a segment with writes of this size. The kernel caches each write as one group of
+// pages (a folio), and a sync processes a modified folio as a whole. Larger writes would create
+// larger folios, which would slow down later WAL syncs.
 constexpr size_t kZeroChunk = 32 << 10;
 
 bool AllZero(std::string_view bytes) {

@@ -26,9 +26,9 @@ std::optional<uint64_t> NextIntactFrame(std::string_view segment, uint64_t offse
       continue;
     }
     uint32_t running = 0;
-    // Decode whatever is at `offset`, to obtain its stored checksum and its end. Ignore the result,
-    // because this frame cannot be verified without the running checksum. ReadFrame() fills in
-    // `frame` even on a checksum mismatch.
+    // Decode the bytes at `offset` as a frame, to learn its stored checksum and its end. Ignore the
+    // return value: verification is expected to fail, because the WAL's running checksum at
+    // `offset` is unknown. ReadFrame() fills in `frame` anyway.
     ReadFrame(segment, offset, &running, &frame);
     running = frame.crc;
     if (frame.end > offset &&
@@ -58,8 +58,8 @@ class Replay {
     segment_first_ = first;
     segment_has_entries_ = false;
     if (first_ == Index(0) && last_ == Index(0) && first > Index(0)) {
-      // This is the first segment to be replayed, so treat the entries before `first` as already
-      // read.
+      // Replay starts with this segment, so the entries before index `first` will never be read.
+      // Set the position as if the last entry read were the one just before `first`.
       last_ = first.Prev();
       before_.index = last_;
     }
@@ -126,12 +126,12 @@ class Replay {
   }
 
  private:
-  // Discards all entries read so far if the snapshot record `id` replaces the Raft log, as a
-  // snapshot from the leader does. That is the case if the snapshot's index is beyond the last
-  // entry. It is also the case if the record starts a segment named after that index (I4 in wal.h).
+  // Handles a snapshot record. Usually the record only states that the store is durable up to `id`,
+  // and this method does nothing.
   //
-  // Any other snapshot record only states that the store is durable up to `id`, and discards
-  // nothing.
+  // A snapshot from the leader, however, replaces the Raft log, so all entries read so far are
+  // discarded. Such a snapshot is recognized in two ways (I4 in wal.h). Either its index is beyond
+  // the last entry, or its record starts a segment that is named after that index.
   void AddSnapshot(raft::EntryId id) {
     const bool heads_segment = id.index == segment_first_ && !segment_has_entries_;
     if (id.index == Index(0) || (id.index <= last_ && !heads_segment)) {
@@ -155,9 +155,9 @@ class Replay {
       return DataLoss(fmt::format("wal: {}: gap: index {} follows {}", where.Text(),
                                   entry.index.value(), last_.value()));
     }
-    // Track the lowest entry index in first_, and the ID of the preceding entry in before_. The
-    // first entry that is read does not always have the lowest index. A new leader may later have
-    // overwritten the log from an even lower index.
+    // Keep first_ at the lowest entry index seen so far, and before_ at the ID of the entry before
+    // it. A later record can lower first_, because a new leader may overwrite the log from an
+    // earlier index.
     if (first_ == Index(0) || (entry.index < first_ && before_.term == Term(0))) {
       first_ = entry.index;
       before_ = {Term(0), entry.index.Prev()};
@@ -171,8 +171,8 @@ class Replay {
     segment_has_entries_ = true;
     if (entry.index <= after_) {
       // Do not keep this entry, because the store has already applied it. Also discard the entries
-      // collected so far. They have higher indexes, and in Raft a newly written entry replaces all
-      // entries above it.
+      // collected so far, which all have higher indexes. In Raft, writing an entry invalidates all
+      // entries after its index.
       entries_.clear();
       before_ = entry.id();
       return absl::OkStatus();
@@ -274,9 +274,9 @@ class Recovery {
     Status mark_error;
     mark_ = ReadSyncMark(fs_, options_.marks_dir, &mark_error);
     RecordDamage(ReadSegments());
-    // Treat a disk error while reading the sync mark as damage too. The sync mark records how far
-    // the WAL was synced. Without the mark, the loss of synced records would look like a harmless
-    // torn write.
+    // Also treat it as damage if a disk error prevented reading the sync mark, the file that tells
+    // how far the WAL was synced. Without that file, lost entries would look like a harmless torn
+    // write.
     RecordDamage(mark_error);
     if (mark_ && replay_.has_metadata() && replay_.metadata() != mark_->metadata) {
       return FailedPrecondition(fmt::format(
@@ -372,7 +372,8 @@ class Recovery {
 
   Status CheckChain(uint32_t stated) {
     if (end_ == 0 && previous_end_.empty()) {
-      // No earlier segment was read, so take this record's checksum as the starting value.
+      // This is the first record read, so there is no running checksum to compare with yet. Start
+      // from the checksum that the record states.
       crc_ = stated;
     }
     if (stated == crc_) {
@@ -409,9 +410,9 @@ class Recovery {
     return DataLoss("wal: " + RecordLocation{path_, end_}.Text() + ": " + what);
   }
 
-  // Rereads the apparently torn frame at `end_` from the disk, before CutTail() erases it. Returns
-  // DataLoss if the frame is valid this time. Otherwise a single faulty read could make recovery
-  // erase valid records.
+  // Rereads the apparently torn frame at `end_` from the disk, and returns DataLoss if the frame is
+  // valid this time. CutTail() calls this before erasing the frame, so that one faulty read cannot
+  // make it erase valid records.
   Status ConfirmEnd(const File& file) const {
     fs_.Evict(path_);
     uint32_t crc = crc_;

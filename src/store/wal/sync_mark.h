@@ -52,9 +52,9 @@ struct SyncMark {
 // Returns the encoding of `mark`. The encoding has a fixed length and fits in one disk sector, so
 // overwriting a mark is atomic.
 std::string EncodeSyncMark(const SyncMark& mark);
-// Reads the two sync mark files in `dir`, and returns the mark with the later WAL position. Returns
-// nullopt if there is no valid mark, or if `dir` is the empty string. If reading a file fails with
-// a transient disk error, that file is skipped and the error is stored in `*error`.
+// Returns how far the WAL has been synced. Reads both sync mark files in `dir`, and picks the one
+// with the later WAL position. Returns nullopt if neither file is valid, or if `dir` is the empty
+// string. On a transient disk error, skips that file and stores the error in `*error`.
 std::optional<SyncMark> ReadSyncMark(FileSystem& fs,
                                      const std::string& dir,
                                      Status* error = nullptr);

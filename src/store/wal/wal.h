@@ -182,7 +182,7 @@ class Writer {
   // The open file log.synced, which records how far the WAL has been synced. Null if
   // LogOptions::marks_dir is empty.
   std::unique_ptr<File> mark_file_;
-  bool zeroed_ = false;  // True if PrepareNext() zeroed the current segment.
+  bool zeroed_ = false;  // True if the current segment was filled with zeros in advance.
   uint64_t offset_ = 0;  // End of the data written to the current segment.
   uint64_t synced_to_ = 0;  // End of the durable data in the current segment.
   uint64_t synced_bytes_ = 0;  // Total bytes that this Writer has synced.
@@ -198,9 +198,9 @@ class Writer {
 
   mutable Mutex mu_;
   // The state of next.tmp, the file that PrepareNext() fills with zeros to become the next segment.
-  // PrepareNext() starts work only in state kNone. kBlocked means that the file is being renamed to
-  // a segment, or that PrepareNext() has failed. Starting the next segment resets kBlocked to
-  // kNone.
+  // PrepareNext() runs only in state kNone. kBlocked means that the file is being renamed to a
+  // segment, or that PrepareNext() has failed. kBlocked lasts until the next segment has been
+  // started.
   enum class Spare : uint8_t { kNone, kPreparing, kReady, kBlocked };
   Spare spare_ ABSL_GUARDED_BY(mu_) = Spare::kNone;
   std::unique_ptr<File> prepared_ ABSL_GUARDED_BY(mu_);
@@ -235,9 +235,9 @@ StatusOr<Recovered> Recover(FileSystem& fs,
 // can open its store. Deletes the segments that end before index `after`, unless
 // options.segments_kept is 0. Also truncates the unused, preallocated end of the newest segment.
 //
-// Does nothing and returns OK if the remaining WAL is damaged or ends before `after`. The same
-// applies if options.marks_dir has no sync mark file, which is the only proof that the WAL belongs
-// to this member. Fails if that file names another member, or on a file system error.
+// Does nothing and returns OK if the WAL is damaged or ends before `after`. Also does nothing if
+// options.marks_dir has no sync mark file (sync_mark.h), because only that file proves that the WAL
+// belongs to this member. Fails if the WAL belongs to another member, or on a file system error.
 // REQUIRES: the store durably holds the entries up to `after`, and no Writer is open.
 Status Shrink(FileSystem& fs, const std::string& dir, Index after, LogOptions options);
 // Reads as much of a damaged WAL as possible, without changing any file. Returns the entries with

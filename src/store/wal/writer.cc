@@ -58,10 +58,9 @@ StatusOr<std::unique_ptr<Writer>> Writer::Create(FileSystem& fs,
   return out;
 }
 
-// Writes the new WAL as a single segment, so that one rename switches to it atomically. A crash
-// that leaves the old segments in place is harmless, because recovery skips them. Recovery starts
-// at the newest segment that begins at or before the store's applied index, which is the new
-// segment.
+// Writes the new WAL as a single segment, so that one rename switches to it atomically. If a crash
+// leaves the old segments in place, recovery ignores them. The reason is that recovery starts at
+// the newest segment that reaches back to the store's applied index, and the new segment does.
 Status Writer::Rebuild(FileSystem& fs,
                        std::string dir,
                        const Contents& contents,
@@ -232,9 +231,9 @@ Status Writer::Restart(const raft::SnapshotMeta& meta, const raft::HardState& st
   Frame(kSnapshot, EncodeSnapshot(meta), true);
   last_ = meta.index;
   entry_offsets_->Clear();
-  // Start a new segment, and name it after the snapshot's index. The usual name, the index of the
-  // first entry, would be one higher. etcd's tools would then not find the segment when they open
-  // the WAL at this snapshot.
+  // Start a new segment, and name it after the snapshot's index instead of the first entry's index.
+  // When etcd's tools open the WAL at a snapshot, they look for a segment whose name has that index
+  // or a lower one.
   if (Status s = Start(segments_.back().sequence + 1, meta.index); !s.ok()) {
     return Fail(std::move(s));
   }
@@ -382,9 +381,9 @@ Status Writer::Release(Index index) {
   while (count + 1 < segments_.size() && segments_[count + 1].first <= index) {
     ++count;
   }
-  // Forget the entry offsets of the released segments, so that Read() no longer finds their
-  // entries. Make an exception for the segments that `segments_kept` keeps on disk, up to
-  // kReadableMax segments. A lagging backup can then still read those segments.
+  // Make Read() forget the entries of the segments counted above. Some of these segments may stay
+  // on disk because of the option segments_kept. Leave the newest of those readable, at most
+  // kReadableMax, so that a lagging backup can still read them.
   constexpr uint64_t kReadableMax = 1024;
   const uint64_t kept = SegmentsKept();
   const size_t readable =
