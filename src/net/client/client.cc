@@ -48,13 +48,13 @@ class Exchange::Connection : public Pollable {
   }
   ~Connection() override = default;
 
-  // Assigns the request `user` to this new connection, and starts the timeout for connecting.
+  // Assigns a request to this new connection, and starts the timeout for connecting.
   void Dial(Exchange& user) {
     user_ = &user;
     user.connection_ = this;
     deadline_.Set(client_.options_.dial_timeout, [this] { Fail(ETIMEDOUT, "i/o timeout"); });
   }
-  // Assigns the request `user` to this connection, and sends the request.
+  // Assigns a request to this connection, and sends the request.
   void Serve(Exchange& user);
   // Closes the connection without notifying the ResponseSink of the current request.
   void Close();
@@ -273,7 +273,8 @@ void Exchange::Connection::Serve(Exchange& user) {
   for (const Buffer& part : request.body) {
     out_.Add(part);
   }
-  // Keep the body of a GET request, because Lose() may send the request again.
+  // Free the request's own copy of the body, which is now queued for sending. A GET request keeps
+  // its copy, because Lose() may retry the request.
   if (request.method != "GET") {
     user.request_.body.clear();
   }

@@ -155,8 +155,9 @@ char* PutPrefix(uint64_t length, char* to) {
 }
 
 // Limits how many bytes an event loop decompresses per iteration, so that compressed requests
-// cannot starve other clients. The connections' read limits are not enough, because gzip data can
-// expand a thousandfold. The last message of an iteration may take the total above kBytesMax.
+// cannot starve other clients. Limiting the bytes read from each socket is not enough, because gzip
+// data can expand a thousandfold. The limit is checked only between messages, so one large message
+// can exceed it.
 class InflateBudget {
  public:
   static InflateBudget& Of(const Loop& loop) {
@@ -514,7 +515,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
                      options_.receive_bytes_max));
     return false;
   }
-  // Fails the call because of a bad request, and notifies the sink.
+  // Fails the call because of a bad request, and tells the service that the call was canceled.
   void Fail(GrpcCode code, const std::string& message) {
     if (sink_ != nullptr) {
       sink_->OnGone(GrpcCode::kCancelled);
@@ -545,9 +546,9 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
       sink_->OnMessage(std::move(bytes));
     }
   }
-  // Pauses this call briefly, because the event loop has reached its decompression limit for this
-  // iteration. If the call has just delivered a message (`had_turn`), the pause is longer so that
-  // other calls go first.
+  // Pauses this call briefly, because the event loop may not decompress any more bytes in this
+  // iteration (see InflateBudget). If the call has just delivered a message (`had_turn`), the pause
+  // is longer so that other calls go first.
   void WaitForNextTurn(bool had_turn) {
     if (!next_turn_) {
       next_turn_ = std::make_unique<LoopTimer>(loop());
@@ -597,8 +598,8 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
   const GrpcOptions options_;
   std::optional<Loop::Timer> timer_;
   Loop* timer_loop_ = nullptr;
-  // The timer that resumes this call after a pause for the event loop's decompression limit. See
-  // WaitForNextTurn().
+  // An event loop decompresses only a limited number of bytes per iteration. If this call is paused
+  // for that reason, this timer resumes it. See WaitForNextTurn().
   std::unique_ptr<LoopTimer> next_turn_;
   std::unique_ptr<GrpcSink> sink_;
   InQueue input_;

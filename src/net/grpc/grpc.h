@@ -61,8 +61,8 @@ class GrpcCall {
   // Queues the next part of the message that SendBegin() started. The parts must add up to its
   // length.
   virtual void SendPart(BufferChain part) = 0;
-  // Ends the call with the given status, which is sent after the queued messages. If a message
-  // started with SendBegin() is still incomplete, the HTTP/2 stream is reset instead.
+  // Ends the call with the given status, which is sent after the queued messages. If SendBegin()
+  // has started a message that is still incomplete, resets the HTTP/2 stream instead.
   virtual void Finish(GrpcCode code, std::string_view message) = 0;
   // Like Finish(), but does not wait for a slow client to read the queued responses. If responses
   // are still queued, drops them and resets the HTTP/2 stream with the error that best matches
@@ -101,8 +101,8 @@ class GrpcSink {
 class GrpcRouter {
  public:
   virtual ~GrpcRouter() = default;
-  // Returns the sink for a new call. Returns null for an unknown method, which fails the call with
-  // Unimplemented.
+  // Returns the object that will handle a new call. Returns null for an unknown method, and the
+  // call then fails with Unimplemented.
   virtual std::unique_ptr<GrpcSink> OnCall(GrpcCall& call) = 0;
   // Returns true if `service` exists. For a call that OnCall() did not recognize, the result
   // selects the error text: "unknown method" if true, and "unknown service" if false.

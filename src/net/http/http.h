@@ -125,7 +125,7 @@ class StreamSink {
   virtual ~StreamSink() = default;
   // Called with each part of the request body.
   virtual void OnBody(Buffer data) = 0;
-  // Returns how many bytes of the request the sink holds in memory. They count toward the
+  // Returns how many bytes of the request this object holds in memory. They count toward the
   // connection's memory budget.
   virtual size_t held_bytes() const { return 0; }
   // Returns true while the request's handler is waiting for more of the request body. Only in this
@@ -147,9 +147,9 @@ class StreamSink {
 class Handler {
  public:
   virtual ~Handler() = default;
-  // Called when the headers of a request have arrived. Returns the sink for the request body, which
-  // must not be null. The handler may respond before it returns. Several event loops may call this
-  // method concurrently.
+  // Called when the headers of a request have arrived. Returns the object that will receive the
+  // request body, and must not return null. The handler may respond before it returns. Several
+  // event loops may call this method concurrently.
   virtual std::unique_ptr<StreamSink> OnRequest(Stream& stream) = 0;
 };
 

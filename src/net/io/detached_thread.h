@@ -7,8 +7,9 @@
 
 namespace mainstay::net {
 
-// Runs `work` on a new detached thread called `name`. `work` must own or share everything that it
-// accesses. If the thread cannot be created, returns an error and discards `work`.
+// Runs `work` on a new detached thread called `name`. The thread may outlive the caller, so `work`
+// must keep alive everything that it accesses. If the thread cannot be created, returns an error
+// and discards `work`.
 Status RunDetached(const char* name, absl::AnyInvocable<void()> work);
 
 }  // namespace mainstay::net

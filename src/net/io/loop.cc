@@ -15,9 +15,9 @@ namespace mainstay::net {
 namespace {
 constexpr std::chrono::nanoseconds kTick = std::chrono::seconds(1);
 
-// How long LockLoop() spins on the loop's mutex before it blocks. The mutex is usually free again
-// within this time. Its typical holder has just sent a response, and was briefly preempted by the
-// receiving client on the same machine.
+// How long LockLoop() spins on the loop's mutex before it blocks. Spinning pays off because the
+// mutex is usually released within this time. Typically, the thread that holds the mutex has just
+// sent a response to a local client, and that client has briefly preempted the thread.
 constexpr std::chrono::nanoseconds kTurnSpin = std::chrono::microseconds(30);
 
 // Each epoll event carries a 64-bit tag that identifies its Pollable. The low 48 bits are the

@@ -26,8 +26,8 @@
 
 namespace mainstay::net {
 
-// A connection that holds at most this much memory may still make requests when the server's memory
-// budget is exhausted.
+// Even when the server's memory budget is exhausted, the server accepts requests on a connection
+// that uses at most this much memory.
 inline constexpr size_t kSmallAccountBytes = 32 << 10;
 // The memory that a queued Buffer uses in addition to its contents.
 inline constexpr size_t kBufferOverheadBytes = 48;
@@ -60,8 +60,8 @@ class MemoryAccount {
   size_t used() const { return used_; }
   size_t bytes_max() const { return budget_.bytes_max() / 2; }
   // Returns true if this connection could use `headroom` more bytes without exceeding its own limit
-  // or the server's budget. Always returns true while the connection uses at most
-  // kSmallAccountBytes.
+  // or the server's budget. A connection that uses very little memory (at most kSmallAccountBytes)
+  // always gets true.
   bool Fits(size_t headroom = 0) const {
     return used_ <= kSmallAccountBytes ||
            (used_ + headroom <= bytes_max() && budget_.used() + headroom <= budget_.bytes_max());
@@ -90,7 +90,9 @@ class MemoryAccount {
 
   MemoryBudget& budget_;
   size_t used_ = 0;
-  size_t published_ = 0;  // The value of used_ that was last added to the budget's total.
+  // How many of this connection's bytes are included in the server-wide total
+  // (MemoryBudget::used()). This value can lag behind used_.
+  size_t published_ = 0;
   int ticks_above_share_ = 0;
 };
 

@@ -176,8 +176,8 @@ class BodyQueue {
   static constexpr size_t kSliceBytesMax = 32 << 10;
   absl::InlinedVector<Buffer, 2> chunks_;
   size_t first_ = 0;
-  // Two indexes into chunks_ for CopyWaitingSlices(). Chunks before copied_ have already been
-  // handled. Chunks before seen_ have been waiting since the previous call of that method.
+  // The progress of CopyWaitingSlices(), as indexes into chunks_. `copied_` is the first chunk that
+  // the method has not processed yet. `seen_` is the size of chunks_ at the method's previous call.
   size_t copied_ = 0, seen_ = 0;
   size_t bytes_ = 0;
 };

@@ -23,14 +23,14 @@ class ResponseMemory {
 
   virtual ~ResponseMemory() = default;
   // Returns true if the caller may produce more response data now. Returns false while the
-  // connection has too much unsent output, including the output announced with Expect().
+  // connection has too much unsent output. Bytes passed to Expect() count as unsent output.
   virtual bool HasCapacity(Source) const { return true; }
   // Runs `resume` when the connection can take more response data. If the stream ends first,
   // `resume` never runs. A stream may have only one such callback at a time.
   virtual void WhenCapacityAvailable(absl::AnyInvocable<void()> resume) { resume(); }
-  // Announces that the caller is about to read roughly this many response bytes from the store.
-  // HasCapacity() counts these bytes as unsent output. The announcement ends when the stream sends
-  // data or waits in WhenCapacityAvailable().
+  // Tells the connection that the caller is about to read roughly this many response bytes from the
+  // store. HasCapacity() counts these bytes as unsent output until the stream sends data or calls
+  // WhenCapacityAvailable().
   virtual void Expect(size_t) {}
   // Reserves this many bytes of the connection's memory budget for a response that the caller is
   // about to build. Returns false if they do not fit. The reservation ends when the stream next

@@ -24,10 +24,11 @@ constexpr size_t kReadPerWakeup = 512 << 10;
 constexpr std::chrono::nanoseconds kLingerMax = std::chrono::seconds(2);
 // A connection is closed if the client reads none of the pending output for this long.
 constexpr std::chrono::nanoseconds kStallMax = std::chrono::minutes(2);
-// How long a connection may go without writing after the client has closed its sending side. This
-// grace period lets the server finish a response before closing the connection.
+// After a client has closed its sending side, the server closes the connection once it has had
+// nothing to write for this long. The delay lets the server finish a response.
 constexpr std::chrono::nanoseconds kHangupGrace = std::chrono::milliseconds(750);
-// After spending this long on input, a connection yields until the next loop iteration.
+// How long one connection may spend processing input in one event loop iteration. The connection
+// then stops reading until the next iteration, so that other connections can run.
 constexpr std::chrono::nanoseconds kReadTimePerWakeup = std::chrono::milliseconds(1);
 constexpr size_t kSmallReadBytes = 2 << 10;
 constexpr size_t kBytesPerWrite = 256 << 10;
@@ -530,9 +531,9 @@ void Connection::OnTick(MonoTime now) {
   if (stalled > kStallMax || !session_->OnTick(now)) {
     return Close();
   }
-  // Close the connection if it still uses too much memory and the client has stopped reading.
-  // Canceling requests, as session_->OnTick() did above, cannot free the output that is already
-  // queued in out_.
+  // Close the connection if it uses too much memory and the client has stopped reading. The call to
+  // session_->OnTick() above has already canceled requests to free memory. Only closing can free
+  // the output that is queued for the socket.
   if (memory_.MustShed() && stalled > std::chrono::seconds(1)) {
     RecordRefusal();
     Close();

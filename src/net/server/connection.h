@@ -106,14 +106,14 @@ class Connection : public Pollable, public SessionHost {
   MonoTime linger_since_{};
   // The time since which the socket has accepted no output, or kNever if output is not blocked.
   MonoTime stalled_since_ = kNever;
-  // The start time of the last event loop iteration in which this connection used up its time
-  // slice. Read() reads nothing while Loop::now() equals this value.
+  // Identifies, by its start time, the last event loop iteration in which this connection spent too
+  // long on input. Read() reads nothing more during that iteration.
   MonoTime yielded_at_ = kNever;
   // The number of bytes to request in the next read. It is reduced when processing one read takes
   // too long, so that this connection does not delay the others.
   size_t read_bytes_ = kReadChunk;
   LoopTimer hangup_timer_{loop_};
-  int unused_ticks_ = 0;  // Consecutive seconds without a request or any output.
+  int unused_ticks_ = 0;  // For how many consecutive seconds this connection has been idle.
   // True once the client has closed its side. Its earlier input may still be unread.
   bool hung_up_ = false;
   bool input_ended_ = false;  // True once a read has returned EOF.

@@ -117,9 +117,12 @@ class Http1Session : public Session {
     return !(close_ && output_.empty() && stream_ == nullptr) && !aborted_;
   }
 
-  // Returns true while the handler has paused the request body, or while a pipelined request waits
-  // for the current response. During an endless response, such as a watch, a pipelined request does
-  // not pause reading. The server must keep reading then to notice when the client disconnects.
+  // Returns true if the connection should stop reading, which happens in two cases:
+  // - The request's handler has paused the request body.
+  // - A pipelined request is waiting for the current response to finish.
+  //
+  // The second case does not apply during an endless response, such as a watch. The server must
+  // then keep reading to notice when the client disconnects.
   bool input_paused() const override {
     return BodyPaused() || (state_ == State::kResponding && !input_.empty() && !open_ended());
   }
@@ -198,8 +201,8 @@ class Http1Session : public Session {
     host_.WantFlush();
   }
 
-  // Closes the connection. First sends an error response with `status`, unless a response has
-  // already been started.
+  // Sends an error response with `status` and closes the connection. If a response has already been
+  // started, only closes the connection.
   void Fail(int status, std::string_view detail = {}) {
     const bool responded = stream_ != nullptr ? stream_->head_sent_ : state_ == State::kBody;
     if (status == Http1Parser::kNotHttp || (responded && stream_ != nullptr && !stream_->ended_)) {

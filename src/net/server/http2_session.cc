@@ -171,11 +171,13 @@ class Http2Session : public Session {
   bool OnBytes(std::string_view bytes) override {
     pings_.OnInput(host_.loop().now());
     host_.WantFlush();
-    // Detect DATA frames on streams that the client has already ended. RFC 9113 requires a
-    // connection error for these frames, but nghttp2 ignores them. At each DATA frame whose stream
-    // may be closed, let nghttp2 process the input so far, and then check the stream. A stream may
-    // also be closed by a RST_STREAM frame that nghttp2 has not processed yet, which `reset`
-    // tracks.
+    // RFC 9113 requires a connection error if a client sends DATA on a stream that it has already
+    // ended. nghttp2 ignores such frames, so scan the frame headers here to detect them.
+    //
+    // nghttp2's stream states are current only for the input that it has processed. At each
+    // suspicious DATA frame, first feed nghttp2 the input so far, and then check the stream.
+    // `reset` is true if the unprocessed input contains a RST_STREAM frame, which may close a
+    // stream.
     bool reset = false;
     std::string_view rest = bytes;
     while (const auto head = heads_.Next(&rest)) {
@@ -431,17 +433,17 @@ class Http2Session : public Session {
     return last_found_;
   }
 
-  // Returns how many unsent response bytes (response_bytes_) this connection may hold before its
-  // streams must stop reading from disk. The limit is much lower once half of the server's memory
-  // budget is in use.
+  // Returns the limit on this connection's unsent response bytes. At the limit, request handlers
+  // must wait before they read more response data from the store. The limit is much lower once half
+  // of the server's memory budget is in use.
   size_t ResponseBytesMax() const {
     const MemoryAccount& memory = host_.memory();
     return memory.bytes_max() / (memory.budget_half_used() ? 256 : 8);
   }
 
   void ResumeProducers() {
-    // Resume the streams that wait for memory to continue their responses. Limit the loop to the
-    // queue's initial size, because a resumed stream may add itself to the queue again.
+    // Resume the responses that were paused for lack of memory. Limit the loop to the queue's
+    // initial size, because a resumed stream may add itself to the queue again.
     for (size_t n = waiting_.size(); n > 0 && response_bytes_ < ResponseBytesMax(); --n) {
       Http2Stream* const stream = Find(waiting_.front());
       waiting_.pop_front();
@@ -463,8 +465,8 @@ class Http2Session : public Session {
     }
     if (!waiting_.empty()) {
       std::erase_if(waiting_, [this](int32_t id) { return !streams_.contains(id); });
-      // Schedule a flush, which retries the streams that wait for memory. Other connections may
-      // have freed enough memory by now.
+      // Schedule a flush, which tries to resume the responses that were paused for lack of memory.
+      // Other connections may have freed enough memory by now.
       host_.WantFlush();
     }
     const bool stuck = now - last_progress_at_ > kUnreadResponseTimeout;
@@ -482,9 +484,9 @@ class Http2Session : public Session {
     std::sort(by_size.begin(), by_size.end(), std::greater<>());
     for (const auto& [bytes, id] : by_size) {
       Http2Stream& stream = *Find(id);
-      // Decide whether canceling this stream would free enough memory to be worthwhile. Small
-      // streams, such as idle watches, qualify only if the connection uses over an eighth of its
-      // memory limit.
+      // Decide whether canceling this stream would free enough memory to be worthwhile. Canceling a
+      // large stream always is. Canceling a small stream, such as an idle watch, is worthwhile only
+      // if the connection uses over an eighth of its memory limit.
       const bool costly = bytes > 2 * kSmallRequestBytes || memory.used() > memory.bytes_max() / 8;
       if ((stuck && stream.body_.bytes() > 0 && !stream.exempt_) || (costly && memory.MustShed())) {
         stream.Refuse();
@@ -652,15 +654,16 @@ class Http2Session : public Session {
   // The unsent response bytes of all streams, plus the bytes that handlers are about to read from
   // the store (see Expect()). Output that is exempt from the memory budget does not count.
   size_t response_bytes_ = 0;
-  // IDs of the streams that wait for memory to continue their responses, oldest first.
+  // IDs of the streams whose responses are paused for lack of memory, oldest first.
   std::deque<int32_t> waiting_;
-  // The stream that ResumeProducers() is resuming right now, or null. HasCapacity() always returns
-  // true for this stream.
+  // The paused stream that ResumeProducers() is resuming right now, or null. HasCapacity() returns
+  // true for this stream, so that the stream is not sent to the back of the queue again.
   const Http2Stream* resumed_ = nullptr;
   bool output_progressed_ = false;  // True if response data was sent since the last OnTick().
   MonoTime last_progress_at_{};
-  // The cost of the SETTINGS frames received in the current second. Each frame adds the number of
-  // open streams. The connection is closed if the cost exceeds kSettingsWorkMax.
+  // An estimate of the work that SETTINGS frames have caused in the current second. For each frame,
+  // it grows by the number of open streams. The connection is closed if it exceeds
+  // kSettingsWorkMax.
   size_t settings_work_ = 0;
   int32_t last_head_id_ = 0;
   OutQueue* out_ = nullptr;

@@ -105,8 +105,8 @@ struct Server::Impl {
   std::atomic<size_t> next{0};
   std::atomic<bool> stopping{false};
   std::atomic<bool> holding{false};
-  // While `holding` is true, this flag selects how new connections are treated. If it is true, each
-  // connection may make one request (Trickle()). Otherwise all are rejected (Hold()).
+  // Distinguishes the two modes in which `holding` is true. True after Trickle(): each new
+  // connection may make one request. False after Hold(): all new connections are rejected.
   std::atomic<bool> trickling{false};
   std::atomic<std::chrono::nanoseconds> hold_period{};
   // This field is declared last so that it is destroyed first. Destroying a loop destroys its
@@ -237,8 +237,8 @@ void Server::Impl::AssignToLoop(int fd,
                         ConnectionLimit::Slot slot) {
   Loop& loop = *loops[next.fetch_add(1) % loops.size()];
   usage->connections.fetch_add(1);
-  // Construct the Connection before posting it to the event loop. If the loop stops first, the
-  // Connection's destructor still closes the socket and releases `slot`.
+  // Construct the Connection here instead of on the event loop. If the loop stops before it runs
+  // the posted work, the Connection's destructor still closes the socket and releases `slot`.
   auto connection = std::make_unique<Connection>(
       fd, loop, options, listener, usage->memory, std::move(address),
       [this, client = std::move(client), slot = std::move(slot)] { Gone(client); });
@@ -434,8 +434,8 @@ std::vector<int> Server::ports() const {
 }
 
 Status Server::Start() {
-  // OpenSSL uses write(), which cannot suppress SIGPIPE. Without this, writing to a closed
-  // connection would kill the process.
+  // Ignore SIGPIPE, which would kill the process on a write to a closed connection. The signal
+  // cannot be suppressed per call, because OpenSSL uses write() instead of send().
   std::signal(SIGPIPE, SIG_IGN);
   for (const auto& loop : impl_->loops) {
     MS_RETURN_IF_ERROR(loop->Start());
@@ -451,8 +451,8 @@ void Server::Impl::StartAcceptors() {
     }
     Loop& loop = *loops[i++ % loops.size()];
     const int fd = std::exchange(listener.fd, -1);
-    // Construct the Acceptor before posting it to the event loop. If the loop stops first, the
-    // Acceptor's destructor still closes the socket.
+    // Construct the Acceptor here instead of on the event loop. If the loop stops before it runs
+    // the posted work, the Acceptor's destructor still closes the socket.
     loop.Post([&loop, acceptor = std::make_unique<Acceptor>(*this, fd, *listener.options,
                                                             loop)]() mutable {
       loop.Add(std::move(acceptor));

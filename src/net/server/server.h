@@ -100,11 +100,11 @@ class Server {
   std::vector<int> ports() const;
   // Starts the event loops, and makes the process ignore SIGPIPE.
   Status Start();
-  // Keeps clients waiting, without serving any request, until Accept() is called.
+  // Serves no requests until Accept() is called, but keeps clients from backing off.
   //
   // New connections wait in the kernel's backlog. Every `period`, the server accepts them and
   // closes them with GOAWAY or status 503. A gRPC client reconnects immediately after a GOAWAY, so
-  // it is served as soon as Accept() is called. If its connection attempts failed instead, the
+  // it is served as soon as Accept() is called. After a failed connection attempt, in contrast, the
   // client would back off for up to two minutes.
   void Hold(std::chrono::nanoseconds period);
   // Serves clients slowly until Accept() is called, so that they prefer other members. A client

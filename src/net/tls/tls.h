@@ -105,13 +105,13 @@ class TlsDialer {
 // unusable.
 StatusOr<std::unique_ptr<TlsDialer>> NewTlsDialer(ClientTlsOptions options);
 
-// Checks whether the remote end of an established connection is still trusted. Returns the reason
-// why the connection must be closed, or an empty string. Call it from Pollable::OnTick() with the
-// time of that tick.
+// Checks whether the certificate of an open connection's remote end is still trusted. Returns an
+// empty string if so, and otherwise the reason for closing the connection. Call this function once
+// a second from Pollable::OnTick(), and pass that method's time as `tick`.
 //
-// The chain is verified again only after the TlsMonitor has seen a new CA file or revocation list,
-// so a certificate that merely expires does not close a connection. To keep the event loop
-// responsive, a thread verifies at most 500 chains per tick, and leaves the rest to later ticks.
+// The certificate is verified again only after the CA file or the revocation list has changed. A
+// certificate that merely expires therefore does not close a connection. To keep the event loop
+// responsive, each thread verifies at most 500 connections per second and postpones the rest.
 std::string RecheckTls(const ssl_st* ssl, MonoTime tick);
 
 // Returns why the last operation on `ssl` failed, for a log line. Returns an empty string if the

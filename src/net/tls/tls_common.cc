@@ -193,10 +193,12 @@ std::vector<x509::Certificate> PresentedChain(const SSL* ssl) {
   return out;
 }
 
-// The OpenSSL callback that verifies the remote end's certificate, replacing OpenSSL's built-in
-// verification. It also stores the chain's validity period and intermediate certificates in the
-// session ticket. Checking a resumed session needs this data, but OpenSSL keeps only the leaf
-// certificate.
+// The OpenSSL callback that verifies the remote end's certificate. It replaces OpenSSL's built-in
+// verification.
+//
+// OpenSSL stores only the leaf certificate in a session ticket, which is not enough to check a
+// resumed session. This callback therefore adds the chain's validity period and intermediate
+// certificates to the ticket.
 int VerifyOtherEnd(X509_STORE_CTX* store, void*) {
   auto* const ssl =
       static_cast<SSL*>(X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx()));

@@ -45,8 +45,9 @@ class TlsFactory : public std::enable_shared_from_this<TlsFactory> {
     uint64_t trust_version = 0;  // Increases whenever `policy` changes.
   };
 
-  // `options.client_auth` says whether to verify the remote end's certificate. With Side::kClient,
-  // the option therefore turns on verification of the server, despite its name.
+  // Creates a factory for the server or client side of connections. On both sides,
+  // `options.client_auth` turns on verification of the remote end's certificate. Despite its name,
+  // the option thus makes a client verify the server.
   TlsFactory(Side side, TlsOptions options) : side_(side), options_(std::move(options)) {}
 
   // Loads the files for the first time. If `options.watch.monitor` is set, also registers this

@@ -112,12 +112,12 @@ class TlsMonitor::Watched {
 
   const std::shared_ptr<TlsFactory> files_;
   LoadedPtr last_read_;
-  // The last configuration that passed CheckOwnCertificate(), or null. The check is repeated only
-  // when the configuration changes or its validity period (good_during_) ends.
+  // The last TLS configuration that passed CheckOwnCertificate(), or null. The check is repeated
+  // only when the configuration changes or the certificate chain expires (see good_during_).
   LoadedPtr checked_;
   x509::Period good_during_;
-  // This process's most recent certificate that passed verification against the CA file. If the
-  // same certificate later has an unknown issuer, its CA must have been removed from the file.
+  // The last certificate of this process that was successfully verified against the CA file. It is
+  // kept to detect the removal of its CA: the same certificate then fails with "unknown authority".
   x509::Certificate trusted_leaf_;
   // The metric mainstay_tls_certificate_invalid, or null if this process's own certificate is not
   // checked.

@@ -34,12 +34,12 @@ class TlsMonitor : public Task {
   void Add(std::shared_ptr<TlsFactory> files);
   bool empty() const { return watched_.empty(); }
 
-  // Checks this process's own certificate for `role` (see TlsWatch::role). Returns why the remote
-  // end is likely to reject the certificate, or an empty string if no problem is known. The
+  // Returns why other processes are likely to reject this process's own certificate, or an empty
+  // string if no problem is known. `role` selects the certificate, for example "client". The
   // possible problems are:
   // - The certificate has expired or is not valid yet.
-  // - A CA in the CA file issued the certificate, but its chain is invalid or revoked.
-  // - The CA that issued the certificate has been removed from the CA file.
+  // - The certificate's CA is trusted, but the chain is invalid or revoked.
+  // - The certificate's CA has been removed from the CA file.
   //
   // A certificate whose CA was never in the CA file is not a problem, because servers and clients
   // may use different CAs.
