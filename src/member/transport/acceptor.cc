@@ -127,9 +127,9 @@ class Acceptor::CallSink : public net::StreamSink {
           gate->Post([this, response = std::move(response)] { Respond(response); });
         });
   }
-  // Cancels the timeout and discards any later response from Host::OnCall(), because both would
-  // write to the closed stream. This cleanup cannot wait for the destructor, because this object
-  // can outlive the stream.
+  // The HTTP stream has closed, so nothing may write to it any more. Cancel the timeout, and
+  // discard any later response from Host::OnCall(). The destructor would be too late for this
+  // cleanup, because this object can outlive the stream.
   void OnClosed() override {
     responded_ = true;
     gate_->Close();
@@ -206,9 +206,9 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
     RespondError(stream, kHttpPreconditionFailed, kClusterMismatch, cluster_);
     return discard();
   }
-  // Reject a sender whose data comes from a different cluster bootstrap or backup restore. Skip
-  // this check if the request lacks kHistoryHeader. etcd members and members that are about to join
-  // do not send the header.
+  // Reject a sender whose data has a different history, for example because it was left out of a
+  // restore from backup. Skip this check if the request lacks kHistoryHeader, as requests from etcd
+  // members and from joining members do.
   if (!head.headers.Get(kHistoryHeader).empty() && !IsServedToAnyHistory(head.path) &&
       !AdmitHistory(stream)) {
     return discard();

@@ -49,12 +49,13 @@ class Acceptor : public net::Handler {
   // Checks a Raft message that arrived in a POST request. Returns an HTTP error if the sender has
   // been removed from the cluster, or if the message is addressed to another member.
   SnapshotReceiver::Refusal CheckMessage(const raft::Message& message) const;
-  // Returns true if the sender is compatible in version, cluster ID and data origin (see
-  // AdmitHistory()). Otherwise responds with an error and returns false. Also creates a Link to a
-  // sender that is not a known member yet, so that Raft can reply.
+  // Returns true if the request's sender passes the version check, the cluster ID check and
+  // AdmitHistory(). Otherwise responds with an error and returns false. If the sender is not a
+  // known member yet, also records its URLs (Links::AddRemote()) so that Raft can reply.
   bool Admit(net::Stream& stream);
-  // Returns true if the sender's data comes from the same cluster bootstrap or backup restore as
-  // this member's data. Otherwise responds with an error and returns false.
+  // Returns true if the sender's data has the same history as this member's data. Otherwise
+  // responds with an error and returns false. Histories differ if, for example, only one of the two
+  // members was restored from a backup.
   bool AdmitHistory(net::Stream& stream);
 
   Links* links_ = nullptr;

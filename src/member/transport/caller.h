@@ -67,8 +67,8 @@ class Caller {
   // Fails all unfinished calls with Unavailable.
   ~Caller();
   // Sends the HTTP request `call` to the member `to`, and passes the result to `done`. Fails with
-  // Unavailable if too many requests or connections are open, or if the member is blocked (see
-  // Host::Refuses()).
+  // Unavailable if too many requests or connections are open, or if Host::Refuses() forbids contact
+  // with that member.
   void SendCall(MemberId to,
            std::vector<net::Url> urls,
            Call call,

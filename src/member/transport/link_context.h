@@ -19,19 +19,17 @@
 
 namespace mainstay::transport {
 
-// The limits below are not configurable. Where etcd has an equivalent limit, the value is the same.
-//
 // Maximum number of Raft messages queued for one outgoing stream.
 inline constexpr size_t kStreamQueueMax = 4096;
 // Maximum number of Raft messages that wait to be sent to one peer as POST requests.
 inline constexpr size_t kPipelineQueueMax = 64;
 // Maximum number of concurrent POST requests that carry Raft messages to one peer.
 inline constexpr size_t kPipelinePostsMax = 4;
-// Maximum number of concurrent snapshot transfers. Outgoing snapshots are counted per peer, and
-// incoming snapshots across all peers.
+// Maximum number of concurrent snapshot transfers. A member may send this many snapshots to each
+// peer, and receive this many in total.
 inline constexpr size_t kSnapshotsMax = 4;
-// Maximum number of links to servers that have contacted this member but are not in its member list
-// yet.
+// A server may contact this member before it appears in the member list, for example when it has
+// just joined. This is the maximum number of such servers that this member keeps track of.
 inline constexpr size_t kRemotesMax = 64;
 // Maximum number of concurrent non-Raft requests between members ("calls"), such as GET /version.
 // Incoming and outgoing calls are counted separately.
@@ -45,11 +43,11 @@ inline constexpr std::chrono::nanoseconds kProbeInterval = std::chrono::seconds(
 struct LinkTimes {
   // An idle outgoing Raft stream sends a keepalive frame at this interval.
   std::chrono::nanoseconds heartbeat;
-  // The read timeout of an incoming Raft stream from a peer that announces its keepalive interval,
-  // as Mainstay members do.
+  // The read timeout for a Raft stream from a Mainstay member. Mainstay members announce their
+  // keepalive interval in a header, which makes a short timeout safe.
   std::chrono::nanoseconds silence;
-  // The read timeout of an incoming Raft stream from a peer that does not announce its keepalive
-  // interval, such as an etcd member.
+  // The read timeout for a Raft stream from an etcd member, or from any other peer that does not
+  // announce its keepalive interval.
   std::chrono::nanoseconds read;
   // The timeout for a POST request that carries a Raft message.
   std::chrono::nanoseconds write;
@@ -82,8 +80,8 @@ class ActiveTable {
 };
 
 struct LinkContext {
-  // Returns the headers for a request to `peer`. They identify this member and its cluster, and say
-  // which cluster bootstrap or backup restore this member's data comes from.
+  // Returns the headers for a request to `peer`. They identify this member, its cluster, and the
+  // history of its data. Each bootstrap or restore of a cluster starts a new history.
   RequestHeaders HeadersFor(MemberId peer) const {
     RequestHeaders headers = HeadersOf(identity);
     headers.emplace_back(kHistoryHeader, host.HistoryClaimFor(peer));

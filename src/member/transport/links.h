@@ -1,5 +1,5 @@
-// Links holds the Link to each peer, keeps that set in step with the cluster membership, and routes
-// outgoing messages to the right link.
+// The Links class owns one Link object per peer. A Link manages the connections to its peer. Links
+// follows changes in the cluster membership, and routes each outgoing message to the right Link.
 //
 // Threads     All methods run on the "peer" event loop.
 #pragma once
@@ -18,20 +18,19 @@ class Links {
  public:
   explicit Links(const LinkContext& context);
 
-  // Creates, updates and destroys links to match `members`.
+  // Creates, updates and destroys the per-peer Link objects to match `members`.
   void SetMembers(const Members& members);
   // Returns the link to the cluster member `id`, or null if there is none.
   Link* FindMember(MemberId id);
-  // Like FindMember(), but also finds the links that AddRemote() has created for servers that are
-  // not in the member list yet.
+  // Like FindMember(), but also finds servers that were added with AddRemote() and are not in the
+  // member list yet.
   Link* Find(MemberId id);
   bool IsRemoved(MemberId id) const { return removed_.contains(id); }
-  // Creates a link to a server that has contacted this member but is not in the member list yet.
-  // The link lets Raft reply to the server. Does nothing if `id` already has a link or is a removed
-  // member, or if kRemotesMax such links exist.
+  // Registers a server that has contacted this member but is not in the member list yet, so that
+  // Raft can reply to it. Does nothing if `id` is already known or is a removed member. At most
+  // kRemotesMax such servers are registered.
   void AddRemote(MemberId id, std::vector<std::string> urls);
-  // Sends each message to the member in its `to` field. A message is dropped if there is no link to
-  // that member.
+  // Sends each message to the member in its `to` field. Messages to unknown members are dropped.
   void Send(std::vector<raft::Message> messages);
   const LinkContext& context() const { return context_; }
 

@@ -153,8 +153,8 @@ Status NetworkImpl::Listen() {
     listener.unix_socket = url.unix_socket;
     listener.plaintext = !url.tls;
     listener.tls = url.tls ? server_tls_.get() : nullptr;
-    // Do not match client certificates against the client's IP address on a Unix socket, whose
-    // clients have no IP address.
+    // Check that a client's certificate matches its IP address, if that check is enabled. Skip the
+    // check on a Unix socket, where clients have no IP address.
     listener.address_check =
         options_.check_client_san && !url.unix_socket ? &address_check_ : nullptr;
     listener.protocols = net::Protocols::kHttpOnly;
@@ -286,8 +286,8 @@ void NetworkImpl::SendCall(MemberId to, Call call, std::chrono::nanoseconds time
   const auto shared = std::make_shared<CallDone>(std::move(done));
   const auto refuse = [shared] { (*shared)(Unavailable("the member is not running")); };
   if (!params_.pool.TrySubmit(refuse)) {
-    // The thread pool's queue is full, so report the error on the calling thread. `done` normally
-    // runs asynchronously, but must be called in any case.
+    // The thread pool's queue is full, so the error cannot be reported asynchronously. Call `done`
+    // with the error on this thread instead.
     refuse();
   }
 }

@@ -41,9 +41,9 @@ struct NetworkOptions {
   // TLS settings for https listen URLs, from the --peer-* flags. As in etcd, setting a CA file
   // makes client certificates mandatory.
   std::optional<net::TlsOptions> server_tls{};
-  // Rejects a client whose certificate does not match the address that it connects from.
-  // --peer-skip-client-san-verification turns this off. It has no effect without client
-  // certificates.
+  // If true, a connecting peer is rejected unless its client certificate matches its IP address.
+  // The flag --peer-skip-client-san-verification sets this field to false. The field has no effect
+  // if client certificates are not used.
   bool check_client_san = true;
   // TLS settings for connecting to https peer URLs.
   net::ClientTlsOptions client_tls{};

@@ -41,15 +41,14 @@ namespace mainstay::transport {
 // The HTTP path that returns the hash of a member's key-value store. Unlike other requests between
 // members, this request takes longer as the store grows.
 inline constexpr char kHashKvPath[] = "/members/hashkv";
-// The HTTP path at which a member reports which cluster bootstrap or backup restore its data comes
-// from.
+// The HTTP path at which a member describes the history of its data. Each bootstrap or restore of a
+// cluster starts a new history.
 inline constexpr char kHistoryPath[] = "/mainstay/history";
-// The start of the error text for a peer whose data comes from a different cluster bootstrap or
-// backup restore than this member's data.
+// The start of the error text for a peer whose data has a different history than this member's
+// data. This happens, for example, if the peer was left out of a restore from backup.
 inline constexpr char kHistoryMismatch[] = "history mismatch";
-// Returns true if `path` may be requested even by a member whose data comes from a different
-// cluster bootstrap or backup restore. Members use these paths to compare the origins of their
-// data.
+// Returns true if any peer may request `path`, even a peer whose data has a different history (for
+// example, from before a restore). Members need these paths to compare their histories.
 inline bool IsServedToAnyHistory(std::string_view path) {
   return path == kHistoryPath || path == "/members";
 }
@@ -87,10 +86,12 @@ struct SnapshotSource {
   std::unique_ptr<ByteStream> entry_stream;
 };
 
-// Receives the data of an incoming snapshot. The network calls these methods on its event loop, and
-// only after the previous call has reported success through `done`. `done` may be called on any
-// thread. Destroying the sink before Finish() abandons the snapshot. The sink must be destroyed by
-// the time Peers::Stop() returns.
+// Receives the data of an incoming snapshot. The network calls Write() and Finish() on its event
+// loop, one call at a time. Each call must report its result by calling `done`, on any thread.
+// After an error, no further calls follow.
+//
+// Destroying this object before Finish() abandons the snapshot. The object must be destroyed by the
+// time Peers::Stop() returns.
 class SnapshotSink {
  public:
   using Done = absl::AnyInvocable<void(Status)>;
@@ -102,28 +103,31 @@ class SnapshotSink {
   virtual void Finish(Done done) = 0;
 };
 
-// The callbacks from the network to the member. They all run on the event loop for peer traffic (or
-// in the simulator), and must not block.
+// The callbacks from the network to the member. In production, they all run on the event loop for
+// peer traffic. They must not block.
 class Host {
  public:
   virtual ~Host() = default;
-  // Returns one line of text that says which cluster bootstrap or backup restore this member's data
-  // comes from. The network sends the text to `peer`, which checks it with AdmitHistory().
+  // Returns one line of text that identifies the history of this member's data. Each bootstrap or
+  // restore of a cluster starts a new history. The network sends the text to `peer`, which checks
+  // it with AdmitHistory().
   virtual std::string HistoryClaimFor(MemberId peer) const = 0;
-  // Checks that the peer's data comes from the same cluster bootstrap or backup restore as this
-  // member's data. `claim` is the text from the peer's HistoryClaimFor(), or empty if the peer sent
-  // none. Returns FailedPrecondition if the origins differ, and Unavailable if the origins cannot
-  // be compared yet. On either error, the network rejects the peer's stream or request.
+  // Checks that the peer's data has the same history as this member's data. Each bootstrap or
+  // restore of a cluster starts a new history.
+  //
+  // `claim` is the text from the peer's HistoryClaimFor(), or empty if the peer sent none. Returns
+  // FailedPrecondition if the histories differ, and Unavailable if they cannot be compared yet. On
+  // either error, the network rejects the peer's stream or request.
   virtual Status AdmitHistory(MemberId peer, std::string_view claim) = 0;
-  // Returns true if `peer` is blocked because it failed its latest AdmitHistory() check. The
-  // network sends no Raft messages or snapshots to a blocked peer, even on open streams. This
-  // method is cheap enough to call for each message.
+  // Returns true if `peer` failed its latest AdmitHistory() check, for example because its data
+  // predates a restore from backup. The network then sends the peer no Raft messages or snapshots,
+  // even on open streams. This method is cheap enough to call for each message.
   virtual bool Refuses(MemberId peer) const = 0;
   // Delivers a Raft message from another member of this cluster. Returns false if the message was
   // dropped because this member's receive queue is full.
   virtual bool OnMessage(raft::Message message) = 0;
-  // Called when a snapshot starts to arrive. `message` has the type kSnap. Returns the sink for the
-  // snapshot's data, or an error to reject the snapshot.
+  // Called when a snapshot starts to arrive. `message` has the type kSnap. Returns the object that
+  // will receive the snapshot's data, or an error to reject the snapshot.
   virtual StatusOr<std::unique_ptr<SnapshotSink>> OnSnapshot(raft::Message message,
                                                           SnapshotFormat format) = 0;
   // Reports the result of Peers::SendSnapshot(). `ok` is true if the member `to` accepted the
@@ -178,17 +182,21 @@ class Peers {
   // Sends a kSnap message together with the snapshot's data. Host::OnSnapshotSent() reports the
   // result once. The result is a failure if message.to is not a known member.
   virtual void SendSnapshot(raft::Message message, SnapshotSource snapshot) = 0;
-  // Sends `call` to the member `to`, and passes the result to `done`. Any HTTP response counts as
-  // success, whatever its status code. The call fails with DeadlineExceeded if no response arrives
-  // within `timeout`. It fails with Unavailable if the member is unknown or unreachable, too many
-  // calls are in progress, or the network is stopped. `done` normally runs on the "peer" event loop
-  // and must not block. While the network is stopped, it may run on any thread, even before this
-  // method returns.
+  // Sends the HTTP request `call` to the member `to`, and passes the result to `done`. The result
+  // is:
+  // - the response, whatever its HTTP status code
+  // - DeadlineExceeded, if no response arrives within `timeout`
+  // - Unavailable, if the member is unknown or unreachable, too many requests are in progress, or
+  //   the network is stopped
+  //
+  // `done` must not block. It normally runs on the event loop for peer traffic. While the network
+  // is stopped, `done` may run on any thread, even before this method returns.
   virtual void SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) = 0;
   // Returns the time at which `peer` became active. A peer is active while a Raft stream from that
-  // peer is up. Returns kNever for an inactive peer and for this member. A silent Mainstay peer
-  // becomes inactive within an election timeout, and a silent etcd peer within the read timeout (5
-  // s by default).
+  // peer is up. Returns kNever for an inactive peer and for this member.
+  //
+  // A Mainstay peer that goes silent becomes inactive within one election timeout. For an etcd
+  // peer, this takes up to --raft-read-timeout (5 s by default).
   virtual MonoTime ActiveSince(MemberId peer) const = 0;
 };
 

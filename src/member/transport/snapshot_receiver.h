@@ -64,7 +64,8 @@ class SnapshotReceiver : public net::StreamSink {
   bool writing_ = false;
   uint64_t snapshot_bytes_ = 0;
   std::unique_ptr<SnapshotMetrics> metrics_;
-  std::vector<Buffer> waiting_;  // Data that has not been passed to the sink yet.
+  // Received snapshot data that has not been passed to SnapshotSink::Write() yet.
+  std::vector<Buffer> waiting_;
   size_t waiting_bytes_ = 0;
   bool complete_ = false;  // True once the whole request has arrived.
   const std::shared_ptr<net::LoopGate> gate_;

@@ -124,9 +124,11 @@ void SnapshotSender::OnBody(std::string_view bytes) {
 }
 
 void SnapshotSender::OnEnd(const net::Ended& ended) {
-  // If the peer has responded to the request from QueryFormat(), start the transfer. Status 204
-  // means that the peer accepts Mainstay's own snapshot format. Any 4xx status means that the peer
-  // needs a bbolt file: etcd responds with 404, but a proxy may change the code.
+  // If this is the response to the request from QueryFormat(), choose the format and start the
+  // transfer:
+  // - Status 204: the peer accepts Mainstay's own snapshot format.
+  // - Any 4xx status: the peer needs a bbolt file. etcd responds with 404, but an HTTP proxy in
+  //   between may change the status.
   const bool unknown = status_ >= kHttpBadRequest && status_ < kHttpInternalError;
   if (ended.ok() && source_->snapshot == nullptr && (status_ == kHttpNoContent || unknown)) {
     return Begin(status_ == kHttpNoContent ? SnapshotFormat::kEntryStream : SnapshotFormat::kDatabase);

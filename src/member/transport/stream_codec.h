@@ -55,8 +55,8 @@ class StreamDecoder {
 // decoder needs both IDs because most msgappv2 frames omit the sender and the recipient.
 std::unique_ptr<StreamDecoder> NewStreamDecoder(StreamType type, MemberId local, MemberId remote);
 
-// Appends a big-endian 64-bit length and the encoded `message` to `out`. The body of a snapshot
-// request also starts with such a frame.
+// Appends one frame to `out`: a big-endian 64-bit length, followed by the encoded `message`. Both
+// Raft streams and snapshot requests use this frame format.
 void AppendFrame(const raft::Message& message, BufferChain* out);
 
 // Accumulates a known number of bytes from input that arrives in arbitrary parts.

@@ -92,14 +92,14 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
     return;
   }
   if (!context_.host.AdmitHistory(remote_, headers.Get(kHistoryHeader)).ok()) {
-    // Cancel the request and retry later, because the peer's data may come from a different cluster
-    // bootstrap or backup restore. AdmitHistory() has already logged the details.
+    // The peer's data may have a different history, for example from before a restore. Cancel the
+    // request and retry later. AdmitHistory() has already logged the details.
     exchange_ = nullptr;
     return DialAfter(kAfterRefusal);
   }
   // Choose how long the stream may be silent before it counts as broken. If the peer announces its
-  // keepalive interval, allow four intervals or times.silence, whichever is longer. Otherwise use
-  // --raft-read-timeout.
+  // keepalive interval, allow four intervals, but at least the configured minimum (times.silence).
+  // If the peer announces no interval, use --raft-read-timeout.
   const std::string_view promise = headers.Get(kHeartbeatHeader);
   uint32_t beat_ms = 0;
   std::from_chars(promise.data(), promise.data() + promise.size(), beat_ms);

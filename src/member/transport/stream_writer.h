@@ -1,6 +1,7 @@
-// StreamWriter writes Raft messages to one of the two streams that go to a peer. Only the peer can
-// open the stream, so the writer cannot reconnect by itself. While the stream is down, the Link
-// sends messages on the other stream or as POST requests (see Pipeline).
+// StreamWriter writes Raft messages to one outgoing rafthttp stream. Each peer has two such
+// streams: one for append messages and one for all message types. Only the peer can open a stream,
+// so the writer cannot reconnect by itself. While a stream is down, the owning Link sends messages
+// on the other stream or as POST requests.
 //
 // Invariants  I1 queue_bytes_ is the sum of CostOf() over the queued messages.
 // Threads     All methods run on the "peer" event loop.
