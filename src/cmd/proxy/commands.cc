@@ -190,9 +190,9 @@ class HandshakeProbe : public net::ResponseSink {
  private:
   void OnHead(int, const net::Headers&) override {}
   void OnBody(std::string_view) override {}
-  // Reports the result of the probe. Only a timeout or a failure before the request was sent counts
-  // as an error. After the handshake, the server may close the connection because the probe has no
-  // client certificate. By then the server's certificate has been verified.
+  // Reports success if the TLS handshake completed and the request did not time out. Other errors
+  // after the handshake are ignored, because the server's certificate has already been verified.
+  // Such errors are expected if the server requires a client certificate, which this probe lacks.
   void OnEnd(const net::Ended& ended) override {
     loop_.Post([this, ended] {
       exchange_.reset();

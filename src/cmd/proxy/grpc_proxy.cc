@@ -27,8 +27,8 @@ namespace {
 
 class ProxyRouter : public net::GrpcRouter {
  public:
-  // Creates the router. MemberList calls go to the `directory` service, which lists the proxies. If
-  // `directory` is null, MemberList is forwarded to a member, so clients see the real members.
+  // Creates the router. If `directory` is set, it handles MemberList calls and lists the proxies
+  // instead of the members. If `directory` is null, MemberList calls are forwarded to a member.
   ProxyRouter(const ProxyContext& context, ProxyService* directory, bool ordered)
       : context_(context),
         directory_(directory),

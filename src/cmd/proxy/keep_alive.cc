@@ -14,11 +14,11 @@
 namespace mainstay::proxy {
 namespace {
 
-// Maximum number of renewals that may await a response on one client's stream. At this limit, the
-// proxy stops reading from that client.
+// Maximum number of LeaseKeepAlive requests that may await a response on one client's stream. At
+// this limit, the proxy stops reading from that client.
 constexpr size_t kClientRenewalsMax = 1024;
-// Maximum number of renewals that may await a response on one shared stream to a member. Further
-// requests are rejected.
+// Maximum number of LeaseKeepAlive requests that may await a response on one stream from the proxy
+// to a member. Further requests are rejected.
 constexpr size_t kSharedRenewalsMax = 1 << 18;
 
 class RenewalCall;
@@ -101,9 +101,9 @@ void RenewalStream::OnResponse(const Buffer& bytes) {
   }
 }
 
-// Handles the end of the shared stream to the member. Client calls that are waiting for a renewal
-// fail. If the member has no leader, all client calls fail. The remaining calls stay open, and
-// their next request opens a new shared stream.
+// Called when the shared LeaseKeepAlive stream to the member has ended. Fails each client stream
+// that still awaits a response. Other client streams stay open, and their next request opens a new
+// shared stream. Exception: if the error is "no leader", this method fails all client streams.
 void RenewalStream::OnEnd(const Status& status) {
   upstream.reset();
   waiting.clear();

@@ -36,9 +36,9 @@ std::optional<Buffer> RangeCache::Find(std::string_view cache_key,
 
 uint64_t RangeCache::Reserve(std::string cache_key, KeyInterval keys, MonoTime now) {
   if (const auto found = tickets_.find(cache_key); found != tickets_.end()) {
-    // If an identical read is still waiting for its response, return that read's ticket (its cache
-    // entry ID). Replacing the entry would keep the pending response out of the cache. A key that
-    // is read very often would then never be cached.
+    // If an identical read is still waiting for its response, reuse that read's empty cache entry.
+    // Replacing the entry would prevent that response from being cached. Under a steady flow of
+    // identical reads, no response would ever be cached.
     if (const CachedRange& range = ranges_.at(found->second);
         range.revision == 0 && now < range.expires) {
       return found->second;

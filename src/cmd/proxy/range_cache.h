@@ -60,7 +60,7 @@ class RangeCache {
   // The entries, keyed by the ticket that Reserve() returned. Tickets increase, so the oldest entry
   // comes first.
   std::map<uint64_t, CachedRange> ranges_;
-  // Maps each cache key to its entry's key in `ranges_`.
+  // An index into `ranges_`, for finding an entry by its CachedRange::cache_key.
   std::map<std::string_view, uint64_t> tickets_;
   uint64_t last_ticket_ = 0;
   size_t bytes_ = 0;

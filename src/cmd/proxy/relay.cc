@@ -23,9 +23,9 @@ namespace {
 // memory budget of the client's connection until the real size is known.
 constexpr size_t kExpectedResponseBytes = 512 << 10;
 // Maximum number of RangeStream calls that one client connection may have open. Further calls wait.
-// The limit keeps a slow client from stalling the others, since all clients share the proxy's
-// connection to a member. The member delays all reads on a connection that has 32 MiB of unread
-// responses.
+//
+// A member delays all reads on a connection once 32 MiB of responses are unread. All clients share
+// the proxy's connection to a member, so without this limit one slow client could stall the others.
 constexpr size_t kStreamsOfConnectionMax = 16;
 // A write invalidates the cached reads that overlap its key ranges. A transaction with more ranges
 // than this clears the whole cache instead, which is cheaper than comparing every range.
@@ -65,8 +65,8 @@ class RelayedCall : public SingleRequestCall {
  public:
   RelayedCall(const IncomingCall& incoming, ReadState& reads)
       : SingleRequestCall(incoming), reads_(reads) {}
-  // Invalidates the cached reads of the keys that this request writes. This is needed if the call
-  // ends before the member has responded, because the write may have been applied anyway.
+  // If this call is a write and ends before the member responds, the write may have been applied
+  // anyway. The destructor therefore invalidates the cached Range responses for the written keys.
   ~RelayedCall() override {
     reads_.cache.Invalidate(changed_);
     if (waiting_ || holds_turn_) {
@@ -122,9 +122,9 @@ class RelayedCall : public SingleRequestCall {
     const MonoTime now = in().context.loop.now();
     const bool cacheable = request.serializable();
     revision_before_ = reads_.revision_seen;
-    // In `ordered` mode, make the read linearizable if the proxy has not seen a revision yet. This
-    // mode promises that revisions never go backward, but a restarted proxy does not know which
-    // revisions it returned before.
+    // With --experimental-serializable-ordering, the revisions in responses must never go backward.
+    // A freshly started proxy does not know which revisions it returned before its restart. It
+    // therefore makes reads linearizable until it has seen a revision.
     serializable_ = cacheable && !(reads_.ordered && revision_before_ == 0);
     request.set_serializable(false);
     Buffer linearizable = wire::Serialize(request);
@@ -145,8 +145,8 @@ class RelayedCall : public SingleRequestCall {
     Forward(wire::Serialize(request));
   }
 
-  // Sends the request to a member. A request that can return key-values may have a large response.
-  // Such a request first waits until the client's connection has space in its memory budget.
+  // Sends the request to a member. KV requests other than Put can have large responses, so they
+  // first wait for free space in the memory budget of the client's connection.
   void Forward(Buffer request) {
     if (ended()) {
       return;
@@ -230,9 +230,8 @@ class RelayedCall : public SingleRequestCall {
   }
 
   void OnUnaryResponse(const StatusOr<Buffer>& response) {
-    // Move the saved request into a local variable, so that it is freed when this method returns.
-    // Otherwise the request would stay in memory, outside any memory budget, until the client has
-    // read the response.
+    // Move the copy of the request that was kept for a retry into a local variable, which is freed
+    // on return. Otherwise the copy would stay in memory until the client has read the response.
     Buffer linearizable = std::exchange(linearizable_request_, {});
     // Only the response's header is needed. The header has the same field number in every response
     // type, so parse the response as a CompactionResponse, which has no other fields.
@@ -245,8 +244,8 @@ class RelayedCall : public SingleRequestCall {
       reads_.revision_seen = std::max(reads_.revision_seen, revision);
       reads_.cache.Fill(ticket_, *response, revision);
     } else if (!serializable_) {
-      // Lower `revision_seen` to this response's revision. A linearizable read returned a lower
-      // revision than an earlier response, so the cluster must have been restored from a snapshot.
+      // A linearizable read returned a lower revision than an earlier response did. The cluster
+      // must have been restored from a snapshot, so forget the higher revision.
       reads_.revision_seen = revision;
     } else if (reads_.ordered) {
       // This member returned an older revision than the proxy has already served. Repeat the read

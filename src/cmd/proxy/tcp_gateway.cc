@@ -114,8 +114,8 @@ class Tunnel {
 
  private:
   // Returns the next member to connect this client to, or null if all members have been tried.
-  // Members that failed recently are tried last instead of being skipped. A cluster is therefore
-  // reachable as soon as it has recovered.
+  // Members that failed recently are tried last. They are not skipped, because they may have
+  // recovered in the meantime.
   GatewayState::Remote* PickRemote() {
     for (const bool any : {false, true}) {
       for (size_t i = 0; i < gateway_.remotes.size(); ++i) {

@@ -156,7 +156,8 @@ class ChannelPool : public Upstream {
   std::thread poller_{[this] { Poll(); }};
 };
 
-// The state of one call. The CallHandle and all pending gRPC operations share its ownership.
+// The state of one gRPC call to a member. The CallHandle and each pending gRPC operation hold a
+// shared_ptr to this state.
 class ChannelPool::CallState : public std::enable_shared_from_this<CallState> {
  public:
   // The call is unary if `on_message` is null.
@@ -242,8 +243,9 @@ class ChannelPool::CallState : public std::enable_shared_from_this<CallState> {
       stream_->Read(&received_, Tag(&CallState::OnRead));
     }
   }
-  // Starts reading even if the call failed to start (`ok` is false). The read then fails too, which
-  // makes OnRead() fetch the call's final status.
+  // Called when the attempt to start a streaming call has completed. Enables reading even if the
+  // attempt failed. The first read then fails too, and OnRead() fetches the call's error status
+  // from gRPC.
   void OnStarted(bool ok) {
     can_read_ = true;
     OnWritten(ok);

@@ -29,7 +29,7 @@ struct Options;
 
 namespace mainstay::proxy {
 
-// The gRPC metadata of a client's call that affects the member's response. Two client calls may
+// The parts of a client's gRPC metadata that can affect a member's response. Two client calls may
 // share a stream to a member, or a cache entry, only if their CallerMetadata is equal.
 struct CallerMetadata {
   std::string token{};
@@ -80,8 +80,8 @@ class Upstream {
   virtual std::string PreferredEndpoint() = 0;
 };
 
-// Creates an Upstream that has no endpoints yet. The returned object must not be destroyed once its
-// SetEndpoints() has succeeded.
+// Creates an Upstream that has no endpoints yet. Once SetEndpoints() has succeeded, the Upstream
+// has pending gRPC operations and must never be destroyed.
 std::unique_ptr<Upstream> NewUpstream(net::Loop& loop,
                                       const client::Options& options,
                                       bool ping_without_calls);

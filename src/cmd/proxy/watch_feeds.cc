@@ -40,20 +40,22 @@ class ProxiedWatchCall;
 struct FeedRegistry {
   Gauge& shared_watchers;
   Counter& shared_events;
-  // The watch streams to the members that have caught up with the store, keyed by watch request and
-  // caller metadata. Watchers with the same key can share one of these streams.
+  // The proxy's own watches on the members, limited to those that have caught up with the store's
+  // current revision. Client watchers can join and share these watches. The map key consists of the
+  // client's gRPC metadata and its WatchCreateRequest.
   std::multimap<std::string, WatchFeed*> caught_up{};
   size_t watcher_bytes = 0;
   size_t feeds = 0;
-  // The total memory and the number of the watchers of one client connection.
+  // How many watchers one client connection has, and how much memory they use.
   struct Share {
     size_t bytes = 0, watchers = 0;
   };
-  // The usage of each client connection, keyed by the client's address.
+  // The watcher count and watcher memory of each client connection, keyed by the client's address.
   std::map<std::string, Share> shares{};
 
-  // Returns true if the client connection from `address` may create another watcher. One connection
-  // may use only half of the proxy's limits on watcher memory and on streams to the members.
+  // Returns true if the client connection from `address` may create another watcher. The proxy
+  // limits the total memory of all watchers, and the number of its own watches on the members. A
+  // single connection may use only half of each limit.
   bool HasCapacityFor(const std::string& address) const {
     const auto found = shares.find(address);
     const Share own = found != shares.end() ? found->second : Share();
@@ -77,15 +79,15 @@ struct FeedRegistry {
 struct ProxiedWatcher {
   ProxiedWatchCall* client = nullptr;
   int64_t id = 0;
-  // The create request, without the watch ID and the start revision.
+  // The client's WatchCreateRequest, with the watch ID and the start revision cleared.
   etcdserverpb::WatchCreateRequest request;
-  // The stream from a member that supplies this watcher's events. It is null while the client is
-  // not reading.
+  // The source of this watcher's events: a watch that the proxy has opened on a member. Null while
+  // the watcher is paused because the client reads too slowly.
   std::shared_ptr<WatchFeed> feed;
   bool created = false;
   int64_t next = 0;  // All events before this revision have been sent to the client.
-  // The latest revision that the client knows this watcher has reached, from an event or a progress
-  // notification.
+  // The latest revision that the proxy has reported to the client for this watcher, in an event or
+  // a progress notification.
   int64_t reported = 0;
   // The revision in the member's last progress response for this watcher, or 0 if there was none.
   int64_t confirmed = 0;
@@ -94,8 +96,9 @@ struct ProxiedWatcher {
   size_t bytes = 0;
 };
 
-// A feed is one watch stream to a member, whose events go to one or more client watchers. Those
-// watchers own the feed through shared_ptrs, so it is destroyed when the last one leaves.
+// One watch that the proxy has opened on a member. Its events go to one or more client watchers.
+// Each of those watchers holds a shared_ptr to the WatchFeed, so the watch ends when the last
+// watcher leaves.
 class WatchFeed : public std::enable_shared_from_this<WatchFeed> {
  public:
   WatchFeed(FeedRegistry& registry, const ProxiedWatcher& first);
@@ -163,10 +166,12 @@ class ProxiedWatchCall : public ServedCall {
 
   void OnCreated(ProxiedWatcher& watcher, WatchResponse response) {
     if (std::exchange(watcher.created, true)) {
-      // The proxy has reopened its stream to the member for an existing watcher. Do not forward
-      // this second create response to the client. If the member rejected the new stream, the
-      // client's token is outdated. In that case, fail with Unavailable, so that the client
-      // reconnects with a new token.
+      // This watcher already exists, and the proxy has only reopened its watch on the member. Do
+      // not send the client a second create response.
+      //
+      // The member may reject the reopened watch, typically because the client's auth token has
+      // expired. Fail with Unavailable in that case, so that the client reconnects with a new
+      // token.
       return response.canceled() ? Finish(Unavailable(response.cancel_reason())) : void();
     }
     header_ = response.header();
@@ -183,8 +188,9 @@ class ProxiedWatchCall : public ServedCall {
     Reply(response);
   }
 
-  // Sends the events in `response` that `watcher` has not received yet. `encoded` is the serialized
-  // `response`, which several watchers share. It therefore lacks the watcher's ID.
+  // Sends the client those events in `response` that `watcher` has not received yet. `encoded` is
+  // `response` in serialized form. `encoded` has no watch ID, so that several watchers can share
+  // the buffer.
   void OnEvents(ProxiedWatcher& watcher, const WatchResponse& response, Buffer encoded) {
     const auto& events = response.events();
     const int64_t last =
@@ -225,9 +231,10 @@ class ProxiedWatchCall : public ServedCall {
     Send(std::move(message));
   }
 
-  // Records that the member has reported progress up to `revision` for `watcher`. Once all of the
-  // client's watchers have reported, sends one progress notification with the lowest revision. As
-  // in etcd, the notification is skipped if the client has already seen a higher revision.
+  // Handles the member's response to a progress request for `watcher`. Once the member has
+  // responded for all of this client's watchers, sends the client one progress notification with
+  // the lowest revision. As in etcd, the notification is skipped if the client has already seen a
+  // higher revision.
   void OnProgress(ProxiedWatcher& watcher, int64_t revision) {
     if (unconfirmed_.erase(watcher.id) == 0) {
       return;
@@ -318,9 +325,11 @@ class ProxiedWatchCall : public ServedCall {
     }
   }
 
-  // After `pause`, opens new streams to a member for the watchers in `waiting_`, and resumes
-  // reading the client's requests. A timer is used even if `pause` is zero. Handling a request
-  // immediately could remove a watcher while the caller is iterating over the watchers.
+  // After `pause`, restarts the watchers that were paused for a slow client (`waiting_`), and
+  // resumes reading the client's requests.
+  //
+  // This work always runs from a timer, even if `pause` is zero. The caller may be iterating over
+  // the watchers, and a client request could remove one of them.
   void ResumeSoon(std::chrono::nanoseconds pause = {}) {
     resume_.Set(pause, [this] {
       if (!congested()) {
@@ -392,8 +401,8 @@ void WatchFeed::Open() {
   // not change. Otherwise revision `next_` could be compacted, and reopening the stream at that
   // revision would fail.
   create.set_progress_notify(true);
-  // shared_from_this() keeps this WatchFeed alive during OnResponse(). Its watchers own it, and
-  // OnResponse() may remove the last of them.
+  // Use shared_from_this() to keep this WatchFeed alive during OnResponse(). The watchers own the
+  // WatchFeed, and OnResponse() may remove the last watcher.
   upstream_ = context_.upstream.Open(
       head_, [this](const Buffer& bytes) { shared_from_this()->OnResponse(bytes); },
       [this](const Status& status) { OnEnd(status); });
@@ -401,8 +410,9 @@ void WatchFeed::Open() {
 }
 
 void WatchFeed::RequestProgress() {
-  // Do not send a progress request if one is already queued. Only the stream's first write is a
-  // create request, so two queued writes must include a progress request.
+  // Do not send a progress request if one is already queued. This stream sends one create request
+  // and after that only progress requests. If two writes are queued, at least one is therefore a
+  // progress request.
   if (upstream_ != nullptr && upstream_->queued_writes() < 2) {
     etcdserverpb::WatchRequest request;
     request.mutable_progress_request();
@@ -417,9 +427,10 @@ void WatchFeed::OnResponse(const Buffer& bytes) {
   }
   Distribute(response);
   if (response.canceled()) {
-    // The member has canceled the watch, so end this stream. There are two causes:
-    // - A rejected create request. Distribute() has already reported the error to every client.
-    // - A compaction. The OK status makes OnEnd() reopen the stream for the unaffected watchers.
+    // The member has canceled the watch, so end this stream. There are two possible causes:
+    // - The member rejected the create request. Distribute() has already told every client.
+    // - A compaction. Distribute() has canceled the watchers that needed a compacted revision. The
+    //   OK status makes OnEnd() reopen the stream for the remaining watchers.
     return OnEnd(response.created() ? Internal(response.cancel_reason()) : absl::OkStatus());
   }
   if (!response.events().empty()) {
