@@ -98,7 +98,7 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
     return DialAfter(kAfterRefusal);
   }
   // Choose how long the stream may be silent before it counts as broken. If the peer announces its
-  // keepalive interval, allow four intervals, but at least the configured minimum (times.silence).
+  // keepalive interval, allow four intervals, but at least 7/8 of the election timeout.
   // If the peer announces no interval, use --raft-read-timeout.
   const std::string_view promise = headers.Get(kHeartbeatHeader);
   uint32_t beat_ms = 0;
