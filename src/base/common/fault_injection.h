@@ -49,7 +49,8 @@ enum class Planted : uint8_t {
 #undef MS_PLANTED_NAME
 };
 
-// The enabled fault. It is set before a simulator run and does not change during the run.
+// The deliberate bug that is switched on, to test that the simulator detects it. The value is set
+// before a simulator run and does not change during the run.
 inline Planted planted = Planted::kNone;
 
 }  // namespace mainstay

@@ -1,6 +1,6 @@
 // Field numbers of the protobuf messages that Mainstay encodes or decodes by hand. Messages on the
-// hot path are handled this way for speed, and raftpb messages because the Raft library does not
-// link protobuf. All other messages use the generated classes. The tests in tests/property/wire
+// hot path use handwritten code for speed. The raftpb messages use it because the Raft library does
+// not link protobuf. All other messages use the generated classes. The tests in tests/property/wire
 // check the handwritten decoders against the generated ones.
 #pragma once
 

@@ -17,7 +17,8 @@ namespace mainstay {
 // How a cluster's history began. A history is an unbroken sequence of committed writes, and each
 // bootstrap, restore or --force-new-cluster starts a new history.
 enum class HistoryStart : uint8_t {
-  // The cluster's data was first written by etcd, or by a version of Mainstay without history IDs.
+  // The start is unknown, because the data was first written by etcd or by an early Mainstay
+  // version.
   kInherited,
   kBootstrapped,
   kRestored,
@@ -33,19 +34,20 @@ constexpr std::string_view NameOf(HistoryStart start) {
 // Identifies a cluster's history: the unbroken sequence of committed writes since the cluster's
 // last bootstrap, restore or --force-new-cluster.
 struct History {
-  // The ID of this history, which is the same on all members and is printed as 16 hex digits. The
-  // value is 0 until the member has learned the ID.
+  // Identifies the cluster's data since its last bootstrap, restore or --force-new-cluster. The ID
+  // is the same on all members, and is printed as 16 hex digits. It is 0 until this member has
+  // learned it.
   uint64_t id = 0;
-  // The ID of the previous history, from which a restore or --force-new-cluster took the data. The
-  // value is 0 if the previous history does not exist or is unknown.
+  // After a restore or --force-new-cluster, the `id` of the cluster that the data came from. The
+  // value is 0 if there was no such cluster or its `id` is unknown.
   uint64_t parent = 0;
   HistoryStart start = HistoryStart::kInherited;
-  // The store's revision when this history began, or 0 if unknown. After a restore, the revision
-  // includes the increase from --bump-revision.
+  // The store's revision right after the last bootstrap, restore or --force-new-cluster, or 0 if
+  // unknown. After a restore, the revision includes the increase from --bump-revision.
   int64_t first_revision = 0;
   // Describes the data that the cluster started from, such as the revision and checksum of a
-  // restored snapshot. Empty if unknown. Until members know the history ID, they compare this text
-  // to check that they all started from the same data.
+  // restored snapshot. Empty if unknown. While `id` is still 0, members compare this text to check
+  // that they all started from the same data.
   std::string origin{};
 
   friend bool operator==(const History&, const History&) = default;

@@ -20,8 +20,9 @@
 namespace mainstay {
 namespace {
 
-// Log field values longer than this are truncated. This bounds memory usage, because clients
-// control some logged strings, and thousands of lines can be queued if the log output is slow.
+// The maximum size of one field value in a log line. Longer values are truncated to bound memory
+// usage. Clients control some logged strings, and thousands of lines can be queued if the log
+// output is slow.
 constexpr size_t kLogFieldBytesMax = 8 << 10;
 
 class StderrSink : public LogSink {

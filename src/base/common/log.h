@@ -5,8 +5,8 @@
 //
 // Messages that external tools wait for must keep etcd's exact text.
 //
-// Threads     Logging is thread-safe. Each line is passed to the sink in one call. The server's
-//             sink queues the line and never blocks the caller.
+// Threads     Logging is thread-safe. Each line is passed to the log's destination (a LogSink) in
+//             one call. The server's LogSink queues the line and never blocks the caller.
 #pragma once
 
 #include <chrono>

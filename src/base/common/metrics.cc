@@ -164,9 +164,9 @@ std::string MetricRegistry::RenderText() const {
           out += fmt::format("{}_bucket{} {}\n", name,
                              Braced(labels, "le=\"" + Number(bound) + "\""), below);
         }
-        // Print `below`, the count of the +Inf bucket, as the histogram's _count too. Prometheus
-        // expects both values to be equal. Reading `h.count_` instead could give a different value,
-        // because other threads may call Observe() meanwhile.
+        // Print the total of all buckets (`below`) as the histogram's _count, because Prometheus
+        // expects _count to equal the +Inf bucket. `h.count_` could differ from that total, because
+        // other threads may call Observe() meanwhile.
         out += fmt::format("{}_sum{} {}\n{}_count{} {}\n", name, Braced(labels),
                            Number(h.sum_.load(std::memory_order_relaxed)), name, Braced(labels),
                            below);

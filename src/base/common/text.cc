@@ -9,7 +9,8 @@
 namespace mainstay {
 
 std::vector<std::string> Split(std::string_view text, char separator) {
-  // absl::StrSplit() returns no parts if the view's data() is null, so pass "" instead.
+  // Pass "" for an empty `text`, so that the result is always one empty part. For a string_view
+  // whose data() is null, absl::StrSplit() would return no parts.
   return absl::StrSplit(text.empty() ? "" : ToAbsl(text), separator);
 }
 

@@ -1,5 +1,5 @@
-// Helpers for splitting, trimming and joining strings and for parsing integers. They accept
-// std::string_view, which the string functions in Debian's build of Abseil do not.
+// Helpers for splitting, trimming and joining strings and for parsing integers. Abseil has similar
+// functions, but in Debian's build of Abseil they do not accept std::string_view.
 #pragma once
 
 #include <charconv>

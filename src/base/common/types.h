@@ -23,7 +23,8 @@ class Tagged {
   Rep value_ = 0;
 };
 
-// A tagged integer that also supports arithmetic. Used for Raft indexes and terms.
+// A distinct integer type, like Tagged, that also supports arithmetic. Used for Raft indexes and
+// terms.
 template <class Tag>
 class Counter64 : public Tagged<Tag, uint64_t> {
  public:

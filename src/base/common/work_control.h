@@ -8,10 +8,10 @@
 //     MS_RETURN_IF_ERROR(control.Check(segment.bytes()));
 //   }
 //
-// Threads     Check() runs on the thread that does the work. Any thread may set the cancellation
-//             flag.
-// Ownership   Copies of a WorkControl share the cancellation flag. The flag, and everything that a
-//             hook refers to, must outlive the work.
+// Threads     Check() runs on the thread that does the work. If the WorkControl was created with a
+//             cancellation flag, any thread may set that flag.
+// Ownership   A WorkControl does not own the cancellation flag or the objects that its callback
+//             (Hook) refers to. They must outlive the work.
 #pragma once
 
 #include <atomic>
@@ -31,9 +31,9 @@ class WorkControl {
 
   // Creates a WorkControl that never cancels or slows down the work.
   WorkControl() = default;
-  // Creates a WorkControl that cancels the work once `canceled` is true. With this constructor,
-  // Check() only reads the flag and is cheap enough for a tight loop. Use this constructor to
-  // cancel a RocksDB compaction, because RocksDB can poll a flag but cannot call a hook.
+  // Creates a WorkControl that cancels the work once `canceled` is true. Check() then only reads
+  // this flag, and is cheap enough for a tight loop. Use this constructor to cancel a RocksDB
+  // compaction, because RocksDB can poll a flag but cannot call Check().
   explicit WorkControl(std::atomic<bool>& canceled) : canceled_(&canceled) {}
   // Creates a WorkControl whose Check() calls `hook` and returns the hook's result.
   explicit WorkControl(Hook hook) : hook_(std::move(hook)) {}
@@ -44,8 +44,9 @@ class WorkControl {
     });
   }
 
-  // Returns OK if the work may continue. Otherwise returns Cancelled or the error of the hook.
-  // `bytes_done` is the amount of I/O since the last check, or 0 if the work does not count it.
+  // Returns OK if the work may continue. Returns Cancelled if the cancellation flag is set. If the
+  // constructor was given a callback, calls it and returns its result. `bytes_done` is the amount
+  // of I/O since the last check, or 0 if the work does not count it.
   Status Check(size_t bytes_done = 0) const {
     if (canceled_ != nullptr && canceled_->load()) {
       return CanceledError();

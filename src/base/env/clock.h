@@ -17,11 +17,11 @@ using WallTime = std::chrono::nanoseconds;
 class Clock {
  public:
   virtual ~Clock() = default;
-  // Returns the monotonic time in nanoseconds, which never decreases. The system clock reads
+  // Returns the monotonic time in nanoseconds, which never decreases. The real implementation reads
   // CLOCK_MONOTONIC.
   virtual MonoTime Now() const = 0;
   // Returns the nanoseconds since the Unix epoch. The result can jump in either direction when the
-  // system time is set. The system clock reads CLOCK_REALTIME.
+  // system time is set. The real implementation reads CLOCK_REALTIME.
   virtual WallTime WallNow() const = 0;
 };
 

@@ -139,9 +139,9 @@ Status DiskRetry::Run(absl::FunctionRef<Status()> call) {
     MS_LOG(kWarn, "a disk operation failed; check the disk if this continues")
         .Error(Message(status));
   }
-  // Add up the time spent sleeping, and end the retries when either this sum or the clock reaches
-  // kRetryTimeout. The sum is needed in the simulator, whose clock does not advance during this
-  // loop.
+  // Retry with growing pauses until kRetryTimeout has passed. Measure the time both by the clock
+  // and by adding up the pauses (`slept`), because a simulated clock in tests does not advance
+  // during this loop.
   std::chrono::nanoseconds slept{0};
   for (auto pause = kRetryPauseMin; is_transient(status); pause = std::min(2 * pause, kRetryPauseMax)) {
     const MonoTime now = clock_.Now();

@@ -1,8 +1,8 @@
 // Recognizes disk errors that may be temporary, and retries the operations that fail with them.
 //
 // A failed system call does not mean that the data on disk is corrupt, so a member first retries
-// the call. If the errors continue, the member fails the request or restarts itself. The member
-// discards a file only when another member can supply a replacement (decision D102).
+// the call. If the errors continue, the member fails the request or restarts itself. It never
+// deletes an unreadable file unless another member can supply a replacement (decision D102).
 #pragma once
 
 #include <atomic>
@@ -53,8 +53,8 @@ class DiskRetry {
   // Runs `call` and returns its status. A transient disk error is retried for up to kRetryTimeout.
   //
   // If the retries time out, the disk is presumed dead. Later calls then fail without retries, so
-  // that the disk does not block every thread. Retries resume after a period of kRetryTimeout
-  // without a transient error.
+  // that threads do not pile up waiting for the disk. Retrying is enabled again once no transient
+  // error has occurred for kRetryTimeout.
   Status Run(absl::FunctionRef<Status()> call);
 
  private:
@@ -64,9 +64,9 @@ class DiskRetry {
   std::atomic<MonoTime> next_warning_{MonoTime::min()};
 };
 
-// Returns a file system that forwards all calls to `files`, and uses `retry` to retry opens, reads
-// and directory listings. It never retries a write or a sync. Both arguments must outlive the
-// result and the files that it opens.
+// Returns a wrapper around `files` that retries opens, reads and directory listings after a
+// transient error. The wrapper never retries a write or a sync. Both arguments must outlive the
+// wrapper and the files that it opens.
 std::unique_ptr<FileSystem> NewRetryingFileSystem(FileSystem& files, DiskRetry& retry);
 
 // Returns the process-wide DiskRetry, which is never destroyed.

@@ -26,8 +26,9 @@ class Task {
   // Does the work that is ready now, without waiting for more. Returns true if there was any work.
   // If RunOnce() and HasMore() both return true, the executor calls RunOnce() again immediately.
   virtual bool RunOnce() = 0;
-  // Returns true if the last RunOnce() may have left work undone. The result may ignore newly
-  // arrived work that comes with a TaskHandle::Wake(), because Wake() causes another run anyway.
+  // Returns true if the last RunOnce() may have left work undone. An implementation need not check
+  // for newly submitted work, because the submitter calls TaskHandle::Wake(), which causes another
+  // run.
   virtual bool HasMore() const { return true; }
   // Returns the time at which RunOnce() must be called even if nothing wakes the task, or kNever.
   virtual MonoTime NextWake() const { return kNever; }
@@ -42,8 +43,8 @@ class Task {
 class TaskHandle {
  public:
   virtual ~TaskHandle() = default;
-  // Ensures that RunOnce() is called again after this call. Thread-safe, and cheap if the task is
-  // already awake.
+  // Signals that the task has new work, so that its RunOnce() will run at least once more.
+  // Thread-safe, and cheap if the task is already awake.
   virtual void Wake() = 0;
 };
 

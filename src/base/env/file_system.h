@@ -110,8 +110,8 @@ class FileSystem {
 // Returns the process-wide FileSystem that accesses the real disk.
 FileSystem& PosixFileSystem();
 
-// Checks that `bytes` can be written to the disk that holds `path`, and returns ResourceExhausted
-// if not. The check keeps a reserve for the member's next WAL segment and RocksDB flush. Call this
+// Returns ResourceExhausted unless the disk that holds `path` has `bytes` of free space, plus a
+// reserve of 96 MiB. The reserve is for the member's next WAL segment and RocksDB flush. Call this
 // function before optional work that could fill the disk.
 Status CheckFreeSpace(FileSystem& fs, const std::string& path, uint64_t bytes = 0);
 // Returns the content of a file. Returns NotFound if the file does not exist, and ResourceExhausted

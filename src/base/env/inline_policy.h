@@ -32,13 +32,15 @@ class AdaptiveSpin {
   int hits_ = 0;
 };
 
-// Limits how often an event loop is handed from its primary thread to its standby (spare) thread. A
-// handoff lets the primary thread run a blocking task itself instead of waking the task's thread.
-// The handoff saves time only if the standby thread stays asleep because no events arrive.
+// Limits how often an event loop's primary thread hands the loop over to a spare thread. The
+// primary thread does so in order to run a blocking task itself, which avoids waking the task's
+// thread. This "handoff" gains nothing if an event arrives meanwhile, because the spare thread must
+// then be woken instead.
 //
-// The limit is a budget of points. A handoff earns 1 point if the standby thread stays asleep, and
-// costs kDisturbance points otherwise. At 0 points, the next kAttemptsMin handoffs are refused. The
-// number of refusals doubles each time the budget runs out again, up to kAttemptsMax.
+// The class keeps a budget of points. A handoff earns 1 point if the spare thread stays asleep, and
+// costs kDisturbance points if the spare thread wakes up. At 0 points, the next kAttemptsMin
+// handoffs are refused. The number of refusals doubles each time the budget runs out again, up to
+// kAttemptsMax.
 class HandoffBudget {
  public:
   static constexpr int kMax = 64;
@@ -46,8 +48,9 @@ class HandoffBudget {
   static constexpr int kAttemptsMin = 32;
   static constexpr int kAttemptsMax = 4096;
 
-  // Returns true if the budget allows handing the event loop to the standby (spare) thread now. An
-  // empty budget refuses `attempts_needed_` calls, and is then refilled to half of kMax.
+  // Returns true if the event loop may be handed over to its spare thread now, which requires
+  // points in the budget (`left_`). Once the points run out, the next `attempts_needed_` calls
+  // return false. The budget is then refilled to half of kMax.
   bool Allows() {
     if (left_ == 0 && ++attempts_ > attempts_needed_) {
       attempts_ = 0;
@@ -56,8 +59,9 @@ class HandoffBudget {
     }
     return left_ > 0;
   }
-  // Updates the budget after the event loop was lent to the standby (spare) thread. `disturbed` is
-  // true if the standby thread had to wake up to handle events, which makes the handoff a loss.
+  // Records the outcome of handing the event loop over to its spare thread. `disturbed` is true if
+  // the spare thread had to wake up. A disturbed handoff saved no time and lowers the budget, while
+  // any other handoff raises the budget.
   void Record(bool disturbed) {
     left_ = std::clamp(left_ + (disturbed ? -kDisturbance : 1), 0, kMax);
     if (left_ == kMax) {
@@ -67,7 +71,7 @@ class HandoffBudget {
 
  private:
   int left_ = kMax / 2;
-  int attempts_ = 0;  // The number of Allows() calls that were refused since `left_` reached 0.
+  int attempts_ = 0;  // How often Allows() has returned false since the budget (`left_`) ran out.
   int attempts_needed_ = kAttemptsMin;
 };
 

@@ -69,9 +69,9 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
       const InlineRunner inline_runner;
       wait_ms = body_.RunTurn({events.data(), n});
     }
-    // Shut down the standby thread, which is this event loop's spare thread. It sleeps through all
-    // events until SetStandbyActive(true) is called. After that call, Wake() can wake it, and it
-    // sees `stop_` and exits.
+    // Shut down this event loop's spare thread, `standby_`. The spare thread ignores all events
+    // while it is inactive, so activate it first. Wake() then wakes the spare thread, which sees
+    // `stop_` and exits.
     SetStandbyActive(true);
     body_.Wake();
     standby_.join();
@@ -92,9 +92,9 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
       disturbed_.store(true);
       wait_ms = body_.RunTurn({events.data(), n});
       if (!standby_active_.load()) {
-        // Wake the event loop's primary thread so that it recomputes its epoll timeout. That thread
-        // resumed running the loop during the RunTurn() above, so it may be sleeping with an
-        // outdated timeout.
+        // This spare thread was still in RunTurn() when the primary thread took the event loop
+        // back. The primary thread may therefore be sleeping with an outdated epoll timeout. Wake
+        // it, so that it recomputes the timeout.
         body_.Wake();
       }
     }
@@ -142,9 +142,9 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
     standby_active_.store(on);
     epoll_event event{};
     event.events = on ? uint32_t{EPOLLIN} : 0;
-    // Make `standby_epoll_` start or stop watching `epoll_`. The standby (spare) thread sleeps on
-    // `standby_epoll_`, so this decides whether the event loop's events wake that thread. Events
-    // that are already pending wake it at once.
+    // Turn the delivery of events to the event loop's spare thread on or off. The spare thread
+    // sleeps on `standby_epoll_`, and wakes up only if `standby_epoll_` watches `epoll_`. When
+    // delivery is turned on, any pending event wakes the spare thread at once.
     MS_CHECK(::epoll_ctl(standby_epoll_, EPOLL_CTL_MOD, epoll_, &event) == 0);
   }
 
@@ -162,8 +162,8 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
 
   std::atomic<bool> stop_{false};
   std::atomic<bool> standby_active_{false};
-  // True if the standby (spare) thread has woken up and run the event loop since the last
-  // TakeOver().
+  // True if the spare thread had to wake up while it was standing in for the primary thread.
+  // `budget_` uses this flag to judge whether handing over the event loop was worthwhile.
   std::atomic<bool> disturbed_{false};
   std::thread standby_, primary_;
 };
@@ -177,8 +177,8 @@ InlineRunner::~InlineRunner() {
     return;
   }
   // Run the queued tasks on this thread, starting with the tasks that cannot block. A running task
-  // may queue more tasks, so stop after kRunsMax runs. Any remaining tasks are woken on their own
-  // threads.
+  // may queue more tasks, so run at most kRunsMax of them here. Leave each remaining task to its
+  // own thread.
   for (int runs = 0; !offers.cpu_only.empty() || !offers.may_block.empty(); ++runs) {
     const std::shared_ptr<InlineTask> next =
         PopFront(offers.cpu_only.empty() ? &offers.may_block : &offers.cpu_only);

@@ -2,8 +2,9 @@
 // other thread. This lowers latency, because waking a thread takes longer than handling a single
 // request.
 //
-// Role        The tasks of an Executor and the network event loops implement InlineTask. Their
-//             threads create an InlineRunner around each unit of work.
+// Role        Two kinds of objects implement InlineTask: Executor tasks and network event loops.
+//             The thread of each such object creates an InlineRunner for each iteration of its main
+//             loop.
 // Invariants  I1 A task that Offer() accepts is either run inline or woken on its own thread.
 //             I2 Tasks that only use the CPU run before tasks that may block.
 // Threads     An InlineRunner is used only by the thread that created it, and runs tasks on that
@@ -29,8 +30,8 @@ namespace mainstay {
 // may do it directly, instead of waking the task's own thread.
 enum class Cost : uint8_t {
   kUnbounded,  // The work is large or of unknown size, and must run on the task's own thread.
-  // The work is small but may wait for the disk. The submitting thread may do such work only while
-  // a spare thread runs the submitter's event loop (see InlineRunner::Standby).
+  // The work is small but may wait for the disk. An event loop thread may do such work itself, but
+  // only if a spare thread keeps its event loop running meanwhile (see InlineRunner::Standby).
   kMayBlock,
   // The work takes microseconds. It does no disk I/O and takes no lock that is held during I/O.
   kCpuOnly,
@@ -41,7 +42,7 @@ enum class Cost : uint8_t {
 class InlineTask {
  public:
   virtual ~InlineTask() = default;
-  // Does the pending work on the calling thread.
+  // Does the task's pending work on the calling thread, instead of on the task's own thread.
   virtual void RunInline() = 0;
   // Wakes the task's own thread, which then does the pending work.
   virtual void RunOnOwnThread() = 0;
@@ -92,8 +93,8 @@ class InlineRunner {
 // the loop in the meantime.
 class LoopThreads {
  public:
-  // The event loop's logic. Both threads of LoopThreads may call these methods concurrently, so the
-  // implementation must do its own locking.
+  // The interface to the event loop's logic. The loop's primary thread and its spare thread may
+  // call these methods concurrently, so the implementation must do its own locking.
   class Body {
    public:
     virtual ~Body() = default;

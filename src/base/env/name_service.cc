@@ -85,8 +85,9 @@ class DnsNameService : public NameService {
     // Try each DNS query twice, as glibc does.
     options.tries = 2;
     ares_channel channel = nullptr;
-    // Pass ARES_OPT_FLAGS so that c-ares uses `options.flags`, which is 0. The default flags differ
-    // between c-ares versions, and newer versions would enable EDNS.
+    // Turn off all optional c-ares features by passing ARES_OPT_FLAGS with `options.flags` = 0.
+    // This makes all c-ares versions behave alike. By default, newer versions would enable DNS
+    // extensions (EDNS).
     const int opened = ares_init_options(&channel, &options, ARES_OPT_TRIES | ARES_OPT_FLAGS);
     const std::unique_ptr<ares_channeldata, void (*)(ares_channel)> owned(channel, ares_destroy);
     if (opened != ARES_SUCCESS ||

@@ -82,12 +82,12 @@ class Closer {
     const int file = ::open(self.c_str(), O_RDWR | O_CLOEXEC);
     ::close(next.fd);
     off_t left = next.bytes;
-    // Truncate the deleted file step by step, unless a reader still has it open. To test for
-    // readers, take and release a write lease (F_SETLEASE), which the kernel grants only to a
-    // file's sole user.
+    // Truncate the deleted file step by step, unless a reader still has it open. To detect readers,
+    // briefly take a Linux file lease (F_SETLEASE). The kernel grants a write lease only if nobody
+    // else has the file open.
     //
-    // The kernel sends a signal if the file is opened during the lease. F_SETSIG selects the
-    // harmless SIGURG, because the default SIGIO would kill the process.
+    // If someone opens the file while this process holds the file lease, the kernel sends a signal.
+    // F_SETSIG selects the harmless SIGURG, because the default SIGIO would kill the process.
     if (::fcntl(file, F_SETSIG, SIGURG) == 0 && ::fcntl(file, F_SETLEASE, F_WRLCK) == 0 &&
         ::fcntl(file, F_SETLEASE, F_UNLCK) == 0) {
       while (left > 0) {
@@ -212,8 +212,9 @@ class PosixFile : public File {
     return ::ftruncate(fd_, static_cast<off_t>(size)) == 0 ? absl::OkStatus() : Fail("truncate");
   }
   Status Preallocate(uint64_t size) override {
-    // Block SIGPROF, which the CPU profiler sends every 10 ms. On tmpfs, any signal interrupts
-    // posix_fallocate() and undoes the whole allocation.
+    // Block the CPU profiler's signal, SIGPROF, during the allocation. On tmpfs, any signal
+    // interrupts posix_fallocate() and undoes its work. With a SIGPROF every 10 ms, a large
+    // allocation would never finish.
     sigset_t profiling, before;
     sigemptyset(&profiling);
     sigaddset(&profiling, SIGPROF);

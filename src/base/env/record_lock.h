@@ -8,8 +8,8 @@
 
 namespace mainstay {
 
-// Returns true if another process holds a record lock on any part of the file. Does not lock the
-// file. Thread-safe.
+// Returns true if another process holds an fcntl() lock on any part of the file, as a running etcd
+// does on its WAL files. Does not lock the file. Thread-safe.
 StatusOr<bool> HasRecordLock(const std::string& path);
 
 }  // namespace mainstay

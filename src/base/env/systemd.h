@@ -1,7 +1,7 @@
 // Sends the readiness notification and journal entries to systemd. Each message is one datagram on
 // a Unix socket.
 //
-// Threads     Both functions are thread-safe. They block for up to five seconds if the receiver's
+// Threads     All functions are thread-safe. They block for up to five seconds if systemd's receive
 //             queue is full.
 // Limits      A journal line is truncated to 128 KiB, so that it fits in a default socket buffer.
 // Sources     sd_notify(3), and "Native Journal Protocol" in systemd's documentation.

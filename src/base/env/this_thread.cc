@@ -29,7 +29,7 @@ struct SchedulingAttributes {
 constexpr uint64_t kShortTimeSliceNs = 100 * 1000;  // The shortest time slice that Linux allows.
 constexpr std::chrono::milliseconds kYieldMax{20};
 
-// Returns how often the calling thread has been preempted.
+// Returns the number of times that the calling thread has been preempted.
 long Preemptions() {
   struct rusage used{};
   ::getrusage(RUSAGE_THREAD, &used);

@@ -40,9 +40,9 @@ class Flag {
 // Runs one Task, normally on the task's own thread. While that thread sleeps, the caller of Wake()
 // may run the task instead.
 //
-// A wake-up cannot be lost. RunOnOwnThread() raises `work_` and then reads `sleeps_`. Sleep() sets
-// `sleeps_` and then reads `work_`. At least one of the two threads therefore sees the other's
-// write.
+// The task's thread cannot miss a wake-up. A thread that submits work sets `work_` and then reads
+// `sleeps_`. Before sleeping, the task's thread sets `sleeps_` and then reads `work_`. So either
+// the submitter sees the sleeper and wakes it, or the task's thread sees the work and stays awake.
 class Runner : public InlineTask, public std::enable_shared_from_this<Runner> {
  public:
   Runner(Task& task, Clock& clock) : task_(&task), clock_(clock) {}
@@ -78,12 +78,11 @@ class Runner : public InlineTask, public std::enable_shared_from_this<Runner> {
 };
 
 void Runner::Wake() {
-  // If the task's own thread is asleep, try to run the task on the calling thread, which saves a
-  // wake-up. Offer() queues the task for that purpose. In all other cases, let the task's own
-  // thread do the work.
+  // If the task's own thread is asleep, avoid waking it: ask Offer() to run the task on the calling
+  // thread shortly. If the task's thread is awake or Offer() declines, leave the work to the task's
+  // thread.
   //
-  // Offer() leaves `work_` unset, so a later Wake() can still wake the task's own thread. Reading
-  // `task_` needs no lock, because `task_` is cleared only when the caller's TaskHandle is
+  // Reading `task_` needs no lock, because `task_` is cleared only when the caller's TaskHandle is
   // destroyed.
   if (!sleeps_.load() || !InlineRunner::Offer(shared_from_this(), task_->cost())) {
     RunOnOwnThread();

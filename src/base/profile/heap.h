@@ -1,10 +1,10 @@
-// Heap profiles of the memory in use. They come from jemalloc, which samples one allocation per 512
-// KiB allocated on average.
+// Creates heap profiles, which show the memory in use. The data comes from jemalloc, which on
+// average records one sample for every 512 KiB allocated.
 //
-// Threads     Both functions are thread-safe. HeapProfile() reads the binary and its shared
+// Threads     All functions are thread-safe. HeapProfile() reads the binary and its shared
 //             libraries from disk to find function names.
-// Errors      Both return FailedPrecondition unless the allocator is jemalloc with the option
-//             "prof:true".
+// Errors      All functions return FailedPrecondition unless the allocator is jemalloc with the
+//             option "prof:true".
 #pragma once
 
 #include <string>

@@ -49,9 +49,9 @@ std::vector<Element> ReadElfTable(std::ifstream& file, uint64_t offset, uint64_t
   return elements;
 }
 
-// Looks up the function name of each address in `*names`, using the ELF symbol tables of the
-// segment's file. All addresses are resolved in one pass, whereas absl::Symbolize() needs one pass
-// per address.
+// Fills in the function name for each address in `*names`. Reads the ELF symbol tables of the
+// binary or shared library that `segment` was loaded from. absl::Symbolize() is not used, because
+// it would scan the tables once per address instead of once in total.
 void NameFromSymbolTables(const CodeSegment& segment, FunctionNames* names) {
   std::ifstream file(segment.is_program ? kOwnProgram : segment.path, std::ios::binary);
   const auto head = ReadElfTable<Elf64_Ehdr>(file, 0, sizeof(Elf64_Ehdr));

@@ -1,7 +1,7 @@
 // Maps code addresses of this process to function names, using the ELF symbol tables of the binary
 // and its shared libraries.
 //
-// Threads     Both functions are thread-safe. NameFunctions() reads from disk.
+// Threads     All functions are thread-safe. NameFunctions() reads from disk.
 // Errors      An address without a symbol is named after its file, as in "[libc.so.6]".
 #pragma once
 

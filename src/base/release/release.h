@@ -1,6 +1,6 @@
-// Mainstay's version and the Git commit that it was built from. The build generates the
-// definitions. They are in a separate small library, so that a new commit does not cause anything
-// else to be recompiled.
+// Declares Mainstay's version and the Git commit that it was built from. The build generates a
+// small separate library that defines both constants, so that a new commit causes nothing else to
+// be recompiled.
 #pragma once
 
 namespace mainstay::release {

@@ -86,8 +86,9 @@ void Merge(std::string_view bytes, pb::Message* out) {
 constexpr int kLegacyDepthMax = 1 + 2 * 128 + 2;
 
 bool MergeLegacy(std::string_view bytes, int depth, pb::Message* out) {
-  // Early Mainstay versions ignored the bits of a varint beyond 64. Use CodedInputStream, which
-  // does the same, instead of WireReader, which rejects such varints.
+  // This function must decode exactly as early Mainstay versions did, and they ignored the excess
+  // bits of a varint longer than 64 bits. CodedInputStream ignores those bits too, whereas
+  // WireReader would reject the varint.
   pb::io::CodedInputStream in(reinterpret_cast<const uint8_t*>(bytes.data()),
                               static_cast<int>(bytes.size()));
   const auto rest = [&] { return bytes.substr(static_cast<size_t>(in.CurrentPosition())); };
@@ -138,10 +139,10 @@ bool Parse(const Schema& schema, std::string_view bytes, pb::Message* out) {
   if (!Readable(form) || bytes.size() > INT_MAX) {
     return false;
   }
-  // Try protobuf's fast generated parser if the input is canonical, meaning encoded as protobuf's
-  // C++ classes would encode it. On other input, the generated parser may disagree with Go, so use
-  // Merge(). Merge() is also the fallback beyond the generated parser's limit of 100 nesting
-  // levels.
+  // Use protobuf's fast generated parser only for canonical input, which is input encoded exactly
+  // as the C++ library would encode it. On other input, that parser may disagree with Go's, so use
+  // the handwritten Merge(). Also use Merge() if the generated parser fails, which happens beyond
+  // 100 nesting levels.
   if (form != Form::kCanonical ||
       !out->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
     out->Clear();

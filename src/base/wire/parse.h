@@ -2,8 +2,8 @@
 // the same values as Go's protobuf library, which etcd uses. Use it instead of ParseFromString(),
 // which differs from Go on some inputs.
 //
-// Invariants  Unknown fields are dropped, so a parsed message serializes to canonical form (see
-//             schema.h).
+// Invariants  Unknown fields are dropped. Serializing a parsed message therefore always gives the
+//             one standard ("canonical") encoding that schema.h defines.
 // Threads     All functions are thread-safe.
 // Limits      Messages may be nested at most kDepthMax levels deep.
 #pragma once
@@ -40,9 +40,10 @@ Buffer Serialize(const google::protobuf::Message& message);
 // classes produce (see schema.h). REQUIRES: Readable(schema.Inspect(bytes)).
 Buffer Canonicalize(const Schema& schema, std::string_view bytes);
 
-// Like Canonicalize(), but decodes `bytes` by the rules of early Mainstay versions (up to commit
-// 478a9be). Those versions wrote client requests to the Raft log unchanged, so their log entries
-// must still be decoded by the same rules. Returns nullopt if those versions rejected the input.
+// Re-encodes a request from an old Raft log entry in canonical form, like Canonicalize(). Early
+// Mainstay versions (up to commit 478a9be) logged client requests unchanged and decoded them by
+// different rules. This function applies those old rules, so that the entry keeps its meaning.
+// Returns nullopt if the old rules reject `bytes`.
 //
 // The old rules differ in three ways. Wire types are not checked. Varint bits beyond 64 are
 // ignored. If a submessage occurs twice, the second occurrence replaces the first instead of being

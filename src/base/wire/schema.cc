@@ -158,8 +158,9 @@ class Schema::Inspector {
     }
   }
 
-  // Returns true if `value` is within the range of the field type `kind`. An out-of-range value
-  // makes the message non-canonical, because decoding and re-encoding would change the value.
+  // Returns true if `value` is within the range of the field type `kind`. For example, a bool must
+  // be 0 or 1. Protobuf decodes an out-of-range value but never produces one, so such a value marks
+  // the encoding as non-canonical.
   static bool Fits(Kind kind, uint64_t value) {
     switch (kind) {
       case Kind::kInt32:

@@ -29,10 +29,11 @@ namespace mainstay::wire {
 
 // The maximum nesting depth that Go's protobuf library accepts, counting the outermost message.
 inline constexpr size_t kGoDepthMax = 10'000;
-// The maximum nesting depth of protobuf messages that Mainstay accepts. The limit is lower than
-// Go's, so that the recursive decoders cannot overflow the stack. The sum counts 2 levels for the
-// Raft entry and its transaction, 2 for each of 1,024 nested transactions, and 2 for the innermost
-// operation.
+// The maximum nesting depth of protobuf messages that Mainstay accepts. It is lower than Go's
+// limit, so that the recursive decoders cannot overflow the stack.
+//
+// The value allows 1,024 nested transactions, which take 2 levels each. The Raft entry and its
+// outermost transaction take 2 more levels, and so does the innermost operation.
 inline constexpr size_t kDepthMax = 2 + 2 * 1024 + 2;
 
 // The maximum number of protobuf fields in a client request. The limit keeps one request from
@@ -50,8 +51,8 @@ enum class Form : uint8_t {
   kIrregular,  // Valid, but encoded differently than protobuf's C++ classes would encode it.
   // Valid, but nested deeper than kDepthMax, or has more fields than the caller allows.
   kTooComplex,
-  // Each of the following values stands for one error with which Go's protobuf decoder rejects a
-  // message.
+  // The message is invalid. Each of the following values corresponds to one error of Go's protobuf
+  // decoder.
   kMalformed,
   kInvalidUtf8,
   kRecursionLimit,
@@ -69,9 +70,9 @@ class Schema {
   static const Schema& Of(const google::protobuf::Descriptor& type);
   static const Schema& Named(std::string_view full_name);
 
-  // Checks whether `bytes` is a valid message of this type, and whether its encoding is canonical.
-  // Returns kTooComplex if the message has more than `fields_max` fields and list elements, counted
-  // over all nesting levels.
+  // Checks whether `bytes` is a valid message of this type. Also checks whether it is canonical,
+  // meaning encoded exactly as protobuf's C++ library would encode it. Returns kTooComplex if the
+  // message has more than `fields_max` fields and list elements, counted over all nesting levels.
   Form Inspect(std::string_view bytes, size_t fields_max = SIZE_MAX) const;
   // Returns the schema of the submessage in field `number`, or null if there is no such message
   // field.

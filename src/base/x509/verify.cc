@@ -130,11 +130,11 @@ struct ChainSearch {
                   *(culprit != nullptr ? culprit : links[0].get()));
   }
 
-  // Works around an OpenSSL limitation. OpenSSL mistakes a leaf certificate for self-signed if the
-  // leaf has its CA's subject and no key identifier. This function checks directly that the CA
-  // certificate `anchor` has signed the leaf. OpenSSL then verifies each of the two certificates
-  // separately. A CA with name constraints is rejected, because separate checks cannot enforce
-  // them.
+  // Verifies a leaf certificate that has the same subject as its CA certificate, `anchor`. Without
+  // a key identifier, OpenSSL would mistake such a leaf for self-signed. This function therefore
+  // checks the leaf's signature itself, and then lets OpenSSL verify each certificate on its own.
+  //
+  // A CA with name constraints is rejected, because OpenSSL enforces them only on a whole chain.
   Verdict TryWithSameSubject(const Certificate& anchor) const {
     X509* const leaf = presented[0].get();
     int bits = 0;
@@ -151,9 +151,10 @@ struct ChainSearch {
     return out;
   }
 
-  // Checks the key usage and CA flag of each certificate in the chain. This follows Go's rules
-  // instead of OpenSSL's purpose checks. Go checks only the extended key usage, and accepts the
-  // usage "any". Go also requires every X.509 v3 issuer certificate to be marked as a CA.
+  // Checks each certificate in the chain by two rules of Go's crypto/x509, which replace OpenSSL's
+  // purpose checks:
+  // 1. If a certificate lists extended key usages, they must include `usage` or "any".
+  // 2. An issuer's certificate must be marked as a CA, unless it is an X.509 v1 certificate.
   Verdict CheckChain(const STACK_OF(X509) * chain) const {
     Verdict out;
     for (int i = 0; i < sk_X509_num(chain); ++i) {
@@ -183,8 +184,8 @@ Verdict CheckSerials(const Policy& policy, std::span<const Certificate> presente
     if (serial.type == V_ASN1_NEG_INTEGER) {
       return {X509_V_ERR_CERT_REJECTED, "x509: negative serial number"};
     }
-    // As in etcd, a certificate counts as revoked if its serial number is on the list, regardless
-    // of which CA issued it.
+    // As in etcd, a certificate counts as revoked if its serial number is on a revocation list,
+    // regardless of which CA issued the certificate.
     if (const std::string text = SerialText(serial); policy.revoked_serials.contains(text)) {
       return {X509_V_ERR_CERT_REVOKED, "transport: certificate serial " + text + " revoked"};
     }
@@ -258,9 +259,10 @@ Verdict VerifyOwn(const Policy& policy, std::span<const Certificate> chain, std:
     const Verdict serials = CheckSerials(policy, chain);
     out = {serials.error, serials.reason, out.valid};
   } else {
-    // Verification failed, but the caller still needs the period in which all certificates of
-    // `chain` are valid. Compute that period here. If the CA is unknown and a certificate is also
-    // outside its validity dates, report the date error.
+    // Verification failed, but the result must still report the period in which all certificates of
+    // `chain` are valid, so compute that period. VerifyOwn() also checks the dates of a chain from
+    // an unknown CA. If such a chain is not valid at `now`, report that error instead of the
+    // unknown CA.
     Period valid;
     for (const Certificate& link : chain) {
       valid = Overlap(valid, ValidityOf(*link));

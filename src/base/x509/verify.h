@@ -3,9 +3,9 @@
 // Role        Listeners, peer connections and the client library all use this code. OpenSSL builds
 //             the chain and checks signatures, dates and constraints. Trust anchors, key usage and
 //             names follow the rules of Go's crypto/x509, which etcd uses.
-// Invariants  A Verdict depends only on the arguments. It stays correct while the policy is
-//             unchanged and the time is within Verdict::valid. TLS session resumption relies on
-//             this.
+// Invariants  The result of a verification (Verdict) depends only on the arguments. A resumed TLS
+//             session can therefore reuse the result, as long as the policy is unchanged and the
+//             time is within Verdict::valid.
 // Threads     All functions are thread-safe.
 // Limits      As in Go, RSA keys must have at least 1,024 bits, and SHA-1 signatures are rejected.
 #pragma once
