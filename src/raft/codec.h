@@ -29,8 +29,8 @@ inline constexpr size_t kDecodedMembersMax = 1024;
 
 // Returns the exact size of the encoded entry.
 size_t EntrySize(const Entry& entry);
-// Encodes the entry at `to`, which must have space for EntrySize(entry) bytes. Returns the end of
-// the output.
+// Writes the encoded entry to the buffer `to`, which must have space for EntrySize(entry) bytes.
+// Returns a pointer past the written bytes.
 char* PutEntry(char* to, const Entry& entry);
 
 // Each Append function appends the encoding of its second argument to `*to`.
@@ -43,7 +43,7 @@ void AppendSnapshotMeta(std::string* to, const SnapshotMeta& meta);
 void AppendSnapshot(std::string* to, const Snapshot& snapshot);
 void AppendMessage(std::string* to, const Message& message);
 
-// Each Encode function returns the encoding in a Buffer of exactly that size.
+// Each Encode function returns the encoding of its argument in a new Buffer.
 Buffer EncodeEntry(const Entry& entry);
 Buffer EncodeConfChange(const ConfChange& change);
 Buffer EncodeConfChangeV2(const ConfChangeV2& change);

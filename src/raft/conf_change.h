@@ -2,9 +2,9 @@
 // membership change to them. A joint configuration has two sets of voters, outgoing and incoming,
 // and every decision needs a majority of each.
 //
-// Invariants  CheckConfig() enforces these. A learner is not a voter. Each member of learners_next
-//             is an outgoing voter and not an incoming one. Only a joint configuration may have
-//             learners_next or auto_leave.
+// Invariants  A learner is not a voter. Each member of learners_next is an outgoing voter and not
+//             an incoming one. Only a joint configuration may have learners_next or auto_leave.
+//             CheckConfig() checks these rules.
 // Errors      An invalid change yields FailedPrecondition. The result is deterministic, so all
 //             members reject the same changes.
 // Sources     Raft thesis 4.1 (single-server changes) and 4.3 (joint consensus). The rules for
@@ -45,9 +45,9 @@ Status CheckConfig(const Config& config);
 // Returns the configuration that results from applying `change` to `config`.
 StatusOr<Config> ChangeConfig(const Config& config, const ConfChangeV2& change);
 
-// Like ChangeConfig(), but for a ConfState. The store uses this function to track the configuration
-// as of its applied index. The configuration in raft::Core can be newer, because Core adopts a
-// snapshot's configuration before the store has installed the snapshot.
+// Like ChangeConfig(), but for a ConfState. The key-value store uses this function to maintain its
+// own copy of the configuration, as of its applied index. It cannot use raft::Core's configuration,
+// which is newer while a snapshot is being installed.
 StatusOr<ConfState> ChangeConfState(const ConfState& state, const ConfChangeV2& change);
 
 // Returns nullopt if `change` does not start joint consensus. Otherwise returns true if the leader

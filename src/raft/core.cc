@@ -40,9 +40,9 @@ Core::Core(const CoreOptions& options, InitialState initial)
   StatusOr<Config> config = FromConfState(initial.conf_state);
   MS_CHECK_MSG(config.ok(), std::string(::mainstay::Message(config.status())));
   config_ = *std::move(config);
-  // Adopt the term of the last log entry if the hard state has a lower term. The hard state can lag
-  // after a crash, because the store may apply entries before the WAL is synced (see
-  // CoreOptions::apply_before_persisted).
+  // Adopt the term of the last log entry if the hard state has a lower term. This can happen after
+  // a crash, if the store had applied entries that were not yet synced to the WAL. The log then
+  // ends at the store's last applied entry, while the hard state comes from the outdated WAL.
   term_ = std::max(term_, log_.last_id().term);
   if (term_ != initial.hard_state.term) {
     vote_ = kNoMember;

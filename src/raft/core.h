@@ -6,8 +6,8 @@
 //     Output out = core.TakeOutput();
 //     send, persist and apply what `out` contains, and repeat
 //
-// Work is batched per TakeOutput(). All new proposals share the append messages to each peer, and
-// all new reads share one ReadIndex round.
+// The core batches the inputs between two TakeOutput() calls. New proposals are sent together in
+// the same append messages, and one round of heartbeats confirms all new linearizable reads.
 //
 // Invariants  CheckInvariants() lists the invariants. Tests call it after every step.
 // Threads     Core is not thread-safe. In the server, the "raft" thread drives it.
@@ -49,8 +49,8 @@ class Core {
   // meets the conditions documented in InitialState.
   Core(const CoreOptions& options, InitialState initial);
 
-  // Advances the logical clock by one tick. All timeouts in CoreOptions are measured in ticks. A
-  // tick can make a leader send heartbeats, and a follower start an election (Raft paper 5.2).
+  // Advances the logical clock by one tick. All timeouts in CoreOptions are measured in ticks. On a
+  // tick, a leader may send heartbeats, and a follower may start an election (Raft paper 5.2).
   void Tick();
   // Processes a message from another member. A stale message or an unknown sender is not an error.
   // Any response appears in a later Output. Source: Raft paper, figure 2.
@@ -85,13 +85,13 @@ class Core {
   void TransferLeader(MemberId to);
   // Makes a leader become a follower without choosing a successor. Does nothing in other roles.
   void StepDown();
-  // Sets whether this member may become leader. Passing false also makes a leader step down. The
-  // member still replicates entries and votes. Pass false when the member's Raft log is intact but
-  // its key-value store may be corrupt.
+  // Sets whether this member may become leader. Pass false when the member's key-value store may be
+  // corrupt but its Raft log is intact. If the member is the leader, it then steps down. It can
+  // still vote and receive entries.
   void SetMayLead(bool may_lead);
   // Makes this member rejoin the cluster safely after losing part of its WAL (see recovery.cc). The
-  // lost part may have held votes or acknowledged entries. The member therefore neither votes nor
-  // campaigns until it has caught up with a leader.
+  // member may have forgotten a vote that it cast, or entries that it acknowledged. It therefore
+  // neither votes nor campaigns until it has caught up with a leader.
   void BeginRecovery();
   // Returns true from BeginRecovery() until this member has caught up with a leader.
   bool recovering() const { return recovery_ != Recovery::kNone; }
@@ -109,12 +109,13 @@ class Core {
   // effect when it is applied and not when it is appended (compare Raft thesis, chapter 4).
   //
   // Returns FailedPrecondition, and changes nothing, if the change is invalid for the current
-  // configuration. A change is skipped if a received snapshot already includes it. To reject a
-  // change, the caller sets the change's node ID to kNoMember.
+  // configuration. Does nothing if the current configuration came from a snapshot that already
+  // includes the change. As in etcd, the caller can turn a change into a no-op by setting its node
+  // ID to kNoMember.
   StatusOr<ConfState> ApplyConfChange(Index index, const ConfChangeV2& change);
-  // Returns true if this member can replace its key-value store with a snapshot and still keep its
-  // Raft log. `meta` identifies the snapshot's last entry. That entry must be in this member's log,
-  // committed, and at or after the applied index.
+  // Returns true if this member can replace its key-value store with the snapshot `meta` and still
+  // keep its Raft log. That is possible if the snapshot's last entry is in the log, is committed,
+  // and is not older than the applied index.
   bool FitsStore(const SnapshotMeta& meta) const;
   // Reports that the caller has replaced the key-value store with a snapshot but has kept the Raft
   // log. The snapshot includes all entries up to meta.index, so Core no longer returns those
@@ -125,36 +126,35 @@ class Core {
   // the WAL again. Does nothing if they are already discarded. Source: Raft paper, section 7.
   // REQUIRES: `index` has been applied.
   void CompactLog(Index index);
-  // Supplies the entries that the caller has read from the WAL in response to `request`. The
-  // entries must begin at request.first. Pass an empty list if entries for a follower are deleted
-  // or unreadable. Core then requests a snapshot for that follower.
+  // Passes to Core the entries that the caller has read from the WAL for `request`. The entries
+  // must begin at request.first. If the entries are meant for a follower and cannot be read, pass
+  // an empty list. Core then requests a snapshot for that follower instead.
   void LogRead(const LogRequest& request, std::vector<Entry> entries);
 
   // ---- Reports from the transport
 
-  // Sends `snapshot` in a kSnap message to `to`, a peer that was listed in
-  // Output::snapshot_requests. The peer receives no entries until it acknowledges the snapshot or
-  // ReportSnapshot() is called. Does nothing if the core no longer needs a snapshot for that peer.
-  // Source: Raft paper, section 7.
+  // Sends `snapshot` to a peer that was listed in Output::snapshot_requests (Raft paper, section
+  // 7). The leader then sends no entries to the peer until the peer acknowledges the snapshot or
+  // ReportSnapshot() is called. Does nothing if the peer no longer needs a snapshot.
   // REQUIRES: this member has applied the snapshot's index, and the snapshot's conf_state is the
   // configuration at that index.
   void SendSnapshot(MemberId to, Snapshot snapshot);
-  // Reports whether a snapshot was delivered to `peer`. Also call it with `ok` = false if the
-  // snapshot could not be created. The leader then waits for the peer's next response before it
-  // sends more. This corresponds to etcd's RawNode.ReportSnapshot().
+  // Reports whether a snapshot was delivered to `peer`, like etcd's RawNode.ReportSnapshot(). Also
+  // pass `ok` = false if the snapshot could not be created. After success or failure, the leader
+  // pauses replication to the peer until the peer's next response.
   void ReportSnapshot(MemberId peer, bool ok);
   // Reports that a message to `peer` could not be delivered. A leader then stops pipelining entries
   // to the peer until it has found out which entries the peer has. This corresponds to etcd's
   // RawNode.ReportUnreachable().
   void ReportUnreachable(MemberId peer);
-  // Reports a new connection to `peer`. A leader may still be probing for the index at which the
-  // peer's log matches. In that case, the leader sends the next probe now instead of waiting for a
+  // Reports a new connection to `peer`. If this member is the leader and is still probing how much
+  // of the log the peer has, it sends the next probe now. Normally the next probe would wait for a
   // heartbeat response.
   void ReportConnected(MemberId peer);
   // Reports that the connection to `peer` was reset or refused. If `peer` is the leader, this
-  // member assumes that the leader is down. This member then stops ignoring vote requests and
-  // campaigns early. To avoid split votes, the remaining voter with the lowest ID campaigns after 1
-  // tick, and each further voter 2 ticks later.
+  // member assumes that the leader is down. It then accepts vote requests at once, and campaigns
+  // before its normal election timeout. To avoid split votes, the remaining voters campaign in
+  // order of ID, after 1, 3, 5, ... ticks.
   void ReportDisconnected(MemberId peer);
 
   // ---- Results
@@ -294,9 +294,9 @@ class Core {
   SeededJitter jitter_;
   Log log_;
   Config config_;
-  // The log index of the last complete configuration that was loaded, at startup or from a
-  // snapshot. ApplyConfChange() skips changes up to this index, because `config_` already includes
-  // them.
+  // The log index as of which `config_` was loaded, either at startup or from a snapshot. The
+  // loaded configuration already includes every membership change up to this index, so
+  // ApplyConfChange() skips those changes.
   Index config_index_;
   Role role_ = Role::kFollower;
   Term term_;

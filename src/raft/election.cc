@@ -53,9 +53,9 @@ void Core::StartElection(bool pre_vote, bool transfer) {
   SetLeader(kNoMember);
   ResetTimers();
   if (early) {
-    // Shorten the election timeout, so that a failed pre-vote is retried soon. This member is
-    // campaigning because its connection to the leader broke. The other members ignore the pre-vote
-    // until they also notice that the leader is gone.
+    // This member is campaigning because its connection to the leader broke. The other members may
+    // not have noticed the leader's failure yet, and would then ignore this pre-vote. Shorten the
+    // election timeout, so that the pre-vote is retried soon.
     const auto soon = static_cast<int>(2 * config_.voters.All().size());
     election_timeout_ = std::min(election_timeout_, soon);
   }
@@ -103,8 +103,9 @@ void Core::HandleVoteRequest(const Message& message) {
     response.reject = true;
     Send(std::move(response));
     if (role_ == Role::kFollower && free_to_vote) {
-      // Campaign soon instead of waiting for the full election timeout. The candidate was probably
-      // rejected for an outdated log, so this member has a better chance to win.
+      // This member has just rejected the candidate, probably because the candidate's log is older
+      // than its own. This member is then more likely to win an election, so campaign soon instead
+      // of waiting for the full election timeout.
       Voters rivals = config_.voters.All();
       EraseMember(&rivals, message.from);
       EraseMember(&rivals, leader_);

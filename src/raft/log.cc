@@ -147,9 +147,9 @@ void Log::TruncateFrom(Index index) {
   while (!conf_changes_.empty() && conf_changes_.back() > keep) {
     conf_changes_.pop_back();
   }
-  // Lower all WAL write positions to `keep`, the last remaining index. A write in progress may
-  // contain the deleted entries. When that write finishes, Persisted() must not mark the
-  // replacement entries at the same indexes as durable.
+  // Stop counting the deleted entries (those after `keep`) as written to the WAL or being written.
+  // New entries will reuse their indexes. When an old WAL write finishes, Persisted() must not
+  // mistake those new entries for durable.
   in_progress_ = std::min(in_progress_, keep);
   persisted_ = std::min(persisted_, keep);
   for (Write& write : writes_) {
@@ -260,8 +260,9 @@ std::vector<Entry> Log::BeginApply() {
 }
 
 std::optional<LogRequest> Log::NeededForApply(MemberId self) const {
-  // Avoid many tiny WAL reads. If entries are still being applied, wait until at least a quarter of
-  // `apply_bytes_max_` is available for the next read.
+  // Avoid many tiny WAL reads. A read is limited to budget_left(), the unused part of
+  // `apply_bytes_max_`. While other entries are being applied, wait until at least a quarter of
+  // `apply_bytes_max_` is unused.
   const bool worth_it = apply_batches_.empty() || budget_left() >= apply_bytes_max_ / 4;
   if (applying_.Next() >= memory_begin() || applying_ >= ApplyLimit() || budget_left() == 0 ||
       !worth_it) {

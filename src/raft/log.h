@@ -18,8 +18,9 @@
 // Threads     Log is not thread-safe. Only the Core that owns it uses it.
 // Errors      An attempt to overwrite a committed entry aborts the process, because it means that
 //             some member has violated the protocol.
-// Limits      Apart from the entries of I3, memory is limited by CoreOptions::tail_bytes_max, or by
-//             apply_bytes_max while entries wait to be applied.
+// Limits      Entries are evicted from memory above CoreOptions::tail_bytes_max. Entries that wait
+//             to be applied are evicted only above apply_bytes_max. Entries that are not yet
+//             committed and durable are never evicted.
 // Sources     Raft paper 5.3 and 5.4. Raft thesis 10.2.1.
 #pragma once
 
@@ -63,9 +64,9 @@ class Log {
   // Returns true if a log whose last entry is `other` is at least as up to date as this log (Raft
   // paper 5.4.1).
   bool IsUpToDate(EntryId other) const;
-  // Returns the ID of the last entry at or before `index` whose term is at most `term`. The
-  // returned term is 0 if the entry is compacted and its term is unknown. After a rejected append,
-  // this method finds the last index at which the leader's and the follower's logs may match.
+  // Returns the ID of the last entry with an index <= `index` and a term <= `term`. If the search
+  // reaches the compacted part of the log, the result may have the term 0, meaning unknown. Used
+  // after a rejected append, to find where the leader's and the follower's logs may still match.
   EntryId LastNotAbove(Index index, Term term) const;
 
   // Appends a leader's new entries and assigns their indexes. REQUIRES: terms do not decrease.
@@ -133,18 +134,19 @@ class Log {
   const Entry& At(Index index) const;
   void Push(Entry&& entry);
   void TruncateFrom(Index index);
-  // Evicts old durable entries from memory if the entries in memory exceed `tail_bytes_max_`.
-  // Eviction continues down to half of the limit. Entries that wait to be applied have a separate
-  // limit, `apply_bytes_max_`.
+  // Evicts old durable entries from memory once the entries in memory exceed `tail_bytes_max_`.
+  // Entries that wait to be applied are evicted only above `apply_bytes_max_`.
   //
-  // Evicting in large, rare steps gives a slow follower time to catch up with the entries in
-  // memory. The leader can then stop reading the WAL for that follower.
+  // Trim() evicts down to half of the limit, so that evictions are rare. Between evictions, a slow
+  // follower can reach the entries in memory, and the leader can stop reading the WAL for it.
   void Trim();
   void TrimTo(size_t bytes, Index evictable_up_to);
-  // Returns the highest index that may be applied now.
+  // Returns the highest index that may be applied now. This is the commit index, capped at the last
+  // durable entry unless `apply_before_persisted_` is set.
   Index ApplyLimit() const;
-  // Returns the highest index that BeginApply() can return from memory. The result is ApplyLimit(),
-  // or `applying_` if the next entry to apply was evicted from memory.
+  // Returns the highest index up to which entries can be applied without reading the WAL. If the
+  // next entry to apply is no longer in memory, there are no such entries, and the result is
+  // `applying_`.
   Index ApplicableTo() const;
   size_t budget_left() const;
   void RecordApplying(Index last, size_t bytes);

@@ -8,9 +8,9 @@
 // 2. If persist_seq > 0, write `snapshot`, `entries` and `hard_state` to the WAL, in that order.
 //    Sync if must_sync is set, and then call Core::Persisted(persist_seq). Several writes may be in
 //    flight, but they must keep the order of their Outputs.
-// 3. If there is a `snapshot`, install it in the store before applying any entry of this or a later
-//    Output. Then call Core::AppliedTo() with its index. The snapshot must be durable in the store
-//    before step 2 records it in the WAL, because that discards the earlier entries.
+// 3. If there is a `snapshot`, install it in the store before applying any further entry. Then call
+//    Core::AppliedTo() with its index. Recording a snapshot in the WAL (step 2) discards the earlier
+//    entries, so the snapshot must already be durable in the store by then.
 // 4. Apply the `committed` entries in order. Call Core::ApplyConfChange() for each configuration
 //    change, and report progress with Core::AppliedTo().
 // 5. Handle `reads`, `log_requests` and `snapshot_requests`.
@@ -65,8 +65,8 @@ struct ReadResult {
 // Core::LogRead(). The core makes this request when it must send or apply entries that are no
 // longer in memory. At most one request is outstanding for each value of `reader`.
 struct LogRequest {
-  // The ID of the member that needs the entries. This is either a follower to send them to, or the
-  // local member if the entries are to be applied.
+  // The member for which the entries are read. A follower's ID means that the entries will be sent
+  // to that follower. The local member's ID means that they will be applied.
   MemberId reader{};
   Index first{};
   Index end{};  // The index after the last requested entry. All requested entries are durable.
@@ -95,8 +95,8 @@ enum class Conflict : uint8_t {
 // The work that the caller of Core::TakeOutput() must carry out, like Ready in etcd's raft library.
 // The comment at the top of this file gives the required order.
 struct Output {
-  // Set if an incoming message proved that some member has lost data. This member must then stop
-  // and ignore the rest of this Output. The message has not changed the Raft log.
+  // Set if an incoming Raft message proved that some member has lost data. Core has left its Raft
+  // log unchanged. The caller must ignore the rest of this Output and stop this member.
   std::optional<Conflict> conflict{};
 
   // The sequence number of the WAL write that this Output asks for. Pass it to Core::Persisted()
@@ -134,9 +134,9 @@ struct InitialState {
   // The last entry that was discarded from the log, by compaction or by installing a snapshot. It
   // is {0, 0} if no entry was ever discarded.
   EntryId compacted{};
-  // The ID of the first entry of each term, for the older part of the log that is not loaded into
-  // `entries`. This list lets Core know the terms of entries that are only in the WAL. The list is
-  // empty if `entries` holds the whole log.
+  // The index and term of the first entry of each term, for the entries that are older than
+  // `entries`. Those older entries stay in the WAL, so Core needs this list to know their terms.
+  // Empty if `entries` holds the whole log.
   std::vector<EntryId> term_starts{};
   // The most recent entries of the log. They must be durable, have consecutive indexes, and include
   // every entry after `applied`. The list may be empty only if the log is empty.
@@ -167,16 +167,16 @@ struct CoreOptions {
   // The maximum total size of the recent log entries that stay cached in memory after they are
   // durable. When the cache exceeds this size, it shrinks to half this size.
   size_t tail_bytes_max = 4 << 20;
-  // The maximum total size of the entries that the store is applying at one time. An entry counts
-  // from its appearance in Output::committed until Core::AppliedTo(). A second limit of the same
-  // size applies to the committed entries that wait in memory for their turn.
+  // The maximum total size of the entries that Core has handed out in Output::committed and that
+  // are not applied yet. Further committed entries wait in memory. If those waiting entries also
+  // exceed this size, Core evicts some and later reads them back from the WAL.
   size_t apply_bytes_max = 64 << 20;
   // If true, a committed entry may be applied before it is durable in this member's WAL. Applying
   // early is safe because a committed entry never changes.
   //
-  // After a crash, the store may then be ahead of the WAL, and startup must treat the store as a
-  // snapshot. To do so, set InitialState::compacted to the store's last applied entry, pass no
-  // entries, and restart the WAL after that entry.
+  // After a crash, the store may then contain entries that the WAL lacks. In that case, the caller
+  // must start as if it had just installed a snapshot. It sets InitialState::compacted to the
+  // store's last applied entry, passes no entries, and restarts the WAL after that entry.
   bool apply_before_persisted = false;
   // The disk counts as stalled once a WAL sync has been pending for this many ticks. A member with
   // a stalled disk does not campaign. A leader with a stalled disk steps down, unless it is the

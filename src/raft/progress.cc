@@ -93,8 +93,8 @@ bool Progress::MaybeDecrease(Index rejected, Index hint) {
     commit_sent_ = std::min(commit_sent_, match_);
     return true;
   }
-  // While probing, only one append message is outstanding, and its entries follow index next_ - 1.
-  // A rejection of any other index belongs to an older message, so ignore it.
+  // Ignore a rejection of an outdated append message. In the probe state, the leader waits for the
+  // response to one message only, whose previous log index is next_ - 1.
   if (next_.Prev() != rejected) {
     return false;
   }
@@ -116,9 +116,9 @@ void Progress::Sent(size_t count, size_t bytes, Index commit) {
     next_ = last.Next();
     window_.Add(last, bytes);
   }
-  // Pause sending while the window of unacknowledged messages is full. The pause cannot last
-  // forever if those messages are lost, because each heartbeat response allows one empty append
-  // message. The follower's response to the empty message frees the window.
+  // Pause sending while the window of unacknowledged messages is full. Lost messages cannot cause
+  // an endless pause, because the leader sends an empty append message after each heartbeat
+  // response. The follower's response to the empty message clears the window.
   paused_ = window_.full();
 }
 

@@ -77,9 +77,9 @@ class Progress {
   const InflightWindow& window() const { return window_; }
   bool paused() const { return state_ == ProgressState::kSnapshot || paused_; }
 
-  // Enters the probe state, in which the leader sends one append message at a time to find where
-  // the logs match. Probing starts after match(), or after the snapshot's index if a snapshot was
-  // just sent.
+  // Enters the probe state, in which the leader sends one append message at a time to find out how
+  // much of the log the follower has. Probing starts after match(), or after the snapshot's index
+  // if a snapshot was just sent.
   void BecomeProbe();
   // Enters the replicate state, in which the leader pipelines the entries after match().
   void BecomeReplicate();
@@ -106,7 +106,8 @@ class Progress {
   // Flags that Core reads and writes directly.
   bool recent_active = false;  // The follower has responded since the last quorum check.
   bool log_requested = false;  // True while entries for this follower are being read from the WAL.
-  // True while the core waits for its caller to create a snapshot for this follower.
+  // True while a snapshot for this follower has been requested but not yet passed to
+  // Core::SendSnapshot().
   bool snapshot_requested = false;
   PendingSend pending_send = PendingSend::kNone;
 

@@ -14,8 +14,8 @@ Index MajorityIndex(const Voters& voters, MatchOf match) {
   for (MemberId id : voters) {
     matches.push_back(match(id));
   }
-  // A majority of n voters is n/2 + 1. The highest index that a majority has reached is therefore
-  // the (n/2 + 1)-th largest match index, which is at this position in ascending order.
+  // Return the (n/2 + 1)-th largest match index, because a majority of n voters is n/2 + 1.
+  // `position` is the place of that match index when `matches` is sorted in ascending order.
   const auto position = static_cast<ptrdiff_t>(voters.size() - (voters.size() / 2 + 1));
   std::nth_element(matches.begin(), matches.begin() + position, matches.end());
   return matches[static_cast<size_t>(position)];

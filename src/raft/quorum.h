@@ -1,8 +1,9 @@
 // Quorum arithmetic: which index a set of acknowledgments commits, and whether a set of votes wins
 // an election. A joint configuration needs a majority of both its old and its new voters.
 //
-// Invariants  Voter lists are sorted and have no duplicates. An empty list approves everything, so
-//             a configuration without outgoing voters behaves like a simple majority.
+// Invariants  Voter lists are sorted and have no duplicates. An empty list counts as having a
+//             majority for any vote or index. Outside joint consensus, the list of old voters is
+//             empty, so only the current voters decide.
 // Threads     The functions keep no state, and any thread may call them.
 // Sources     Raft paper 5.2 and 5.3. Raft thesis 4.3 (joint consensus).
 #pragma once
@@ -50,7 +51,7 @@ struct JointVoters {
   friend bool operator==(const JointVoters&, const JointVoters&) = default;
 };
 
-// Set operations on a sorted list of members.
+// These functions find, add and remove a member ID in a sorted list. The list stays sorted.
 bool HasMember(const Voters& list, MemberId id);
 void InsertMember(Voters* list, MemberId id);
 void EraseMember(Voters* list, MemberId id);

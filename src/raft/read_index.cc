@@ -64,7 +64,7 @@ void Core::FinishRound() {
     response.entries[0].data = std::move(remote.context);
     Send(std::move(response));
   }
-  // Start the next round for the reads that arrived during this one.
+  // Start another ReadIndex round if more reads were queued while this round was in progress.
   FlushReads();
 }
 

@@ -30,9 +30,9 @@ const ReadRound& ReadRounds::Restart() {
   MS_CHECK(round_);
   round_->id = next_id_++;
   round_->age_ticks = 0;
-  // Let the queued reads share the ReadIndex request that is about to be sent. These reads stay
-  // linearizable, because the leader will choose the read index after they arrived. Responses to
-  // earlier requests carry an old ID and are ignored.
+  // Add the queued reads to the ReadIndex request that is about to be resent. They stay
+  // linearizable, because only a response with the new ID is accepted. The leader chooses the read
+  // index for that response after these reads have arrived.
   round_->tokens.insert(round_->tokens.end(), tokens_.begin(), tokens_.end());
   tokens_.clear();
   return *round_;

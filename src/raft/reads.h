@@ -6,7 +6,8 @@
 // request to its leader outstanding.
 //
 // Invariants  Round IDs are never reused. They start at a random number, so that a response from
-//             before a restart is not mistaken for a new one. Each token gets exactly one result.
+//             before a restart is not mistaken for a new one. Each local read gets exactly one
+//             result.
 // Threads     ReadRounds is not thread-safe. Only the Core that owns it uses it.
 // Sources     Raft paper 8. Raft thesis 6.4.
 #pragma once
@@ -33,7 +34,7 @@ struct ReadRound {
   uint64_t id = 0;
   // On a leader, the commit index at the start of the heartbeat round. It becomes the read index.
   Index index;
-  // The tokens that identify this member's own reads (see Core::ReadIndex()).
+  // This member's own reads, each identified by the token that was passed to Core::ReadIndex().
   std::vector<uint64_t> tokens;
   std::vector<RemoteRead> remotes;
   // The members whose heartbeat responses have echoed this round's ID.
@@ -62,8 +63,8 @@ class ReadRounds {
   // Starts a ReadIndex round for all queued reads, and returns the round. On a leader, `index` is
   // the current commit index. REQUIRES: no round is in progress.
   const ReadRound& Start(Index index);
-  // Prepares a follower to repeat a ReadIndex request that got no response. Gives the round in
-  // progress a new ID, and adds the queued reads to the round. REQUIRES: a round is in progress.
+  // Prepares a follower to resend a ReadIndex request that got no response. The request gets a new
+  // ID, and also covers the reads that were queued in the meantime. REQUIRES: round() is set.
   const ReadRound& Restart();
   void Tick() {
     if (round_) {

@@ -2,9 +2,9 @@
 // never forget their votes or the entries that they acknowledged. The recovering member therefore
 // stays out of elections until the forgotten data can no longer matter:
 //
-// 1. The member acknowledges nothing and writes nothing. It sends a ReadIndex request with a random
-//    nonce to each leader that it hears from. A response proves that, after the data loss, a
-//    majority of other members still followed that leader.
+// 1. The member finds the current leader, without acknowledging or writing anything. It sends a
+//    ReadIndex request with a random nonce to each leader that it hears from. A leader responds
+//    only if a majority still follows it, and the nonce proves that the response is recent.
 // 2. The member moves to the next term. This forces the leader to step down and to forget which
 //    entries the member had acknowledged. The other members then elect a leader, which has every
 //    committed entry.
@@ -47,11 +47,12 @@ void Core::MaybeFinishRecovery() {
   }
 }
 
-// Returns true if an append message conflicts with an entry that this member has committed. Such a
-// conflict means that a majority has lost data, because a leader otherwise has all committed
-// entries (Raft paper 5.4). The function compares only the message's last entry at or below this
-// member's commit index. By the Log Matching property, a match there covers all earlier entries
-// too.
+// Returns true if an append message conflicts with an entry that this member has committed. Raft
+// guarantees that a leader has all committed entries (Raft paper 5.4), so such a conflict means
+// that a majority has lost data.
+//
+// One comparison is enough: the last entry of the message that is at or below the local commit
+// index. If that entry matches, all earlier entries match too (Log Matching property).
 bool Core::ContradictsCommitted(const Message& append) const {
   if (append.index > log_.committed()) {
     return false;
@@ -60,9 +61,10 @@ bool Core::ContradictsCommitted(const Message& append) const {
   const EntryId theirs =
       covered == 0 ? EntryId{append.log_term, append.index} : append.entries[covered - 1].id();
   const std::optional<Term> ours = log_.TermAt(theirs.index);
-  // Compare the entry's term in the message with its term in the local log. If the local entry is
-  // compacted, only an upper bound is known: the term of the last compacted entry. In that case,
-  // only a term above the bound proves a conflict. A term of 0 means "unknown" and proves nothing.
+  // The logs conflict if the leader (`theirs`) and this member (`ours`) have different terms at
+  // this index. If this member has compacted the entry, it knows only that the term was at most the
+  // last compacted term. Only a higher term then proves a conflict. A term of 0 means "unknown" and
+  // proves nothing.
   const Term bound = ours.value_or(log_.compacted().term);
   return bound != Term(0) && theirs.term != Term(0) &&
          (ours ? theirs.term != bound : theirs.term > bound);

@@ -119,13 +119,14 @@ ProposeResult Core::AppendProposals(std::vector<Proposal>&& proposals) {
   for (Proposal& proposal : proposals) {
     entries.push_back({.type = proposal.type, .data = std::move(proposal.data)});
   }
-  // Drop the batch if it would push the uncommitted entries over `uncommitted_bytes_max`. A batch
-  // without payload is always accepted. A batch is also accepted if no other payload is waiting,
-  // because an oversized batch could otherwise never be proposed.
+  // Drop the proposals if they would push the size of the uncommitted entries over
+  // `uncommitted_bytes_max`. There are two exceptions. Empty proposals are always accepted.
+  // Proposals of any size are accepted if there is no backlog, so that an oversized batch is not
+  // rejected forever.
   const size_t bytes = PayloadBytes(entries);
-  // Apply the limit to entries that the leader has not synced, too, because they must also stay in
-  // memory. Unsynced entries can outnumber uncommitted ones if the followers' disks are faster than
-  // the leader's.
+  // Measure the backlog as the uncommitted bytes or the bytes not yet synced to the leader's WAL,
+  // whichever is larger. Entries of both kinds must stay in memory. The unsynced bytes can be
+  // larger if the followers' disks are faster than the leader's.
   const size_t before = std::max(log_.uncommitted_bytes(), log_.unpersisted_bytes());
   if (bytes > 0 && before > 0 && before + bytes > options_.uncommitted_bytes_max) {
     return {.outcome = ProposeOutcome::kTooMuchUncommitted};
@@ -213,9 +214,9 @@ bool Core::SendAppend(MemberId id, Progress* progress, bool even_empty) {
       RequestLogRead(id, progress);
       return false;
     }
-    // Send an append message without entries, to avoid reading the entries from the WAL. The leader
-    // is only probing for the index at which the follower's log matches, and an empty message is
-    // enough for that.
+    // The entries to send are no longer in memory, but the leader is only probing how much of the
+    // log the follower has. An empty append message is enough for a probe, so do not read the
+    // entries from the WAL.
     entries_ready = false;
   }
   if (entries_ready) {
@@ -338,10 +339,10 @@ void Core::HandleAppendResponse(const Message& message) {
 }
 
 void Core::HandleRejection(const Message& message, Progress* progress) {
-  // Find the last index at which the two logs may match, starting from the follower's hint. Up to
-  // the hint, the follower has no entry with a term above message.log_term. The leader can
-  // therefore skip its own entries with higher terms. Skipping reduces the search to about one
-  // round trip per term instead of one per entry (Raft paper 5.3).
+  // The follower rejected an append, so choose an earlier index to try. Its response says that its
+  // entries up to `reject_hint` have terms of at most `log_term`. The leader's entries with higher
+  // terms cannot match those entries, so skip them. The search then takes about one round trip per
+  // term instead of one per entry (Raft paper 5.3).
   Index hint = message.reject_hint;
   if (message.log_term > Term(0)) {
     hint = log_.LastNotAbove(hint, message.log_term).index;
@@ -437,9 +438,9 @@ void Core::ReportSnapshot(MemberId peer, bool ok) {
     return;
   }
   if (progress->snapshot_requested) {
-    // The caller was asked for a snapshot but has not called SendSnapshot() yet. If creating the
-    // snapshot failed (`ok` is false), clear the request. The peer's next heartbeat response then
-    // triggers a new request.
+    // Core has requested a snapshot for this peer, but SendSnapshot() has not been called yet. If
+    // `ok` is false, the snapshot could not be created, so clear the request. The peer's next
+    // heartbeat response then triggers a new request.
     progress->snapshot_requested = ok;
     progress->Pause();
   } else if (progress->state() == ProgressState::kSnapshot) {

@@ -151,9 +151,9 @@ enum class MessageType : uint8_t {
 //
 // - kApp (AppendEntries): `index` and `log_term` identify the entry before `entries`. `commit` is
 //   the leader's commit index.
-// - kAppResp: `index` is the last entry that matches the leader's log. If `reject` is set, `index`
-//   is that of the rejected kApp, and `reject_hint` and `log_term` identify the last entry that may
-//   match.
+// - kAppResp: `index` is the follower's last entry that matches the leader's log. If `reject` is
+//   set, `index` instead repeats the `index` of the rejected kApp. `reject_hint` and `log_term` then
+//   identify the follower's last entry that may match.
 // - kVote and kPreVote: `index` and `log_term` identify the candidate's last entry.
 // - kHeartbeat: `commit` is a commit index, and `context` is echoed in kHeartbeatResp.
 // - kSnap: `snapshot` is set.
@@ -175,9 +175,9 @@ struct Message {
   friend bool operator==(const Message&, const Message&) = default;
 };
 
-// The value of Message::context that marks a vote request as part of a leadership transfer. Members
-// handle such a request even while they hear from a leader, when they would ignore other vote
-// requests (Raft thesis 4.2.3).
+// The value of Message::context that marks a vote request as part of a leadership transfer. A
+// member normally ignores vote requests while it has a live leader, but not a request with this
+// mark (Raft thesis 4.2.3).
 inline constexpr std::string_view kCampaignTransfer = "CampaignTransfer";
 
 enum class Role : uint8_t { kFollower, kPreCandidate, kCandidate, kLeader };
