@@ -157,8 +157,8 @@ void Hub::EndAllStreams(Error error) {
 std::optional<StreamId> Hub::OpenStream(std::shared_ptr<StreamSink> sink, StreamOptions options) {
   const uint64_t number = impl_->next_stream.fetch_add(1);
   const StreamId id{static_cast<uint32_t>(number % impl_->shards.size()), number};
-  // Count the stream now, before its Shard has handled the Open message. Publish() wakes a Shard's
-  // thread only if open_streams() is positive, so counting later could miss a wakeup.
+  // Increment open_streams() now, instead of on the thread that will serve the stream. Publish()
+  // wakes that thread only if the count is positive, so a later increment could miss a wakeup.
   Shard& shard = *impl_->shards[id.shard];
   ++shard.open_streams();
   if (!shard.inbox()->TryPush(message::Open{number, std::move(sink), options})) {

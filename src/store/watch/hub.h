@@ -94,8 +94,9 @@ struct StreamId {
 };
 
 struct StreamOptions {
-  // The size limit for a response to a watcher that set `fragment`. Larger responses are split
-  // between events. As in etcd, the value is --max-request-bytes + 512 KiB.
+  // The size limit for a response to a watcher that set `fragment`. A larger response is sent as
+  // several messages, each with whole events. As in etcd, the value is --max-request-bytes + 512
+  // KiB.
   size_t fragment_bytes = (1536 << 10) + (512 << 10);
 };
 
@@ -205,8 +206,8 @@ class Hub {
   // collect events for Publish().
   bool has_open_streams() const;
   // Cancels every watcher with a "compacted" response, so that clients list their keys again at
-  // `revision` or later. Call this when this member's store has diverged from the rest of the
-  // cluster. The events that clients have already received may then be wrong.
+  // `revision` or later. Call this if this member's data has diverged from the rest of the cluster,
+  // because clients may have received wrong events.
   void CancelAllAsCompacted(int64_t revision);
   // Ends every open stream, so that its client reconnects to another member. Used when this member
   // will not publish events for a while. Each stream stops sending immediately, and fails with

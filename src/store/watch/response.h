@@ -38,7 +38,8 @@ size_t HeadSize(const ResponseHead& head);
 // Encodes `head` into memory from `arena`. The result is a valid WatchResponse without events.
 Buffer EncodeHead(const ResponseHead& head, BufferArena* arena);
 
-// Refers to one event in a LoggedBatch. The batch must outlive the reference.
+// Refers to one event in a LoggedBatch (the events of one revision). The batch must outlive the
+// reference.
 struct EventRef {
   const LoggedBatch* batch = nullptr;
   uint32_t event = 0;  // Index into batch->events().

@@ -1,5 +1,5 @@
-// The parts of Shard that handle requests, send responses and deliver new events. Catch-up and
-// progress notifications are in shard_catch_up.cc.
+// A Shard serves a subset of the watch streams on one thread. This file handles requests, sends
+// responses and delivers new events. Catch-up and progress notifications are in shard_catch_up.cc.
 #include "store/watch/shard.h"
 
 #include <algorithm>
@@ -120,9 +120,9 @@ bool Shard::RunOnce() {
   now_ = p_.clock.Now();
   bool did = CollectDrained();
   did |= inbox_->PopAll(&messages_);
-  // Process new events after popping the requests but before handling them. A client may have seen
-  // revision R before it sent a request. This order ensures that R has been processed by the time
-  // the request is handled.
+  // Process new events after popping the requests, but before handling them. A client may have read
+  // some revision before it sent its request. This order ensures that the response never reports an
+  // older revision than the client has already seen.
   did |= DrainLog();
   for (ShardMessage& message : messages_) {
     Handle(std::move(message));
@@ -397,9 +397,9 @@ void Shard::CancelAllAsCompacted(int64_t revision) {
     stream->sent_revision = std::min(stream->sent_revision, revision);
     stream->progress_from = std::min(stream->progress_from, revision);
   }
-  // Forget everything that came from this member's old store, which had diverged from the cluster.
-  // Lower `seen_` in case the old store was ahead of `revision`. Discard the past events that were
-  // read, or are being read, from the old store.
+  // This member's data had diverged from the cluster, so discard all state that is based on that
+  // data. Lower `seen_`, which may be ahead of the correct `revision`. Also drop any past events
+  // that were read, or are still being read, for unsynced watchers.
   seen_ = std::min(seen_, revision);
   chunk_.reset();
   if (history_read_ == HistoryRead::kRunning) {
@@ -578,9 +578,9 @@ bool Shard::DrainLog() {
       continue;
     }
     if (batches_.empty()) {
-      // Stop, because there is nothing to deliver: the apply thread has just reset the EventLog to
-      // an older revision. A CancelAllAsCompacted message always follows such a reset, and will
-      // lower `seen_` to match.
+      // There are no events to deliver after all. This happens when a Raft snapshot has just moved
+      // the store back to a revision at or below `seen_`. The apply thread then always sends a
+      // CancelAllAsCompacted message, which lowers `seen_`.
       break;
     }
     // Synced watchers must not skip a revision (invariant I1 in hub.h).

@@ -46,8 +46,8 @@ struct Stats {
   std::atomic<int64_t> ended_unread{0};
 };
 
-// The messages that other threads send to a Shard's thread. Each message corresponds to a Hub
-// method. The exception is History, which carries past events that the thread pool has read.
+// The messages that other threads send to a thread that serves watch streams. Each message
+// corresponds to a Hub method, except for History, which carries past events from the thread pool.
 namespace message {
 struct Open {
   uint64_t stream;
@@ -96,9 +96,8 @@ struct Drained {
   size_t bytes;
 };
 
-// The queue through which other threads send work to a Shard's thread. An Inbox can outlive its
-// Shard, because a job on the thread pool keeps a shared_ptr to the Inbox until it has pushed its
-// result.
+// The work queue of one Shard (a thread that serves watch streams). An Inbox can outlive its Shard,
+// because a read on the thread pool holds a shared_ptr to the Inbox until the read has finished.
 class Inbox {
  public:
   explicit Inbox(size_t count_max) : queue_(count_max) {}
@@ -110,12 +109,12 @@ class Inbox {
   void Push(ShardMessage message);
   // Moves all queued messages to `*out`. Returns false if there were none.
   bool PopAll(std::vector<ShardMessage>* out) { return queue_.PopAll(out); }
-  // Queues a report that some of a stream's buffered bytes have been written. Wakes the thread that
-  // reads this inbox only if the last CollectDrained() call set `next_wakes`.
+  // Queues a report that some of a stream's buffered bytes have been written to the client. Wakes
+  // the consuming thread only if that thread asked for a wakeup in its last CollectDrained() call.
   void Push(Drained drained);
-  // Moves all queued Drained reports to `*out`. If `next_wakes` is true, the next report wakes the
-  // thread that reads this inbox. Otherwise, reports accumulate until that thread wakes for another
-  // reason.
+  // Moves all queued reports of bytes written to clients into `*out`. If `next_wakes` is true, the
+  // next report wakes the calling thread. Otherwise, reports accumulate until the thread wakes for
+  // another reason.
   void CollectDrained(bool next_wakes, std::vector<Drained>* out);
   // Wakes the thread that reads this inbox. Does nothing unless SetHandle() has set that thread.
   void Wake();
@@ -188,8 +187,8 @@ class Shard : public Task {
   void CheckInvariants() const;
 
   const std::shared_ptr<Inbox>& inbox() { return inbox_; }
-  // Returns the number of open streams on this Shard. Hub::OpenStream() increments the count, and
-  // HandleClose() decrements it. While the count is 0, Hub::Publish() does not wake this Shard's
+  // Returns the number of open streams that this thread serves. Hub::OpenStream() increments the
+  // count, and HandleClose() decrements it. While the count is 0, Hub::Publish() does not wake this
   // thread.
   std::atomic<int64_t>& open_streams() { return open_streams_; }
 
@@ -227,9 +226,10 @@ class Shard : public Task {
   // once the buffer is half empty. The unsynced watchers of a blocked stream are taken out of the
   // `catch_up_` queue.
   void UpdateBlocked(Stream& stream);
-  // Returns true if this thread should wake up as soon as buffered bytes have been written to a
-  // client. The wakeup is needed if a stream is blocked, the thread is idle, or OverByteLimit() is
-  // true. A busy thread runs again soon anyway.
+  // Returns true if this thread should be woken whenever buffered bytes have been written to a
+  // client. That is the case if a stream is blocked, the total buffer limit is reached, or the
+  // thread is idle. Otherwise the thread runs again soon anyway, and updates its flow control
+  // counters then.
   bool WantsDrained() const;
   bool CollectDrained();
   size_t StreamBytesMax() const;
@@ -263,8 +263,8 @@ class Shard : public Task {
   // Cancels the watcher and tells its client that the next revision it needs has been compacted.
   // REQUIRES: the watcher is unsynced.
   void MarkCompacted(Watcher& watcher, int64_t compact_revision);
-  // Sets the next revision that an unsynced watcher needs to `cursor`. Marks the watcher as synced
-  // if it has now caught up.
+  // Moves an unsynced watcher forward, so that `cursor` is the next revision that it needs. Marks
+  // the watcher as synced if it has now caught up.
   void Advance(Watcher& watcher, int64_t cursor);
   // Does one step of catching up the unsynced watchers. A step reads a range of past revisions, or
   // delivers a range that was read earlier. Returns true if any work was done.
@@ -300,11 +300,11 @@ class Shard : public Task {
   BufferArena arena_{4096};
   std::vector<ShardMessage> messages_;
   std::vector<Drained> drained_;
-  // True if `inbox_` was told to wake this thread as soon as buffered bytes have been written to a
-  // client (see WantsDrained()).
+  // True if this thread is currently woken whenever buffered bytes have been written to a client.
+  // CollectDrained() sets this field to the result of WantsDrained().
   bool drained_wakes_ = true;
-  // The time at which this thread will count as idle (see WantsDrained()). Sending a response
-  // resets the time to kIdleDelay from now.
+  // The time at which this thread will count as idle, which is kIdleDelay after it last sent a
+  // response. An idle thread asks to be woken when buffered bytes are written (see WantsDrained()).
   MonoTime idle_at_ = MonoTime::zero();
   size_t blocked_streams_ = 0;
   // The open streams, keyed by Stream::number. The map is ordered so that simulator runs are
@@ -318,19 +318,20 @@ class Shard : public Task {
   int64_t seen_;
   // The watchers that have new matching events, which FlushTouched() will send.
   std::vector<Watcher*> touched_;
-  // If set, the revision to put in the header of each response with events. It is set to `seen_`
-  // while past events are sent to unsynced watchers. If unset, each header carries the revision of
-  // the response's last event.
+  // Overrides the revision in the header of responses that carry events. Normally this field is
+  // unset, and a header has the revision of the response's last event. While unsynced watchers
+  // receive past events, the field is `seen_`, the newest processed revision.
   std::optional<int64_t> flush_revision_;
   BatchList batches_;
 
   CatchUpQueue catch_up_;
   enum class HistoryRead : uint8_t { kNone, kRunning, kObsolete };
-  // Whether the thread pool is reading past events for unsynced watchers. kObsolete means that the
-  // result of the running read will be discarded, because the store has diverged from the cluster.
+  // Whether the thread pool is reading past events for unsynced watchers. kObsolete means that a
+  // read is running, but its result will be discarded. That happens when this member's data turns
+  // out to differ from the rest of the cluster.
   HistoryRead history_read_ = HistoryRead::kNone;
-  // CatchUp() does not read past events before this time. This delays the retry after a read could
-  // not be done.
+  // The earliest time at which CatchUp() may read past events again. It is set after a read has
+  // failed or had to be postponed.
   MonoTime retry_at_ = MonoTime::zero();
   // The time of the next check for streams whose clients have stopped reading (EndStalled()). It is
   // kNever while the total of all send buffers is below its limit.

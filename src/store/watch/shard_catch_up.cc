@@ -127,8 +127,9 @@ bool Shard::ReadLog(const Watcher& chosen) {
     chunk.batches.pop_back();
   }
   if (chunk.batches.empty()) {
-    // Try again later, because the apply thread has just reset the EventLog to an older revision. A
-    // CancelAllAsCompacted message always follows such a reset, and will cancel this watcher.
+    // No events were found, so try again later. This happens when a Raft snapshot has just moved
+    // the store back to an older revision. The apply thread then always sends a
+    // CancelAllAsCompacted message, which cancels this watcher.
     retry_at_ = p_.clock.Now() + kRetry;
     return true;
   }
@@ -207,9 +208,8 @@ void Shard::HandleHistoryError(const message::History& message) {
     return;
   }
   if (message.error == Error::kInternal) {
-    // Keep the streams open and try again later, because an I/O error may be temporary. If the
-    // error makes the member stop using its store, the member ends the streams by calling
-    // EndAllStreams().
+    // Keep the streams open and try again later, because an I/O error may be temporary. If the disk
+    // has failed for good, the member detects the failure elsewhere and calls EndAllStreams().
     retry_at_ = p_.clock.Now() + kRetryUnreadable;
     return;
   }

@@ -42,9 +42,9 @@ ErrorOr<HistoryChunk> StoreHistory::Read(const Request& request) {
   ErrorOr<History> read = ReadView(view, request, to, request.prev_kv);
   if (read.error() == Error::kCompacted && request.prev_kv &&
       request.from >= view.compact_revision()) {
-    // Read only revision `from` again, this time without prev_kv. That revision still exists, so
-    // the first read failed because compaction has removed a previous value. Only events at the
-    // compacted revision itself can lose their previous values.
+    // Revision `from` still exists, so the read failed only because compaction has removed an
+    // event's previous value. That can happen only at the compacted revision itself, which must be
+    // `from`. Read just that revision again, without prev_kv.
     read = ReadView(view, request, request.from, false);
   }
   if (!read.ok()) {

@@ -24,8 +24,8 @@ class StreamCredit {
     posted_ += bytes;
     messages_.push_back({posted_, events, now});
   }
-  // Records that `drained` more bytes were written to the client or discarded. Returns the number
-  // of events in the messages that these bytes complete.
+  // Records that `drained` more bytes were written to the client or discarded. Some messages may
+  // now have left the buffer completely. Returns the number of events in those messages.
   size_t OnDrained(size_t drained) {
     MS_CHECK_LE(drained, bytes());  // More bytes cannot be written than were queued (invariant I2).
     drained_ += drained;

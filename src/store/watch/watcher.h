@@ -78,9 +78,9 @@ class CatchUpQueue {
   // Adds the watcher to the queue if `queued` is true, and removes it otherwise. Does nothing if
   // the watcher is already in that state.
   //
-  // Unlike with Remove(), a removed watcher keeps its place in line (`turn`). Flow control may take
-  // a stream's watchers out of the queue often. If the watchers went to the back each time, some
-  // might never catch up.
+  // A watcher that is removed by this method keeps its place in line (`turn`). Flow control may
+  // remove a stream's watchers often. If the watchers went to the back each time, some might never
+  // catch up.
   void SetQueued(Watcher& watcher, bool queued) {
     if (std::exchange(watcher.queued, queued) == queued) {
       return;
