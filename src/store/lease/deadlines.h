@@ -25,13 +25,15 @@ class Deadlines {
 
   struct Entry {
     LeaseId id;
-    uint64_t serial = 0;  // Distinguishes this lease from revoked leases that had the same ID.
+    // A copy of Lease::serial. A lease ID can be reused after a revocation, so the serial number
+    // identifies which lease the timer belongs to.
+    uint64_t serial = 0;
   };
 
-  // Adds a timer that becomes due at `at`, rounded up to a multiple of kSlot.
+  // Adds a timer with the due time `at`. The due time is rounded up to a multiple of kSlot.
   void Add(Entry entry, Time at);
-  // Removes and returns a timer from the earliest slot that is due at `now`. Returns nullopt if no
-  // timer is due.
+  // Removes and returns one of the timers with the earliest due time. Returns nullopt if no timer
+  // is due at `now`.
   std::optional<Entry> PopDue(Time now);
   void Clear() { slots_.clear(); }
   bool empty() const { return slots_.empty(); }

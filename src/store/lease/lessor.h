@@ -74,17 +74,18 @@ struct RenewResult {
     kNotPrimary,  // This member is not the leader. Forward the request to the leader.
     // The lease has expired but is not revoked yet. Call WaitSettled(), and then Renew() again.
     kExpiredWaiting,
-    // The renewal is not complete, because the lease has an applied or proposed checkpoint (a
-    // replicated remaining TTL). A new leader would use the checkpoint and expire the lease too
-    // early. The caller must commit a checkpoint with a remaining TTL of 0, and then call Renew()
-    // again.
+    // The lease has a checkpoint (a remaining TTL in the Raft log) from before this renewal. A new
+    // leader would use that outdated TTL and expire the lease too early. To complete the renewal,
+    // the caller must clear the checkpoint by committing a remaining TTL of 0, and then call
+    // Renew() again.
     kClearCheckpoint,
   };
   Outcome outcome = Outcome::kNotFound;
   int64_t granted_ttl_seconds = 0;
-  // Set only with kClearCheckpoint. Pass this value as `cleared_round` when calling Renew() again,
-  // so that Renew() knows which checkpoints the caller has cleared. The value is the number of
-  // OnCheckpointsProposed() calls so far.
+  // The number of OnCheckpointsProposed() calls so far. Set only if the outcome is
+  // kClearCheckpoint. After clearing the lease's checkpoint, pass this value to Renew() as
+  // `cleared_round`. Renew() uses it to detect whether another checkpoint was proposed in the
+  // meantime.
   uint64_t checkpoint_round = 0;
 };
 
@@ -109,9 +110,9 @@ class Lessor {
   // Attaches `key` to lease `id`. Call this for every live key that has a lease, after loading the
   // leases. If the lease does not exist, a warning is logged and the key never expires.
   void LoadAttachment(std::string_view key, LeaseId id);
-  // Takes over the leases of `loaded` after a snapshot has replaced the store, and calls Demote().
-  // The old leases are moved into `loaded`. Freeing them can be slow, so the caller may destroy
-  // `loaded` on another thread.
+  // Swaps this lessor's leases with those of `loaded`, after a Raft snapshot has been installed.
+  // This lessor stops being the primary, as with Demote(). Freeing the old leases can be slow, so
+  // the caller may destroy `loaded` on another thread.
   void Adopt(Lessor& loaded);
 
   // ---- Changing the replicated state (apply thread)
@@ -159,9 +160,9 @@ class Lessor {
   // Returns up to `max` checkpoints that are due. The caller proposes them through Raft. Returns
   // none unless this lessor is the primary and LessorOptions::checkpoints is set.
   std::vector<Checkpoint> DueCheckpoints(Time now, size_t max);
-  // Tells the lessor that the result of the last DueCheckpoints() call has been proposed to Raft or
-  // dropped. Renew() can then assume that any new proposal follows those checkpoints in the Raft
-  // log.
+  // Call this after the checkpoints from the last DueCheckpoints() call have been proposed to Raft
+  // or dropped. From then on, a proposal that clears a checkpoint is certain to come after those
+  // checkpoints in the Raft log. Renew() relies on that order.
   void OnCheckpointsProposed();
   // Extends the lease's deadline to `now` plus its granted TTL, unless the deadline is already
   // later. On success, returns kRenewed and the granted TTL. RenewResult::Outcome describes the

@@ -103,8 +103,8 @@ void Lessor::Demote() {
       lease.checkpoint_queued = false;
     }
     waiters.swap(state_->waiters);
-    // `waiter_count` counts the callbacks that WaitSettled() has queued, so it is 0 exactly if
-    // there are none (invariant I4 in lessor.h).
+    // `waiter_count` is the number of callbacks in `waiters`, so it must be 0 if and only if
+    // `waiters` is empty (invariant I4 in lessor.h).
     MS_CHECK(waiters.empty() == (state_->waiter_count == 0));
     state_->waiter_count = 0;
   }
