@@ -17,8 +17,8 @@ bool EndsBefore(std::string_view a, std::string_view b) {
 
 void Intervals::Add(std::string_view key, std::string_view range_end) {
   if (key.empty()) {
-    // Ignore a range that starts at the empty key, because such a permission grants nothing in
-    // etcd. etcd's permission check sorts the empty key after all other keys.
+    // Ignore a range that starts at the empty key, to match etcd. There, such a permission grants
+    // nothing, because the permission check treats the empty key as greater than all other keys.
     return;
   }
   Interval interval{std::string(key), std::string(range_end)};

@@ -2,10 +2,9 @@
 // read, and the keys that the user may write.
 //
 // Threads     After Build(), the object is immutable and can be read from any thread.
-// Sources     etcd: server/auth/range_perm_cache.go. The result can differ from etcd's if a
-//             requested range ends before its start key. Cover() then checks only the start key.
-//             etcd does the same for a user with one permission. With several permissions, etcd's
-//             result depends on the shape of its interval tree.
+// Sources     etcd: server/auth/range_perm_cache.go. There is one difference. If a requested range
+//             ends before its start key, Cover() checks only the start key, whereas etcd's result
+//             depends on the shape of its interval tree.
 #pragma once
 
 #include <string>

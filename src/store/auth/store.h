@@ -43,14 +43,15 @@ Status LoadEntry(std::string_view bucket, std::string_view key, std::string_view
 // The auth state of one member. Methods that return an Error return kOk on success.
 class Store {
  public:
-  // Creates a store with the state that LoadEntry() has built. By default, there are no users or
-  // roles, and authentication is disabled.
+  // Creates a store with the initial state `loaded`, which the caller builds with LoadEntry(). The
+  // default state has no users or roles, and authentication is disabled.
   explicit Store(View loaded = {});
   Store(const Store&) = delete;
   Store& operator=(const Store&) = delete;
 
   // ---- Changing the state (apply thread)
-  // Replaces the in-memory state after a snapshot has replaced the store.
+  // Replaces the in-memory auth state with `loaded`. Called after a Raft snapshot has been
+  // installed.
   void Adopt(View loaded) { Publish(std::move(loaded)); }
   // Replaces the state and all its backend entries with `next`. Used when migrating from another
   // cluster.
@@ -61,8 +62,8 @@ class Store {
   // Disables authentication. Does nothing if it is already disabled.
   void Disable(backend::WriteBatch& batch);
   // Adds a user. `password` is the bcrypt hash of the password, or nullopt if the request had no
-  // usable hash. It is ignored if `no_password` is true. Fails with kUserEmpty or
-  // kUserAlreadyExist. Fails with kNoPasswordUser if a required password is missing.
+  // usable hash. If `no_password` is true, `password` is ignored. Fails with kUserEmpty or
+  // kUserAlreadyExist, or with kNoPasswordUser if a required password is missing.
   Error AddUser(std::string_view name,
                 std::optional<std::string> password,
                 bool no_password,

@@ -42,8 +42,8 @@ class Tokens {
 
   // Stores a token for `user`. The token expires if it is not used for one TTL.
   void Add(std::string letters, std::string user, Time now);
-  // Returns the token's user and restarts its TTL. Returns nullopt if the token is unknown or
-  // expired.
+  // Returns the user that the token belongs to, and restarts the token's TTL. Returns nullopt if
+  // the token is unknown or expired.
   std::optional<std::string> Use(const std::string& letters, Time now);
   // Invalidates all tokens of `user`.
   void DropUser(std::string_view user);

@@ -34,10 +34,11 @@ struct View {
 
   // Returns the account of `user`, or null if there is no such user.
   const Account* Find(std::string_view user) const;
-  // Returns kOk if `user` may read or write (according to `use`) the key range. `revision` is the
-  // auth revision at which the user authenticated. Fails with kUserEmpty if `revision` is 0 (an
-  // anonymous request), and with kAuthOldRevision if it is out of date. Otherwise a denied request
-  // gives kPermissionDenied.
+  // Returns kOk if `user` may access the key range. `use` selects read or write access, and
+  // `revision` is the auth revision at which the user authenticated. Fails with:
+  // - kUserEmpty if `revision` is 0, which marks an anonymous request.
+  // - kAuthOldRevision if `revision` is older than the current auth revision.
+  // - kPermissionDenied if the user lacks the permission.
   Error MayUse(std::string_view user,
                uint64_t revision,
                Use use,
