@@ -10,9 +10,9 @@
 namespace mainstay::snapshot {
 namespace {
 
-// A new leaf page is started only when at most 1/16 of the current leaf is unused. Otherwise, an
-// entry that does not fit extends the current leaf with overflow pages. This keeps the database
-// compact.
+// Decides what happens when an entry does not fit into the current leaf page. If at most 1/16 of
+// the leaf is free, a new leaf is started. Otherwise the leaf is extended with overflow pages, so
+// that its free space is not wasted.
 constexpr size_t kUnusedSpaceDivisor = 16;
 constexpr size_t kElementsMax = 65534;
 constexpr size_t kInlineMax = kPageBytes / 4;

@@ -2,8 +2,9 @@
 // database, it can be imported while it is still arriving.
 //
 // The stream is a sequence of entries. Each has a 32-bit little-endian key length and value length,
-// followed by the key and the value. An entry with an empty key starts the bucket that its value
-// names. An entry with an empty key and value ends the stream, and is followed by a CRC-32C.
+// followed by the key and the value. An entry with an empty key starts a bucket, and its value is
+// the bucket's name. An entry with an empty key and value ends the stream, and is followed by a
+// CRC-32C.
 //
 // Invariants  A writer that only measures computes the same size as a writer that produces output.
 //             The reader treats its input as untrusted, and requires buckets and keys to be in

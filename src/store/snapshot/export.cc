@@ -41,9 +41,9 @@ template <class Writer>
 class SnapshotStream : public ByteStream {
  public:
   using Measured = decltype(Writer().Finish());
-  // Creates a stream that returns the bytes of `head`, followed by `content` as encoded by a
-  // Writer. `measured` is the result of the dry run in Measure(). At the end of the stream, the
-  // real Writer's result must equal `measured`.
+  // Creates a stream that returns the bytes of `head`, followed by the encoded `content`.
+  // `measured` is the layout or size that Measure() has computed in advance. The stream fails if
+  // the encoded output does not match `measured`.
   SnapshotStream(std::shared_ptr<SnapshotContent> content, Measured measured, uint64_t size, std::string head)
       : content_(std::move(content)),
         measured_(measured),
@@ -111,9 +111,10 @@ class SnapshotStream : public ByteStream {
   bool complete_ = false;
 };
 
-// Creates one stream for each of the two snapshot formats. Each stream must know its size in
-// advance, and the bbolt stream must also know its page layout. To compute these values, this
-// function runs both writers once without output.
+// Creates two streams of the same snapshot: one in bbolt format, and one in the format of
+// entry_stream.h. Each stream must know its size in advance, and the bbolt stream also its page
+// layout. This function computes these values by encoding the snapshot once without producing
+// output.
 StatusOr<SnapshotStreams> Measure(mvcc::ReadView view,
                              BucketEntries side,
                              const WorkControl& control) {
@@ -125,7 +126,7 @@ StatusOr<SnapshotStreams> Measure(mvcc::ReadView view,
     entries.AddSizeOnly(key, bytes);
     return control.Check();
   };
-  // Write all ten buckets even if some are empty, because etcdutl assumes that they exist.
+  // Write every bucket of etcd's schema, even an empty one, because etcdutl expects all of them.
   for (const std::string_view name : kBuckets) {
     if (name != "key") {
       AddBucket(pages, name, content->entries[std::string(name)]);

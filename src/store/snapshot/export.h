@@ -20,8 +20,8 @@
 
 namespace mainstay::snapshot {
 
-// The contents of all etcd buckets except the MVCC bucket "key", as a map from bucket name to key
-// to value. The entries must be from the same applied Raft index as the exported ReadView.
+// The contents of all etcd buckets except the MVCC bucket "key", indexed as entries[bucket][key].
+// The caller must read these entries and the MVCC data at the same applied Raft index.
 using BucketEntries = std::map<std::string, std::map<std::string, std::string>, std::less<>>;
 
 // Returns a stream of the snapshot's bbolt database. The bytes are generated as they are read, so
@@ -34,13 +34,15 @@ using BucketEntries = std::map<std::string, std::map<std::string, std::string>, 
 StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(
     mvcc::ReadView view, BucketEntries entries, const WorkControl& control = {});
 
-// One snapshot in both of its formats, for a sender that does not know yet which format the
-// receiver wants. The two streams share state, so only one of them may be read.
+// The same snapshot in two formats: bbolt and Mainstay's own streaming format. This is for a sender
+// that does not know yet which format the receiver wants. The two streams share state, so only one
+// of them may be read.
 struct SnapshotStreams {
   std::unique_ptr<ByteStream> database;  // The bbolt database.
   std::unique_ptr<ByteStream> entries;  // Mainstay's member-to-member format (entry_stream.h).
 };
-// Like OpenSnapshot(), but returns the snapshot in both formats.
+// Like OpenSnapshot(), but offers the snapshot both in bbolt format and in Mainstay's own streaming
+// format (entry_stream.h).
 StatusOr<SnapshotStreams> OpenSnapshotStreams(mvcc::ReadView view,
                                     BucketEntries entries,
                                     const WorkControl& control);

@@ -28,8 +28,8 @@ constexpr int64_t kCounterMax = int64_t{3} << 61;
 // The limit for the revision that results from --bump-revision. It is well below kCounterMax, so
 // that later snapshots of the restored store can still be imported.
 constexpr int64_t kBumpedRevisionMax = int64_t{1} << 62;
-// Returns true if `version` is newer than the etcd version that Mainstay implements. A version that
-// cannot be parsed gives false, and is left for the member to check at startup.
+// Returns true if `version` is newer than the etcd version that Mainstay implements. Returns false
+// for a malformed version, which the member checks later, when it starts from the imported store.
 bool IsNewer(std::string_view version) {
   return ParseServerVersion(version) > ParseServerVersion(kEtcdVersion);
 }
@@ -116,8 +116,8 @@ class Importer {
     if (!mvcc::DecodeRecord(record, &fields) || fields.version > kCounterMax) {
       return damaged("does not decode");
     }
-    // Skip the mod_revision check for an empty key-value. A restore with --bump-revision writes
-    // such a placeholder, so it is valid in a snapshot.
+    // Check that mod_revision matches the revision in the entry's key. Skip the check for an empty
+    // key-value, which is the placeholder that a restore with --bump-revision writes.
     if (!record.empty() && fields.mod_revision != (id->tombstone ? 0 : id->revision.main)) {
       return damaged("has the wrong mod_revision");
     }

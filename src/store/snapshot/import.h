@@ -93,8 +93,9 @@ class StreamingImport {
   virtual StatusOr<Imported> Finish() = 0;
 };
 // Starts importing a snapshot in the format that Mainstay members send to each other
-// (entry_stream.h). Entries are written to the backend `to` as they arrive. The store stays
-// unusable until the checksum has been verified, because the applied Raft index is written last.
+// (entry_stream.h). Entries are written to the backend `to` as they arrive. The applied Raft index
+// is written last, after the checksum has been verified. No member starts from a store without that
+// index, so a partial import is never used.
 StatusOr<std::unique_ptr<StreamingImport>> BeginEntryStreamImport(backend::Backend& to,
                                                         ImportOptions options);
 // Starts importing a snapshot in bbolt format. A bbolt database cannot be read sequentially, so the

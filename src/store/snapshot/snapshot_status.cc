@@ -45,13 +45,12 @@ StatusOr<std::string_view> UserKey(std::string_view record) {
   return fields.key;
 }
 
-// The result of FindNewest(). `entries` maps each key to its newest version at or below the
-// requested revision. `revision` and `compacted` are the snapshot's current and compacted
-// revisions.
+// The result of FindNewest().
 struct Newest {
+  // The newest version of each key at or below the requested revision.
   std::map<std::string, RevisionKey, std::less<>> entries;
-  int64_t revision = 0;
-  int64_t compacted = -1;
+  int64_t revision = 0;  // The snapshot's current revision.
+  int64_t compacted = -1;  // The snapshot's compacted revision, or -1 if there is none.
 };
 
 StatusOr<Newest> FindNewest(BoltReader& reader, int64_t at) {
