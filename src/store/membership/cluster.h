@@ -65,8 +65,8 @@ struct View {
   std::vector<MemberId> Voters() const;
   // Returns the IDs of the learners, in ascending order.
   std::vector<MemberId> Learners() const;
-  // Returns true if `id` is the only voting member. Removing that member must be prevented, because
-  // it would make an etcd member panic.
+  // Returns true if `id` is the only voting member. The last voter must never be removed, because
+  // etcd panics when it applies such a removal.
   bool IsOnlyVoter(MemberId id) const { return Voters() == std::vector{id}; }
   // Returns true if the started voters (see Member::IsStarted()) would still form a quorum after
   // one more voter is added. This is one of the checks of --strict-reconfig-check.
@@ -127,13 +127,15 @@ class Cluster {
   void SetClusterVersion(std::string version, backend::WriteBatch& batch);
   // Sets the downgrade state, and adds the backend write to `batch`.
   void SetDowngrade(DowngradeInfo info, backend::WriteBatch& batch);
-  // Sets View::migration and View::migrating, and adds the backend writes to `batch`.
+  // Records the progress of `mainstayctl migrate` in View::migration and View::migrating. Adds the
+  // backend writes to `batch`.
   void SetMigration(std::string state, bool migrating, backend::WriteBatch& batch);
 
   // ---- Reading the state (any thread)
   // Returns the current state. Later changes do not affect the returned view.
   std::shared_ptr<const View> view() const;
-  // Returns view()->migrating, without taking a lock.
+  // Returns true while `mainstayctl migrate` is copying data into this cluster. This equals
+  // view()->migrating, but takes no lock.
   bool migrating() const { return migrating_.load(std::memory_order_acquire); }
 
  private:
