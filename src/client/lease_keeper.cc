@@ -12,8 +12,8 @@ namespace {
 
 constexpr size_t kResponsesMax = 16;
 constexpr std::chrono::milliseconds kReopenPause{500};
-// How long the keeper keeps trying to connect while it does not know the lease's TTL. After the
-// first response, it keeps trying until the TTL runs out.
+// How long a LeaseKeeper tries to connect before the first response has told it the lease's TTL.
+// Once the TTL is known, the LeaseKeeper tries until the lease would expire.
 constexpr std::chrono::seconds kFirstResponseTimeout{5};
 
 }  // namespace
@@ -85,9 +85,9 @@ class LeaseKeeper::Impl {
         break;
       }
     }
-    // If the lease is gone (`finished_`), the stream is still open, so cancel the stream to keep
-    // Finish() from blocking. Do not cancel a broken stream, because the cancellation could hide
-    // the real error.
+    // If the server has reported that the lease is gone (`finished_`), cancel the stream. The
+    // server leaves the stream open, so Finish() would otherwise block. A broken stream is not
+    // canceled, because the cancellation could hide the real error.
     if (finished_) {
       context.TryCancel();
     }

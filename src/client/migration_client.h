@@ -25,9 +25,10 @@ class MigrationClient {
   // Asks the member to perform one step of the migration, and returns the resulting migration
   // state.
   StatusOr<migrationpb::State> Step(const migrationpb::StepRequest& request, CallOptions call);
-  // Reads keys from the migration's target cluster.
+  // Reads keys from the new cluster, into which `mainstayctl migrate` copies the data.
   StatusOr<pb::RangeResponse> Range(const pb::RangeRequest& request, CallOptions call);
-  // Returns the hash of the target cluster's key-value history.
+  // Returns the hash of the key-value history of the new cluster, into which `mainstayctl migrate`
+  // copies the data.
   StatusOr<pb::HashKVResponse> HashKv(const pb::HashKVRequest& request, CallOptions call);
 
  private:

@@ -36,7 +36,7 @@ constexpr std::chrono::seconds kReportAfter{2};
 constexpr std::chrono::seconds kStreamLoginMax{5};
 constexpr std::chrono::milliseconds kRetryPause{25};
 // The error text that a member returns while it is not ready to serve. The member has not executed
-// the request, so it is always safe to retry.
+// the request, so a retry is always safe.
 constexpr std::string_view kMemberNotReady = "there is no connection available";
 
 struct Target {
@@ -411,8 +411,10 @@ absl::Status Transport::Login(TimePoint deadline) {
 
 bool Transport::NeedsLogin(std::string_view text) const {
   // Return false if the application supplied its own token, because the client cannot renew that
-  // token. A client that authenticates with a certificate can get true. For such a client, Login()
-  // does nothing and the request is simply retried.
+  // token.
+  //
+  // The result can also be true for a client that authenticates with a TLS certificate instead of a
+  // password. That is harmless: Login() then does nothing, and the request is retried.
   return options_.token.empty() &&
          (text.ends_with("etcdserver: invalid auth token") ||
           text.ends_with("etcdserver: revision of auth store is old") ||
@@ -473,9 +475,9 @@ absl::Status Transport::RetryWithoutReport(const Attempts& how, const Send& send
     if (status.ok() || attempt == kAttemptsMax || Clock::now() >= how.deadline) {
       return status;
     }
-    // Decide whether to log in again. The error "user name is empty" normally means that the token
-    // is missing. After a login, however, the error means that the request has an empty name, as in
-    // UserAdd(""). Another login would not help then.
+    // Log in again if the error indicates a missing or outdated token. The exception is "user name
+    // is empty" when this call has already logged in. The token is then fine, and the request
+    // itself has an empty name, as in UserAdd("").
     const bool login =
         how.with_token && NeedsLogin(text) && !(logged_in && text.ends_with("is empty"));
     // Treat a timeout or cancellation as temporary, like Unavailable. The client's own deadline has

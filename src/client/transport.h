@@ -99,9 +99,9 @@ class Transport {
 
   Options options_;
   std::vector<std::shared_ptr<grpc::Channel>> channels_;
-  // True if the last call failed because the member was not ready. While this is set,
-  // Options::on_unreachable is not called. A member that is not ready closes every connection, so
-  // it would wrongly be reported as unreachable.
+  // True if a member rejected the most recent request because the member was not ready to serve.
+  // This flag suppresses the Options::on_unreachable callback. Such a member closes every
+  // connection, so it would look unreachable although it is running.
   std::atomic<bool> refused_as_not_ready_{false};
   // A counter that rotates the calls over `channels_`. Relaxed memory ordering is sufficient.
   std::atomic<size_t> next_{0};
