@@ -83,9 +83,9 @@ struct Options {
   int send_bytes_max = 2 << 20;
   // Maximum size of a response message in bytes.
   int receive_bytes_max = INT32_MAX;
-  // Optional callback for diagnostics. If a call cannot connect to any endpoint, the callback runs
-  // once per endpoint and receives the reason. It runs at the call's deadline, or after two seconds
-  // if there is no deadline, on the thread that is waiting to connect.
+  // Optional callback that reports why a call cannot connect to any endpoint. The callback runs
+  // once per endpoint, on the thread that is waiting to connect. It runs when the call's deadline
+  // passes, or after two seconds if the call has no deadline.
   std::function<void(const std::string& endpoint, const std::string& reason)> on_unreachable{};
   // Optional callback for diagnosing why the cluster does not respond. It runs once per endpoint,
   // on the thread that makes the call, in two cases:

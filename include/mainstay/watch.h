@@ -44,9 +44,9 @@ struct WatchOptions {
   // If true, a member that has no leader closes the stream. The watch then reopens the stream at
   // the next endpoint.
   bool require_leader = false;
-  // Maximum number of responses that may be queued for Next(). Every 256 KiB of events in a
-  // response counts as an additional response. When the queue is full, the watch stops reading from
-  // the server, so no events are lost.
+  // Maximum number of responses that may be queued for Next(). A large response counts more than
+  // once: one extra for every 256 KiB of events. When the queue is full, the watch stops reading
+  // from the server, so no events are lost.
   size_t pending_max = 1024;
 };
 
