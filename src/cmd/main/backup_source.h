@@ -1,5 +1,5 @@
-// Adapts a running server::Server to the backup::MemberSource interface, through which the backup
-// scheduler reads the member.
+// Gives the backup scheduler access to this member's data and status. The adapter in this file
+// implements the backup::MemberSource interface on top of a running server::Server.
 #pragma once
 
 #include <memory>
@@ -9,8 +9,9 @@
 
 namespace mainstay::main {
 
-// Returns a MemberSource that reads from `server`. The server must outlive the MemberSource, and
-// must not be stopped while one of the MemberSource's methods is running.
+// Returns the object through which the backup scheduler reads data from `server`. The server must
+// outlive the returned object, and must not be stopped while one of the object's methods is
+// running.
 std::unique_ptr<backup::MemberSource> NewBackupSource(server::Server& server);
 
 }  // namespace mainstay::main

@@ -118,8 +118,9 @@ struct ParseOutcome {
   std::vector<Note> notes;
 };
 
-// Parses and validates the flags in `args` and the "NAME=value" strings in `environment`. If they
-// name a configuration file, reads that file instead of the other settings.
+// Parses and validates the flags in `args` and the "NAME=value" strings in `environment`. If a
+// configuration file is specified, all settings come from that file, and the other flags and
+// environment variables are ignored.
 ParseOutcome ParseCommandLine(const std::vector<std::string>& args,
                               const std::vector<std::string>& environment);
 
@@ -146,7 +147,7 @@ struct FeatureGate {
   std::string_view name;
   bool on_by_default;
   std::string_view stage;
-  // Why the gate has no effect in Mainstay. Empty if it is supported.
+  // Explains why this feature gate has no effect in Mainstay. Empty if Mainstay supports the gate.
   std::string_view no_effect{};
 };
 // Returns the feature gates that --feature-gates accepts, which are those of etcd 3.7.

@@ -17,8 +17,8 @@ namespace {
 
 constexpr std::string_view kJoinFailed = "failed to join discovery cluster (";
 
-// Returns a "name=url" item for each SRV record of `service`. This member gets its own name, and
-// the other members are numbered.
+// Returns a "name=url" item for each DNS SRV record of `service`. This member's items use its
+// --name. The other items use numbers as names, because DNS provides no member names.
 StatusOr<std::vector<std::string>> ClusterOfService(const Config& config,
                                                     const std::string& scheme,
                                                     const std::string& service,

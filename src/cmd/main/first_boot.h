@@ -18,7 +18,8 @@
 
 namespace mainstay::main {
 
-// The network and clock dependencies of the first boot, which tests replace.
+// The DNS, HTTP and sleep functions that a member uses to find its cluster when it starts for the
+// first time. Tests replace them with fakes.
 struct FirstBootTools {
   NameService& names;
   UrlCaller call_peer;
@@ -26,8 +27,9 @@ struct FirstBootTools {
   std::function<void(std::chrono::nanoseconds)> sleep;
 };
 
-// Sets initial_cluster_token in `options`, and either initial_cluster (for a new cluster) or join
-// (for --initial-cluster-state=existing).
+// Fills in the bootstrap settings for a member that starts for the first time. Sets
+// `options->initial_cluster` for a new cluster, or `options->join` for
+// --initial-cluster-state=existing. Also sets `options->initial_cluster_token`.
 Status SetFirstBoot(const Config& config, const FirstBootTools& tools, server::Options* options);
 // Returns true if `status`, an error from SetFirstBoot(), means that joining through the discovery
 // service (--discovery-endpoints) has failed.

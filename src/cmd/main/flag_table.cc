@@ -40,8 +40,8 @@ std::string ExpectedForm() {
   }
 }
 
-// Parses `text` into `into` as Go's flag package parses this type. Returns the reason for a
-// failure, or an empty string.
+// Parses `text` as a value of type T, by the rules of Go's flag package, and stores the result in
+// `into`. Returns an error message, or an empty string on success.
 template <class T>
 std::string ParseFlagValue(std::string_view text, T& into) {
   [[maybe_unused]] const auto store = [&into](const auto& parsed) {

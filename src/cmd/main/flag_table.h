@@ -46,7 +46,7 @@ struct FlagRow {
 
 // Returns all flags, in the order of --help.
 const std::vector<FlagRow>& FlagTable();
-// Returns the flag `name` (without dashes), or null if there is no such flag.
+// Returns the flag called `name`, or null if there is no such flag. `name` has no leading "--".
 const FlagRow* FindFlag(std::string_view name);
 // Adds the effective value of every flag to the log line.
 void AddSettings(const Config& config, LogLine& line);
@@ -57,8 +57,8 @@ struct Replacement {
   std::string flag;
   std::string value;
 };
-// Returns the flag and value to use instead of the removed flag `name` set to `value`.
-// Replacement::flag is empty if `name` has no replacement.
+// Translates a removed --experimental-* flag and its value to the equivalent etcd 3.7 flag and
+// value. Replacement::flag is empty if the flag has no replacement.
 Replacement ReplaceExperimental(std::string_view name, std::string_view value);
 
 }  // namespace mainstay::main

@@ -17,8 +17,9 @@ inline constexpr char kClientRole[] = "client";  // Also used by the metrics and
 inline constexpr char kPeerRole[] = "peer";
 inline constexpr char kPeerDialRole[] = "peer-dial";
 
-// Returns the TLS context of the client port, or null if no URL uses TLS. `monitor` watches its
-// files for changes. With --auto-tls, creates a self-signed certificate first.
+// Returns the TLS context of the client port, or null if no URL uses TLS. `monitor` watches the
+// certificate and key files for changes. With --auto-tls, this function first creates a self-signed
+// certificate.
 StatusOr<std::unique_ptr<net::TlsContext>> ClientTls(const Config& config,
                                                      net::TlsMonitor& monitor);
 // Returns, in `cert_file` and `key_file`, the paths of the self-signed certificate and key for

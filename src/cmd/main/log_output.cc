@@ -102,8 +102,9 @@ class SpdlogSink : public LogSink {
     logger_->log(ToSpdlog(level), spdlog::string_view_t(line.data(), line.size()));
   }
   // Waits until every line logged so far has been written or dropped, but no longer than kFlushMax.
-  // This method polls line counters, because spdlog offers no way to wait. spdlog's flush only
-  // queues a request, and its queue becomes empty before the last line has been written.
+  // This method polls counters of written and dropped lines, because spdlog's own flush is
+  // asynchronous. Waiting for an empty queue would not work either, because a line leaves the queue
+  // before it is written.
   void Flush() override {
     const size_t taken = taken_.load();
     const auto end = std::chrono::steady_clock::now() + kFlushMax;

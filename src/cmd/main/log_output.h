@@ -1,7 +1,7 @@
 // Writes the server log to the destinations in --log-outputs. A background thread does the writing,
 // so logging never blocks the caller.
 //
-// Threads     The sink's Write() method is thread-safe.
+// Threads     Any thread may write log lines.
 // Limits      At most 8,192 lines are queued. When the queue is full, the oldest lines are dropped.
 #pragma once
 
@@ -13,8 +13,8 @@
 
 namespace mainstay::main {
 
-// Returns a sink that writes to all --log-outputs. Fails if a file cannot be opened or
-// --log-rotation-config-json is malformed.
+// Opens all destinations in --log-outputs, and returns a LogSink that writes each log line to all
+// of them. Fails if a file cannot be opened or --log-rotation-config-json is malformed.
 // REQUIRES: `config` has passed Validate().
 StatusOr<std::unique_ptr<LogSink>> OpenLogOutputs(const Config& config);
 

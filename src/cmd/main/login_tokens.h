@@ -10,8 +10,9 @@
 
 namespace mainstay::main {
 
-// Sets the token and password options in `out`, and reads the JWT key files if there are any.
-// Returns InvalidArgument, with etcd's text, for bad options, or the error from reading a key file.
+// Sets the auth token and password options in `out`, and reads the JWT key files if there are any.
+// Fails if a key file cannot be read. Returns InvalidArgument, with etcd's text, if an option is
+// invalid.
 Status SetLoginTokens(const Config& config, FileSystem& files, server::Options* out);
 
 }  // namespace mainstay::main

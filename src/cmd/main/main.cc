@@ -31,8 +31,8 @@ void LogNotes(const ParseOutcome& outcome) {
   }
 }
 
-// Replaces this process with the mainstay-proxy binary from the same directory, which implements
-// the `gateway` and `grpc-proxy` subcommands. Returns only if that fails.
+// Runs the `gateway` or `grpc-proxy` subcommand by replacing this process with mainstay-proxy. That
+// binary is expected in the same directory as this one. Returns only if the exec fails.
 int ExecProxy(char** argv) {
   std::string path(PATH_MAX, '\0');
   const ssize_t length = ::readlink("/proc/self/exe", path.data(), path.size());
@@ -95,14 +95,14 @@ int Main(int argc, char** argv) {
 }  // namespace
 }  // namespace mainstay::main
 
-// Options for jemalloc, which reads this variable before main() runs. MALLOC_CONF in the
-// environment overrides them. Most of them reduce the resident memory:
-//  - There is one arena per CPU instead of four.
-//  - Unused pages go back to the kernel after one second instead of ten. A background thread
-//    returns them even while the server is idle.
-//  - Thread caches keep no blocks larger than 4 KiB.
-// The "prof" options prepare heap profiling, which jemalloc cannot turn on later. It stays inactive
-// without --enable-pprof.
+// Options for jemalloc, which reads this variable before main() runs. The environment variable
+// MALLOC_CONF overrides these options. The following settings reduce the resident memory:
+//   - There is one arena per CPU instead of four.
+//   - Unused pages go back to the kernel after one second instead of ten. A background thread
+//     returns them even while the server is idle.
+//   - Thread caches keep no blocks larger than 4 KiB.
+// The "prof" options enable support for heap profiling, which jemalloc allows only at startup. No
+// samples are taken unless --enable-pprof is set.
 extern "C" {
 extern const char* malloc_conf;
 const char* malloc_conf =

@@ -38,12 +38,11 @@ Error ProposeAwait(server::Server& server) {
 Status BeginToWait(server::Server& server) {
   Error error = Error::kTimeout;
   for (int attempt = 0;; ++attempt) {
-    // Only an empty cluster may become the target of a migration. Check for keys, leases and users
-    // before proposing the request (AWAIT), so that it never enters the Raft log of a cluster with
-    // data.
+    // Set `used` if the cluster already has keys, leases or users. Only an empty cluster may be the
+    // target of a migration, so ProposeAwait() below must not run in that case.
     //
-    // The state machine repeats the check. So the cluster also has data if our previous proposal
-    // was applied (`error` is kOk) but no migration has started.
+    // `error` is kOk if the previous iteration's proposal was applied. That proposal starts the
+    // migration only if the cluster is empty. So if no migration has started, the cluster has data.
     const bool used = error == Error::kOk || server.View().revision() > 1 ||
                       !server.Leases().empty() || server.Users()->revision > 1;
     if (!server.Members()->migration.empty()) {

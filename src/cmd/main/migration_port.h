@@ -1,6 +1,6 @@
-// MigrationPort serves --listen-migration-urls, through which `mainstayctl migrate` copies a live
-// etcd cluster into a new Mainstay cluster. It also puts the new cluster into the state in which it
-// waits for that migration.
+// MigrationPort serves --listen-migration-urls, through which `mainstayctl migrate` copies a
+// running etcd cluster into a new Mainstay cluster. Before it accepts connections, MigrationPort
+// marks the new cluster as waiting for a migration.
 //
 // Threads     Only the main thread calls the methods.
 // Ownership   The port borrows the Services and the TLS context. It must be destroyed after the
@@ -19,12 +19,12 @@ namespace mainstay::main {
 
 class MigrationPort {
  public:
-  // REQUIRES: `bound` has one event loop, and ListenMigration() has bound the migration URLs on it.
+  // REQUIRES: the server `bound` has one event loop and has been passed to ListenMigration().
   MigrationPort(const Config& config, rpc::Services& services, std::unique_ptr<net::Server> bound);
   // Starts the event loop. Connections are not accepted until Open().
   Status Start();
-  // Puts the cluster into the state in which it waits for a migration, and then starts accepting
-  // connections. Blocks until that change has been applied through Raft. Returns FailedPrecondition
+  // Records through Raft that the cluster is waiting for `mainstayctl migrate`, and then starts
+  // accepting connections. Blocks until the Raft entry has been applied. Returns FailedPrecondition
   // if the cluster already has data.
   // REQUIRES: The member is ready.
   Status Open();

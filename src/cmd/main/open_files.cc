@@ -14,8 +14,8 @@ StatusOr<OpenFileShares> ClaimOpenFiles() {
   // etcd keeps the same number.
   constexpr rlim_t kReservedMin = 150;
   constexpr rlim_t kReservedMax = 2048;
-  // Limit the number of connections even if there are more descriptors. Each connection has buffers
-  // that no memory budget counts.
+  // Upper limit on the number of connections, even if more file descriptors are available. This
+  // bounds the memory of the per-connection buffers, which no other limit covers.
   constexpr rlim_t kConnectionsMax = 100'000;
   rlimit files{};
   if (::getrlimit(RLIMIT_NOFILE, &files) != 0) {

@@ -11,7 +11,7 @@ namespace mainstay::main {
 // The remaining descriptors are reserved for the WAL, event loops, outgoing peer connections and
 // snapshots.
 struct OpenFileShares {
-  size_t connections = 0;  // Accepted connections on all ports together.
+  size_t connections = 0;  // Maximum number of accepted connections, summed over all ports.
   // The limit for one store. While a snapshot is installed, the old and the new store each use up
   // to this many.
   int store = 0;

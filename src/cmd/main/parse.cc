@@ -137,8 +137,8 @@ class Parser {
     return true;
   }
 
-  // Parses one flag. If it needs a value and has none, takes the next argument and advances `*at`.
-  // Returns false if the process must exit, after an error or --help.
+  // Parses one flag. If the flag needs a value and `value` is unset, uses the next argument as the
+  // value and advances `*at`. Returns false if the process must exit, after an error or --help.
   bool ParseFlag(const std::string& name, std::optional<std::string> value, size_t* at) {
     if (name == "h" || name == "help") {
       out_.to_stderr = kUsage;

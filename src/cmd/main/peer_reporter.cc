@@ -87,7 +87,8 @@ bool PeerReporter::RunOnce() {
     next_report_ = kNever;
     to_probe_.clear();
   } else if (next_report_ == kNever) {
-    // Delay the first report, so that an ordinary election is not reported.
+    // There is no leader. Wait two election timeouts before probing the peers, so that an ordinary
+    // election causes no log messages about unreachable peers.
     next_report_ = now + 2 * server_.options().election_timeout;
   }
   if (!to_probe_.empty()) {

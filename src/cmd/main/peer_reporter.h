@@ -1,11 +1,13 @@
-// PeerReporter helps an operator to see from the server log which peers a member without a leader
-// is waiting for.
+// PeerReporter logs which peers are unreachable while this member has no leader. The log lines help
+// an operator to find out why there is no quorum.
 //
-// Role        It keeps the peers' names and URLs in log lines up to date (base/common/log_peers.h).
-//             While there is no leader, it requests /members from each peer every ten seconds, and
-//             logs each peer that does not respond or that belongs to another cluster.
-// Threads     It runs on its own thread. RunOnce() blocks for up to one second per URL of one peer.
-// Ownership   The clock and the server must outlive it.
+// Role        While there is no leader, PeerReporter requests /members from each peer every ten
+//             seconds. It logs each peer that does not respond or that belongs to another cluster.
+//             It also updates the table of peer names and URLs that other log lines use
+//             (base/common/log_peers.h).
+// Threads     PeerReporter runs on its own thread. RunOnce() probes at most one peer, and blocks
+//             for up to one second per URL.
+// Ownership   The clock and the server must outlive the PeerReporter.
 #pragma once
 
 #include <vector>
@@ -19,8 +21,8 @@ namespace mainstay::main {
 
 class PeerReporter : public Task {
  public:
-  // `flags` is the parsed --initial-cluster flag. The log lines take a peer's name from it if the
-  // peer has not yet published its name to the cluster.
+  // `flags` is the parsed --initial-cluster flag. It supplies the names of the peers that have not
+  // yet published their names to the cluster.
   PeerReporter(const Clock& clock, const server::Server& server, server::UrlsByName flags, UrlCaller call_url);
 
   bool RunOnce() override;
@@ -29,7 +31,7 @@ class PeerReporter : public Task {
  private:
   // Returns the other members, and registers their names for log lines.
   std::vector<membership::Member> NamePeers() const;
-  // Requests /members from `peer`, and logs a message if it is unreachable or in another cluster.
+  // Requests /members from `peer`. Logs a message if the peer is unreachable or in another cluster.
   void Probe(const membership::Member& peer) const;
 
   const Clock& clock_;

@@ -67,12 +67,12 @@ namespace mainstay::main {
 namespace {
 
 // Number of threads in the pool for client reads. Reads have their own pool so that they never
-// queue behind slow maintenance work (hashes, snapshots, defragmentation).
-// The pool also prepares WAL segments, which may occupy one thread.
+// queue behind slow maintenance work (hashes, snapshots, defragmentation). One of these threads may
+// at times be busy creating the next WAL segment file.
 constexpr int kReadThreads = 3;
-// Thread count and nice value of the pool that reads large responses. The pool is small and has a
-// low priority, so that clients that repeatedly list all keys cannot take all cores of a small
-// machine.
+// Thread count and nice value of the pool that produces large responses, such as a list of all
+// keys. The pool is small and has a low priority, so that such requests cannot occupy all cores of
+// a small machine.
 constexpr int kLongResponseThreads = 2;
 constexpr int kLongResponseNice = 10;
 constexpr int kMaintenanceThreads = 4;
@@ -80,7 +80,7 @@ constexpr int kMaintenanceNice = 5;
 // A store up to this size is checked for damage before the member starts. A larger store is checked
 // in the background, so that startup does not wait for it.
 constexpr uint64_t kCheckedAtStartBytesMax = 128 << 20;
-// How long startup keeps retrying while it fails with possibly transient disk errors.
+// How long startup is retried after disk errors that may be transient.
 constexpr std::chrono::minutes kStartupDiskErrorsMax(1);
 // Maximum number of consecutive times that the member restarts itself after a disk error.
 constexpr int kRestartsMax = 30;
@@ -89,13 +89,15 @@ constexpr std::chrono::minutes kStableRun(5);
 constexpr std::chrono::seconds kRestartPause(1);
 constexpr size_t kPoolPendingMax = 10000;
 constexpr size_t kMigrationMemoryBytes = 64 << 20;
-// While the cluster waits for `mainstayctl migrate`, client connections are left unanswered for
-// this long and then closed. The period must be well below gRPC's connect timeout of 20 seconds. A
-// client that hits the timeout backs off, and would then be slow to switch to the new cluster.
+// While `mainstayctl migrate` is copying data into this cluster, the member serves no clients. It
+// leaves each client connection unanswered for this long, and then closes the connection.
+//
+// The value must be well below gRPC's connect timeout of 20 seconds. A client that hits that
+// timeout backs off, and would reconnect late when the migration has finished.
 constexpr std::chrono::seconds kClientHoldPeriod(5);
-// While a starting member has no quorum, it accepts new client connections only once per this
-// period. This limits how many requests a load-balancing client wastes on this member. The period
-// must be well below one second, the connect timeout of gRPC C++.
+// The interval at which a starting member without a quorum accepts new client connections.
+// Accepting slowly keeps load-balancing clients from sending many requests to a member that cannot
+// serve them. The interval must be well below one second, the connect timeout of gRPC C++.
 constexpr std::chrono::milliseconds kClientTricklePeriod(250);
 
 constexpr StartStep kClaimOpenFiles{"failed to start", "raise the limit on open files (ulimit -n)"};
@@ -131,10 +133,10 @@ void OnSignal(int signal) {
   WakeMainThread();
 }
 
-// Returns a factory that opens every store on a dedicated thread of normal priority. RocksDB's
-// background threads inherit the priority of the thread that opens the store, and cannot raise it.
-// Without the dedicated thread, the store for a received Raft snapshot would be opened by a
-// low-priority maintenance thread.
+// Returns a factory that opens every store on a dedicated thread of normal priority. The priority
+// matters because RocksDB's background threads inherit it from the thread that opens the store.
+// Without the dedicated thread, a low-priority maintenance thread would open the store after a Raft
+// snapshot has been received.
 server::BackendFactory StoreOpener(const backend::RocksOptions& options) {
   const std::shared_ptr<WorkPool> thread = NewThreadPool("open", 1, kPoolPendingMax);
   return [thread, options](const std::string& dir) {
@@ -185,9 +187,9 @@ class Process {
 
   // Creates the components. After an error, step() returns the step that failed.
   //
-  // A wrong configuration must not create a member on disk or convert etcd's data directory. All
-  // steps that check the configuration therefore run before OpenServer(), which makes those
-  // changes.
+  // All configuration checks run before OpenServer(), because OpenServer() changes the disk: it
+  // creates a new member or converts etcd's data directory. A wrong configuration must not cause
+  // either change.
   Status Build() {
     MS_ASSIGN_OR_RETURN(open_files_, ClaimOpenFiles());
     connections_ = std::make_unique<net::ConnectionLimit>(open_files_.connections);
@@ -197,8 +199,8 @@ class Process {
     read_pool_ = NewThreadPool("read", kReadThreads, kPoolPendingMax);
     long_response_pool_ = NewThreadPool("list", kLongResponseThreads, kPoolPendingMax, kLongResponseNice);
     maintenance_pool_ = NewThreadPool("bg", kMaintenanceThreads, kPoolPendingMax, kMaintenanceNice);
-    // Snapshot transfers get their own thread. If they queued behind hashes and defragmentations,
-    // the receiver would time out.
+    // Give Raft snapshot transfers their own thread. In the maintenance pool, a transfer could wait
+    // so long behind a HashKV or a defragmentation that the receiving member would time out.
     snapshot_pool_ = NewThreadPool("image", 1, kPoolPendingMax, kMaintenanceNice);
     executor_ = NewThreadExecutor(SystemClock());
     tls_monitor_ = std::make_unique<net::TlsMonitor>(SystemClock(), *metrics_);
@@ -279,9 +281,10 @@ class Process {
     }
   }
 
-  // Logs a warning for each flag that contradicts the existing data directory. Startup calls this
-  // method twice, because the stored membership may not contain this member until the WAL has been
-  // replayed. Only the first call that finds this member performs the check.
+  // Logs a warning for each bootstrap flag that disagrees with the membership in the data
+  // directory. The stored membership may lack this member until the WAL has been replayed, so
+  // startup calls this method both before and after the replay. The check runs only once, as soon
+  // as this member is in the membership.
   void CompareFlagsWithDirectory() {
     const std::shared_ptr<const membership::View> cluster = server_->Members();
     const MemberId self = server_->Header().member_id;
@@ -294,10 +297,9 @@ class Process {
   const Status& fatal() const { return fatal_; }
   bool ready() const { return ready_.load(); }
 
-  // Starts serving status and health requests if the starting member cannot reach a quorum, so that
-  // an operator can diagnose the problem. During an ordinary restart, this method does nothing.
-  // Client connections then wait in the kernel's accept queue until the member is ready, so no
-  // request is rejected.
+  // If the starting member cannot reach a quorum, starts serving status and health requests, so
+  // that an operator can diagnose the problem. Otherwise does nothing: during an ordinary restart,
+  // client connections wait in the kernel's accept queue until the member is ready.
   void ServeStatusIfStuck() {
     if (cannot_serve_.load() && !services_->starting() && migration_ == nullptr && !migrating()) {
       services_->set_starting(true);
@@ -308,8 +310,8 @@ class Process {
 
   Status OpenMigrationPort() { return migration_ != nullptr ? migration_->Open() : Status(); }
   bool migrating() const { return server_->Members()->migrating; }
-  // Keeps clients from being served until a live migration has finished. Their connections wait for
-  // kClientHoldPeriod and are then closed.
+  // Holds off clients while `mainstayctl migrate` is copying data into this cluster. Each client
+  // connection is left unanswered for kClientHoldPeriod, and is then closed.
   void HoldClients() {
     net_->Hold(kClientHoldPeriod);
     MS_LOG(kInfo, "serving no client until mainstayctl migrate hands over");
@@ -397,8 +399,8 @@ class Process {
         .status();
   }
 
-  // Loads the client TLS files and the auth token keys, and checks the files that the backup flags
-  // name. The peer TLS files are loaded later, by BindPeerPort().
+  // Loads the client TLS files and the auth token keys. Also checks the files given in the
+  // --backup-* flags. The peer TLS files are loaded later, by BindPeerPort().
   Status LoadFiles(server::Options* options) {
     step_ = kLoadTls;
     MS_ASSIGN_OR_RETURN(tls_, ClientTls(config_, *tls_monitor_));
@@ -438,9 +440,9 @@ class Process {
     return problem;
   }
 
-  // Checks that the member will be able to serve clients after it converts an etcd data directory
-  // to Mainstay's format. A wrong setting thus causes an error while the directory is still
-  // unchanged. Does nothing if no conversion is about to start.
+  // If the member is about to convert an etcd data directory to Mainstay's format, checks for
+  // settings that would keep it from serving clients afterward. Such a setting then fails the
+  // startup while etcd can still use the directory.
   Status CheckTakeover(const server::Options& options) {
     step_ = kOpenDataDir;
     MS_ASSIGN_OR_RETURN(const server::DataDir dir,
@@ -503,9 +505,9 @@ class Process {
     MS_ASSIGN_OR_RETURN(transport::NetworkOptions network, PeerNetworkOptions(config_));
     network.connections = connections_.get();
     network.memory_bytes_max = MemoryBudgetBytes(config_, network.memory_bytes_max);
-    // `verified` says whether the other members verify this member's peer certificate. They do not
-    // with --peer-auto-tls or with plaintext peer URLs. The TLS monitor reports an expired or
-    // invalid certificate only if `verified` is true.
+    // Let the TLS monitor report an expired or invalid peer certificate only if other members
+    // verify that certificate (`verified`). Certificates are not verified with --peer-auto-tls or
+    // with plaintext peer URLs.
     const bool verified = network.server_tls && !network.client_tls.skip_verify;
     network.client_tls.watch = {tls_monitor_.get(), kPeerDialRole, verified};
     if (network.server_tls) {
@@ -537,8 +539,8 @@ class Process {
              "discovery token is ignored since cluster already initialized; valid logs are found")
           .Str("data-dir", config_.data_dir);
     }
-    // The member already exists on disk. Pass the initial cluster anyway, because the member needs
-    // it if its very first start was interrupted. In all other cases it is ignored.
+    // The member already exists on disk, so --initial-cluster is normally ignored. Pass the flag's
+    // value anyway, because the member needs the value if its very first start was interrupted.
     if (const auto cluster = membership::ParseInitialCluster(config_.initial_cluster);
         cluster.ok()) {
       options->initial_cluster = server::InitialMembers(*cluster);
@@ -677,9 +679,9 @@ void EnableProfiles() {
   }
 }
 
-// Starts the member and runs it until it stops. Returns the exit code of the process. If
-// `may_restart` is true and the member stopped because of a disk error that a restart may fix,
-// returns nullopt instead, and the caller should run the member again.
+// Starts the member, runs it until it stops, and returns the exit code of the process. Returns
+// nullopt if the caller should run the member again. That happens only if `may_restart` is true and
+// a possibly transient disk error stopped the member.
 std::optional<int> RunMember(const Config& config,
                              const std::vector<std::string>& command_line,
                              bool may_restart) {
@@ -752,8 +754,9 @@ int RunProcess(const Config& config, const std::vector<std::string>& command_lin
     if (const std::optional<int> code = RunMember(next, command_line, restarts < kRestartsMax)) {
       return *code;
     }
-    // The --force-* flags apply only to the first start. Forcing a new cluster again would remove
-    // the members that were added since.
+    // The member is about to restart within this process, so clear the --force-* flags. Applying
+    // --force-new-cluster a second time would remove any members that were added after the first
+    // start.
     next.force_new_cluster = next.member.force_vote = false;
     restarts = SystemClock().Now() - began < kStableRun ? restarts + 1 : 0;
     std::this_thread::sleep_for(kRestartPause);

@@ -1,5 +1,5 @@
-// The life cycle of the server process. It assembles a member with its listeners, thread pools and
-// backups, runs it until a signal or a fatal error, and shuts it down.
+// The life cycle of the server process. RunProcess() creates a member with its listeners, thread
+// pools and backups. The member runs until a stop signal or a fatal error, and is then shut down.
 #pragma once
 
 #include "cmd/main/config.h"

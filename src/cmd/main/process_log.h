@@ -16,9 +16,9 @@ void LogStart(const Config& config);
 
 // Logs a fatal error and returns 1.
 int LogFatalError(std::string_view message, const Status& status);
-// Logs, in etcd's wording, that the member was removed from the cluster. Returns the exit code: 0
-// if `served` is true, which means that the member was removed while it was serving clients, and 1
-// if an already removed member was started again.
+// Logs, in etcd's wording, that the member was removed from the cluster. If the member was removed
+// while serving clients (`served` is true), returns exit code 0. If an already removed member was
+// started again, returns 1.
 int LogRemoval(const Status& status, bool served);
 // Logs that startup failed in `step`, with advice for the operator, and returns 1.
 int LogStartFailure(const Config& config, const StartStep& step, const Status& status);

@@ -48,6 +48,7 @@ Stat ReadStat() {
 double OpenDescriptors() {
   double count = 0;
   DIR* dir = opendir("/proc/self/fd");
+  // NOLINTNEXTLINE(concurrency-mt-unsafe): No other thread uses this directory stream.
   while (dir != nullptr && readdir(dir) != nullptr) {
     ++count;
   }
@@ -64,8 +65,9 @@ double DescriptorLimit() {
   return static_cast<double>(files.rlim_cur);
 }
 
-// Returns a byte counter of the process's whole network namespace. Prometheus's Go client reports
-// the same values under the process_network_* names.
+// Returns the byte counter `name` ("InOctets" or "OutOctets") from /proc. It covers the whole
+// network namespace and not just this process. etcd's process_network_* metrics, which come from
+// Prometheus's Go client, use the same counters.
 double NetworkOctets(std::string_view name) {
   std::ifstream file("/proc/self/net/netstat");
   for (std::string names, values; std::getline(file, names) && std::getline(file, values);) {

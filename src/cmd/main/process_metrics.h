@@ -1,4 +1,4 @@
-// Registers the metrics that describe the process and the build instead of the member's state.
+// Registers the metrics for the process's resource usage, the version and the feature gates.
 #pragma once
 
 #include "base/common/metrics.h"

@@ -19,8 +19,8 @@
 namespace mainstay::main {
 namespace {
 
-// Makes the file accessible only to its owner, because the server log may contain key and user
-// names.
+// Makes the file accessible only to its owner, because the server log may contain the names of keys
+// and users.
 Status MakePrivate(const std::string& path) {
   return ::chmod(path.c_str(), 0600) == 0 ? absl::OkStatus() : ErrnoStatus("chmod " + path, errno);
 }
@@ -95,7 +95,7 @@ Status RotatingLog::Open() {
     file_.close();
     return ErrnoStatus("rotate log output " + path_.string(), error.value());
   }
-  cleaning_ = {};  // Waits for the previous cleanup to finish.
+  cleaning_ = {};  // Destroying the old future blocks until the previous cleanup has finished.
   cleaning_ = std::async(std::launch::async, [this, now = clock_.WallNow()] {
     if (const Status status = CleanUp(now); !status.ok()) {
       std::fprintf(stderr, "log rotation: %s\n", std::string(Message(status)).c_str());
@@ -140,8 +140,9 @@ std::string RotatingLog::BackupPath(WallTime time) const {
 }
 
 Status RotatingLog::CleanUp(WallTime now) const {
-  // Rotated files have a timestamp in their names, so their ages can be compared by name. `oldest`
-  // is the name for the timestamp at the age limit. Any file that sorts before `oldest` is too old.
+  // Compute `oldest`, the name that a file would have if it had been rotated exactly `age_days_max`
+  // days ago. The names contain the rotation time, so any file whose name sorts before `oldest` is
+  // too old.
   const bool by_age =
       rotation_.age_days_max > 0 && rotation_.age_days_max < now / std::chrono::days(1);
   const std::string oldest =

@@ -170,9 +170,9 @@ bool IsCompatible(const std::vector<membership::Member>& others,
       versions.emplace_back(member.id, *version);
     }
   }
-  // Normally this member can join a cluster of any version from kLowest to kOwn. During a
-  // downgrade, the cluster must instead be exactly one minor version above kOwn. That is the
-  // version of a cluster that is being downgraded to this member's version.
+  // Compute the range of cluster versions that this member can join. Normally the range is kLowest
+  // to kOwn, this binary's version. During a downgrade, the cluster must be exactly one minor
+  // version above kOwn, so that the downgrade leads to this binary's version.
   const bool downgrading = IsDowngrading(others, call_url, timeout);
   const Version highest = downgrading ? Version{kOwn.major, kOwn.minor + 1} : kOwn;
   const Version lowest = downgrading ? highest : kLowest;
@@ -245,9 +245,9 @@ Status CheckMayBootstrap(MemberId id,
         return FailedPrecondition(
             fmt::format("member {:x} has already been bootstrapped", id.value()));
       }
-      // Detect that this member was added with `member add`. The cluster then lists its peer URLs
-      // under a different ID, and without a name because it has not started yet. (An initial member
-      // always has a name.)
+      // Fail if this member was added with `member add`. In that case, the running cluster has an
+      // entry with this member's peer URLs, but with a different ID and no name yet. Members from
+      // the original --initial-cluster never match, because they always have a name.
       if (member.id != id && !member.IsStarted() &&
           std::ranges::is_permutation(member.peer_urls, cluster.at(name))) {
         return FailedPrecondition(fmt::format(

@@ -27,7 +27,8 @@ using UrlCaller = std::function<StatusOr<transport::UrlResponse>(
 struct JoinParams {
   const std::string& name;  // The name of this member.
   const server::UrlsByName& cluster;  // The parsed --initial-cluster.
-  std::chrono::nanoseconds timeout{0};  // The timeout of each version request.
+  // Timeout of each HTTP request that asks another member for its version or downgrade status.
+  std::chrono::nanoseconds timeout{0};
   size_t learners_max = 1;
 };
 // Implements --initial-cluster-state=existing. Returns the IDs of the running cluster and its

@@ -19,9 +19,9 @@ namespace mainstay::main {
 // error names `flag` and the directory's owner. Does not create anything.
 Status CheckDirectoryAccess(std::string_view flag, const std::string& path);
 
-// Cleans up after a startup that failed before it created a member. It removes the empty
-// directories, the lock file, and the certificates of --auto-tls and --peer-auto-tls. It never
-// removes a member's data.
+// Cleans up after a startup that failed before a member was created on disk. The cleanup removes
+// the empty directories, the lock file, and the certificates of --auto-tls and --peer-auto-tls. A
+// member's data is never removed.
 class StartCleanup {
  public:
   // Records which paths do not exist yet, among those that startup may create. Construct this

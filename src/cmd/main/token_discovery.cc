@@ -71,8 +71,8 @@ class Discovery {
     }
   }
 
-  // Reads the cluster size and the registered members. Fails if other members already fill the
-  // cluster.
+  // Reads the expected cluster size and the registered members. Fails with "cluster is full" if
+  // that many other members have registered before this one.
   Status Check() {
     MS_RETURN_IF_ERROR(ReadSize());
     MS_RETURN_IF_ERROR(ReadMembers());
@@ -131,7 +131,7 @@ class Discovery {
   }
 
   // Logs in to the discovery cluster if a user is configured, and stores the auth token in `token`.
-  // Call() does this before every request, so it never has to handle an expired token.
+  // Call() logs in before every request, so expired tokens need no handling.
   Status Login(std::string* token) {
     if (params_.user.empty()) {
       return absl::OkStatus();

@@ -1,11 +1,12 @@
 // Implements etcd's v3 discovery. The members of a new cluster share a token, and find each other
 // by registering keys under that token in an existing etcd or Mainstay cluster.
 //
-// Role        It talks to the discovery cluster's JSON gateway, because the server binary has no
-//             gRPC client.
+// Role        The requests go to the discovery cluster's JSON gateway, because the server binary
+//             has no gRPC client.
 // Threads     As in etcd, DiscoverCluster() blocks the caller until all members have registered.
-// Errors      It returns FailedPrecondition, with etcd's text, if the token's size key is missing
-//             or invalid or the cluster is full. Other errors are retried with backoff.
+// Errors      DiscoverCluster() returns FailedPrecondition, with etcd's text, if the cluster is
+//             full or the key with the expected cluster size is missing or invalid. Other errors
+//             are retried with backoff.
 // Sources     etcd, server/etcdserver/api/v3discovery/discovery.go.
 #pragma once
 
@@ -28,8 +29,9 @@ struct DiscoveryParams {
   std::function<void(std::chrono::nanoseconds)> sleep;
 };
 
-// Registers this member under `id`, with `member` ("name=url,name=url") as its value. Waits for the
-// other members, and returns them all in the format of --initial-cluster.
+// Registers this member with the discovery cluster, and waits for the other members to register.
+// `member` lists this member's peer URLs as "name=url,name=url". Returns all members in the format
+// of --initial-cluster.
 StatusOr<std::string> DiscoverCluster(const DiscoveryParams& params,
                                       MemberId id,
                                       const std::string& member,
