@@ -14,7 +14,7 @@ install(CODE "file(READ \"${CMAKE_CURRENT_SOURCE_DIR}/systemd/mainstay.service\"
   string(REPLACE /usr/ \"\${CMAKE_INSTALL_PREFIX}/\" unit \"\${unit}\")
   file(WRITE \"\$ENV{DESTDIR}\${CMAKE_INSTALL_PREFIX}/lib/systemd/system/mainstay.service\" \"\${unit}\")")
 install(FILES systemd/mainstay.sysusers DESTINATION lib/sysusers.d RENAME mainstay.conf)
-install(DIRECTORY ${CMAKE_SOURCE_DIR}/docs/ TYPE DOC)
+install(DIRECTORY ${CMAKE_SOURCE_DIR}/docs/ TYPE DOC REGEX "mkdocs|__pycache__" EXCLUDE)
 install(DIRECTORY compose kubernetes monitoring systemd DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples USE_SOURCE_PERMISSIONS)
 
 # The client library, its headers and its CMake package. `--component client` installs only these.
