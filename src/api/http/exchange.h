@@ -2,7 +2,8 @@
 // client's stream has closed in the meantime, the response is silently dropped.
 //
 // Threads     All methods run on the stream's event loop.
-// Ownership   The stream's sink and the request's handler share the Exchange.
+// Ownership   The request's handler shares the Exchange with the net::StreamSink that receives the
+//             request body.
 #pragma once
 
 #include <memory>
@@ -48,7 +49,8 @@ class Exchange {
   void Text(int status, std::string_view body);
   // Returns true for a GET request. Otherwise responds with status 405 and returns false.
   bool RequireGet();
-  // The owner must call this when the client's stream closes. Any later response is then dropped.
+  // Makes the Exchange drop any later response. This method must be called when the client's stream
+  // closes.
   void Detach() { stream_ = nullptr; }
 
  private:

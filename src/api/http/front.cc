@@ -42,7 +42,7 @@ std::string_view HostOf(std::string_view authority) {
   return authority.substr(0, authority.find(':'));
 }
 
-// The sink for endpoints that ignore the request body.
+// Receives a request for an endpoint that needs no request body, and discards the body.
 class EndpointSink : public net::StreamSink {
  public:
   explicit EndpointSink(ExchangePtr exchange) : exchange_(std::move(exchange)) {}

@@ -97,8 +97,8 @@ class GatewayCall : public rpc::Call {
     if (method().type != MethodType::kUnary) {
       return EndStream(status);
     }
-    // In the call's trace, close the current phase and switch to the sending phase, so that the
-    // JSON conversion below counts as sending time.
+    // Count the time from here on, including the JSON conversion below, as sending time. The log
+    // line for a slow request reports that time separately.
     trace().Lap(std::exchange(trace().works_on, rpc::CallPhase::kSending),
                 loop().services().clock().Now());
     BufferChain response = std::exchange(response_, {});
@@ -140,7 +140,8 @@ class GatewayCall : public rpc::Call {
       Throttle();
     }
   }
-  // Pauses or resumes the HTTP stream to match input_paused(), and notifies the sink on resuming.
+  // Pauses or resumes reading from the HTTP stream, according to input_paused(). On resuming, it
+  // also lets `sink_` process the input that was buffered during the pause.
   void Throttle();
   void StartStream() {
     if (!std::exchange(started_, true)) {
@@ -165,9 +166,10 @@ class GatewayCall : public rpc::Call {
   BufferChain response_;
   size_t delivered_bytes_ = 0;
   bool started_ = false;
-  // Total protobuf size of the sent response messages that have not been reported to the handler as
-  // written. The connection counts JSON bytes, which cannot be mapped to protobuf bytes. So
-  // OnOutputWritten() reports this total at once, after all output has been written.
+  // Size in protobuf bytes of the responses that were sent but not yet reported to the handler as
+  // written. The connection reports its progress in JSON bytes, which cannot be converted to
+  // protobuf bytes. OnOutputWritten() therefore waits until all output is written, and then reports
+  // this whole size.
   size_t written_ = 0;
   GatewaySink* sink_ = nullptr;
   bool handler_full_ = false, output_full_ = false, paused_ = false;
@@ -323,8 +325,8 @@ void GatewayCall::Throttle() {
   }
   exchange_->stream().SetInputPaused(paused_);
   if (!paused_) {
-    // Resume through Post(), because the handler may be in the middle of a method and must not be
-    // reentered.
+    // Process the buffered input in a separate task. The call's handler may be running right now,
+    // and must not receive another message before it returns.
     loop().Post([self = std::static_pointer_cast<GatewayCall>(shared_from_this())] {
       if (self->sink_ != nullptr) {
         self->sink_->ResumeInput();
@@ -333,7 +335,7 @@ void GatewayCall::Throttle() {
   }
 }
 
-// The sink for a request that has already been rejected. It ignores the body.
+// Discards the body of a request that has already been rejected.
 class DoneSink : public net::StreamSink {
  public:
   void OnBody(Buffer) override {}

@@ -22,8 +22,8 @@ inline constexpr std::string_view kJson = "application/json";
 // form is built in memory. A larger response fails with kOverloaded.
 inline constexpr size_t kGatewayResponseBytesMax = 256 << 20;
 
-// Starts a gateway call for `path`, and returns the sink for the request body. An unknown path gets
-// a 404 response.
+// Starts the RPC that belongs to the URL `path`, and returns the object that receives the request
+// body. An unknown path gets a 404 response.
 std::unique_ptr<net::StreamSink> StartGateway(rpc::Services& services,
                                               rpc::Loop& loop,
                                               ExchangePtr exchange,

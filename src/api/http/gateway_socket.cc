@@ -33,8 +33,9 @@ std::string_view TokenCookie(const net::Headers& headers) {
   return {};
 }
 
-// Adapts a WebSocket to the gateway. It acts as the StreamSink of the client's connection, and as
-// the Stream to which the gateway writes its response.
+// Connects a WebSocket to the JSON gateway. As a net::StreamSink, this class receives the client's
+// frames. As a net::Stream, it receives the gateway's response, and sends that response to the
+// client in frames.
 class GatewaySocket : public net::StreamSink, public net::Stream {
  public:
   GatewaySocket(net::Stream& outer, size_t message_bytes_max, std::string_view path)
@@ -166,9 +167,9 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
     outer_->End();
     Cancel();
   }
-  // Cancels the gateway call by reporting to its sink, at most once, that the stream has closed.
-  // `inner_` can still be null here: if StartGateway() rejects the request, this method runs before
-  // Start() has stored the sink.
+  // Cancels the RPC by telling the gateway (`inner_`) that the stream has closed. Repeated calls
+  // have no effect. `inner_` is still null if this method runs from inside StartGateway(), which
+  // happens when StartGateway() rejects the request.
   void Cancel() {
     closed_ = true;
     if (inner_ != nullptr && !std::exchange(cancelled_, true)) {
@@ -185,7 +186,7 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
   bool cancelled_ = false;
 };
 
-// The sink for a rejected handshake. It ignores all further input.
+// Discards all further input from a client whose WebSocket handshake was rejected.
 class RefusedSink : public net::StreamSink {
  public:
   void OnBody(Buffer) override {}

@@ -19,8 +19,9 @@
 
 namespace mainstay::http {
 
-// Performs the WebSocket handshake for a request under /v3/, and returns the sink for the client's
-// frames. REQUIRES: WantsWebSocket() is true for the request.
+// Performs the WebSocket handshake for a request under /v3/. Returns the object that receives the
+// client's frames.
+// REQUIRES: WantsWebSocket() is true for the request.
 std::unique_ptr<net::StreamSink> StartGatewaySocket(rpc::Services& services,
                                                     rpc::Loop& loop,
                                                     net::Stream& stream,

@@ -33,8 +33,8 @@ std::string_view HealthAlarmName(server::AlarmType type) {
   return "UNKNOWN";
 }
 
-// Runs a read barrier. Calls `done` with an empty string if a linearizable read is possible, and
-// otherwise with the error message.
+// Checks that this member can serve a linearizable read, using Raft's ReadIndex. Calls `done` with
+// an empty string on success, and with the error message on failure.
 void CheckLinearizableRead(rpc::Loop& loop, Done done) {
   server::Server& server = loop.services().server();
   if (loop.services().starting()) {

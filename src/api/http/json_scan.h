@@ -84,8 +84,8 @@ class DocumentSplitter {
   // Returns the next complete document without surrounding white space. Returns nullopt if no
   // document is complete yet, or after a syntax error.
   std::optional<std::string> Next();
-  // Must be called at the end of the body. Returns a final document that needs the end of the input
-  // to be complete, such as a bare number.
+  // Reports that the body has ended, and returns the last document if Next() could not return it.
+  // For example, the bare number 12 is known to be complete only when the body ends.
   std::optional<std::string> End();
   // Returns the syntax error, or an empty string if there is none. No more documents are returned
   // after an error.

@@ -26,8 +26,8 @@ constexpr std::string_view kProfileIndex =
 // heap.
 std::atomic<bool> g_dumping_heap{false};
 
-// Serves one profile request. CPU sampling stops when the sink is destroyed, so a client that
-// disconnects does not block the next profile.
+// Serves one request for a pprof profile. Destroying this object stops CPU sampling, so a client
+// that disconnects does not block the next profile.
 class ProfileSink : public net::StreamSink {
  public:
   ProfileSink(rpc::Loop& loop, ExchangePtr exchange)

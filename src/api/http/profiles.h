@@ -17,8 +17,9 @@ namespace mainstay::http {
 
 inline constexpr std::string_view kProfilesPath = "/debug/pprof";
 
-// Returns the sink that serves a profile request. REQUIRES: the request's path starts with
-// kProfilesPath.
+// Returns an object that receives the rest of the HTTP request and then responds with the requested
+// profile.
+// REQUIRES: the request's path starts with kProfilesPath.
 std::unique_ptr<net::StreamSink> ServeProfile(rpc::Loop& loop, ExchangePtr exchange);
 
 }  // namespace mainstay::http

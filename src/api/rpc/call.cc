@@ -69,8 +69,9 @@ Call::Work::~Work() {
   const MonoTime now = services.clock().Now();
   trace.Lap(trace.works_on, now);
   trace.uncharged.busy += now - began_;
-  // Add the call's CPU time and traffic to the per-client totals when the call ends. A streaming
-  // call can stay open for days, so add its usage after every piece of work instead.
+  // Add the call's CPU time and traffic to the per-client totals. A unary call is added once, when
+  // it ends. A streaming call is added after every piece of work, because it can stay open for
+  // days.
   if (call_.ended_ || call_.handler_ != nullptr) {
     call_.loop_.Charge(call_);
   }

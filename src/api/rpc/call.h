@@ -53,12 +53,12 @@ class StreamHandler {
 
 class Call : public std::enable_shared_from_this<Call> {
  public:
-  // A scoped timer that adds its own lifetime to the call's trace as working time. Create a timer
-  // wherever the event loop works on a call. If timers are nested, only the outermost one measures.
-  // The call must outlive the timer.
+  // A scoped timer that measures how long the event loop works on a call, and adds that time to the
+  // call's trace. Create a timer wherever the event loop works on a call. If timers are nested,
+  // only the outermost one measures. The call must outlive the timer.
   //
-  // If the call has ended, destroying the outermost timer also reports the call to the CostTable
-  // and the RequestLog.
+  // If the call has ended, the outermost timer's destructor also adds the call to the per-client
+  // totals (CostTable), and passes it to the RequestLog.
   class Work {
    public:
     explicit Work(Call& call);

@@ -86,7 +86,7 @@ struct CallUsage {
 // The phases of a call. The log line for a slow request reports the time spent in each phase.
 enum class CallPhase : uint8_t {
   kQueue,      // Waiting in a queue between threads.
-  kReadIndex,  // Waiting for a read barrier.
+  kReadIndex,  // Waiting for Raft's ReadIndex before a linearizable read.
   kLogSync,    // Waiting for the Raft entry to be synced, replicated and committed.
   kApply,      // Applying the Raft entry.
   kRead,       // Reading from the store.
@@ -123,8 +123,8 @@ struct CallTrace {
   // What the call is currently waiting for. When work on the call resumes (see Call::Work), the
   // time spent waiting is added to this phase.
   CallPhase waits_for = CallPhase::kQueue;
-  // The phase in which time spent working on the call, as opposed to waiting, is counted. It
-  // applies both on the event loop (see Call::Work) and on a worker pool.
+  // The phase that the call is in whenever a thread works on it. The working time of both the event
+  // loop and the worker pools is added to this phase.
   CallPhase works_on = CallPhase::kOther;
   std::atomic<MonoTime> pool_began{};
   std::atomic<std::chrono::nanoseconds> pool_took{};

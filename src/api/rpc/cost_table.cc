@@ -142,10 +142,10 @@ std::vector<ClientCost> CostTable::Drain() {
 
 std::vector<ClientCost> RankCosts(const std::vector<ClientCost>& entries) {
   std::vector<ClientCost> groups = JoinAndSort(entries);
-  // A client has a separate entry for each key prefix that it uses, such as "/registry/pods/".
-  // Merge the entries of the same connection and method by giving them the ID of the most expensive
-  // entry. A merged entry reports only the common prefix of its keys. To keep that prefix specific,
-  // do not merge entries that cost less than a quarter of the most expensive entry.
+  // Merge the entries that have the same connection and method, and differ only in their key
+  // prefix. To merge them, give them all the ID of the most expensive one. Leave out entries that
+  // cost less than a quarter of the most expensive one. A merged entry reports the common prefix of
+  // all its keys, and such minor entries would make that prefix too short to be useful.
   std::unordered_map<uint64_t, const ClientCost*> heaviest;
   for (ClientCost& entry : groups) {
     const uint64_t connection = CostEntryId(entry.method, entry.subject, entry.subject.address.view());

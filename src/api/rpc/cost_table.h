@@ -13,8 +13,8 @@
 //                CPU time plus the weight of the entry that it evicted. A client that causes
 //                more than an eighth of its set's cost therefore always has an entry.
 // Threads     CostTable is not thread-safe. Each event loop has its own table.
-// Limits      The table holds 512 entries. After 256 entries have been created, all further key
-//             groups of a client share one entry.
+// Limits      The table holds 512 entries. Once it is half full, it creates no more entries for
+//             individual key groups. A client's calls on new key groups then share one entry.
 // Sources     I2 is the Space-Saving algorithm of Metwally, Agrawal and El Abbadi (2005).
 #pragma once
 
@@ -34,26 +34,27 @@ std::chrono::nanoseconds ProcessorTime(const CallUsage& usage);
 // One entry of a CostTable: the resources that one client has used with one RPC method and one
 // group of keys.
 struct ClientCost {
-  // Adds the resource usage `used` to this entry. `other` identifies the connection and the keys
-  // that caused the usage.
+  // Adds CPU time and traffic to this entry. `other` identifies the connection and the keys that
+  // caused them.
   //
-  // An entry can cover several connections, but stores only one client address. The address is
-  // chosen by a majority vote, weighted by CPU time. `votes` is the weight for `other.address`.
+  // An entry can cover several connections, but stores the address of only one. To find the
+  // dominant connection, this method runs a Boyer-Moore majority vote. `votes` is the CPU time that
+  // counts in favor of `other.address`.
   void Add(const CallSubject& other, const CallUsage& used, std::chrono::nanoseconds votes);
 
   uint64_t id = 0;
   std::string_view method{};
-  // The client and its keys. `subject.prefix` is the common prefix of all keys in this entry. If
-  // one connection caused more than half of the cost, `subject.address` is the address of that
-  // connection.
+  // Identifies the client and the keys that it accessed. If one connection caused more than half of
+  // this entry's CPU time, `subject.address` is the address of that connection.
   CallSubject subject{};
-  // How much CPU time the connection `subject.address` is ahead of the entry's other connections.
-  // This is the counter of the Boyer-Moore majority vote in Add().
+  // The counter of the Boyer-Moore majority vote that chooses `subject.address`. CPU time from that
+  // address raises the counter, and CPU time from any other address lowers it.
   std::chrono::nanoseconds address_lead{0};
   bool several_connections = false;
   CallUsage usage{};
-  // The total CPU time of the evicted entries that previously occupied this table slot. The table
-  // evicts the entry with the lowest sum of `inherited` and its own CPU time.
+  // The total CPU time of the evicted entries that previously occupied this table slot. When the
+  // table chooses the cheapest entry to evict, it adds `inherited` to each entry's own CPU time.
+  // That keeps a new entry from being evicted again immediately.
   std::chrono::nanoseconds inherited{0};
 };
 
@@ -80,7 +81,8 @@ class CostTable {
   size_t made_ = 0;
 };
 
-// Merges the entries of several tables, and returns them sorted by CPU time in descending order.
+// Merges the entries that were collected from several CostTables. Returns the merged entries, with
+// the highest CPU time first.
 std::vector<ClientCost> RankCosts(const std::vector<ClientCost>& entries);
 
 }  // namespace mainstay::rpc

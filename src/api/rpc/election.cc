@@ -15,8 +15,8 @@ namespace mainstay::rpc::election {
 namespace {
 
 // Proposes `txn` on behalf of the election's leader, and sends a response that contains only a
-// header. `txn` must have a comparison that checks that the leader's key still exists. If the
-// comparison fails, the call ends with the error `lost`, unless `lost` is kOk.
+// header. `txn` must have a comparison that checks that the leader's key still exists. `lost` is
+// the error to report if the comparison fails. Pass kOk to report success in that case too.
 template <class Response>
 void RunAsLeader(const CallPtr& call, const etcdserverpb::TxnRequest& txn, Error lost) {
   const std::optional<server::RequestInfo> who = InnerClient(call);

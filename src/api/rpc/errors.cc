@@ -135,7 +135,7 @@ constexpr bool ErrorTableInOrder() {
   }
   return true;
 }
-static_assert(ErrorTableInOrder(), "kRows follows the order of enum class Error");
+static_assert(ErrorTableInOrder(), "kErrorTable follows the order of enum class Error");
 
 const ErrorEntry& FindErrorEntry(Error error) {
   const auto i = static_cast<size_t>(error);

@@ -43,10 +43,9 @@ class WireCall : public Call {
     return wire_ != nullptr ? wire_->memory() : Call::memory();
   }
   void Detach() { wire_ = nullptr; }
-  // Tells the handler how many bytes were written to the connection, not counting the five-byte
-  // gRPC prefix of each message. The handler computes its buffered output as bytes sent minus bytes
-  // written. Its count of bytes sent excludes the prefixes, so the count of bytes written must
-  // exclude them too.
+  // Tells the call's handler that `bytes` were written to the connection, after subtracting the
+  // five-byte prefix that gRPC adds to each message. The handler compares the result with the size
+  // of the messages that it has sent, and that size includes no prefixes.
   void WrittenWithPrefixes(size_t bytes) {
     const size_t prefixes = std::min(bytes, prefix_bytes_);
     prefix_bytes_ -= prefixes;
@@ -78,14 +77,14 @@ class WireCall : public Call {
  private:
   static constexpr size_t kMessagePrefixBytes = 5;  // A compression flag and a four-byte length.
   net::GrpcCall* wire_;
-  // Total size of the gRPC message prefixes that were sent but not yet subtracted by
-  // WrittenWithPrefixes().
+  // Total size of the five-byte gRPC message prefixes that were sent, but that the connection has
+  // not yet reported as written.
   size_t prefix_bytes_ = 0;
 };
 
-// Forwards the events of a gRPC stream to its Call. A forwarded event can end the call, which
-// destroys this sink and its reference to the Call. That is safe, because the Call's methods hold
-// their own reference while they end the call.
+// Forwards the events of a gRPC stream to its Call. An event can end the call, which destroys this
+// object while its method is still running. The Call itself stays alive, because it holds a
+// reference to itself while it ends.
 class WireSink : public net::GrpcSink, public net::InCachedBlock {
  public:
   explicit WireSink(std::shared_ptr<WireCall> call) : call_(std::move(call)) {}

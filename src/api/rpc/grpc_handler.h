@@ -40,7 +40,8 @@ class NetLoop : public LoopHost {
   Loop rpc_loop_;
 };
 
-// Starts `call` as a call of `method`, and returns the sink that receives its request messages.
+// Starts serving the gRPC call `call` with the handler of `method`. Returns the object that
+// receives the call's request messages.
 std::unique_ptr<net::GrpcSink> BeginGrpcCall(Services& services,
                                              const Method& method,
                                              net::GrpcCall& call);

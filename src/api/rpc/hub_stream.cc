@@ -10,8 +10,8 @@
 
 namespace mainstay::rpc {
 
-// Receives messages on one of the watch hub's threads and forwards them, in order, to the call's
-// event loop. One wake-up of the event loop delivers all queued messages.
+// Receives watch responses on one of watch::Hub's threads and forwards them, in order, to the
+// call's event loop. One wake-up of the event loop delivers all queued responses.
 class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from_this<Sink> {
  public:
   Sink(Call& call, HubListener& listener, HubStream& stream)
@@ -21,8 +21,8 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
   void Fail(Error error) override { Offer({.error = error}); }
   void OnRequestHandled() override { Offer({.took = true}); }
 
-  // Disconnects this sink from its HubStream. Messages that arrive later are dropped, but are still
-  // acknowledged to watch::Hub. This method must run on the event loop.
+  // Stops forwarding messages to the HubStream. Later messages are dropped, but watch::Hub is still
+  // told that they were consumed. This method must run on the event loop.
   void Close() { stream_ = nullptr; }
 
  private:

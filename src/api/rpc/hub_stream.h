@@ -1,6 +1,6 @@
-// HubStream connects a call to one stream of the watch hub (watch::Hub). It moves the hub's
-// messages from the hub's thread to the call's event loop. The Watch, Lock and Election services
-// use it.
+// HubStream connects a call to watch::Hub (the hub), which manages all watchers of this member. It
+// moves watch responses from the hub's thread to the call's event loop. The Watch, Lock and
+// Election services use it.
 //
 // Threads     All methods and all listener callbacks run on the call's event loop.
 // Ownership   The call's StreamHandler owns the HubStream, and usually is also its listener.
@@ -18,39 +18,39 @@
 
 namespace mainstay::rpc {
 
-// Receives the watch responses and errors that the watch hub (watch::Hub) sends on a HubStream.
+// Receives the watch responses and errors of one HubStream.
 class HubListener {
  public:
   virtual ~HubListener() = default;
   // Receives one encoded WatchResponse. The listener may destroy the stream inside this call.
   virtual void OnHubMessage(BufferChain body) = 0;
-  // Reports that the watch hub has ended the stream with `error`. No further messages follow.
+  // Reports that watch::Hub has ended the watch stream with `error`. No further messages follow.
   virtual void OnHubFailed(Error error) = 0;
-  // Reports that the watch hub has processed one of this stream's Create, Cancel or Progress
-  // requests.
+  // Reports that watch::Hub has processed one request that was sent with HubStream::Create(),
+  // Cancel() or Progress().
   virtual void OnHubRequestHandled() {}
 };
 
 class HubStream {
  public:
-  // Opens a stream in the watch hub. `call` and `listener` must outlive this object. The listener
-  // is not invoked after `call` has ended.
+  // Opens a watch stream in watch::Hub. `call` and `listener` must outlive this object. The
+  // listener is not invoked after `call` has ended.
   HubStream(Call& call, HubListener& listener);
   HubStream(const HubStream&) = delete;
   HubStream& operator=(const HubStream&) = delete;
   ~HubStream();
 
-  // Returns false if the watch hub was too busy to open the stream. The caller must then end the
-  // call with kTooManyRequests.
+  // Returns false if the constructor could not open the watch stream because watch::Hub was
+  // overloaded. The caller must then end the call with kTooManyRequests.
   bool open() const { return id_.has_value(); }
-  // Create(), Cancel() and Progress() each queue the corresponding watch request in the watch hub.
-  // They return false if the hub is too busy, and the caller must then end the call with
-  // kTooManyRequests.
+  // These methods ask watch::Hub to create a watcher, cancel a watcher, or send a progress
+  // notification. They return false if watch::Hub is overloaded. The caller must then end the call
+  // with kTooManyRequests.
   [[nodiscard]] bool Create(watch::CreateRequest request);
   [[nodiscard]] bool Cancel(int64_t watch_id);
   [[nodiscard]] bool Progress();
-  // Tells the watch hub that `bytes` bytes of its messages have been written to the client or
-  // otherwise consumed. The hub limits a stream's unacknowledged bytes, so this lets it send more.
+  // Acknowledges `bytes` bytes of watch responses, after the caller has written them to the client
+  // or no longer needs them. watch::Hub stops sending when too many bytes are unacknowledged.
   void Drained(size_t bytes);
   void DrainedAll() { Drained(undrained_); }
 

@@ -37,8 +37,8 @@ Error CheckQueuePermission(const Call& call, const std::string& prefix);
 // of 0 requires that the key does not exist.
 void RequireCreatedAt(const std::string& key, int64_t revision, etcdserverpb::TxnRequest* txn);
 
-// Proposes a write on behalf of `who`. `then` always receives the outcome, even if it is an error
-// or the call has already ended.
+// Proposes a write to Raft on behalf of the client that `who` identifies. The callback `then`
+// always receives the outcome, even after an error or after the client's call has ended.
 void ProposeInner(Loop& loop,
                   server::RequestInfo who,
                   server::RequestKind kind,

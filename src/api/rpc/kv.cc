@@ -53,8 +53,8 @@ void ServeReadTxn(const CallPtr& call, const std::shared_ptr<ReadTxn>& txn) {
   using Source = net::ResponseMemory::Source;
   const Source source = txn->CanServeFromMemory() ? Source::kMemory : Source::kDisk;
   if (!call->memory().HasCapacity(source)) {
-    // The connection has too much unsent output, so wait and start over later. Release the read
-    // view in the meantime, because an open view blocks compactions.
+    // The connection has too much unsent output, so wait and start over later. Release the
+    // transaction's view of the store in the meantime, because an open view blocks compactions.
     txn->view = {};
     call->trace().waits_for = CallPhase::kSending;
     call->memory().WhenCapacityAvailable([call, txn] {

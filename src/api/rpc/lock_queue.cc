@@ -36,7 +36,8 @@ void Leave(Loop& loop, server::RequestInfo who, const QueueEntry& position) {
   });
 }
 
-// Waits until the call's key is the oldest key in the queue.
+// Waits until the call acquires a lock or wins an election. That happens when the call's key is the
+// oldest key under the name of the lock or election.
 class TurnHandler : public StreamHandler, public HubListener {
  public:
   TurnHandler(Call& call,
@@ -153,10 +154,10 @@ class TurnHandler : public StreamHandler, public HubListener {
     }
     FinishInner(call_.shared_from_this(), error);
   }
-  // Checks the call's position in the lock's queue again, at `revision` or later. If this member's
-  // store is damaged, retries until the store has been replaced. Failing the call instead would
-  // leave its key in the queue and block the other waiters, because the key cannot be deleted
-  // during that time.
+  // Checks again whether the call has acquired the lock, by reading the store at `revision` or
+  // later. While this member's store is damaged, the method waits and retries instead of failing
+  // the call. A failed call could not delete its lock key through a damaged member, so the key
+  // would block all other waiters.
   void Recheck(int64_t revision) {
     stream_.reset();
     if (!ServerOf(call_).store_ok()) {
@@ -178,8 +179,9 @@ class TurnHandler : public StreamHandler, public HubListener {
   bool settled_ = false;
 };
 
-// Builds a transaction that creates the candidate's key if it is missing, and otherwise reads it.
-// With `renew_value`, it also updates the value of an existing key.
+// Builds the transaction with which a client joins the queue for a lock or election. The
+// transaction creates `key`, or reads it if it already exists. If `candidate.renew_value` is set,
+// it also updates the value of an existing key.
 etcdserverpb::TxnRequest Entry(const LockRequest& candidate, const std::string& key) {
   etcdserverpb::TxnRequest txn;
   RequireCreatedAt(key, 0, &txn);
@@ -282,8 +284,9 @@ void AcquireInOrder(const CallPtr& call, LockRequest candidate, AcquiredFn first
                    *call, std::move(candidate), std::move(position), who, std::move(first));
                TurnHandler& waiting = *handler;
                call->set_handler(std::move(handler));
-               // No read barrier is needed here. A write becomes visible before its reply is
-               // delivered, so the current view already contains the key.
+               // Check whether the lock is free, using a local read without ReadIndex. The
+               // transaction that wrote the client's key has already been applied on this member,
+               // so the read sees that key.
                waiting.CheckPosition(ServerOf(*call).View());
              });
 }

@@ -9,8 +9,8 @@
 // Threads     All functions run on the call's event loop and never block. A waiting call watches
 //             only its own key and the preceding key, so releasing a lock wakes only the next
 //             waiter.
-// Limits      Each waiting call uses one hub stream with two watchers. Only the limit on open calls
-//             bounds the number of waiters.
+// Limits      Each waiting call uses one watch stream with two watchers. Only the limit on open
+//             calls bounds the number of waiters.
 // Sources     etcd: client/v3/concurrency/mutex.go.
 #pragma once
 
@@ -51,10 +51,10 @@ struct QueueEntry {
   Header entered;
 };
 
-// Acquires a lock or wins an election. The function adds the candidate's key to the queue, and
-// calls the callback `first` once that key is the oldest. The callback's argument `now` is a
-// response header with the revision at which the key was seen to be the oldest. On an error, the
-// call ends and the callback is not called.
+// Acquires a lock or wins an election. The function creates the client's key under the name
+// `candidate.queue`, and waits until no older key exists there. It then invokes the callback
+// `first`. The callback's argument `now` is a response header with the revision at which the lock
+// was acquired. On an error, the call ends and the callback does not run.
 using AcquiredFn = absl::AnyInvocable<void(const CallPtr&, const QueueEntry&, const Header& now)>;
 void AcquireInOrder(const CallPtr& call, LockRequest candidate, AcquiredFn first);
 

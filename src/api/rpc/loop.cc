@@ -21,15 +21,15 @@ constexpr int kLeaderlessChecksMax = 3;
 // time series.
 constexpr size_t kClientVersionsMax = 64;
 constexpr size_t kClientVersionBytesMax = 128;
-// A server thread that delivers at most this many replies may run their callbacks itself, which
-// saves a thread wake-up (see LoopHost::PostShort()). More replies are left to the event loop's own
-// thread.
+// If another thread delivers at most this many replies, that thread may run the reply callbacks
+// itself instead of waking the event loop (see LoopHost::PostShort()). A larger batch of replies
+// always runs on the event loop's own thread.
 constexpr size_t kInlineRepliesMax = 8;
 constexpr int kReplyRoundsMax = 64;
 
-// Returns the permission error for a write from a client that is not a known user, and otherwise
-// kOk. Such a client is anonymous, or its certificate or JWT names a user that does not exist. This
-// check lets the caller reject the write before it enters the Raft log.
+// Returns a permission error if `proposal` is a write from an unknown user, and kOk in all other
+// cases. The user is unknown if the client is anonymous, or if its certificate or JWT names a user
+// that does not exist. The caller can thus reject the write before it enters the Raft log.
 Error RefusalOfNonUser(const server::Server& server, const server::Proposal& proposal) {
   using enum server::RequestKind;
   if (!server.authorizer().enabled() || server.Users()->Find(proposal.info.username) != nullptr) {
@@ -43,7 +43,8 @@ Error RefusalOfNonUser(const server::Server& server, const server::Proposal& pro
   if (!writes_keys && !changes_auth) {
     return Error::kOk;  // The handlers of all other requests check the permission themselves.
   }
-  // The key can be left empty, because a client that is not a user has no permission for any key.
+  // Ask the authorizer which error to return. The operation needs no key, because an unknown user
+  // is denied access to every key.
   const server::Operation operation{.access = writes_keys ? server::Access::kWrite
                                                           : server::Access::kAdmin};
   return server.Authorize(proposal.info, {&operation, 1});
@@ -79,9 +80,9 @@ Loop::Loop(Services& services, LoopHost& host)
 
 Loop::~Loop() {
   *alive_ = false;
-  // Discard the proposals that were never submitted. Every proposal must get a reply, so add a
-  // kStopped reply for each to a batch. The batch is never sent, because no call is left to receive
-  // the replies.
+  // Reply with kStopped to the proposals that were never submitted, because destroying a Responder
+  // that has not replied is a fatal error. No call is left to receive these replies, so `unsent` is
+  // never flushed.
   server::ReplyBatch unsent;
   for (server::Proposal& proposal : proposals_) {
     unsent.Add(proposal.responder, Error::kStopped);
@@ -127,15 +128,16 @@ bool Loop::RunInPool(absl::AnyInvocable<void()> work, WorkFn then, CallPtr call)
 }
 
 bool Loop::RunInPool(WorkPool& pool, absl::AnyInvocable<void()> work, WorkFn then, CallPtr call) {
-  // The pool thread can safely use this pointer, because the call that owns the trace is kept in
-  // `works_` until the work has finished.
+  // The pool thread can safely use `trace`, because `works_` keeps the call and its trace alive
+  // until the work has finished.
   CallTrace* const trace = call != nullptr ? &call->trace() : nullptr;
   if (trace != nullptr) {
-    // Start a Call::Work timer, which records how long the call has waited so far, for example for
-    // a lock. That waiting time would otherwise be attributed to the worker pool.
+    // Record how long the call has waited so far, for example for a lock. Creating a Call::Work
+    // timer does that. Without it, the trace would count the earlier wait as time in the worker
+    // pool's queue.
     const Call::Work submitting(*call);
-    // Count the coming wait for the pool as working time. This matters if the call ends before the
-    // pool has finished.
+    // If the call ends before the pool has finished, count the time from now until then as working
+    // time. If the pool finishes first, ContinueAfterPool() records the exact times instead.
     trace->waits_for = trace->works_on;
   }
   const uint64_t slot = works_.Add({std::move(then), std::move(call)});
@@ -181,9 +183,9 @@ void Loop::Charge(const Call& call) {
                 std::exchange(call.trace().uncharged, {}));
 }
 
-// Passes this event loop's cost table to the RequestLog, which merges the tables of all event
-// loops. The event loop that submits first waits briefly for the others, and then logs the merged
-// costs. A table that arrives after that is logged in a separate line.
+// Passes this event loop's per-client totals of CPU time and traffic to the RequestLog, which
+// merges the totals of all event loops. The event loop that submits first waits briefly for the
+// others, and then logs the most expensive clients. Totals that arrive later are logged separately.
 void Loop::SubmitCosts() {
   const auto wait = std::min<std::chrono::nanoseconds>(services_.options().log.cost_interval / 4,
                                                        std::chrono::seconds(1));

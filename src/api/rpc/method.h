@@ -44,8 +44,8 @@ struct Method {
   // The HTTP paths under which the JSON gateway accepts POST requests for this method.
   std::vector<std::string_view> routes = {};
   bool served_to_learner = false;
-  // If true, the method is available even while the member is starting or its store is damaged or
-  // has diverged (Server::store_ok() is false).
+  // If true, the method is available even when the member cannot serve data. That is the case
+  // during startup, and while the store is damaged or differs from the other members' stores.
   bool served_without_store = false;
   // If true, the method's metrics are registered at its first call. etcd does this for Lock and
   // Election.

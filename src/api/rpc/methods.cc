@@ -243,7 +243,8 @@ void AddStandardServices(std::vector<Method>* to) {
   const auto reflection = [to](std::string_view service, std::string_view request,
                                std::string_view response, StreamFn fn) {
     Method method{service, "ServerReflectionInfo", kBidiStream, request, response, nullptr, fn};
-    // etcd has no metrics for reflection, so hide them until first use.
+    // Register the metrics of this method only when it is first called. etcd has no reflection
+    // service, so /metrics should not list one unless a client uses it.
     method.metrics_on_use = true;
     to->push_back(std::move(method));
   };

@@ -29,8 +29,8 @@ void ServeMigrationStep(const CallPtr& call, Buffer request) {
       RespondToMigrationStep(call, {.state = ServerOf(*call).Members()->migration});
     });
   }
-  // Reject the step before it reaches the Raft log. A cluster that is not migrating may contain
-  // etcd members, which do not understand this entry type.
+  // If this cluster is not the target of a migration, reject the request before it reaches the Raft
+  // log. Such a cluster may contain etcd members, which cannot apply a migration entry.
   if (!ServerOf(*call).Members()->migrating) {
     return RespondToMigrationStep(call, {.refusal = "the cluster does not wait for a migration"});
   }

@@ -27,7 +27,8 @@ struct RangeJob {
   // The cursor over the range. The cursor stays valid after its read view has been released (see
   // RangeCursor::Detach()), so it can be kept while the client reads the response.
   std::optional<mvcc::RangeCursor> cursor;
-  // All encoded key-values if they fit in `whole_bytes_max`, and otherwise empty.
+  // The encoded key-values of the range. If they are larger than `whole_bytes_max`, this chain
+  // stays empty, and they are read from `cursor` while the response is sent.
   BufferChain records;
 
   // Opens the cursor, and then frees the request and the read view. They are no longer needed, and
@@ -146,7 +147,8 @@ void ServeInline(const CallPtr& call, StatusOr<ErrorOr<mvcc::RangeResult>> found
   }
 }
 
-// Serves a Range from the current view. `bytes` is the encoded request, which `range` points into.
+// Serves a Range from this member's local store. `bytes` is the encoded request, which `range`
+// points into.
 void Serve(const CallPtr& call, Buffer bytes, const mvcc::RangeRequest& range) {
   const mvcc::ReadView view = ServerOf(*call).View();
   if (!MayDo(call, range)) {

@@ -24,8 +24,8 @@ struct ReadTxn {
   // Run() reads key-values into `result` only until the response reaches this size in bytes. The
   // remaining ranges are left as cursors, and are read while the response is sent.
   uint64_t whole_bytes_max = 0;
-  // The maximum size of a response. Run() stops early once the response is larger, because it would
-  // be rejected anyway.
+  // The maximum size of a response. Run() stops reading as soon as the response exceeds this size,
+  // because such a response is rejected anyway.
   uint64_t response_bytes_max = 0;
 
   // Run() sets the following fields. `error` reports a bad request, and `status` a failed read.

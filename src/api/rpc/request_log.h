@@ -42,11 +42,12 @@ class RequestLog {
   // Returns the time until the most expensive clients are logged next. REQUIRES:
   // RequestLogOptions::cost_interval > 0.
   std::chrono::nanoseconds UntilIntervalEnds() const;
-  // Collects the cost entries of one event loop. Returns true if they are the first entries since
-  // the last LogCosts(). The caller must then give the other event loops time to submit their
-  // entries, and call LogCosts().
+  // Collects the per-client totals of CPU time and traffic from one event loop. Returns true if the
+  // caller is the first event loop to submit totals since the last LogCosts(). That caller must
+  // wait briefly for the other event loops, and then call LogCosts().
   bool SubmitCosts(const std::vector<ClientCost>& entries);
-  // Logs the most expensive clients among the collected entries, and discards the entries.
+  // Logs the most expensive clients according to the totals from SubmitCosts(), and then discards
+  // those totals.
   void LogCosts();
 
  private:

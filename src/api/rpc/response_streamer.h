@@ -88,9 +88,10 @@ class ResponseStreamer {
   // Reserves `bytes` in the connection's memory budget. If they do not fit, ends the call and
   // returns false.
   bool CountHeld(size_t bytes);
-  // Returns the error for a call that is rejected for lack of resources, which is normally `error`.
-  // But clients take a rejection as proof that a write did not happen. So the response of an
-  // applied transaction, whose `limit_.error` is kTimeout, fails with kTimeout instead.
+  // Returns the error to report when the server lacks the resources to send the response. Normally
+  // the result is `error`. For a write transaction that has already been applied (`limit_.error` is
+  // kTimeout), the result is kTimeout. Any other error would tell the client that the write did not
+  // happen.
   Error Rejection(Error error) const;
   void ScheduleProgressCheck();
   void CheckProgress();
@@ -105,8 +106,8 @@ class ResponseStreamer {
   std::shared_ptr<Shared> shared_;
   Limit limit_;
   size_t unwritten_ = 0;
-  size_t written_ = 0;  // Bytes written since the last progress check.
-  // Number of consecutive progress checks which found that the response's data needs to be freed.
+  size_t written_ = 0;  // Bytes written to the connection since the last CheckProgress().
+  // Number of consecutive CheckProgress() calls in which `limit_.under_pressure()` returned true.
   int pressure_periods_ = 0;
   bool running_ = false;
   // True while waiting for capacity in the connection's memory budget.

@@ -150,9 +150,9 @@ Error Services::CheckGate(Call& call, bool stream) {
 
 void Services::FinishAsNotReady(Call& call) {
   // Choose an error message that makes the client retry. etcd's Go client retries a write on
-  // another endpoint only after the exact message "there is no connection available". Mainstay's
-  // client library and gRPC proxy do the same. All three can be recognized by the metadata
-  // "client-api-version".
+  // another endpoint only if the message is exactly "there is no connection available". Mainstay's
+  // client library and gRPC proxy do the same. These clients all send the metadata
+  // "client-api-version", so use that message if the metadata is present.
   const bool repeats = call.Metadata("client-api-version").has_value();
   call.Finish({Code::kUnavailable,
                std::string(repeats ? "there is no connection available" : kStartingText)});
@@ -184,7 +184,8 @@ void Services::Begin(const CallPtr& call) {
 }
 
 bool Services::MustCatchUp(const Call& call) {
-  // Do not wait for recent logins to be applied in three cases:
+  // Normally a call waits if its token may come from a login that this member has not applied yet.
+  // Skip that wait in three cases:
   //   - Authentication is disabled, so there are no logins.
   //   - This member is known to be up to date, for example because it is the only voter.
   //   - This member is still starting, and has no quorum to catch up with.

@@ -61,8 +61,9 @@ struct ServicesOptions {
   // If a streamed range response blocks a compaction for this many slow_range_periods in a row, the
   // call is ended even if its client reads quickly.
   int slow_range_periods_max = 10;
-  // How often the server checks whether the client of a snapshot download reads too slowly. A slow
-  // download is always ended, because it keeps the disk space of deleted files from being freed.
+  // How often the server checks whether the client of a snapshot download reads too slowly. The
+  // server ends a slow download, because an open download keeps the disk space of deleted files
+  // from being freed.
   std::chrono::nanoseconds slow_snapshot_period = std::chrono::minutes(5);
   size_t snapshots_max = 8;  // Maximum number of concurrent snapshot downloads.
   // A client counts as slow if it reads fewer bytes than this in one slow_range_period or

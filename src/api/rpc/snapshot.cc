@@ -64,8 +64,9 @@ class Sending {
 
   ResponseStreamer::Step Next() {
     ResponseStreamer::Step step;
-    // Abort the download if the store is faulty. A completed snapshot would have a valid checksum,
-    // and so the client could not tell that its data is wrong.
+    // Abort the download if this member's store is damaged or differs from the other members'
+    // stores. The finished snapshot would have a valid checksum, so the client could not tell that
+    // the data is wrong.
     if (!services_.server().store_ok()) {
       return {.parts = {}, .done = true, .status = ToStatus(Error::kStoreFault)};
     }
@@ -147,10 +148,11 @@ class Sending {
   std::unique_ptr<ByteStream> snapshot_;
   std::string blob_;
   uint64_t sent_ = 0;
-  // The value of Server::stores_installed() when Open() ran. A different value means that the
-  // member has replaced its store since then.
+  // The value of Server::stores_installed() when Open() ran. If that counter changes, the member
+  // has installed a Raft snapshot, and this download still reads the old store.
   uint64_t stores_installed_ = 0;
-  // The last time at which the member had not yet replaced the store that this download reads.
+  // The last time at which this download was known to read the member's current store. It stops
+  // advancing when the member installs a Raft snapshot, which replaces the store.
   MonoTime current_at_{0};
   int64_t revision_;  // The latest store revision that OthersWrite() has seen.
   MonoTime throttle_until_{0};

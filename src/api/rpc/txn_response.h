@@ -1,6 +1,6 @@
-// Builds and sends the response of a transaction. Small ranges are already part of the result.
-// Large ranges are read on a worker pool and streamed, so that they neither delay other writes nor
-// have to fit in memory.
+// Builds and sends the response of a transaction. The store reads small ranges while it applies the
+// transaction. Large ranges are read afterwards on a worker pool and streamed to the client. They
+// therefore neither delay other writes nor have to fit in memory.
 //
 // Threads     FinishRange() and ReadDeferred() can run on any thread. SendTxnResponse() runs on the
 //             call's event loop.

@@ -33,8 +33,8 @@ watch::CreateRequest ToCreateRequest(etcdserverpb::WatchCreateRequest&& from) {
 // stream below the limit at which watch::Hub rejects requests.
 constexpr size_t kPendingRequestsMax = 256;
 constexpr size_t kPendingRequestsResume = 64;
-// A watch stream also stops reading from its client while its waiting requests are larger than this
-// in total.
+// A watch stream stops reading from its client while the total size of the client's unprocessed
+// requests exceeds this limit.
 constexpr size_t kPendingRequestBytesMax = 1 << 20;
 
 // Returns the cancel_reason for a rejected watch. As in etcd, it is formatted like a Go gRPC status
@@ -136,8 +136,8 @@ class WatchHandler : public StreamHandler, public HubListener {
   // the cancel_reason for the WatchResponse.
   std::string Refusal(const watch::CreateRequest& create) const {
     if (create.start_revision < 0) {
-      // Skip the permission check. The watch hub rejects a negative revision as compacted, and that
-      // error takes precedence.
+      // Skip the permission check for a negative start revision. watch::Hub will reject that
+      // revision as compacted, and the client should get that error instead of a permission error.
       return {};
     }
     // Check the read permission for the watched range. An empty key stands for the smallest key,
