@@ -157,8 +157,8 @@ int Campaign(Invocation& in) {
   return released.ok() ? kExitOk : Fail(kExitError, ErrorText(released));
 }
 
-// Implements `elect --listen`. The leader is the oldest key under the election's prefix. It is
-// printed at the start and whenever the leader or its value changes.
+// Implements `elect --listen`. It prints the election's leader at the start, and again whenever the
+// leader or the leader's value changes. The leader is the oldest key under the election's prefix.
 int Observe(Invocation& in) {
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));

@@ -64,8 +64,8 @@ int SetSort(const FlagSet& flags, pb::RangeRequest& request) {
   } else if (!target.empty() && target != "KEY") {
     return Fail(kExitBadFeature, fmt::format("bad sort target {}", flags.String("sort-by")));
   }
-  // The server returns keys in ascending order anyway. Like etcd's Go client, do not request that
-  // order, so that the server does not sort.
+  // Remove a request for ascending key order, as etcd's Go client does. The server returns keys in
+  // that order anyway, and an explicit request would make it sort them needlessly.
   if (request.sort_target() == pb::RangeRequest::KEY &&
       request.sort_order() == pb::RangeRequest::ASCEND) {
     request.set_sort_order(pb::RangeRequest::NONE);

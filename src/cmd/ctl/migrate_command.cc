@@ -7,8 +7,9 @@
 // complete and accepts no more changes. The new cluster is "opened" when it starts to serve
 // clients.
 //
-// The two clusters never accept writes at the same time, because the handover follows these rules:
-// 1. Session n closes the source. The alarm's member ID encodes the new cluster's tag and n.
+// The handover is the final switch from the source to the new cluster. It follows these rules, so
+// that the two clusters never accept writes at the same time:
+// 1. Session n closes the source. The alarm's member ID identifies the migration and session n.
 // 2. While the source is closed, session n copies the remaining changes and seals the copy. Only a
 //    sealed copy can be opened.
 // 3. The alarm of session n is cleared only if n certainly has not sealed the copy, or after a
@@ -59,8 +60,8 @@ constexpr int kPausesMax = 3;
 constexpr int kSessionBits = 32;
 
 // Returns the fake member ID for the CORRUPT alarm that blocks writes to the source cluster. The ID
-// shows which attempt raised the alarm. Its high 32 bits are the migration's random tag, and its
-// low 32 bits are the attempt's session number.
+// shows which migration attempt raised the alarm. Its high 32 bits are a random number that
+// identifies the migration (`tag`). Its low 32 bits are the number of the attempt (`session`).
 uint64_t AlarmIdOf(const migrationpb::State& state) {
   return uint64_t{state.tag()} << kSessionBits | state.session();
 }
@@ -268,10 +269,10 @@ class LiveMigration {
     }
   }
 
-  // ---- Migration sessions on the new cluster, and alarms on the source cluster
+  // ---- Migration requests to the new cluster, and alarms on the source cluster
 
-  // Sends the migration request `step` with the given `action` to the new cluster, as part of the
-  // current session. Updates `state_` from the response.
+  // Sends one migration request to the new cluster, and updates `state_` from the response. The
+  // request carries the number and the secret key of the current migration attempt (the session).
   Status Step(StepRequest::Action action, StepRequest step = {}) {
     step.set_action(action);
     step.set_session(state_.session());
@@ -295,8 +296,9 @@ class LiveMigration {
   // Mainstay version. Such a member would accept migration requests from any client.
   Status CheckKnowsSessionKey(const std::string& endpoint, const migrationpb::State& state) const {
     if (state.session() != own_session_ || HasOwnKey(state)) {
-      // Either the member knows our key, or another `migrate` command has started its own session.
-      // The second case needs no error here, because our next request will be rejected.
+      // Either the member has recorded our secret key, or another `migrate` command has taken over
+      // the migration. The second case needs no error here, because our next request will be
+      // rejected.
       return absl::OkStatus();
     }
     return FailedPrecondition(endpoint +
@@ -308,18 +310,19 @@ class LiveMigration {
     return alarm.alarm() == pb::CORRUPT && alarm.memberid() >> kSessionBits == state_.tag();
   }
 
-  // Starts a new session (a numbered attempt at the migration) on the new cluster. `action` is
-  // BEGIN or UNSEAL. Afterwards, unblocks writes to the source by clearing the CORRUPT alarms of
-  // earlier sessions.
+  // Starts a new session (a numbered attempt at the migration) on the new cluster. Then unblocks
+  // writes to the source cluster by clearing the CORRUPT alarms of earlier sessions. `action` is
+  // normally BEGIN. Pass UNSEAL to start a session even if the copy has already been marked as
+  // final.
   Status BeginSession(StepRequest::Action action) {
     StepRequest step;
     step.set_source_cluster_id(source_->cluster_id());
     own_session_ = state_.session() + 1;
     const std::pair before(state_.session(), state_.phase());
     if (const Status begun = Step(action, step); !begun.ok()) {
-      // Read the migration state again. If it has changed, return Aborted, which makes Run() retry.
-      // Such a change can come from a delayed request of an interrupted attempt, and makes our own
-      // request fail.
+      // The request can fail because a delayed request from an interrupted attempt changed the
+      // migration state first. Read the state again to detect this case. If the state has changed,
+      // return Aborted, which makes Run() retry.
       const bool overtaken = absl::IsFailedPrecondition(begun) && Step(StepRequest::GET).ok() &&
                              std::pair(state_.session(), state_.phase()) != before;
       return overtaken ? absl::AbortedError(begun.message()) : begun;
@@ -338,11 +341,11 @@ class LiveMigration {
     return absl::OkStatus();
   }
 
-  // Fails if the source has an alarm that this migration did not raise. Such an alarm makes it
-  // unsafe to switch to the new cluster:
+  // Fails if the source cluster has an alarm that this migration did not raise. The migration
+  // blocks writes to the source with its own CORRUPT alarm, and any other alarm makes that unsafe:
   //   - Another CORRUPT alarm may mean that the source is being migrated to a third cluster.
-  //   - If someone disarms a NOSPACE alarm, etcd 3.4 and 3.5 accept writes again, even though our
-  //     CORRUPT alarm should still block them.
+  //   - If someone disarms a NOSPACE alarm, etcd 3.4 and 3.5 accept writes again, even though the
+  //     migration's CORRUPT alarm is still active.
   Status CheckNoOtherAlarm() {
     MS_ASSIGN_OR_RETURN(const std::vector<pb::AlarmMember> alarms, source_->Alarms());
     for (const pb::AlarmMember& alarm : alarms) {
@@ -390,10 +393,9 @@ class LiveMigration {
                     found.hash()));
   }
 
-  // Compares the source's hash with the hash of every member of the new cluster, and returns the
-  // revision that was compared. After a mismatch, the comparison is repeated a few times. The
-  // reason is that an etcd source without live keys reports varying hashes while its compaction is
-  // in progress.
+  // Compares the source cluster's hash with the hash of every member of the new cluster. Returns
+  // the revision that was compared. A mismatch is retried a few times, because it can be temporary.
+  // If all keys have been deleted, etcd reports varying hashes while a compaction is in progress.
   StatusOr<int64_t> CompareAllMembers(ClusterCopy& copy) {
     for (int attempt = 1;; ++attempt) {
       MS_ASSIGN_OR_RETURN(const pb::HashKVResponse expected, HashSource(copy));
@@ -412,7 +414,7 @@ class LiveMigration {
     }
   }
 
-  // ---- Following the source, and the handover
+  // ---- Following the source's changes, and switching to the new cluster
 
   // Implements --follow. It keeps copying the source's changes, and returns only on an error.
   Status Follow(ClusterCopy& copy) {
@@ -428,9 +430,9 @@ class LiveMigration {
     }
   }
 
-  // Prepares the handover by catching up with the source while the source still accepts writes. It
-  // repeats this until one round takes less than a third of --max-pause. Little is then left to
-  // copy while writes are blocked.
+  // Copies the source cluster's latest changes repeatedly, until one round takes less than a third
+  // of --max-pause. This method runs just before writes to the source are blocked, so that little
+  // is left to copy during the write pause.
   Status Rehearse(ClusterCopy& copy) {
     for (int round = 0; round < kRehearsalsMax; ++round) {
       const MonoTime began = SystemClock().Now();
@@ -455,23 +457,24 @@ class LiveMigration {
     }
     MS_ASSIGN_OR_RETURN(const pb::HashKVResponse expected, HashSource(copy));
     const Status compared = CompareMember(*target_, to_.endpoints.front(), expected);
-    // Report a hash mismatch (DataLoss) as Aborted, so that Run() retries the migration. The next
-    // attempt compares the hashes before it blocks writes to the source, and fails if they still
-    // differ.
+    // If the two clusters' hashes differ (DataLoss), return Aborted so that Run() retries the
+    // migration. The next attempt compares the hashes before it blocks writes to the source, and
+    // fails if they still differ.
     return absl::IsDataLoss(compared) ? absl::AbortedError(compared.message()) : compared;
   }
 
-  // Cancels the handover to the new cluster by clearing our CORRUPT alarm, so that the source
-  // accepts writes again. If the alarm cannot be cleared, sets may_be_closed_ to true.
-  // REQUIRES: The new cluster has certainly not accepted this session's SEAL request, which marks
-  // the copy as final. Otherwise both clusters could end up accepting writes.
+  // Lets the source cluster accept writes again, by clearing the CORRUPT alarm that this attempt
+  // raised. If the alarm cannot be cleared, sets may_be_closed_ to true.
+  // REQUIRES: The new cluster has certainly not marked the copy as final (SEAL). Otherwise both
+  // clusters could end up accepting writes.
   void DisarmUnsealed() {
     const auto disarm = [this] { return source_->Disarm(AlarmIdOf(state_)).ok(); };
     may_be_closed_ = !disarm() && !(ConnectSource().ok() && disarm());
   }
 
-  // Performs the handover. It blocks writes to the source and copies the remaining changes. It then
-  // marks the copy as final (SEAL), and lets the new cluster serve clients (OPEN).
+  // Switches from the source cluster to the new cluster. The method blocks writes to the source and
+  // copies the remaining changes. It then marks the copy as final (SEAL), and lets the new cluster
+  // serve clients (OPEN).
   Status HandOver(ClusterCopy& copy, bool with_hash) {
     if (pauses_ == kPausesMax) {
       return FailedPrecondition(
@@ -493,9 +496,9 @@ class LiveMigration {
     StepRequest seal;
     seal.set_revision(copy.state().revision());
     const Status sealed = Step(StepRequest::SEAL, seal);
-    // Unblock writes to the source only if the new cluster has definitely rejected SEAL
-    // (FailedPrecondition). After any other error, SEAL may still take effect, and the new cluster
-    // could then start to accept writes too.
+    // SEAL marks the copy as final, which allows the new cluster to start accepting writes. So
+    // unblock writes to the source only if SEAL was definitely rejected (FailedPrecondition). After
+    // any other error, SEAL may still take effect, and both clusters could then accept writes.
     if (absl::IsFailedPrecondition(sealed)) {
       DisarmUnsealed();
     }
@@ -510,8 +513,9 @@ class LiveMigration {
   }
 
   // Runs the --stop-source command, if one was given, and then lets the new cluster serve clients.
-  // If --stop-source fails, the handover is canceled and the source accepts writes again. If
-  // --stop-source times out, an error is returned and writes to the source stay blocked.
+  // If the command fails, the new cluster stays closed to clients and the source accepts writes
+  // again. If the command times out, the method returns an error and writes to the source stay
+  // blocked.
   Status StopSourceAndOpen() {
     if (!ignored_) {
       ignored_.emplace();
@@ -533,9 +537,9 @@ class LiveMigration {
     return ReportDone();
   }
 
-  // Returns true if writes to the source are still blocked and none has happened since the copy was
-  // made. That is, the source's only alarm is the one from the current session, and both clusters
-  // are at the same revision.
+  // Returns true if the source cluster still rejects writes and has not changed since it was
+  // copied. This requires that its only alarm is the CORRUPT alarm of the current migration
+  // attempt, and that both clusters are at the same revision.
   StatusOr<bool> SourceIsStillClosed() {
     MS_ASSIGN_OR_RETURN(const std::vector<pb::AlarmMember> alarms, source_->Alarms());
     MS_ASSIGN_OR_RETURN(const int64_t head, source_->Head());
@@ -544,8 +548,8 @@ class LiveMigration {
   }
 
   // Returns true if the new cluster has the same keys, history, users, roles and leases as the
-  // source. It compares snapshots of both clusters, unless this process has already written or
-  // verified all of the new cluster's data.
+  // source cluster. If this process wrote or verified the whole copy, no check is needed. If not,
+  // the method downloads a snapshot from each cluster and compares the two.
   StatusOr<bool> SealedCopyEqualsSource() {
     if (copy_is_trusted_) {
       return true;
@@ -559,9 +563,9 @@ class LiveMigration {
     return found == expected;
   }
 
-  // Continues a handover that was interrupted after the copy was marked as final (sealed). If the
-  // copy still matches the source, the new cluster starts to serve clients. Otherwise the handover
-  // is canceled, and the function returns Aborted so that Run() resumes copying.
+  // Finishes a migration that was interrupted after the copy was marked as final (sealed). If the
+  // copy still matches the source cluster, the new cluster starts to serve clients. If it differs,
+  // the source accepts writes again, and the method returns Aborted so that Run() resumes copying.
   Status ResumeSealed() {
     if (source_stopped_) {
       return StopSourceAndOpen();
@@ -579,8 +583,8 @@ class LiveMigration {
                         source_->HasAuthState(state_.auth_revision(), state_.auth_enabled()));
     MS_ASSIGN_OR_RETURN(const bool equal,
                         closed&& same_users ? SealedCopyEqualsSource() : StatusOr<bool>(false));
-    // Check once more that writes to the source are blocked. The comparison above can take minutes,
-    // and someone may have disarmed our alarm in the meantime.
+    // Check once more that writes to the source cluster are blocked. The comparison above can take
+    // minutes, and someone may have disarmed the CORRUPT alarm that blocks them.
     MS_ASSIGN_OR_RETURN(const bool still_closed, SourceIsStillClosed());
     if (equal && still_closed) {
       return StopSourceAndOpen();
@@ -589,10 +593,10 @@ class LiveMigration {
     return absl::AbortedError("the sealed copy differs from the source");
   }
 
-  // Handles a migration that an earlier attempt has already finished, so the new cluster is serving
-  // clients. If the source is reachable, this function checks that the source still rejects writes.
-  // An operator may have unblocked the source after a trial migration, leaving two writable
-  // clusters.
+  // Handles a rerun of a migration that has already finished. The new cluster is serving clients,
+  // so this method checks that the source cluster, if reachable, still rejects writes. If an
+  // operator has unblocked the source, for example after a trial migration, both clusters accept
+  // writes.
   Status ResumeDone() {
     may_be_closed_ = false;
     if (flags_.Bool("abort") || flags_.Bool("follow")) {
@@ -652,14 +656,15 @@ class LiveMigration {
   // taken over.
   uint32_t own_session_ = 0;
   const std::string session_key_ = NewSessionKey();
-  // True if this process has written or verified all data in the new cluster. Any other data there
-  // may have come from an unauthorized client, and must be verified against the source.
+  // True if this process has written or verified all data in the new cluster. If false, an
+  // unauthorized client may have written some of the data, so the data must be compared with the
+  // source cluster.
   bool copy_is_trusted_ = false;
   uint64_t failures_ = 0;  // Failed attempts since the copy last made progress.
   // Number of times that this process has tried the handover, the final phase that pauses writes to
   // the source.
   int pauses_ = 0;
-  // When the current handover began to block writes to the source.
+  // The time at which this process began to block writes to the source cluster.
   std::optional<MonoTime> closed_at_;
   std::optional<IgnoredSignals> ignored_;
   // True if an alarm of this migration may be blocking writes to the source.

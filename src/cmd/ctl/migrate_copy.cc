@@ -20,9 +20,9 @@ namespace {
 
 using migrationpb::StepRequest;
 
-// A batch of changes is sent to the new cluster once it reaches this size. The last put can take a
-// batch beyond this size. The batch still fits, because the new cluster accepts migration requests
-// of up to --max-request-bytes plus 512 KiB.
+// A batch of changes is sent to the new cluster once it reaches this size. One large put can make a
+// batch exceed this size by up to --max-request-bytes. The new cluster accepts such a batch,
+// because its limit for migration requests is --max-request-bytes plus 512 KiB.
 constexpr size_t kStepBytes = 256 << 10;
 // Estimated protobuf overhead (tag and length) of each change in a batch.
 constexpr size_t kChangeFrameBytes = 4;
@@ -188,9 +188,9 @@ Status ClusterCopy::Send(StepRequest::Action action, StepRequest step) {
 
 Status ClusterCopy::Append(migrationpb::Change change) {
   if (batch_bytes_ >= kStepBytes) {
-    // Send the full batch. The argument tells the new cluster whether it will then exactly match
-    // the source at some revision. That requires the snapshot to be fully copied (`following_`).
-    // The batch must also end at a revision boundary, so `change` must have sub-revision 0.
+    // The batch is full, so send it. Also tell the new cluster whether it will then have an exact
+    // copy of the source at some revision. That is true if the snapshot has been copied completely
+    // (`following_`) and `change` starts a new revision.
     MS_RETURN_IF_ERROR(Flush(following_ && change.sub() == 0));
   }
   batch_bytes_ += change.ByteSizeLong() + kChangeFrameBytes;
@@ -255,7 +255,7 @@ Status ClusterCopy::CopySnapshotAndVerify(int64_t head, bool verify) {
   }
   p_.display.PrintLine("verifying the keys that the new cluster held before this run");
   MS_ASSIGN_OR_RETURN(const std::string expected, HashHistory(*file));
-  file.reset();  // Free the disk space for the second snapshot.
+  file.reset();  // Free the disk space before downloading the new cluster's snapshot.
   MS_ASSIGN_OR_RETURN(const SnapshotContent found,
                       FetchContent(p_.source, p_.target_options, p_.budget, p_.spool_dir));
   if (found.history != expected) {
@@ -287,10 +287,10 @@ Status ClusterCopy::CopySnapshot(const File& file, int64_t head) {
     }
     return Append(std::move(change));
   };
-  // Delete the keys that still exist in the new cluster but that the source has deleted and
-  // compacted away. The snapshot has no tombstones for these keys, so copying it would not delete
-  // them. Use revision `open`, the lowest revision to which the new cluster can still add changes.
-  // The compaction at the end of this function removes the resulting tombstones.
+  // Delete keys from the new cluster if the source has deleted them and compacted their tombstones
+  // away. The snapshot has no trace of these keys, so copying it would leave them in place. The
+  // deletions get the lowest revision that the new cluster can still write to (`open`). The
+  // compaction at the end of this function removes their tombstones.
   const int64_t open = std::max(state_.revision(), state_.compact_revision() + 1);
   if (state_.revision() > 1 && open <= compacted) {
     std::set<std::string> live;
@@ -336,8 +336,9 @@ Status ClusterCopy::DeleteAllBut(const std::set<std::string>& live, int64_t revi
   }
 }
 
-// Adds the events of one watch response to the batch. A response always contains complete
-// revisions, so an event's position within its revision is its sub-revision.
+// Adds the events of one watch response to `batch_`, the changes that will be sent to the new
+// cluster next. A response always contains complete revisions, so an event's position within its
+// revision is its sub-revision.
 Status ClusterCopy::AppendEvents(client::WatchResult& result) {
   if (result.canceled) {
     return absl::AbortedError(
@@ -392,8 +393,8 @@ Status ClusterCopy::CopyEvents(std::chrono::nanoseconds wait) {
 Status ClusterCopy::CatchUpTo(int64_t revision) {
   while (true) {
     const int64_t before = state_.revision();
-    // Print no progress during the handover, because a blocked terminal would prolong the write
-    // pause.
+    // Print progress only if `budget.end` is not set. That deadline is set while writes to the
+    // source cluster are blocked, and a stalled terminal would then prolong the write pause.
     if (p_.budget.end == kNever) {
       p_.display.Progress(fmt::format("following: revision {}, lag {} revisions", before,
                                       std::max<int64_t>(revision - before, 0)));
@@ -420,9 +421,9 @@ Status ClusterCopy::CatchUp() {
 // function also records one of the lease's keys in witnesses_. Revoking the lease deletes that key,
 // so a watch event for the key signals that the TTL must be read again.
 StatusOr<int64_t> ClusterCopy::ReadLeaseTtl(int64_t id) {
-  // Request the lease's keys too, because events on a key reveal later changes to the lease. Skip
-  // the keys during the final handover (when `budget.end` is set). Later changes no longer matter
-  // then, and a long key list would keep writes blocked for longer.
+  // Request the lease's keys too, because the deletion of a key will reveal if the lease is revoked
+  // later. Skip the keys while writes to the source cluster are blocked (`budget.end` is set). No
+  // lease can be revoked then, and a long key list would prolong the write pause.
   const bool with_keys = p_.budget.end == kNever;
   MS_ASSIGN_OR_RETURN(const auto found,
                       p_.source.client().LeaseTimeToLive(id, with_keys, p_.budget.Next()));
@@ -445,10 +446,10 @@ Status ClusterCopy::SyncLeases() {
     leases_.try_emplace(lease.id(), LeaseProof::kNone);
   }
   const MonoTime now = SystemClock().Now();
-  // Leases without keys need an extra check. Such a lease can be revoked and granted again with
-  // another TTL without causing any watch event. Read their TTLs again only during the final
-  // handover, and only until `spare_until`. That deadline allows a third of the handover's
-  // remaining time.
+  // Set the deadline for reading the TTLs of leases without keys again. Such a lease can be revoked
+  // and granted again with another TTL, and no watch event would show it. These TTLs are read again
+  // only during the final write pause (`budget.end` is set), and may use a third of the time that
+  // remains.
   const MonoTime spare_until = p_.budget.end == kNever ? now : now + (p_.budget.end - now) / 3;
   leases_unchecked_ = 0;
   StepRequest step;

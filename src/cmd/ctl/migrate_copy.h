@@ -84,16 +84,15 @@ class ClusterCopy {
 
   // Returns the migration state that the new cluster reported in its latest response.
   const migrationpb::State& state() const { return state_; }
-  // Starts a watch on the source, and copies a snapshot of the source to the new cluster if
-  // necessary.
+  // Starts a watch on the source cluster. If the watch cannot supply all changes that the new
+  // cluster lacks, this method also copies a snapshot of the source.
   //
-  // Pass true for `trusted` if this process has written or verified all data in the new cluster.
-  // Copying can then usually resume from the watch alone. If `trusted` is false, the method always
-  // copies a snapshot, including the users. It then returns DataLoss if the new cluster's existing
-  // keys differ from the source's.
+  // Pass true for `trusted` if this process has written or verified all data in the new cluster. If
+  // `trusted` is false, the method always copies a snapshot and verifies the keys that the new
+  // cluster already had. It returns DataLoss if those keys differ from the source's.
   Status Start(bool trusted);
-  // Sends the events that have arrived on the source's watch to the new cluster. If none has
-  // arrived, it waits up to `wait` for the first one.
+  // Copies the watch events that have arrived from the source cluster into the new cluster. If no
+  // event has arrived, waits up to `wait` for the first one.
   Status CopyEvents(std::chrono::nanoseconds wait);
   // Sends the source's watch events to the new cluster until the new cluster has reached at least
   // `revision`. Returns Aborted if the source stops delivering events before that.
@@ -105,9 +104,9 @@ class ClusterCopy {
   // Brings the new cluster's keys, leases and compaction revision up to date with the source.
   // Returns Aborted if users or roles have changed on the source.
   Status SyncAll();
-  // Returns the number of leases whose TTL the last SyncAll() did not check against the source.
-  // Only leases without keys can go unchecked. SyncAll() checks those only during the final
-  // handover, and only while time remains.
+  // Returns the number of leases without keys whose TTL the last SyncAll() did not check against
+  // the source cluster. SyncAll() checks such leases only during the final write pause, and only
+  // while time remains.
   size_t leases_unchecked() const { return leases_unchecked_; }
 
  private:
@@ -115,12 +114,13 @@ class ClusterCopy {
   // Adds `change` to batch_. If batch_ is already full, this method first sends the batch to the
   // new cluster.
   Status Append(migrationpb::Change change);
-  // Sends batch_ to the new cluster. Pass true for `whole` if this batch completes the copy of the
-  // source up to the batch's last revision.
+  // Sends batch_ to the new cluster. Pass true for `whole` if the new cluster will then have all
+  // changes up to and including the batch's last revision.
   Status Flush(bool whole);
   Status CopySnapshot(const File& file, int64_t head);
   Status CopySnapshotAndVerify(int64_t head, bool verify);
-  // Deletes, at `revision`, every key in the new cluster that is not in `live`.
+  // Deletes every key from the new cluster except the keys in the set `live`. The deletions are
+  // recorded at `revision`.
   Status DeleteAllBut(const std::set<std::string>& live, int64_t revision);
   Status AppendEvents(client::WatchResult& result);
   StatusOr<int64_t> ReadLeaseTtl(int64_t id);
@@ -141,8 +141,8 @@ class ClusterCopy {
   //   kHasNoKeys: The lease has no keys, so a change of its TTL cannot be detected.
   enum class LeaseProof : uint8_t { kNone, kWitness, kHasNoKeys };
   std::map<int64_t, LeaseProof> leases_;  // The leases in the new cluster, by ID.
-  // The one key of each lease whose events reveal a revocation (the witness), mapped to the lease
-  // ID.
+  // Maps one key of each lease to the lease's ID. A watch event for that key means that the lease
+  // may have been revoked.
   std::map<std::string, int64_t> witnesses_;
   size_t leases_unchecked_ = 0;
 };

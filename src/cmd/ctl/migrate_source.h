@@ -26,8 +26,8 @@ namespace mainstay::cli {
 // The time limits for the calls of a migration.
 struct CallBudget {
   std::chrono::nanoseconds each{};  // Timeout of each call.
-  // A deadline that applies to all calls together. It is set only during the handover, to limit how
-  // long writes to the source cluster are blocked.
+  // A deadline that applies to all calls together. It is set only while writes to the source
+  // cluster are blocked at the end of the migration, and limits how long that pause lasts.
   MonoTime end = kNever;
 
   // Returns options for the next call. Its timeout is `each` plus `extra`, but does not extend past
@@ -57,12 +57,12 @@ class MigrationSource {
   // revision that the caller knows of. The result is `known` if there is no newer compaction. A
   // compaction at revision 1 is not detected.
   StatusOr<int64_t> CompactRevision(int64_t known);
-  // Returns true if the source's auth revision is `revision` and its authentication status is
-  // `enabled`.
+  // Returns true if the source cluster's auth revision and its authentication setting (on or off)
+  // both equal the given values.
   StatusOr<bool> HasAuthState(uint64_t revision, bool enabled);
-  // Downloads a snapshot from `member` into an unlinked temporary file in `dir`, and verifies its
-  // digest. `member` is client() or a member of the new cluster. The timeout grows with the
-  // source's database size.
+  // Downloads a snapshot into an unlinked temporary file in `dir`, and verifies its digest. The
+  // client `member` may be connected to either the source cluster or the new cluster. The timeout
+  // grows with the source's database size.
   StatusOr<std::unique_ptr<File>> Snapshot(client::Client& member, const std::string& dir);
 
   // Returns the active alarms of the source cluster.
