@@ -33,15 +33,15 @@
 namespace mainstay::cli {
 namespace {
 
-// A placeholder peer URL for the restored member. Restoring requires one, but the drill's cluster
-// has a single member, so nothing connects to this URL.
+// A placeholder peer URL for the restored member. A restore requires a peer URL, but the test
+// cluster has a single member, so nothing connects to this URL.
 constexpr char kDrillPeerUrl[] = "http://127.0.0.1:1";
 constexpr int kExecFailed = 127;
 constexpr size_t kLogTailBytes = 2000;
 
-// Runs the server process for a drill, and kills it on destruction. The server listens only on Unix
-// sockets in the scratch directory, so other users cannot reach it. Its environment is empty, so no
-// ETCD_* variable can make it join the real cluster or write backups.
+// Runs a temporary server on the restored backup, and kills the server on destruction. The server
+// listens only on Unix sockets in the scratch directory, so other users cannot reach it. Its
+// environment is empty, so no ETCD_* variable can make it join the real cluster or write backups.
 class DrillServer {
  public:
   explicit DrillServer(std::string dir) : dir_(std::move(dir)) {}

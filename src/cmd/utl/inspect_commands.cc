@@ -161,9 +161,10 @@ Status RunLs(const Invocation& in) {
   MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(in.flags.String("scratch-dir")));
   MS_ASSIGN_OR_RETURN(const std::string path,
                       FindSnapshot(in.flags, in.args[0], scratch->path() + "/db"));
+  // The space that is used by the keys with one common prefix.
   struct Space {
-    // Maps each existing key with this prefix to the combined size of the key and its value, in
-    // bytes. The keys are stored without the prefix.
+    // Maps each existing key to the combined size of the key and its value, in bytes. The keys are
+    // stored without their common prefix.
     std::map<std::string, uint64_t> live;
     uint64_t live_bytes = 0, versions = 0, bytes = 0;
   };

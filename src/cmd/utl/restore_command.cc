@@ -56,9 +56,9 @@ StatusOr<server::RestoreOptions> ReadRestoreFlags(const Invocation& in) {
 }
 
 // Returns true if the command is `snapshot restore DIR/member/snap/db --skip-hash-check` and the
-// member's WAL is available. The caller then replays the WAL in addition to restoring the database
-// file. Many etcd runbooks contain this command, although with etcdutl it loses the newest writes,
-// which exist only in the WAL.
+// member's WAL is available. Many etcd runbooks contain this command, but the database file alone
+// lacks the newest writes. If this function returns true, the caller also replays the WAL to
+// recover those writes.
 bool NamesEtcdMemberWithWal(const Invocation& in) {
   const std::optional<MemberDirectory> member = FindMemberDirectory(in.args[0]);
   if (!member || !in.flags.Bool("skip-hash-check")) {

@@ -24,31 +24,33 @@ std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags);
 // time.
 std::vector<FlagSpec> WithPointInTimeFlags(std::vector<FlagSpec> flags);
 
-// An open backup target, which is the storage location that holds backups. `codec` decrypts and
-// decompresses the target's files. `catalog` lists the cluster histories that have backups there. A
-// history is a cluster's lifetime from one bootstrap or restore to the next.
+// An open backup target, which is the directory or bucket that holds backups. `codec` decrypts and
+// decompresses the files in it, and `catalog` lists the backups.
 struct OpenedBackups {
   std::unique_ptr<backup::Target> target;
   backup::FrameCodec codec;
   backup::Catalog catalog;
-  // Returns an object that reads the backups and archived WAL segments of one cluster history. The
-  // result must not outlive this OpenedBackups.
+  // Returns a reader for the backups and archived WAL segments of one history. A history is a
+  // cluster's lifetime from one bootstrap or restore to the next. The reader must not outlive this
+  // OpenedBackups.
   backup::Archive archive(const backup::StoredHistory& history) const {
     return {*target, codec, history.dir};
   }
 };
 // Opens the backup target `source`, which is a URL or a directory path, and reads its catalog.
 StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& source);
-// Reads --history and --cluster-id, which select the cluster whose backups are used. For its second
-// source, `snapshot diff` passes "to-" as `flag_prefix`. The flag --to-history then overrides both
-// flags, if it is set.
+// Reads --history and --cluster-id, which select the cluster whose backups are used. If
+// `flag_prefix` is "to-" and --to-history is set, the function reads --to-history instead.
+// `snapshot diff` uses that flag for the second of its two sources.
 StatusOr<backup::HistoryFilter> ReadHistoryFilter(const FlagSet& flags,
                                                   const std::string& flag_prefix = "");
 
 // Describes a snapshot that was rebuilt from a backup and the archived WAL.
 struct RebuiltState : backup::Rebuilt {
-  uint64_t history = 0;  // ID of the cluster history whose backups were used.
-  std::string reason;  // Why that history was chosen, as text for the user.
+  // ID of the history whose backups were used. A history is a cluster's lifetime from one bootstrap
+  // or restore to the next.
+  uint64_t history = 0;
+  std::string reason;  // Tells the user why these backups were chosen.
   // The highest revision that clients may have seen before the restore, according to
   // backup::HighestRelatedRevision().
   StatusOr<int64_t> highest_revision;
@@ -57,15 +59,16 @@ struct RebuiltState : backup::Rebuilt {
 // --at and --revision select the point in time. `flag_prefix` is prepended to their names, as in
 // --to-revision.
 //
-// This function prints nothing. The caller must tell the user which cluster history was chosen (the
-// result's `reason`), and whether later writes may be missing (the result's `doubt`).
+// This function prints nothing. The result's field `reason` says which cluster's backups were
+// chosen, and its field `doubt` says whether later writes may be missing. The caller must show both
+// to the user.
 StatusOr<RebuiltState> RebuildQuietly(const FlagSet& flags,
                                       const std::string& source,
                                       const std::string& path,
                                       const std::string& flag_prefix = "");
-// Like RebuildQuietly(), but prints to stderr which cluster history was chosen. If the newest
-// writes may be missing from the backups, this function fails, unless the user gave --at. With
-// --at, it only prints a warning.
+// Like RebuildQuietly(), but prints to stderr which cluster's backups were chosen. The function
+// fails if the newest writes may be missing from the backups. If the user gave --at, it prints a
+// warning instead of failing.
 StatusOr<RebuiltState> RebuildFrom(const FlagSet& flags,
                                    const std::string& source,
                                    const std::string& path,
@@ -80,9 +83,10 @@ void WarnIfRevisionGoesBack(const RebuiltState& rebuilt);
 // member's data directory.
 bool HoldsBackups(const std::string& source);
 
-// Returns the path of an uncompressed snapshot file with the contents of `source`. If `source` is
-// such a file, it is returned itself. If it is a backup target, a stopped member's data directory
-// or a compressed snapshot, it is converted into the new file `temp_path`.
+// Returns the path of an uncompressed snapshot file with the contents of `source`. If `source`
+// already is an uncompressed snapshot file, the result is `source`. Any other source (backups, a
+// stopped member's data directory or a compressed snapshot) is converted into the new file
+// `temp_path`.
 StatusOr<std::string> FindSnapshot(const FlagSet& flags,
                                    const std::string& source,
                                    const std::string& temp_path,

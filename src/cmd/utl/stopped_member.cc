@@ -161,7 +161,8 @@ Status ReplayAndExport(StoreAndLog member, const std::string& output) {
 
 std::optional<MemberDirectory> FindMemberDirectory(const std::string& path) {
   FileSystem& files = PosixFileSystem();
-  std::error_code unused;  // On error, `base` is empty and matches no member directory.
+  // If absolute() fails, it returns an empty path, which matches no member directory.
+  std::error_code unused;
   std::string base = std::filesystem::absolute(path, unused).string();
   // If the path ends in /snap/db or /snap, strip that suffix to get the member directory. etcd
   // runbooks use these paths, so they are accepted even for a Mainstay member, which has no snap/db

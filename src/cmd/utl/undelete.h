@@ -1,7 +1,7 @@
 // Writes keys from a snapshot back into a running cluster, for `snapshot get --deleted`. See
 // docs/backups/undelete.md.
 //
-// Invariants  An existing key is never overwritten, so the call can be repeated after a failure.
+// Invariants  An existing key is never overwritten, so Undelete() can be repeated after a failure.
 // Limits      Each transaction has at most 100 keys and 1 MiB, which servers accept by default. A
 //             larger key-value is sent in a transaction of its own.
 #pragma once
