@@ -27,12 +27,13 @@ void NoteNoResponse(const client::Options& options, const std::string& endpoint,
 // it.
 void NoteShownError(const Status& status);
 
-// Forgets the recorded endpoints, so that ExplainFailure() does not probe them. Commands call this
-// when their own error message already names the next step.
+// Forgets the endpoints that did not respond, so that ExplainFailure() does not probe them. A
+// command calls this function if its own error message already tells the user what to do.
 void SuppressHints();
 
-// If `exit_code` is not 0, probes the recorded endpoints for at most a few seconds and prints hints
-// to stderr, with the most important hint last. Returns `exit_code` unchanged.
+// Explains a failed command. If `exit_code` is not 0, it spends at most a few seconds probing the
+// endpoints that did not respond. It then prints hints to stderr, with the most important hint
+// last. Returns `exit_code` unchanged.
 int ExplainFailure(int exit_code);
 
 }  // namespace mainstay::cli

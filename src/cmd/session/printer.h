@@ -71,8 +71,8 @@ class Printer {
   Printed LeaseList(const pb::LeaseLeasesResponse& response) const;
 
   Printed MemberList(const pb::MemberListResponse& response) const;
-  // Formats the response to a membership change. It is like Plain(), but with --hex the JSON format
-  // has hexadecimal IDs.
+  // Formats the response to a membership change. `simple` is the text for `-w simple`. With --hex,
+  // the JSON format shows the IDs in hexadecimal.
   Printed Member(const google::protobuf::Message& response, std::string simple) const;
   // Formats a response that does not support `-w fields`. `simple` is the text for `-w simple`.
   Printed Plain(const google::protobuf::Message& response, std::string simple) const;
