@@ -245,9 +245,10 @@ void CorruptionMonitor::JudgeStart(const PeerHashResponse& own, const PeerRespon
 // ---- The periodic check
 
 void CorruptionMonitor::CheckPeriodically() {
-  // Hash this member's store twice. The first result (`before`) is compared with the peers' hashes.
-  // The second result (`after`) follows a read barrier, so no healthy peer can have reported a
-  // higher revision. A peer that did is corrupt.
+  // Hash this member's store twice. Compare the first result (`before`) with the peers' hashes.
+  // After the peers have responded, run a read barrier and compute the second result (`after`).
+  // This member is then up to date, so a peer that reported a higher revision than `after` must be
+  // corrupt.
   p_.hash(0, [this, began = p_.clock.Now()](const PeerHashResponse& before) {
     if (before.error != Error::kOk) {
       periodic_running_.store(false);

@@ -16,16 +16,18 @@ bool KnownAndDifferent(const T& a, const T& b) {
   return a != T() && b != T() && a != b;
 }
 
-// Compares what two members have sent to each other. `suspect` is what the first member says about
-// itself, and `witness` is what the second member knows about the first. Returns a description of
-// any contradiction, or an empty string.
+// Checks what one member says about itself (`suspect`) against what another member knows about that
+// member (`witness`). A contradiction means that one of the two holds data from before a restore,
+// or from another cluster. Returns a description of the contradiction, or an empty string if there
+// is none.
 std::string_view Contradiction(const HistoryClaim& witness, const HistoryClaim& suspect) {
   if (suspect.unused && witness.receiver == Service::kServed) {
     return "one was restored and has not served yet, but the other has seen it serve";
   }
-  // Report a conflict if the suspect has published its client URLs but the witness has no record of
-  // that. Make an exception if both members started from the same data (`same_origin`). The witness
-  // may then just be slow to apply the Raft entry with those URLs.
+  // Report a contradiction if one member (`suspect`) says that it has published its client URLs,
+  // but the other member (`witness`) has never seen those URLs. Skip this check if both members
+  // started from the same data, because the other member may just be slow to apply the Raft entry
+  // with the URLs.
   const bool same_origin = !witness.history.origin.empty() &&
                            witness.history.origin == suspect.history.origin &&
                            witness.history.start == suspect.history.start &&

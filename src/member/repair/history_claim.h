@@ -36,8 +36,7 @@ struct HistoryClaim {
   // True if the sender was restored from a snapshot and has not tried to publish its client URLs
   // since. See StoredHistory::unused.
   bool unused = false;
-  // True if the sender does not know the ID of its cluster history yet, and will compute that ID
-  // from a Raft entry.
+  // True if the sender is still waiting for the Raft entry from which it will compute `history.id`.
   bool awaits_id = false;
   // True if the sender's own member list shows that the sender has published its client URLs.
   bool served = false;
@@ -52,9 +51,9 @@ std::string EncodeClaim(const HistoryClaim& claim);
 // Parses the result of EncodeClaim(). Returns nullopt if `text` is malformed.
 std::optional<HistoryClaim> DecodeClaim(std::string_view text);
 
-// Compares the HistoryClaim messages that two members have sent to each other. Returns the reason
-// why the members belong to different cluster histories, or an empty string if there is no
-// conflict. The order of the arguments does not matter.
+// Checks whether two members can belong to the same cluster, given the HistoryClaim messages that
+// they sent to each other. Returns an empty string if they can. Otherwise returns the reason, for
+// example that only one of them was restored. The order of the arguments does not matter.
 std::string_view HistoryConflict(const HistoryClaim& a, const HistoryClaim& b);
 
 // Returns a description for operators, such as

@@ -43,8 +43,9 @@ std::vector<membership::Member> MemberListOf(const MemberResponse& response) {
       .value_or(std::vector<membership::Member>());
 }
 
-// Builds a HistoryClaim (a description of a member's cluster history) for a peer that does not send
-// one, such as an etcd member. `members` is the member list that the peer reported.
+// Builds a HistoryClaim on behalf of a peer that does not send one, such as an etcd member. The
+// HistoryClaim is used to detect a peer that was left out of a restore. `members` is the member
+// list that the peer reported.
 HistoryClaim ClaimFromMembers(const std::vector<membership::Member>& members,
                               MemberId peer,
                               MemberId self) {
@@ -99,9 +100,9 @@ void HistoryGuard::BeforePublishEntry(std::string_view entry) {
     if (!AwaitsId(*p_.cluster.view())) {
       return;
     }
-    // Normally, compute the history ID from `entry`. The exception is an initial member that starts
-    // late in a cluster that etcd bootstrapped (kInherited). Its peers have already generated a
-    // random history ID, so adopt that ID instead.
+    // Compute the history ID (a cluster identifier that changes with each restore) from `entry`,
+    // unless a peer reports that etcd bootstrapped this cluster (kInherited). In that case, the
+    // peers have already generated a random ID, so copy their ID.
     if (const History* offered = OfferedHistory();
         offered != nullptr && offered->start == HistoryStart::kInherited) {
       SetHistory(*offered);
@@ -120,8 +121,8 @@ const History* HistoryGuard::OfferedHistory() const {
     if (!peer.sends_claims || !peer.verdict.ok()) {
       continue;
     }
-    // Prefer the leader's history ID, because this member's data will come from the leader. The
-    // other peers may report different IDs, because a member without data accepts any peer.
+    // If the peers report different cluster histories (for example, from before and after a
+    // restore), choose the leader's. This member will get its data from the leader.
     if (id == p_.shared.leadership.leader()) {
       return peer.claim->history.id != 0 ? &peer.claim->history : nullptr;
     }
@@ -138,8 +139,9 @@ void HistoryGuard::SetHistory(History history) {
   }
   stored_ = {std::move(history)};
   ShowHistory();
-  // Check the peers again, now that this member has a history ID. A peer that was accepted earlier
-  // may turn out to have a different ID.
+  // Check the peers again, because this member has just learned its history ID (a cluster
+  // identifier that changes with each restore). A peer that was accepted earlier must be rejected
+  // if its ID differs.
   for (auto& [id, peer] : peers_) {
     if (peer.sends_claims && peer.claim->history.id != 0) {
       SetVerdict(id, peer, Judge(id, peer));
@@ -168,8 +170,8 @@ bool HistoryGuard::MayPublish() {
     publishing_ = true;
     const bool first_call = std::exchange(stored_.unused, false);
     if (!first_call) {
-      // Return true only once the history file on disk has `unused` = false. If writing the file
-      // failed, Tick() retries.
+      // Return true only once the file on disk no longer marks this member as freshly restored
+      // (`unused`). If writing the file failed, Tick() retries.
       return !saved_.unused;
     }
   }
@@ -220,15 +222,16 @@ std::vector<MemberId> HistoryGuard::ReviewPeers(MonoTime now, bool ready) {
   CountRefusals();
   std::vector<MemberId> out;
   for (auto& [id, peer] : peers_) {
-    // Recheck each peer that was accepted without proof that it belongs to this cluster. This
-    // member may have been too far behind in the Raft log to notice a conflict at the time.
+    // Recheck each peer that was accepted without proof that it belongs to this cluster. At the
+    // first check, this member's Raft log may have been too far behind to show that the peer was
+    // left out of a restore.
     if (ready && peer.verdict.ok() && !peer.vouched) {
       SetVerdict(id, peer, Judge(id, peer));
     }
     out.push_back(id);
   }
   // Also query the members that have not contacted this member yet. Skip members that have never
-  // started, because they cannot have a history ID.
+  // started, because they have no data to report on.
   for (const auto& [id, member] : view->members) {
     if (id != p_.self && member.IsStarted() && !peers_.contains(id)) {
       out.push_back(id);
@@ -246,13 +249,14 @@ void HistoryGuard::Query(const std::vector<MemberId>& peers,
   QueryMembers(*p_.peers, peers, {.path = path}, kHistoryRequestTimeout, std::move(then));
 }
 
-// Handles the peers' responses to a query for their history IDs, and decides whether this member
-// generates the cluster's history ID. Only one member may do so, which requires two conditions:
-//   - Every peer has responded that it has no history ID and will not derive one from the Raft log.
-//   - This member has the lowest member ID of all members that are able to generate a history ID.
-// An etcd peer cannot generate an ID, but it may be switched to Mainstay right after responding. It
-// then queries this member before generating an ID. If its member ID is lower, that query sets
-// `outranked_`, and this member generates no ID.
+// Decides whether this member generates the cluster's history ID (a cluster identifier that changes
+// with each restore). `responses` holds each peer's report of its own history ID. Only one member
+// may generate the ID, so this member does so only under two conditions:
+//   - No peer has a history ID or is about to compute one from the Raft log.
+//   - This member has the lowest member ID of all Mainstay members.
+// An etcd peer with a lower member ID may be switched to Mainstay right after responding. That peer
+// then queries this member. The query sets `outranked_`, which keeps this member from generating a
+// second ID.
 void HistoryGuard::OnClaims(const std::vector<MemberResponse>& responses, bool may_generate) {
   std::vector<MemberId> without_claim;
   {
@@ -275,10 +279,10 @@ void HistoryGuard::OnClaims(const std::vector<MemberResponse>& responses, bool m
     // Wake the timer thread, so that Tick() adopts any history ID that a peer has just reported.
     return p_.shared.timer.Wake();
   }
-  // Before generating a history ID, confirm that the peers that responded with 404 run etcd, which
-  // never has a history ID. An older Mainstay also responds with 404, but its data directory may
-  // hold an ID from before a version rollback. So query kStateHashPath, which an older Mainstay
-  // serves and etcd does not.
+  // Confirm that the peers in `without_claim`, which responded with 404, really run etcd. An older
+  // Mainstay responds with 404 too, but may have a history ID (a cluster identifier that changes
+  // with each restore) on disk. This member must then not generate a second ID. To tell the two
+  // apart, request kStateHashPath, which only Mainstay serves.
   Query(without_claim, kStateHashPath, [this](std::vector<MemberResponse> all) {
     GenerateIdIf(std::ranges::all_of(all, [](const MemberResponse& one) {
       return one.result.ok() && one.result->status == kHttpNotFound;
@@ -302,9 +306,9 @@ void HistoryGuard::GenerateIdIf(bool nobody_has_one) {
 std::string HistoryGuard::Respond(MemberId peer) {
   MutexLock lock(mu_);
   if (peer != raft::kNoMember && peer != p_.self) {
-    // Add the peer to `peers_`, so that this member queries the peer before generating a history
-    // ID. Otherwise both members could generate an ID. The member list is no substitute for
-    // `peers_`, because a newly added peer may not be in that list yet.
+    // Add the peer to `peers_`, because a newly added peer may be missing from the member list.
+    // This member queries everyone in `peers_` before it generates the cluster's history ID. That
+    // keeps two members from generating different IDs.
     Remember(peer);
     outranked_ = outranked_ || peer < p_.self;
   }
@@ -348,10 +352,10 @@ Service HistoryGuard::ServiceOf(MemberId peer, const membership::View& view) con
   if (view.removed.contains(peer) || (member != nullptr && HasServed(*member))) {
     return Service::kServed;
   }
-  // The peer has not published its client URLs in this cluster. It may still have served clients
-  // before the cluster was restored, if it is one of the following (`suspect`):
-  //   - An initial member, because a restore can reuse the IDs of initial members. Initial members
-  //     have a name from the beginning, so IsStarted() is true for them.
+  // The peer has not published its client URLs in this cluster. Set `suspect` if the peer could be
+  // left over from the cluster that ran before a restore. Two kinds of peer could be:
+  //   - An initial member, because a restore can reuse the IDs of initial members. IsStarted() is
+  //     true for initial members, because they have a name from the beginning.
   //   - A peer that is not in the member list, because it may have been added before the restore.
   const bool suspect =
       member != nullptr ? member->IsStarted() : stored_.history.start != HistoryStart::kInherited;
@@ -487,9 +491,9 @@ void HistoryGuard::SetVerdict(MemberId id, Peer& peer, Status verdict) {
     next_round_ = MonoTime{0};
     p_.shared.timer.Wake();
   }
-  // Mark an accepted peer as trusted (`vouched`) if it is the leader or has published its client
-  // URLs in this cluster. Also trust a peer that has never published client URLs anywhere, because
-  // it cannot come from another cluster history.
+  // Set `vouched` if the accepted peer cannot be left over from before a restore. That is certain
+  // if the peer is the leader, has published its client URLs in this cluster, or has never
+  // published client URLs at all.
   const bool proved = (member != nullptr && HasServed(*member)) ||
                       id == p_.shared.leadership.leader() || (peer.claim && !peer.claim->served);
   peer.vouched = peer.vouched || (verdict.ok() && proved);
@@ -506,9 +510,10 @@ bool HistoryGuard::Refuses(MemberId peer) const {
   return found != peers_.end() && !found->second.verdict.ok();
 }
 
-// Handles the peers' responses to GET /members. If a trusted peer lists client URLs for another
-// peer, that other peer becomes trusted too. This prevents the lasting rejection of a peer that
-// joined the cluster while this member was down.
+// Handles the peers' responses to GET /members, and uses the lists to learn which peers belong to
+// this cluster. If a known member of this cluster lists client URLs for another peer, that other
+// peer belongs to the cluster too. Without this rule, a peer that joined while this member was down
+// could stay rejected forever.
 void HistoryGuard::OnMemberLists(const std::vector<MemberResponse>& responses) {
   MutexLock lock(mu_);
   querying_members_ = false;
@@ -547,8 +552,9 @@ Status HistoryGuard::AdmitSnapshot(MemberId sender, Index index, int64_t revisio
   Peer& peer = Remember(sender);
   if (peer.sends_claims && peer.claim->history.id != 0 &&
       peer.claim->history.id == stored_.history.id) {
-    // Accept the snapshot despite its lower revision. The sender has the same history ID and is
-    // further ahead in the Raft log, so this member's store must have diverged.
+    // Accept the snapshot despite its lower revision. The matching history ID proves that the
+    // sender was not left out of a restore. The sender is also further ahead in the Raft log, so
+    // this member's own store must be wrong.
     return absl::OkStatus();
   }
   peer.sent_older_store = true;

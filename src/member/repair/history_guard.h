@@ -56,7 +56,8 @@ class HistoryGuard {
     transport::Peers* peers;  // Null if the member runs without a peer transport.
     MemberId self;
     std::string member_dir;
-    // The contents of the history file (which records this member's history ID) at startup.
+    // The history ID (a cluster identifier that changes with each restore) and related data, as
+    // read from the data directory at startup.
     StoredHistory stored;
   };
   explicit HistoryGuard(Params params);
@@ -68,54 +69,57 @@ class HistoryGuard {
 
   // ---- Determining the history ID
 
-  // Does the periodic work, without blocking. Obtains a history ID if this member has none, and
-  // saves any change to disk. While any peer is rejected, queries the peers again. `ready` is true
-  // once this member has published its client URLs since startup.
+  // Does the periodic work, without blocking. If this member has no history ID (a cluster
+  // identifier that changes with each restore) yet, obtains one and saves it to disk. Also repeats
+  // the queries to the peers while any peer is rejected. `ready` is true once this member has
+  // published its client URLs since startup.
   void Tick(MonoTime now, bool ready);
   // Returns true if this member may publish its client URLs through Raft. A member that was just
   // restored from a snapshot must first record on disk that it is now in use. The first call starts
   // that write, and the method returns false until the write has finished.
   bool MayPublish();
-  // Must be called before applying a Raft entry that publishes a member's client URLs. The first
-  // such entry after a bootstrap or restore determines the cluster's history ID. For that entry,
-  // this method computes the ID and blocks until the ID is saved on disk.
+  // Must be called before applying a Raft entry that publishes a member's client URLs. For the
+  // first such entry after a bootstrap or restore, this method derives the history ID (a cluster
+  // identifier that changes with each restore) from the entry. It then blocks until the ID is saved
+  // on disk.
   void BeforePublishEntry(std::string_view entry);
 
   // ---- Admitting peers
 
-  // Returns the encoded HistoryClaim that tells `peer` which cluster history this member belongs
-  // to.
+  // Returns the encoded HistoryClaim to send to `peer`. With this message, the peer can detect that
+  // only one of the two members took part in a restore.
   std::string ClaimFor(MemberId peer) const;
   // Decides whether this member may communicate with `peer`. `claim` is the encoded HistoryClaim
   // that the peer sent, or empty if it sent none. Returns FailedPrecondition with a message for the
-  // operator if the peer belongs to another cluster history. Returns Unavailable if the guard must
-  // first fetch the peer's member list.
+  // operator if the peer's data comes from another cluster, such as the cluster before a restore.
+  // Returns Unavailable if the peer's member list must be fetched first.
   Status Admit(MemberId peer, std::string_view claim);
   // Returns true if `peer` was rejected when it was last checked. This method takes no lock while
   // no peer is rejected.
   bool Refuses(MemberId peer) const;
   // Decides whether a snapshot from `sender`, taken at `index` and `revision`, may replace the
   // store. Returns FailedPrecondition if the snapshot would lower the revision of a healthy store,
-  // unless `sender` has this member's history ID. After that error, `sender` stays rejected until
-  // it reports this member's history ID or empties its data directory.
+  // and rejects `sender` until it empties its data directory. A sender with the same history ID (a
+  // cluster identifier that changes with each restore) as this member is exempt from both.
   Status AdmitSnapshot(MemberId sender, Index index, int64_t revision);
-  // Handles a request from `peer` for this member's cluster history (kHistoryPath). Returns the
-  // response body, which is an encoded HistoryClaim.
+  // Handles a GET request from `peer` for kHistoryPath. Returns the response body, an encoded
+  // HistoryClaim that describes where this member's data came from.
   std::string Respond(MemberId peer);
 
  private:
   static constexpr size_t kPeersMax = 64;
   struct Peer {
-    // The peer's latest description of its cluster history. An etcd peer sends no description, so
-    // HistoryGuard builds one from the peer's member list.
+    // The peer's latest description of where its data came from, such as a bootstrap or a restore.
+    // An etcd peer sends no description, so HistoryGuard builds one from the peer's member list.
     std::optional<HistoryClaim> claim;
     bool sends_claims = false;
-    // True if the peer is known to belong to the same cluster history as this member. The proof may
-    // come from another peer's member list.
+    // True once the peer is known to belong to this cluster, and not to a cluster from before a
+    // restore.
     bool vouched = false;
-    // The peer's history ID, if the peer was rejected while this member was freshly restored
-    // (StoredHistory::unused). That reason for the rejection disappears once this member publishes
-    // its client URLs. Remembering the ID keeps the peer rejected anyway.
+    // The history ID (a cluster identifier that changes with each restore) with which the peer was
+    // rejected right after this member was restored, or 0. The peer stays rejected while it reports
+    // this ID. The field is needed because the original evidence (StoredHistory::unused) is cleared
+    // when this member publishes its client URLs.
     uint64_t foreign_id = 0;
     bool sent_older_store = false;
     Status verdict;
@@ -128,8 +132,8 @@ class HistoryGuard {
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   HistoryClaim OwnClaim(MemberId peer) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Peer& Remember(MemberId id) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
-  // Returns the peers that Tick() should query. Also forgets silent peers that are not members, and
-  // rechecks the peers that were accepted without proof of their cluster history.
+  // Returns the peers that Tick() should query. Also forgets silent peers that are not members.
+  // Also rechecks the peers that were accepted without proof that they belong to this cluster.
   std::vector<MemberId> ReviewPeers(MonoTime now, bool ready) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void CountRefusals() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Status AdmitLocked(MemberId id, std::string_view claim) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
@@ -137,8 +141,9 @@ class HistoryGuard {
   Status Refusal(MemberId id, const Peer& peer, std::string_view reason) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void SetVerdict(MemberId id, Peer& peer, Status verdict) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
-  // Returns the cluster history of a peer, for this member to adopt. Prefers the leader. Returns
-  // null if no suitable peer has reported a history ID.
+  // Returns the History that a peer has reported, preferably the leader's. A member without a
+  // history ID (a cluster identifier that changes with each restore) copies the ID from the result.
+  // Returns null if no suitable peer has reported an ID.
   const History* OfferedHistory() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void SetHistory(History history) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void ShowHistory() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
@@ -153,24 +158,26 @@ class HistoryGuard {
   void Save();
 
   const Params p_;
-  const uint64_t generated_id_;  // The random history ID to use if this member has to generate one.
+  // A random number. It becomes the history ID (a cluster identifier that changes with each
+  // restore) if this member is the one that must generate the ID.
+  const uint64_t generated_id_;
   Gauge& refused_gauge_;
   std::atomic<size_t> refused_count_{0};
   std::atomic<bool> saving_{false};
-  Mutex file_mu_;  // Held while the history file is written. Must be acquired before `mu_`.
+  Mutex file_mu_;  // Held while Save() writes its file. Must be acquired before `mu_`.
 
   mutable Mutex mu_;
   StoredHistory stored_ ABSL_GUARDED_BY(mu_);
-  StoredHistory saved_ ABSL_GUARDED_BY(mu_);  // The current contents of the history file.
+  StoredHistory saved_ ABSL_GUARDED_BY(mu_);  // The value of `stored_` that was last saved to disk.
   std::map<MemberId, Peer> peers_ ABSL_GUARDED_BY(mu_);
   // True if no member had published its client URLs when this process started.
   bool began_here_ ABSL_GUARDED_BY(mu_) = false;
   bool publishing_ ABSL_GUARDED_BY(mu_) = false;
   bool querying_claims_ ABSL_GUARDED_BY(mu_) = false;
   bool querying_members_ ABSL_GUARDED_BY(mu_) = false;
-  // True if a peer with a lower member ID has requested this member's history ID since the last
-  // round of queries began. That peer may be about to generate the cluster's history ID, so this
-  // member must not generate one.
+  // True if this member must leave it to a peer to generate the history ID (a cluster identifier
+  // that changes with each restore). Set when a peer with a lower member ID asks this member for
+  // the history ID. Cleared each time that Tick() starts to query the peers.
   bool outranked_ ABSL_GUARDED_BY(mu_) = false;
   bool was_ready_ ABSL_GUARDED_BY(mu_) = false;
   MonoTime next_stranger_warning_ ABSL_GUARDED_BY(mu_){0};

@@ -80,7 +80,8 @@ bool LogRepair::Admit(const raft::Message& message) {
   return false;
 }
 
-// Checks a candidate's member list to learn whether this member is new or has lost its data. If the
+// Learns from an election candidate's member list whether this member is new or has lost its data.
+// If the list has client URLs for this member, this member ran before and has lost its data. If the
 // response is unusable, the candidate's next vote request triggers another query.
 void LogRepair::OnMembers(MemberId candidate, const StatusOr<transport::CallResponse>& result) {
   const auto members =

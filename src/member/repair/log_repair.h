@@ -45,16 +45,16 @@ class LogRepair {
   // While the Raft log is incomplete and there is no leader, logs a periodic warning. Once the Raft
   // log is complete again, deletes the file that marks it as incomplete.
   void Tick(MonoTime now);
-  // Returns true if the Raft log has no entry from an elected leader. Such a member is either new
-  // or has had its data directory emptied. It must not publish its client URLs yet, because
-  // published URLs count as proof that the member ran before.
+  // Returns true if this member's Raft log has no entry from an elected leader. The member is then
+  // either new, or its data directory was emptied. Admit() tells the two cases apart by whether the
+  // member has ever published client URLs, so the member must not publish them yet.
   bool looks_new() const {
     return p_.last_term <= kBootstrapTerm && Term(p_.shared.applied_term.load()) <= kBootstrapTerm;
   }
-  // Returns false if `message` is a vote request that must be dropped. A member that looks new (see
-  // looks_new()) may have lost its data, and then must not vote. So it first fetches the
-  // candidate's member list. It accepts the candidate's requests only if that list shows no client
-  // URLs for this member.
+  // Returns false if `message` is a vote request that must be dropped. A member with an empty Raft
+  // log (see looks_new()) must not vote if it has lost its data. To find out, the member first
+  // fetches the candidate's member list. If that list has no client URLs for this member, the
+  // member never ran before and may vote.
   bool Admit(const raft::Message& message);
   // Handles a loss of Raft entries that the Raft core has detected. Returns the fatal error to exit
   // with, which includes instructions for the operator.

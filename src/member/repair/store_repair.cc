@@ -383,9 +383,9 @@ void StoreRepair::RequestReplacementStore(MonoTime now) {
   if (p_.shared.repair.store() != StorePhase::kParked || p_.receiving()) {
     return;
   }
-  // Record on disk that the store is faulty, if that has not been done yet. This applies to a store
-  // that failed to open at startup. Wait until there is a leader, because the store cannot be
-  // replaced without one.
+  // Record on disk that the store is faulty. A store that failed to open at startup has not been
+  // recorded yet. Do this only once there is a leader, because the store cannot be replaced without
+  // one.
   if (!marked_.load() && p_.shared.leadership.has_leader()) {
     MarkOnDisk();
   }
@@ -409,8 +409,8 @@ void StoreRepair::RequestReplacementStore(MonoTime now) {
     }
     return;  // Try again after kRequestRetryInterval.
   }
-  // Rotate the list so that the first request goes to the leader. If this member's list is outdated
-  // and lacks the leader, keep the order.
+  // Rotate `helpers`, the peers to request a store from, so that the leader comes first. If the
+  // leader is not among them, keep the order.
   const auto leader = std::find(helpers.begin(), helpers.end(), p_.shared.leadership.leader());
   std::rotate(helpers.begin(), leader == helpers.end() ? helpers.begin() : leader, helpers.end());
   const MemberId helper = helpers[next_helper_.load() % helpers.size()];

@@ -16,15 +16,15 @@
 // Replacement: the member requests a store from the leader, or else from another member. The store
 // arrives as a snapshot and is installed by SnapshotTraffic::SwitchStore().
 //
-// Role        Its inputs are the housekeeper's ticks, the backend's errors and the peers'
-//             responses.
+// Role        The class reacts to periodic Tick() calls, to errors of the store and to responses
+//             from peers.
 // Invariants  I1 A member is fenced for divergence only if a quorum contradicts it. Without a
 //                quorum, the CORRUPT alarm is raised instead, which stops writes until the operator
 //                intervenes.
 // I2 A faulty store is marked on disk (member/datadir/data_dir.h). A diverged store is still faulty
 //    after a restart. For any other fault, the next startup verifies all files again.
 // Threads     Tick() runs on the timer thread. Any thread may call Diverged() and
-//             OnFatalStoreError(). The latter does disk I/O.
+//             OnFatalStoreError(). OnFatalStoreError() does disk I/O.
 // Errors      The only member of a cluster cannot be repaired. It exits with instructions for the
 //             operator.
 // Limits      One comparison runs at a time. If the store becomes faulty again within an hour, the
@@ -112,8 +112,8 @@ class StoreRepair {
   void OnFatalStoreError(const Status& status);
 
   static constexpr std::chrono::nanoseconds kRequestTimeout = std::chrono::seconds(2);
-  // The store is replaced with a peer's copy after reads from it have kept failing for this long.
-  // The time counts from when a read and its immediate retries (see DiskRetry) have failed.
+  // If reads from the store keep failing for this long, the store is replaced with a peer's copy. A
+  // read counts as failed only after its immediate retries (see DiskRetry) have failed too.
   static constexpr std::chrono::nanoseconds kUnreadableMax = std::chrono::seconds(5);
   // A leader whose store has diverged tries this many times to transfer leadership. Then it steps
   // down without a successor.
