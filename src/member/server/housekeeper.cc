@@ -247,9 +247,9 @@ MonoTime Housekeeper::NextWake() const {
   return next;
 }
 
-// Publishes this member's name and client URLs through Raft. A follower keeps retrying until it has
-// applied one of its proposals, because a proposal or its result can get lost. Publishing twice is
-// harmless.
+// Proposes a Raft entry that publishes this member's name and client URLs. A follower repeats the
+// proposal until it has applied such an entry, because a proposal or its result can get lost.
+// Publishing twice is harmless.
 void Housekeeper::Publish(MonoTime now) {
   if (ready() || !p_.shared.leadership.has_leader() || !p_.may_publish() ||
       !p_.history.MayPublish()) {

@@ -137,8 +137,8 @@ class Housekeeper : public Task {
   std::vector<ProposalResult> popped_;
   absl::AnyInvocable<void()> not_serving_;
   // The value of HealthInfo::serving at the last check. When that value changes to false,
-  // `not_serving_` is called. The initial value is true, so that a member that never finds a leader
-  // also makes the call.
+  // `not_serving_` is called. The initial value is true, so that `not_serving_` is also called on a
+  // member that never finds a leader.
   bool was_serving_ = true;
   Counter& leases_expired_;
 };

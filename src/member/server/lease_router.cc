@@ -74,7 +74,8 @@ bool LeaseRouter::MustConfirmLeadership() const {
   return p_.shared.leadership.InDoubt(p_.clock.Now()) && !p_.shared.ViewIsLinearizable();
 }
 
-// Each iteration of the loop either responds, or waits for one asynchronous step and tries again.
+// Renews the lease locally on the leader, or forwards the request to the leader. Each iteration of
+// the loop either responds, or waits for one asynchronous operation and tries again.
 Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
   using enum lease::RenewResult::Outcome;
   const Leadership& leadership = p_.shared.leadership;
@@ -120,9 +121,10 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
       p_.consensus.ProposeOwn(RequestKind::kLeaseCheckpoint, ClearCheckpointRequest(id),
                               leadership.term(), step.responder());
     } else {
-      // Run a read barrier, which confirms the leadership and waits until all committed entries are
-      // applied. Either this member may no longer be the leader, or it has yet to apply the lease's
-      // grant or the first entry of its term.
+      // The renewal has no reliable result yet. Either this member's leadership is in doubt, or the
+      // member has not applied the lease's grant or the first entry of its term. Run a read
+      // barrier, which resolves both: it confirms the leadership and waits until all committed
+      // entries are applied.
       p_.consensus.ReadBarrier(step.responder());
     }
     const Error error = (co_await step).error;

@@ -15,8 +15,8 @@ namespace {
 // A member reports that it is not serving after this many election timeouts without a leader.
 // Streams that require a leader (`hasleader` metadata) are closed after the same time.
 constexpr int kLeaderlessTimeouts = 3;
-// A member that could not read its store or WAL at startup waits this long for a leader to fetch
-// the data from. If no leader appears, the member may restart. See
+// If a member could not read its store or WAL at startup, it needs a copy of the data from the
+// leader. If no leader appears for this long, the member may restart instead. See
 // RestartIfDiskErrorsMayHavePassed().
 constexpr std::chrono::seconds kUnreadableWithoutLeaderMax{10};
 // Maximum number of passes that Stop() makes over the Raft, WAL and apply tasks to finish in-flight

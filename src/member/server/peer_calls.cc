@@ -230,8 +230,8 @@ Sequence PeerCalls::Promote(std::string id_text, std::string token, Done done) {
   if (!id) {
     co_return done(TextResponse(kHttpNotFound, "member " + id_text + " not found in cluster"));
   }
-  // Catch up before checking permissions. A member that lags behind or has a faulty store may not
-  // know that authentication is enabled.
+  // Run a read barrier before checking permissions. A member that lags behind or has a faulty store
+  // may not know that authentication is enabled.
   Step step;
   member_.ReadBarrier(step.responder());
   if (const Error error = (co_await step).error; error != Error::kOk) {

@@ -67,10 +67,12 @@ void PeerHost::OnDisconnected(MemberId peer) {
 
 // Handles a peer's report that this member was removed from the cluster. One report is not proof,
 // because the peer may have been restarted with --force-new-cluster. This member accepts its
-// removal only when too few voters for a quorum remain that have not reported the removal.
+// removal only after so many voters have reported it that the other voters cannot form a quorum.
 void PeerHost::OnRemoved(MemberId by) {
   if (Refuses(by)) {
-    return;  // Ignore the report, because the peer belongs to a different cluster history.
+    // Ignore the report, because the peer belongs to another cluster, such as the cluster before a
+    // restore.
+    return;
   }
   if (removed_by_.insert(by).second) {
     MS_LOG(kWarn, "a peer reports that this member was removed from the cluster")
@@ -78,7 +80,8 @@ void PeerHost::OnRemoved(MemberId by) {
   }
   if (p_.shared.repair.store_ok() &&
       p_.shared.applied_index.load() < p_.shared.commit_index.load()) {
-    // This member's list of voters may be outdated. Wait for the peer to repeat its report.
+    // This member has unapplied entries, so the list of voters that is used below may be outdated.
+    // Decide later, when the peer reports the removal again.
     return;
   }
   std::vector<MemberId> voters = p_.cluster.view()->Voters();

@@ -57,8 +57,8 @@ class PeerHost : public transport::Host {
   }
 
  private:
-  // Returns true if `checked`, the result of validating a peer's message, is OK. Otherwise logs,
-  // with rate limiting, that the message was dropped.
+  // Returns true if a peer's message passed validation, that is, if `checked` is OK. Otherwise logs
+  // that the message was dropped. The logging is rate limited.
   bool Accept(const Status& checked, MemberId from);
 
   Params p_;

@@ -54,8 +54,8 @@ bool IsValidRequest(const membership::Cluster& cluster, const DecodedEntry& entr
              cluster.view()->members.contains(MemberId(request.member_id()));
     }
     case RequestKind::kMigrate: {
-      // Accept a migration request only during a live migration from etcd. The request exists only
-      // in Mainstay, and would make an etcd member panic. Also accept the AWAIT step, which starts
+      // Accept a migration request only during a live migration from etcd. etcd does not know this
+      // request type, so an etcd member would panic on it. Also accept the AWAIT step, which starts
       // a live migration into an empty cluster.
       migrationpb::StepRequest step;
       return cluster.migrating() || (wire::Parse(entry.request, &step) &&

@@ -40,7 +40,7 @@ struct Sequence {
 // the co_await begins. A Step can be reused after each co_await.
 class Step {
  public:
-  // Returns a Responder that completes this step.
+  // Returns a Responder that delivers its Reply to the coroutine that awaits this Step.
   Responder responder() {
     return Responder::Calling([this](Reply&& reply) { Complete(std::move(reply)); });
   }

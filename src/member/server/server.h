@@ -174,9 +174,11 @@ class Server {
   // member has applied the request.
   //
   // A proposal fails immediately with kTooManyRequests (the apply thread lags or the queue is
-  // full), kRequestTooLarge, kNoSpace, kStoreFault or kStopped. While there is no leader, proposals
-  // wait. They fail with kNoLeader once a previously known leader has been gone for an election
-  // timeout, and otherwise with kContextDeadlineExceeded at their deadline.
+  // full), kRequestTooLarge, kNoSpace, kStoreFault or kStopped.
+  //
+  // While there is no leader, a proposal waits. If a previously known leader has been gone for an
+  // election timeout, the proposal fails with kNoLeader. If the proposal's deadline comes first, it
+  // fails with kContextDeadlineExceeded.
   //
   // A proposal that Raft has accepted but not committed in time fails with kTimeout,
   // kTimeoutDueToLeaderFail or kTimeoutDueToConnectionLost. Such a write may still be applied

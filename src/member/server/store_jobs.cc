@@ -147,9 +147,9 @@ void StoreJobs::Tick(MonoTime now) {
                  return p_.store.WriteIndexCheckpoint(WorkControl(canceled));
                });
   }
-  // Garbage collect the value log when its garbage reaches half the size of the live data. During a
-  // compaction, raise the threshold to three quarters. Otherwise the collection would needlessly
-  // copy records that the compaction is about to turn into garbage.
+  // Garbage collect the value log (the files that hold values) when its garbage reaches half the
+  // size of the live data. During a compaction, raise the threshold to three quarters. Collecting
+  // earlier would needlessly copy values that the compaction is about to delete.
   const auto stored = static_cast<int64_t>(p_.stores.backend()->ValueLogBytes());
   const int64_t live = p_.store.published_logical_bytes();
   if (stored - live >=
@@ -222,9 +222,9 @@ void StoreJobs::Hash(Responder responder) {
   });
 }
 
-// This function may skip the hash, which is safe. If a peer later requests the missing hash,
-// HashKv() computes a new one. The new hash has a different compact revision than the peer's, so
-// the peer does not compare the two.
+// Starts a job that hashes the store at a compaction, unless too many such jobs are pending.
+// Skipping the hash is safe. If a peer later requests the missing hash, HashKv() computes a new one
+// with a different compact revision. The peer never compares hashes whose compact revisions differ.
 void StoreJobs::HashCompaction(CompactionBegun begun) {
   if (entries_to_hash_.load() >= kEntriesToHashMax) {
     MS_LOG(kInfo, "skipped the hash for a compaction because an earlier hash is still running")

@@ -1,6 +1,6 @@
 // server::StoreJobs runs operations whose duration grows with the size of the store. Clients
-// request defragmentation and hashes. Index checkpoints and garbage collection of the value log
-// start automatically.
+// request defragmentation and hashes. Two other jobs start automatically: saving the in-memory key
+// index to disk, and garbage collecting the value log (the files that hold values).
 //
 // Invariants  I1 A job is canceled when the store becomes faulty or is replaced. A client's job
 //                then restarts on the new store, if there is one.
@@ -49,8 +49,8 @@ class StoreJobs {
   // members. The compaction deletes no data until the hash is done. Does nothing if too much
   // hashing for earlier compactions is still pending.
   void HashCompaction(CompactionBegun begun);
-  // Starts saving the key index to disk, or garbage collecting the value log, if either is due.
-  // Called about once per second.
+  // Starts the background jobs that are due. One job saves the key index to disk, and the other
+  // garbage collects the files that hold values. Called about once per second.
   void Tick(MonoTime now);
   // Cancels the running jobs, waits for them to exit, and fails all pending requests with kStopped.
   void Stop();
