@@ -1,5 +1,5 @@
-// backup::Archive reads and writes the objects of one cluster history on a backup target: full
-// backups (a snapshot and its manifest) and archived WAL segments.
+// backup::Archive reads and writes one cluster's directory on a backup target. The directory holds
+// full backups (a snapshot and its manifest) and archived WAL segments.
 //
 // A timeline is a sequence of full backups and archived WAL segments without a gap. Objects are
 // ordered by timeline and Raft index, never by wall-clock time.
@@ -46,14 +46,14 @@ std::string TimeText(WallTime time);
 // Parses an RFC 3339 time. Returns nullopt if `text` is invalid or outside the years 1970 to 2200.
 std::optional<WallTime> ParseTimeText(const std::string& text);
 
-// Returns true if `status` says that an object on the target is missing, is damaged, or needs
-// another encryption key or a newer version. Returns false for failures to reach the target.
+// Returns true if `status` says that an object on the backup target is missing, is damaged, or
+// needs another encryption key or a newer version. Returns false for failures to reach the target.
 bool IsBadObject(const Status& status);
 
 // A position in one particular Raft log. The index alone is ambiguous, because a restored cluster
-// reuses indexes and terms. So a LogPoint also has a fingerprint, which relies on request IDs never
-// being reused. The fingerprint is a hash of the entries from the most recent request up to
-// `index`.
+// reuses indexes and terms. So a LogPoint also has a fingerprint, a hash of the entries from the
+// most recent request up to `index`. Request IDs are never reused, so different logs have different
+// fingerprints.
 struct LogPoint {
   uint64_t index = 0;
   // Empty if the WAL lacked the entries from which the fingerprint is computed.
@@ -93,14 +93,14 @@ struct Label {
 // of one cluster from its creation or restore until the next restore.
 struct HistoryDir {
   ClusterId cluster{};
-  // The second part of the directory's name. It is the ID of the cluster history, or a number
-  // derived from that ID (see placement.h). It is 0 if the directory was created without a history
-  // ID, for example by Mainstay 0.1.0.
+  // The second part of the directory's name. It is the history ID (a cluster identifier that
+  // changes with each restore), or a number derived from that ID (see placement.h). It is 0 if the
+  // directory was created without a history ID, for example by Mainstay 0.1.0.
   uint64_t suffix = 0;
 
   // Returns "CLUSTER-SUFFIX/", or "CLUSTER/" if the suffix is 0.
   std::string Path() const;
-  // Returns a number that identifies the directory on its target.
+  // Returns a number that identifies the directory on its backup target.
   uint64_t id() const { return suffix != 0 ? suffix : cluster.value(); }
   friend bool operator==(const HistoryDir&, const HistoryDir&) = default;
 };
@@ -114,14 +114,14 @@ struct HistoryRecord {
   // the time of the parent's last write to the backup target, as first seen by the restored
   // cluster. Any later write by the parent shows that the parent kept running after the restore.
   WallTime parent_seen{0};
-  // These two fields are set if the same parent cluster was restored more than once. `replaced` is
-  // the history ID of the previous restored cluster, and `replaced_seen` is the time of its last
-  // write to the target. Both are 0 for the first restore.
+  // These two fields are set if this cluster replaces an earlier restore of the same original
+  // cluster. `replaced` identifies the cluster that the earlier restore created. `replaced_seen` is
+  // the time of that cluster's last write to the backup target. Both are 0 for a first restore.
   uint64_t replaced = 0;
   WallTime replaced_seen{0};
 
-  // Copies from `earlier` the fields that this record does not have yet. Does nothing if `earlier`
-  // describes a different cluster history.
+  // Fills in this record's unset fields from `earlier`. Does nothing if `earlier` describes a
+  // different cluster.
   void Complete(const std::optional<HistoryRecord>& earlier);
 };
 // Returns the record as a JSON object, or "null". Long strings are truncated, so that the result
@@ -139,14 +139,14 @@ struct Manifest {
   uint32_t hash = 0;  // The HashKV of the store at the backup's revision.
   int64_t keys = 0;
   uint64_t size = 0;  // Size of the snapshot file in bytes.
-  uint64_t packed_size = 0;  // Size on the target, after compression and encryption.
+  uint64_t packed_size = 0;  // Size on the backup target, after compression and encryption.
   std::string sha256{};  // SHA-256 of the snapshot file, in hex.
   bool auth_enabled = false;
   std::optional<HistoryRecord> history{};
   LogPoint point() const { return {label.index, fingerprint}; }
 };
 
-// A run of consecutive committed Raft entries, as stored in one object on the target.
+// A run of consecutive committed Raft entries, as stored in one object on the backup target.
 struct ArchivedSegment {
   Label label{};
   LogPoint before{};  // The Raft log position just before the segment's first entry.
@@ -171,13 +171,14 @@ class Archive {
  public:
   // `target` and `codec` must outlive the archive.
   Archive(Target& target, const FrameCodec& codec, HistoryDir dir);
-  // Returns the top-level backup directories on `target`. Each holds one cluster history.
+  // Returns the top-level directories on `target`. Each holds the backups of one cluster, from its
+  // creation or restore until the next restore.
   static StatusOr<std::vector<HistoryDir>> ListDirs(Target& target);
 
   Target& target() const { return target_; }
   const FrameCodec& codec() const { return codec_; }
   const HistoryDir& dir() const { return dir_; }
-  // Returns the path of this archive's directory on the target, with a trailing slash.
+  // Returns the path of this archive's directory on the backup target, with a trailing slash.
   const std::string& directory() const { return directory_; }
   // Returns the object name of a full backup's snapshot.
   std::string SnapshotName(const Label& backup) const;
@@ -196,8 +197,8 @@ class Archive {
   // Deletes a backup's manifest and then its snapshot.
   Status RemoveBackup(const Label& backup);
 
-  // Returns the archived WAL segments that end after the position `after`, oldest first. Does not
-  // stop at a gap: segments of later timelines are included.
+  // Returns the archived WAL segments that end after the position `after`, oldest first. The result
+  // includes segments that follow a gap in the archived WAL.
   StatusOr<std::vector<Label>> ListSegments(const Label& after);
   // Returns the end of each timeline (a gap-free run of backups and WAL segments), oldest timeline
   // first. `backups` is the result of ListBackups().

@@ -22,18 +22,19 @@ constexpr std::chrono::seconds kValidityExtra{1};
 // Before taking a free or expired backup lease, a member waits for (RankOf() * kReluctantRounds)
 // extra polling rounds. The delay lets a more suitable member take the lease first.
 constexpr int kReluctantRounds = 2;
-// Write() reports that another cluster uses the backup target after seeing this many unrecognized
-// lease updates. An update is unrecognized if it names a Raft entry that is not in this member's
-// WAL. One such update proves nothing, because the WAL is empty right after a snapshot is
-// installed.
+// Write() reports that another cluster uses the backup target after this many unrecognized updates
+// of the backup lease. Each update records its writer's last applied Raft entry, and is
+// unrecognized if this member's WAL lacks that entry. One such update proves nothing, because the
+// WAL is empty right after a snapshot is installed.
 constexpr int kForeignChangesMax = 3;
 
 // The value of --backup-log-every to assume for a backup lease from an older Mainstay, which did
 // not record the flag. It equals the flag's default.
 constexpr int64_t kAssumedLogEveryMs = 5000;
 
-// Rates the member that wrote `record` as a holder of the backup lease. Lower is better: 0 is
-// suitable, 1 prefers to hand the lease over, and 2 would leave a gap in the archived WAL.
+// Returns how unsuitable the member that wrote `record` is for writing the backups. 0 means
+// suitable. 1 means that the member would prefer another member to write them. 2 means that the
+// member would leave a gap in the archived WAL.
 int RankOf(const BackupLeaseRecord& record) {
   return record.gap ? 2 : record.offered ? 1 : 0;
 }
@@ -82,13 +83,14 @@ Status BackupLease::Read() {
     document = std::string();
   }
   if (!document.ok()) {
-    // Clear `seen_`, which restarts this member's wait for the lease to expire. The lease holder
-    // probably could not reach the target either, and should get time to renew the lease.
+    // Clear `seen_`, which restarts this member's wait for the backup lease to expire. The member
+    // that holds the backup lease probably could not reach the backup target either, and should get
+    // time to renew.
     seen_.reset();
     return document.status();
   }
-  // This member holds the lease if the object has the content that this member last wrote. The
-  // previous content (`last_held_`) counts too, because the last renewal may have failed.
+  // This member holds the backup lease if `document` is what this member last wrote. The version
+  // before that (`last_held_`) counts too, because the last write may have failed.
   held_ = !document->empty() && (*document == last_written_ || *document == last_held_);
   last_held_ = held_ ? *document : "";
   changed_ = seen_ != *document;
@@ -98,9 +100,9 @@ Status BackupLease::Read() {
     const StatusOr<BackupLeaseRecord> parsed = ParseBackupLease(archive_, *seen_);
     record_ = parsed.ok() ? std::optional(*parsed) : std::nullopt;
   }
-  // The lease stays valid for kValidityRounds renewal rounds. A round lasts `round_` plus the time
-  // for the holder's four requests to the target. Use the duration of this read as the estimate for
-  // each request.
+  // The backup lease stays valid for kValidityRounds renewal intervals. Each interval lasts
+  // `round_` plus the time for four requests to the backup target. Assume that each request takes
+  // as long as the read above.
   validity_ = kValidityRounds * (round_ + 4 * (clock_.Now() - read_began_)) + kValidityExtra;
   return absl::OkStatus();
 }
@@ -109,7 +111,7 @@ Status BackupLease::Write(const BackupLeaseRecord& own, const std::function<bool
   MS_CHECK(seen_.has_value());
   if (clock_.Now() - read_began_ > validity_) {
     // Skip the write, because the last Read() was too long ago. Another member may have taken over
-    // the lease since then.
+    // the backup lease since then.
     return absl::OkStatus();
   }
   if (!held_) {
@@ -140,8 +142,8 @@ Status BackupLease::Write(const BackupLeaseRecord& own, const std::function<bool
                   SystemRandom().Next64()));
   Status status = archive_.target().Put(name, last_written_);
   if (absl::IsResourceExhausted(status) && !held_) {
-    // The target is too full to write the lease. Free space by deleting the unfinished uploads that
-    // a previous holder may have left.
+    // The backup target is full, so the write failed. Free space by deleting unfinished uploads,
+    // which the member that previously wrote the backups may have left behind.
     status.Update(archive_.target().AbortUploads(archive_.directory()));
   }
   return status;

@@ -27,17 +27,17 @@ namespace mainstay::backup {
 // writes backups. The lease holder fills in all fields.
 struct BackupLeaseRecord {
   MemberId member{};
-  // True if the lease holder wants another member to take over. That is the case if the holder is
-  // the Raft leader, if its backups keep failing, or if `gap` is true.
+  // True if `member` wants another member to take over writing the backups. That is the case if
+  // `member` is the Raft leader, if its backups keep failing, or if `gap` is true.
   bool offered = false;
-  LogPoint point{};  // The Raft log position of the last entry that the holder has applied.
+  LogPoint point{};  // The Raft log position of the last entry that `member` has applied.
   // All writes that were acknowledged by this time are in the Raft log at or before `point`.
   WallTime as_of{0};
   uint32_t timeline = 0;
   uint64_t saved = 0;  // The index of the last Raft entry that is archived on the backup target.
-  bool log_failing = false;  // The holder has repeatedly failed to archive its WAL.
-  // True if the holder's WAL lacks the entries right after `saved`, so the archived WAL would get a
-  // gap. A member that still has those entries should take over.
+  bool log_failing = false;  // True if `member` has repeatedly failed to archive its WAL.
+  // True if the WAL of `member` lacks the entries right after `saved`, so the archived WAL would
+  // get a gap. A member that still has those entries should take over writing the backups.
   bool gap = false;
   int64_t revision = 0;  // The revision at `point`, or 0 if an older Mainstay wrote the record.
   int64_t keys = 0;
@@ -54,19 +54,20 @@ class BackupLease {
   // Read().
   BackupLease(Archive& archive, const Clock& clock, std::chrono::nanoseconds round);
 
-  // Reads the backup lease from the target. Call this periodically, before each Write(). Afterward,
-  // held() says whether this member holds the lease.
+  // Reads the backup lease from the backup target. Call this periodically, before each Write().
+  // Afterward, held() says whether this member holds the lease.
   Status Read();
-  // Renews the lease, or tries to take it, by writing the record `own` to the target. Does nothing
-  // while another member holds the lease and has not offered to hand it over. `is_own` must return
-  // true if the given position is in this member's Raft log.
+  // Renews the backup lease, or tries to take it, by writing the record `own` to the backup target.
+  // Does nothing while another member holds the backup lease and has not offered to hand it over.
+  // `is_own` must return true if the given position is in this member's Raft log.
   // REQUIRES: Read() succeeded, and the member has since caught up with the cluster.
   Status Write(const BackupLeaseRecord& own, const std::function<bool(const LogPoint&)>& is_own);
-  // Returns true if this member held the lease at the last successful Read().
+  // Returns true if this member held the backup lease at the last successful Read().
   bool held() const { return held_; }
-  // Returns the lease as of the last successful Read(), or nullopt if it was missing or unreadable.
+  // Returns the backup lease as of the last successful Read(), or nullopt if the backup lease was
+  // missing or unreadable.
   const std::optional<BackupLeaseRecord>& record() const { return record_; }
-  // Returns how long a lease stays valid without being renewed.
+  // Returns how long the backup lease stays valid without being renewed.
   std::chrono::nanoseconds validity() const { return validity_; }
 
  private:
@@ -75,8 +76,8 @@ class BackupLease {
   const std::chrono::nanoseconds round_;
   bool held_ = false;
   std::string last_written_, last_held_;
-  // The content of the lease object at the last Read(). Empty if the object was missing, and
-  // nullopt if the read failed.
+  // The raw content of the backup lease's file at the last Read(). Empty if the file was missing,
+  // and nullopt if the read failed.
   std::optional<std::string> seen_;
   std::optional<BackupLeaseRecord> record_;
   MonoTime read_began_{0};

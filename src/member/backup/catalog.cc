@@ -53,17 +53,17 @@ Status ReadNewestManifest(Archive& archive, StoredHistory* out) {
   return absl::OkStatus();
 }
 
-// A cluster history that a newer history has superseded, for example through a restore.
+// The backups of an old cluster that a newer cluster has replaced, for example through a restore.
 struct Predecessor {
   const StoredHistory* history = nullptr;  // Null if the predecessor is not on the backup target.
-  // The time of the predecessor's last write to the backup target, as recorded when the newer
-  // history began.
+  // The time of the old cluster's last write to the backup target, as the newer cluster recorded it
+  // when it started.
   WallTime seen{0};
 };
 
-// Returns the cluster history that `successor` superseded. Normally that is the parent, whose
-// backup `successor` was restored from. If the parent was restored more than once, it is the result
-// of the previous restore (HistoryRecord::replaced).
+// Returns the cluster that `successor` replaced. Normally that is the cluster from whose backup
+// `successor` was restored. If that cluster had already been restored before, returns the cluster
+// that the earlier restore created.
 Predecessor PredecessorOf(const Catalog& catalog, const StoredHistory& successor) {
   const HistoryRecord record = successor.record.value_or(HistoryRecord{});
   for (const auto& [id, seen] : {std::pair(record.replaced, record.replaced_seen),
@@ -75,8 +75,9 @@ Predecessor PredecessorOf(const Catalog& catalog, const StoredHistory& successor
   return {};
 }
 
-// Returns `history` followed by the chain of older cluster histories that it superseded through
-// restores, newest first. The chain ends at the first history that is not on the backup target.
+// Returns the backup directory `history`, then the directory of the cluster that it replaced
+// through a restore, and so on. The list ends when a replaced cluster has no directory on the
+// backup target.
 Histories LineageOf(const Catalog& catalog, const StoredHistory& history) {
   Histories out;
   for (const StoredHistory* next = &history;
@@ -103,8 +104,9 @@ Status MustChoose(const Histories& candidates, std::string_view why) {
                               why)));
 }
 
-// Sorts the candidate cluster histories, newest first. The candidates must form a single chain of
-// restores. If they do not, returns an error that asks the operator to choose one.
+// Sorts the backup directories in `candidates`, newest first. Their clusters must form a single
+// chain, in which each cluster replaced the previous one through a restore. If they do not, returns
+// an error that asks the operator to choose a directory.
 StatusOr<Histories> OrderByLineage(const Catalog& catalog, const Histories& candidates) {
   const auto is_candidate = [&candidates](const StoredHistory* history) {
     return std::find(candidates.begin(), candidates.end(), history) != candidates.end();
@@ -129,8 +131,8 @@ StatusOr<Histories> OrderByLineage(const Catalog& catalog, const Histories& cand
   return MustChoose(candidates, "none of them is known to have replaced all the others");
 }
 
-// Where the requested restore point lies, relative to the range that the backups of one cluster
-// history cover.
+// Whether the requested restore point lies before, within or after the range that one backup
+// directory covers.
 enum class Position { kBefore, kWithin, kAfter };
 
 Position PositionOf(const Moment& moment, const StoredHistory& history, bool has_parent) {
@@ -144,15 +146,15 @@ Position PositionOf(const Moment& moment, const StoredHistory& history, bool has
   if (moment.revision < first) {
     return Position::kBefore;
   }
-  // Exclude the revision `first`, at which this history was restored, from kWithin. Without
-  // --bump-revision, the history from before the restore also contains that revision. If both
-  // histories matched, the choice between them would be ambiguous.
+  // `first` is the revision at which this cluster was restored. Do not count that revision as
+  // kWithin. Without --bump-revision, the backups from before the restore contain the same
+  // revision, so two backup directories would match.
   return moment.revision > first && moment.revision <= history.highest_revision ? Position::kWithin
                                                                                 : Position::kAfter;
 }
 
-// Returns the cluster history that was current at `moment`. `lineage` is a chain of histories, each
-// restored from an older one, ordered newest first.
+// Returns the backup directory of the cluster that was running at `moment`. `lineage` lists the
+// directories of a cluster and of the clusters that it replaced through restores, newest first.
 StatusOr<const StoredHistory*> FindMoment(const Histories& lineage, const Moment& moment) {
   if (!moment.time && moment.revision == 0) {
     return lineage.front();
@@ -170,8 +172,8 @@ StatusOr<const StoredHistory*> FindMoment(const Histories& lineage, const Moment
   if (!within.empty()) {
     return within.front();
   }
-  // No history contains the requested moment. Return the closest history anyway, so that Rebuild()
-  // fails with an error that says which range is available.
+  // No backup directory covers the requested moment. Return the closest directory anyway, so that
+  // Rebuild() fails with an error that says which range is available.
   return after.empty() ? lineage.back() : after.front();
 }
 
@@ -247,7 +249,7 @@ StatusOr<Catalog> ReadCatalog(Target& target, const FrameCodec& codec) {
     Archive archive(target, codec, dir);
     StatusOr<StoredHistory> history = ReadHistory(archive);
     // Leave a directory out of the catalog if it holds nothing useful: no backup, no WAL segment,
-    // no history ID, and no damage to report.
+    // no ID of the cluster that wrote it, and no damage to report.
     if (!history.ok()) {
       out.push_back({.dir = dir, .id = dir.id(), .error = history.status()});
     } else if (history->end.timeline != 0 || history->history_id() != 0 || !history->damage.ok()) {
@@ -307,8 +309,9 @@ std::string DescribeHistory(const StoredHistory& history) {
                        TimeText(history.last_seen), oldest.revision, history.highest_revision);
   }
   if (history.keys) {
-    // The key count is current only if it comes from the backup lease. Older Mainstay versions did
-    // not record it there, so the count then comes from the newest backup.
+    // Tell the operator if the key count comes from the newest backup and may be outdated. The
+    // current count comes from the backup lease. An older Mainstay did not record the count in the
+    // backup lease, and left `revision` at 0.
     const bool current = history.lease && history.lease->revision != 0;
     out += fmt::format("; {} keys{}", *history.keys, current ? "" : " in the newest backup");
   }
@@ -322,8 +325,9 @@ StatusOr<Histories> FilterHistories(const Catalog& catalog, const HistoryFilter&
   Histories all, passed;
   for (const StoredHistory& history : catalog) {
     all.push_back(&history);
-    // The value of --history may be a directory's ID or a history ID. One history ID can match
-    // several directories, because copies of a cluster share that ID but write to separate
+    // The flag --history can select a directory in two ways: by the directory's own ID, or by the
+    // history ID (a cluster identifier that changes with each restore) stored in it. A history ID
+    // can match several directories, because copies of a cluster share the ID but write to separate
     // directories.
     const bool named = !filter.history || history.dir.id() == *filter.history ||
                        (history.history_id() == *filter.history &&
@@ -374,10 +378,10 @@ StatusOr<int64_t> HighestRelatedRevision(const Catalog& catalog, const StoredHis
   const StoredHistory& root = *LineageOf(catalog, history).back();
   int64_t highest = 0;
   for (const StoredHistory& other : catalog) {
-    // Skip `other` only if it cannot have had the same clients as `history`. That needs two
-    // conditions. First, both must descend from newly bootstrapped clusters, because otherwise one
-    // could be an unrecorded restore of the other. Second, those clusters must have different IDs,
-    // because equal cluster IDs mean equal peer URLs.
+    // Skip `other` if it provably never had the same clients as `history`. To decide, trace both
+    // back through their restores to their original clusters. Both originals must have been
+    // bootstrapped from scratch, which rules out an unrecorded restore. The originals must also
+    // have different cluster IDs, because equal IDs mean equal peer URLs.
     const StoredHistory& other_root = *LineageOf(catalog, other).back();
     if (bootstrapped(root) && bootstrapped(other_root) &&
         root.dir.cluster != other_root.dir.cluster) {

@@ -21,18 +21,20 @@
 
 namespace mainstay::backup {
 
-// A summary of one directory on the backup target, which holds the backups of one cluster history.
+// A summary of one directory on the backup target. The directory holds the backups of one cluster,
+// from its creation or restore until the next restore.
 struct StoredHistory {
   HistoryDir dir{};
-  // The ID by which the flag --history selects this directory. Normally this is the ID of the
-  // cluster history. If that ID is missing or another directory shares it, dir.id() is used
-  // instead.
+  // The ID by which the flag --history selects this directory. Normally this is the history ID (a
+  // cluster identifier that changes with each restore). If the history ID is missing or another
+  // directory shares it, this field is dir.id().
   uint64_t id = 0;
   std::optional<HistoryRecord> record{};  // Absent if an older Mainstay wrote the directory.
   std::optional<BackupLeaseRecord> lease{};  // Absent if the backup lease is missing or unreadable.
   std::vector<Label> backups{};
   Label end{};  // The last backup or WAL segment. If there is none, `end.timeline` is 0.
-  int64_t highest_revision = 0;  // The highest revision that the history is known to have reached.
+  // The highest revision that the backed-up cluster is known to have reached.
+  int64_t highest_revision = 0;
   std::optional<int64_t> keys{};
   WallTime last_seen{0};  // The time of the last write to the directory, by the writer's clock.
   Status damage{};  // Not OK if the backup lease or the newest manifest is damaged or unreadable.
@@ -43,22 +45,23 @@ struct StoredHistory {
 };
 using Catalog = std::vector<StoredHistory>;
 
-// Reads the archive's directory and returns its summary. Fails if the target cannot be reached. A
-// damaged object is not a failure, and is reported in StoredHistory::damage.
+// Reads the archive's directory and returns its summary. Fails if the backup target cannot be
+// reached. A damaged object is not a failure, and is reported in StoredHistory::damage.
 StatusOr<StoredHistory> ReadHistory(Archive& archive);
-// Returns a summary of each backup directory on `target`. Fails only if the target cannot be
+// Returns a summary of each backup directory on `target`. Fails only if the backup target cannot be
 // listed.
 StatusOr<Catalog> ReadCatalog(Target& target, const FrameCodec& codec);
-// Returns the catalog entry whose history ID or directory ID equals `id`, or null if there is none.
+// Returns the catalog entry for which StoredHistory::id or HistoryDir::id() equals `id`, or null if
+// there is none.
 const StoredHistory* FindHistory(const Catalog& catalog, uint64_t id);
-// Follows the chain of restores that began with a backup of `history`, and returns the newest
-// cluster history in that chain. If there are several chains, uses the longest. Returns null if
-// `history` was never restored.
+// Returns the backup directory of the newest cluster that descends from `history` through one or
+// more restores. If there are several chains of restores, follows the longest. Returns null if no
+// backup in `history` was ever restored.
 const StoredHistory* NewestSuccessor(const Catalog& catalog, const StoredHistory& history);
 
-// Formats a history ID as 16 hex digits.
+// Formats `id` as 16 hex digits, the form that the flag --history takes.
 std::string HistoryName(uint64_t id);
-// Returns a one-line description that helps an operator to recognize the history.
+// Returns a one-line description of a backup directory, to help an operator recognize its cluster.
 std::string DescribeHistory(const StoredHistory& history);
 
 // The values of --history and --cluster-id.
@@ -66,8 +69,8 @@ struct HistoryFilter {
   std::optional<uint64_t> history{};
   std::optional<ClusterId> cluster{};
 };
-// Returns the histories that match `filter`. If none does, returns NotFound with a message that
-// lists all histories.
+// Returns the backup directories that match `filter`. If none does, returns NotFound with a message
+// that lists all directories.
 StatusOr<std::vector<const StoredHistory*>> FilterHistories(const Catalog& catalog,
                                                             const HistoryFilter& filter);
 
@@ -75,23 +78,25 @@ struct HistoryChoice {
   const StoredHistory* history;  // Points into the catalog.
   std::string reason;  // Completes the sentence "It was chosen because ...".
 };
-// Chooses the cluster history whose backups should be used to restore the state at `moment`.
-// Returns NotFound if no history matches `filter`. If several could be meant, returns
-// FailedPrecondition with a list of the candidates for the operator.
+// Chooses the backup directory from which to restore the state at `moment`. Returns NotFound if no
+// directory matches `filter`. If the choice is ambiguous, returns FailedPrecondition with a list of
+// the candidates for the operator.
 StatusOr<HistoryChoice> ChooseHistory(const Catalog& catalog,
                                       const HistoryFilter& filter,
                                       const Moment& moment);
 
 // Returns the highest revision that clients of the cluster `history` may have seen. The same
-// clients may have used other clusters that have backups on the target. The result therefore covers
-// all those clusters, except provably unrelated ones. Fails if the backups of a covered cluster are
-// unreadable.
+// clients may have used other clusters that have backups on the backup target. The result therefore
+// covers all those clusters, except provably unrelated ones. Fails if the backups of a covered
+// cluster are unreadable.
 StatusOr<int64_t> HighestRelatedRevision(const Catalog& catalog, const StoredHistory& history);
 
 // Returns the amount to add to `revision` in a restore, so that the new revision exceeds `highest`
-// by at least `bump` / 2. The margin covers writes that were never archived. The amount is rounded
-// up to a multiple of `bump`, so that members with slightly different values of `highest` get the
-// same result. Returns `bump` if `revision` is not below `highest`.
+// by at least `bump` / 2. The margin covers writes that were never archived. Returns `bump` if
+// `revision` is not below `highest`.
+//
+// Each member is restored separately and may see a slightly different `highest`. The amount is
+// rounded up to a multiple of `bump`, so that all members get the same result.
 // REQUIRES: bump > 0.
 uint64_t BumpAbove(int64_t revision, int64_t highest, uint64_t bump);
 

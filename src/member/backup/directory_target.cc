@@ -54,7 +54,7 @@ Status MakeDirectories(const std::string& root, const std::string& path) {
 }
 
 // Writes `bytes` at `offset` of the temporary file `part` and syncs the file. Symbolic links are
-// not followed, so that someone with write access to the target cannot redirect the write to
+// not followed, so that someone with write access to the backup target cannot redirect the write to
 // another file.
 Status WritePart(const std::string& root,
                  const std::string& part,
@@ -74,7 +74,7 @@ Status WritePart(const std::string& root,
       continue;
     }
     // Start writeback after each small chunk. A large backlog of dirty pages would slow down the
-    // WAL's fsync if the target is on the same disk.
+    // WAL's fsync if the backup target is on the same disk.
     if (n < 0 ||
         ::sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) != 0) {
       return ErrnoStatus("write " + part, errno);

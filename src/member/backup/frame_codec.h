@@ -47,8 +47,8 @@ class FrameCodec {
                                std::string_view frame,
                                size_t plain_bytes_max) const;
 
-  // Returns a document that wraps the JSON object `json` together with its checksum, or with its
-  // HMAC if there is a key.
+  // Returns a document that holds the JSON object `json` and its checksum. If the codec has an
+  // encryption key, the checksum is an HMAC.
   std::string Sign(std::string_view name, std::string_view json) const;
   // Verifies a document from Sign() and returns the JSON object that it wraps.
   StatusOr<Json> Verify(std::string_view name, std::string_view document) const;

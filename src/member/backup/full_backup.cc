@@ -213,9 +213,9 @@ StatusOr<uint32_t> HashSnapshot(const File& file,
     if (!compacted || !std::binary_search(changed.begin(), changed.end(),
                                           std::hash<std::string_view>()(record.key))) {
       hash = Crc32cExtend(Crc32cExtend(hash, key), value);
-      // If this key-value is at or below the compaction revision, its key has not changed since and
-      // is live. Checking manifest.keys is not enough, because that count omits the empty key that
-      // --bump-revision writes.
+      // Note that the store has a live key if this key-value survived the compaction and has not
+      // changed since. The initial test of manifest.keys can miss such a key, because that count
+      // omits the empty key that --bump-revision writes.
       any_alive = any_alive || compacted;
     }
     return absl::OkStatus();
@@ -234,9 +234,10 @@ Status WriteBackup(Archive& archive,
                    Manifest* manifest) {
   MS_CHECK_EQ(manifest->label.revision, state.view.revision());
   MS_ASSIGN_OR_RETURN(const std::vector<size_t> changed, ChangedKeys(state.view, control));
-  // Hash the store on a second thread while this thread opens the snapshot. Both steps release
-  // their read view early and then do a long scan. Run in sequence, the second step would hold its
-  // view during the first step's scan, which would keep outdated parts of the key index in memory.
+  // Hash the store on a second thread while this thread opens the snapshot. Each step releases its
+  // read view early and then does a long scan. If the steps ran one after the other, the second
+  // step's view would stay open during the first scan. An open view keeps outdated parts of the key
+  // index in memory.
   auto hashing = std::async(std::launch::async, [view = state.view, &hash_control]() mutable {
     return std::move(view).HashKv(0, hash_control);
   });
@@ -264,10 +265,10 @@ Status RemoveLeftovers(Archive& archive, const Label& attempted) {
   std::vector<Label> orphans;
   MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive.ListBackups(&orphans));
   for (const Label& orphan : orphans) {
-    // An orphan is a snapshot without a manifest, usually left by an interrupted backup. Delete it
-    // if this member's last attempt wrote it, or if an earlier complete backup exists in the same
-    // timeline. Keep any other orphan, because it may be a finished backup that lost its manifest
-    // and holds the only copy of the data.
+    // An orphan is a snapshot without a manifest, usually left by an interrupted backup. Delete the
+    // orphan if this member's last attempt wrote it. Also delete it if an earlier complete backup
+    // exists in the same timeline (gap-free run of backups). Keep any other orphan, because it may
+    // hold the only copy of the data.
     const auto first = std::lower_bound(backups.begin(), backups.end(), Label{orphan.timeline});
     if (orphan == attempted || (first != backups.end() && *first < orphan)) {
       MS_RETURN_IF_ERROR(archive.target().Remove(archive.SnapshotName(orphan)));

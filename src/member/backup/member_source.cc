@@ -15,9 +15,9 @@ namespace {
 constexpr size_t kEntriesWithoutRequestMax = 1000;
 constexpr int kLogWaitsMax = 100;
 // Maximum size of the archived WAL segment that ReadEnd() reads, so that a corrupt or hostile
-// target cannot exhaust the member's memory. A valid segment can be larger if it consists of one
-// huge entry. ReadEnd() therefore raises the limit by the size of that entry in the member's own
-// WAL.
+// backup target cannot exhaust the member's memory. A valid segment can be larger if it consists of
+// one huge entry. ReadEnd() therefore raises the limit by the size of that entry in the member's
+// own WAL.
 constexpr size_t kEndSegmentBytesMax = 32 << 20;
 
 // Returns the WAL entry at `index`, or nullopt if the WAL does not have it.
@@ -33,8 +33,9 @@ StatusOr<std::optional<raft::Entry>> EntryAt(const MemberSource& member, uint64_
 }  // namespace
 
 StatusOr<LogPoint> PointAt(const MemberSource& member, uint64_t index) {
-  // Scan backward to the newest entry that holds a request. Then scan forward to `index`, hashing
-  // the entries into `point.fingerprint`. Only one entry is in memory at a time.
+  // Compute `point.fingerprint`, the hash of the entries from the most recent request up to
+  // `index`. First scan backward to find that request, and then hash forward. Read one entry at a
+  // time to limit memory use.
   LogPoint point;
   for (uint64_t at = index; at > 0 && index - at < kEntriesWithoutRequestMax; --at) {
     MS_ASSIGN_OR_RETURN(const std::optional<raft::Entry> entry, EntryAt(member, at));

@@ -39,7 +39,8 @@ class MemberSource {
 
   virtual ~MemberSource() = default;
   virtual Condition condition() const = 0;
-  // Returns the member's cluster history. See server::Server::history().
+  // Returns the ID and the origin (such as a bootstrap or a restore) of the member's data. See
+  // server::Server::history().
   virtual History history() const = 0;
   // Returns the names of the cluster's members, separated by commas.
   virtual std::string member_names() const = 0;
@@ -96,7 +97,7 @@ struct ArchivedEnd {
   Status damage{};
 };
 // Returns the Raft log position at which the backup or WAL segment `label` ends. Fails only if the
-// target cannot be reached or the member's disk fails.
+// backup target cannot be reached or the member's disk fails.
 StatusOr<ArchivedEnd> ReadEnd(Archive& archive, const MemberSource& member, const Label& label);
 
 }  // namespace mainstay::backup

@@ -15,16 +15,17 @@
 namespace mainstay::backup {
 namespace {
 
-// Maximum number of backup directories with the same cluster ID and history ID. Each diverged copy
-// of a cluster needs its own directory.
+// Maximum number of backup directories for one cluster and its copies. A cluster that runs on
+// copied data has the same IDs as the original, but needs its own directory once its writes differ.
 constexpr int kDirsPerIdMax = 64;
 constexpr std::chrono::seconds kHistoryIdWait{10};
 constexpr int kProofRounds = 6;
 constexpr std::chrono::seconds kProofWaitExtra{2};
 constexpr int kParentFailuresMax = 5;
 
-// Returns all directories that the cluster history `id` may use on the backup target. NewDir()
-// picks the first unused directory in this list.
+// Returns all directories that a cluster may use on the backup target. `id` is its history ID (a
+// cluster identifier that changes with each restore). NewDir() picks the first unused directory in
+// this list.
 std::vector<HistoryDir> DirsFor(ClusterId cluster, uint64_t id) {
   std::vector<HistoryDir> out = {{cluster, id}};
   for (int number = 2; number <= kDirsPerIdMax; ++number) {
@@ -53,8 +54,8 @@ StatusOr<std::optional<Destination>> Placement::Find(const WorkControl& control)
   const History history = member_.history();
   MS_ASSIGN_OR_RETURN(std::vector<Candidate> candidates, ReadCandidates(history));
   // Catch up with the cluster after reading the backup target, not before. This member then has
-  // every entry that its own cluster can have archived. So a higher Raft index on the target must
-  // come from a different cluster history.
+  // every entry that its own cluster can have archived. So a backup with a higher Raft index must
+  // come from a different cluster.
   if (!member_.CatchUp(control).ok()) {
     return std::nullopt;
   }
@@ -89,8 +90,9 @@ StatusOr<std::vector<Placement::Candidate>> Placement::ReadCandidates(const Hist
   MS_ASSIGN_OR_RETURN(const std::vector<HistoryDir> listed, Archive::ListDirs(target_));
   std::vector<Candidate> out;
   for (const HistoryDir& dir : dirs) {
-    // Skip a directory that is missing from the listing. Because the listing may be stale, always
-    // read the two most likely directories anyway. Their suffixes are the history ID and 0.
+    // Skip a directory that is missing from the listing. The listing may be stale, so never skip
+    // the two most likely directories: the one named after `history.id`, and the one without a
+    // suffix.
     if (dir.suffix != history.id && dir.suffix != 0 &&
         std::find(listed.begin(), listed.end(), dir) == listed.end()) {
       continue;
@@ -142,10 +144,10 @@ const Placement::Candidate* Placement::Choose(const std::vector<Candidate>& cand
       with_own_id.push_back(&candidate);
     }
   }
-  // No directory has entries that match this member's WAL. That happens if the WAL no longer has
-  // the last archived entries, for example after a long outage of the target. Fall back to the
-  // directory from the last Confirm() call, or else to the only directory with this member's
-  // history ID.
+  // No directory has entries that match this member's WAL. The WAL may have dropped the last
+  // archived entries, for example during a long outage of the backup target. Fall back to the
+  // directory from the last Confirm() call. Failing that, use the directory that matches
+  // `history.id`, if there is exactly one.
   return confirmed == nullptr && with_own_id.size() == 1 ? with_own_id.front() : confirmed;
 }
 
@@ -158,9 +160,9 @@ bool Placement::ShouldWait(const std::vector<Candidate>& candidates, const Histo
       continue;
     }
     wait = std::max<std::chrono::nanoseconds>(wait, kProofRounds * round_ + kProofWaitExtra);
-    // Restart the wait if the directory was written to again and this member's WAL contains no
-    // request yet. The member recognizes its own cluster's backups by the requests in them, so it
-    // cannot tell yet who the writer is.
+    // Restart the waiting period if someone has written to this directory again and this member's
+    // WAL holds no request yet. The writer may be a member of this cluster. This member can tell
+    // only by comparing the archived requests with those in its own WAL.
     if (head_.point.fingerprint.empty() && candidate.stored.last_seen > others_seen_) {
       others_seen_ = candidate.stored.last_seen;
       waiting_since_ = now;
@@ -188,8 +190,8 @@ Status Placement::ObserveParent(HistoryRecord* record) {
   }
   MS_ASSIGN_OR_RETURN(Catalog catalog, ReadCatalog(target_, codec_));
   // Remove this cluster's own backup directories from the catalog. Another member may have created
-  // one already, and the code below would mistake it for an earlier restore of the same parent
-  // cluster.
+  // one already. The code below would mistake that directory for an earlier restore of the same
+  // original cluster.
   std::erase_if(catalog, [record](const StoredHistory& other) {
     return other.history_id() != 0 && other.history_id() == record->history.id;
   });
@@ -202,10 +204,10 @@ Status Placement::ObserveParent(HistoryRecord* record) {
     }
     return absl::OkStatus();
   }
-  // The backups of the parent cluster (from which this cluster was restored) were not found, but
-  // may be in an unreadable directory. Return the read error a few times, so that the caller
-  // retries. Then give up, so that backups can start. As a result, a later restore will need the
-  // flag --history.
+  // This cluster was restored from another cluster's backups, but those backups were not found.
+  // They may be in an unreadable directory, so return the read error a few times to make the caller
+  // retry. Then give up, so that new backups can start. A later restore will then be unable to
+  // choose a directory without the flag --history.
   for (const StoredHistory& history : catalog) {
     if (!history.error.ok() && parent_failures_ < kParentFailuresMax) {
       ++parent_failures_;

@@ -1,6 +1,7 @@
 // backup::Placement finds the directory on the backup target to which a member writes.
 //
-// Normally the directory is named after the member's history ID. There are two exceptions:
+// Normally the directory is named after the member's history ID (a cluster identifier that changes
+// with each restore). There are two exceptions:
 //   - A cluster that was upgraded from a version without history IDs keeps its old directory
 //     if its WAL proves that the backups there are its own.
 //   - A cluster that runs on copied or rolled-back data has the same history ID as the original. It
@@ -24,12 +25,12 @@
 
 namespace mainstay::backup {
 
-// The directory on the backup target that a member writes to, and the description of the cluster
-// history that the member stores there.
+// The directory on the backup target that a member writes to, and the description of its cluster
+// that the member stores there.
 struct Destination {
   HistoryDir dir;
-  // The description of the member's cluster history. Fields that the member does not know are
-  // filled in from the backup target.
+  // Describes the member's cluster and how it was created or restored. Fields that the member does
+  // not know are filled in from the backup target.
   HistoryRecord record;
 };
 
@@ -50,11 +51,12 @@ class Placement {
   // of Target and MemberSource::ReadLog() are passed on.
   StatusOr<std::optional<Destination>> Find(const WorkControl& control);
   // Records that `dir` holds the backups of this member's cluster. Call this when the member holds
-  // the backup lease in `dir`, or when that lease names an entry in the member's own WAL.
+  // the backup lease in `dir`. Also call it when the Raft entry recorded in that backup lease is in
+  // the member's own WAL.
   void Confirm(const HistoryDir& dir);
 
  private:
-  // An existing directory on the target that may hold the backups of this member's cluster history.
+  // An existing directory on the backup target that may hold the backups of this member's cluster.
   struct Candidate {
     StoredHistory stored;
     // The Raft log position at which the directory's last backup or WAL segment ends.
@@ -65,19 +67,20 @@ class Placement {
   // Reads the non-empty directories on the backup target that, judging by their names, could belong
   // to `history`.
   StatusOr<std::vector<Candidate>> ReadCandidates(const History& history);
-  // Returns whether the candidate directory belongs to this member's history.
+  // Returns whether the candidate directory holds the backups of this member's cluster.
   StatusOr<Relation> Classify(const Candidate& candidate, const History& history) const;
   // Returns the existing directory that this member should keep writing to, or null if no candidate
   // qualifies.
   const Candidate* Choose(const std::vector<Candidate>& candidates, const History& history) const;
   // Returns true if the member should wait before creating a new directory. By waiting, the member
-  // may learn its history ID, or find that one of the candidates holds its own cluster's backups.
+  // may learn `history.id`, after which the directory is named. It may also find that one of the
+  // candidates holds its own cluster's backups.
   bool ShouldWait(const std::vector<Candidate>& candidates, const History& history);
-  // Returns the first unused directory for `history`.
+  // Returns the first backup directory that this cluster may use and that is still empty.
   StatusOr<HistoryDir> NewDir(const std::vector<Candidate>& candidates, const History& history);
-  // For a restored cluster, stores in `record` when the clusters that it superseded last wrote to
-  // the backup target. A later restore uses these times to check that those clusters have stopped
-  // writing.
+  // If this cluster was restored, looks up the clusters that it replaced. Stores the time of each
+  // one's last write to the backup target in `record`. A later restore uses these times to check
+  // that the replaced clusters have stopped writing.
   Status ObserveParent(HistoryRecord* record);
 
   Target& target_;

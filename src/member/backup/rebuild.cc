@@ -50,7 +50,8 @@ Status CheckRevisionIsUnique(Archive& archive,
                              const std::vector<Label>& backups,
                              const Label& base,
                              int64_t revision) {
-  // For each timeline older than that of `base`, find the newest backup at or below `revision`.
+  // For each timeline (a gap-free run of backups and WAL segments) older than that of `base`, find
+  // the newest backup at or below `revision`.
   std::map<uint32_t, Label> rivals;
   for (const Label& backup : backups) {
     if (backup.timeline < base.timeline && backup.revision <= revision) {
@@ -73,10 +74,10 @@ Status CheckRevisionIsUnique(Archive& archive,
   return absl::OkStatus();
 }
 
-// Fails if the newest backups may come from a different cluster than the operator expects. Older
-// Mainstay versions wrote the backups from before and after a restore to the same directory, as
-// separate timelines. `identified` is true if a newer version has since confirmed that the newest
-// timeline belongs to the running cluster.
+// Fails if the newest backups may come from a different cluster than the operator expects. That can
+// happen because older Mainstay versions wrote the backups from before and after a restore to the
+// same directory. `identified` is true if a newer version has since confirmed that the newest
+// backups belong to the running cluster.
 Status CheckNewestTimeline(Archive& archive, const std::vector<Label>& backups, bool identified) {
   const Label& base = backups.back();
   if (backups.front().timeline == base.timeline) {
@@ -286,7 +287,7 @@ class Rebuilder {
   }
 
   // Reads a WAL segment and returns only its entries after `point_`. Fails if there is a gap
-  // between `point_` and the segment, or if the segment belongs to another cluster history.
+  // between `point_` and the segment, or if the segment comes from a different cluster's Raft log.
   StatusOr<ArchivedSegment> ReadContinuation(const Label& label) {
     if (label.first > point_.index + 1) {
       return DataLoss(fmt::format("the archived WAL has a gap before {}", label.Text()));
@@ -418,8 +419,8 @@ class Rebuilder {
   // The replayed entries are known to include every write up to this time.
   WallTime known_until_{0};
   Status obstacle_;  // Why the WAL segments after `point_` cannot be used.
-  // True if the target has WAL segments that follow a gap (a later timeline), so that they cannot
-  // be replayed on the chosen full backup.
+  // True if the backup target has WAL segments that follow a gap (a later timeline), so that they
+  // cannot be replayed on the chosen full backup.
   bool later_timeline_ = false;
   bool arrived_ = false;
   bool base_is_gone_ = false;

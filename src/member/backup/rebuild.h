@@ -3,7 +3,7 @@
 //
 // Invariants  I1 The result is either the requested moment or an error that says how far the
 //                archive reaches. A gap or a damaged WAL segment is never skipped.
-//             I2 Entries of two histories are never mixed.
+//             I2 Entries from before and after a restore are never mixed.
 // Threads     The work runs on the caller's thread and only reads from the target.
 // Errors      Rebuild() returns OutOfRange if the archive does not contain the moment, and
 //             FailedPrecondition if the moment is ambiguous. Errors of Archive and Replay are

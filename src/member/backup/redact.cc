@@ -18,9 +18,9 @@ using server::RequestKind;
 
 // The number of the `password` field in both AuthUserAddRequest and AuthUserChangePasswordRequest.
 constexpr uint32_t kPasswordField = 2;
-// When a request has a kind that this version does not support, it is archived with this kind
-// instead. No version will ever support this number, so a replay fails at that entry instead of
-// silently skipping it.
+// A made-up request kind that no version will ever support. A request of an unknown kind is
+// archived as kUnsupportedKind, so that a replay fails at that entry instead of silently skipping
+// it.
 constexpr uint32_t kUnsupportedKind = 19999;
 
 // Returns an entry that has no effect, to be archived in place of a real request. The entry holds

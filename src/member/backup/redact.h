@@ -17,10 +17,10 @@
 
 namespace mainstay::backup {
 
-// Removes sensitive data from consecutive committed entries, in place. `auth_enabled` must be true
-// only if authentication is known to be enabled before the first entry. In that case, anonymous
-// writes are also emptied, because the cluster rejected them. Returns true if authentication is
-// still known to be enabled after the last entry.
+// Removes sensitive data from consecutive committed entries, in place. Pass `auth_enabled` = true
+// only if authentication is known to be enabled before the first entry. Anonymous writes are then
+// replaced with no-ops, because the cluster rejected them. Returns true if authentication is still
+// known to be enabled after the last entry.
 bool RedactEntries(std::span<raft::Entry> entries, bool auth_enabled);
 
 }  // namespace mainstay::backup

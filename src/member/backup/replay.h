@@ -37,8 +37,8 @@ class Replay {
   virtual Status Export(const std::string& path) = 0;
 };
 
-// Writes the store to the new snapshot file `path`, followed by its SHA-256. `view` must be the
-// store's newest view.
+// Writes the store to the new snapshot file `path`, and appends the snapshot's SHA-256. `view` must
+// be the store's newest view.
 Status WriteSnapshotFile(const backend::Backend& backend,
                          const mvcc::ReadView& view,
                          const std::string& path);

@@ -145,8 +145,8 @@ Expired FindExpired(const Retention& retention,
         out.segments.push_back(segment);
         continue;
       } else {
-        // The segment cannot be replayed now. Keep it anyway, because a segment that is archived
-        // later may close the gap.
+        // This segment cannot be replayed now, because entries before it are missing. Keep it
+        // anyway, because the missing entries may still be archived later.
         continue;
       }
     }

@@ -48,8 +48,8 @@ Expired FindExpired(const Retention& retention,
                     const std::vector<Label>& segments);
 
 // Deletes the expired backups and WAL segments. `verified` is the backup that was just written, and
-// is never deleted. Returns Aborted if another member has taken over and started a newer timeline
-// (run of backups).
+// is never deleted. Returns Aborted if another member has since taken over writing the backups and
+// has started a new timeline (a gap-free run of backups and WAL segments).
 Status Prune(Archive& archive, const Retention& retention, const Label& verified);
 
 }  // namespace mainstay::backup

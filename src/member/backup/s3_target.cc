@@ -27,7 +27,8 @@ constexpr int kAttemptsMax = 5;
 // kAttemptsMax. The pauses between the attempts add up to about 20 seconds.
 constexpr int kAttemptsMidwayMax = 10;
 constexpr size_t kXmlBytesMax = 4 << 20;
-// S3 allows at most 10,000 parts per upload, and each part but the last must have at least 5 MiB.
+// S3 requires at least 5 MiB in each part of an upload except the last. S3 also allows at most
+// 10,000 parts, and kPartsMax stays safely below that limit.
 constexpr uint64_t kPartBytesMin = 5 << 20;
 constexpr uint64_t kPartsMax = 9000;
 constexpr size_t kEtagBytesMax = 256;

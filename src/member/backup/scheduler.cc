@@ -149,8 +149,8 @@ struct Session {
   // Nonzero if this member could not resume archiving because its WAL lacks the next entries. The
   // value is the index of the last archived entry.
   uint64_t gap_index = 0;
-  // Set while this member holds the backup lease but cannot resume archiving without leaving a gap.
-  // The value is the time at which that began.
+  // The time since which this member has held the backup lease but could not archive, because its
+  // WAL lacks the next entries. Unset at all other times.
   std::optional<MonoTime> gap_since;
 };
 
@@ -229,10 +229,10 @@ class RunningScheduler : public Scheduler {
         status = RecheckNewest(session_->archive);
       }
       RecordRoundResult(status, began);
-      // Schedule the next round. The holder of the backup lease starts its rounds at fixed
-      // intervals. Other members wait a full interval from now. They may have just written the
-      // lease to take it over, and the takeover counts only if nobody overwrites the lease for a
-      // full interval.
+      // Schedule the next round. The member that holds the backup lease starts its rounds at fixed
+      // intervals. Any other member waits a full interval from now, because it may have just tried
+      // to take the backup lease. That attempt succeeds only if no other member overwrites the
+      // backup lease for a full interval.
       const bool held = session_ && session_->backup_lease.held();
       const MonoTime next = (held && status.ok() ? began : p_.clock.Now()) + p_.settings.log_every;
       MutexLock lock(mu_);
@@ -255,9 +255,9 @@ class RunningScheduler : public Scheduler {
     }
   }
 
-  // Does one round of the periodic work. Reads the backup lease, which elects the member that
-  // writes backups. Then catches up with the cluster, and renews or tries to take the lease. The
-  // lease holder finally archives the new WAL entries.
+  // Does one round of the periodic work. First reads the backup lease, which elects the member that
+  // writes backups. Then catches up with the cluster, and renews or tries to take the backup lease.
+  // If this member holds the backup lease, it also archives the new WAL entries.
   Status Round(Placement& placement) {
     MS_RETURN_IF_ERROR(session_ ? absl::OkStatus() : FindDestination(placement));
     if (!session_) {
@@ -292,8 +292,8 @@ class RunningScheduler : public Scheduler {
     return condition;
   }
 
-  // Tries to catch up with the cluster. Then sets `head_` to the member's last applied entry,
-  // whether or not catching up succeeded.
+  // Waits until this member has applied all committed entries. Then sets `head_` to the member's
+  // last applied entry, even if the wait failed.
   StatusOr<CatchUpResult> CatchUpWithCluster() {
     const MonoTime began = p_.clock.Now();
     const WallTime as_of = p_.clock.WallNow();
@@ -427,9 +427,9 @@ class RunningScheduler : public Scheduler {
     return absl::OkStatus();
   }
 
-  // If this member is the lease holder, archives the WAL up to `head_`. Stops after one
-  // --backup-log-every interval. After repeated failures, invites another member to take over the
-  // backup lease.
+  // If this member holds the backup lease, archives the WAL up to the last applied entry. Stops
+  // after one --backup-log-every interval. After repeated failures, invites another member to take
+  // over the backup lease.
   Status ArchiveWal(const CatchUpResult& catch_up) {
     if (timeline_ == 0 || !archives_wal()) {
       return absl::OkStatus();
@@ -640,7 +640,7 @@ class RunningScheduler : public Scheduler {
   }
 
   // Runs a cleanup step. A failure is logged but does not fail the backup, so that backups still
-  // work on a target that forbids deletion.
+  // work on a backup target that forbids deletion.
   void RunCleanup(const std::function<Status()>& work) {
     deadline_ = p_.clock.Now() + p_.settings.timeout;
     const Status status = work();
@@ -671,10 +671,11 @@ class RunningScheduler : public Scheduler {
   // These fields are used only by the "backup-log" thread.
   std::unique_ptr<Target> log_target_;
   std::optional<Session> session_;
-  // The ID of the member's cluster history when FindDestination() last chose a backup directory.
+  // The member's history ID (a cluster identifier that changes with each restore) at the time when
+  // FindDestination() last chose a backup directory.
   uint64_t placed_history_id_ = 0;
-  // Whether the Raft entry that the backup lease names is in this member's own Raft log, as of the
-  // last read of the lease.
+  // The backup lease records the last Raft entry that its writer has applied. This field says
+  // whether that entry was in this member's own Raft log at the last check.
   Relation lease_relation_ = Relation::kUnknown;
   LogHead head_;
   int archive_failures_ = 0;  // Number of consecutive rounds in which archiving failed.

@@ -36,11 +36,11 @@ struct SchedulerParams {
 
 class Scheduler {
  public:
-  // Creates a scheduler without contacting the target. Fails if the key file or the CA file is
-  // unusable. If no backup URL is configured, only registers the metrics and returns null.
+  // Creates a scheduler without contacting the backup target. Fails if the key file or the CA file
+  // is unusable. If no backup URL is configured, only registers the metrics and returns null.
   static StatusOr<std::unique_ptr<Scheduler>> Open(SchedulerParams params);
-  // Cancels a running full backup and stops the threads. If the target is working, first spends up
-  // to half a second on archiving the last WAL entries.
+  // Cancels any running full backup and stops the threads. Before that, spends up to half a second
+  // on archiving the last WAL entries, unless the last attempt to update the backup target failed.
   virtual ~Scheduler() = default;
   // Starts the background threads.
   // REQUIRES: The member is ready.

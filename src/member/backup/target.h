@@ -91,9 +91,10 @@ StatusOr<std::unique_ptr<Target>> OpenTarget(std::string_view url,
 // Creates a Target that stores objects as files below `directory`. Its calls fail with Unavailable
 // while that directory does not exist.
 std::unique_ptr<Target> OpenDirectoryTarget(std::string directory, WorkControl control);
-// Creates a Target for an S3 bucket, without contacting it. Each request reads the credentials from
-// `credentials_file`, or from the AWS_* environment variables if that is empty. Fails if the region
-// or endpoint is invalid, or if the CA file cannot be loaded.
+// Creates a Target for an S3 bucket, without contacting the server. Each request reads the
+// credentials from `credentials_file`. If no file is given, the credentials come from the AWS_*
+// environment variables. Fails if the region or endpoint is invalid, or if the CA file cannot be
+// loaded.
 StatusOr<std::unique_ptr<Target>> OpenS3Target(TargetUrl url,
                                                std::string credentials_file,
                                                WorkControl control);

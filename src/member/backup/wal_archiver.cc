@@ -54,17 +54,17 @@ StatusOr<WalArchiver::Resumed> WalArchiver::Resume(const LogHead& head,
   MS_RETURN_IF_ERROR(RetryFailedRead(head));
   MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive_.ListBackups());
   const Label newest = backups.empty() ? Label{} : backups.back();
-  // Find the end of the archived WAL, because resuming anywhere else would leave a gap. The
-  // archived WAL may end before the newest full backup, so list the segments from the second newest
-  // backup on.
+  // Find the last archived WAL segment (`log_end`), so that archiving can resume there without a
+  // gap. That segment may be older than the newest full backup, so start the search at the second
+  // newest backup.
   const bool has_two = backups.size() > 1 && backups[backups.size() - 2].timeline == newest.timeline;
   const Label older = has_two ? backups[backups.size() - 2] : newest;
   MS_ASSIGN_OR_RETURN(const std::vector<Label> segments, archive_.ListSegments(older));
   const Label log_end = segments.empty() ? older : segments.back();
   const Label end = std::max(newest, log_end);
   MS_ASSIGN_OR_RETURN(const std::optional<ArchivedEnd> from, FindStart(head, log_end, end));
-  // `wanted` is where archiving must resume to avoid a gap. If the target listed no backups at all,
-  // the listing may be wrong. Then use the position that the backup lease records (`leased`).
+  // `wanted` is where archiving must resume to avoid a gap. If the listing above was empty, it may
+  // be wrong, so use the position that the backup lease records (`leased`) instead.
   const Label& wanted = end.timeline != 0 ? log_end : leased;
   if (!accept_gap && wanted.timeline != 0 && (!from || from->point.index != wanted.index)) {
     timeline_ = wanted.timeline;

@@ -1,9 +1,8 @@
 // backup::WalArchiver copies committed entries from the member's WAL to the backup target, one
 // archived WAL segment at a time.
 //
-// Invariants  I1 Segments are appended to an existing timeline only if the timeline's last entry is
-//                also in the member's own WAL. Otherwise a new timeline begins, if the caller
-//                accepts a gap.
+// Invariants  I1 Archiving continues after the last archived entry only if that entry is also in
+//                the member's own WAL. Otherwise it restarts after a gap, if the caller allows it.
 //             I2 Archiving never delays the deletion of the member's WAL. Entries that are deleted
 //                before they are archived become a gap.
 //             I3 Entries are redacted before they leave the member (see redact.h).
