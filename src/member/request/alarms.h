@@ -50,8 +50,8 @@ class Alarms {
   std::vector<AlarmMember> Get(AlarmType type) const;
   // Returns true if `alarm` is active.
   bool Has(AlarmMember alarm) const;
-  // Returns true if any member has a NOSPACE alarm. Puts, lease grants and transactions that
-  // contain a put are then rejected. Takes no lock.
+  // Returns true if any member has a NOSPACE alarm. The cluster then rejects every put, every lease
+  // grant, and every transaction that contains a put. Takes no lock.
   bool no_space() const { return no_space_.load(std::memory_order_acquire) > 0; }
   // Returns true if any member has a CORRUPT alarm. All writes to keys and leases are then
   // rejected. Takes no lock.

@@ -113,11 +113,11 @@ bool CanonicalizeRequest(DecodedEntry* entry) {
     entry->supported = form == wire::Form::kCanonical;
     return true;
   }
-  // Re-encode the request in canonical protobuf form.
+  // The request is not in canonical protobuf form, so re-encode it.
   //
-  // Only Mainstay sets `proposer`, and current versions propose only canonical requests. So if
-  // `proposer` is set, the request comes from an old Mainstay version. Parse it by that version's
-  // rules, so that old and new members apply the same request.
+  // Only etcd and old Mainstay versions propose non-canonical requests, and etcd never sets
+  // `proposer`. So a nonzero `proposer` means an old Mainstay version. Parse the request by that
+  // version's rules, so that old and new members apply it identically.
   std::optional<Buffer> request;
   if (entry->header.proposer != 0) {
     request = wire::CanonicalizeLegacy(schema, entry->request);

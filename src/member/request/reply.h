@@ -85,7 +85,7 @@ struct ErrorDetail {
 };
 
 using ReplyBody =
-    std::variant<std::monostate,  // No body, as for compaction or a read barrier.
+    std::variant<std::monostate,  // No body, as in the reply to a compaction.
                  mvcc::PutResult,
                  mvcc::DeleteResult,
                  mvcc::TxnResult,

@@ -5,7 +5,8 @@
 //                destroying or overwriting a Responder that is not empty fails a check.
 // Threads     Any thread may use a Responder, but only one at a time. An error reply may be sent
 //             from inside the call that received the Responder.
-// Ownership   A Responder borrows its sink, which must live until Server::Stop() has returned.
+// Ownership   A Responder does not own the ReplySink to which it delivers the reply. The ReplySink
+//             must live until Server::Stop() has returned.
 #pragma once
 
 #include <cstdint>
@@ -26,8 +27,8 @@ class ReplySink {
   virtual ~ReplySink() = default;
   // Accepts the reply to the request that `slot` identifies.
   virtual void Deliver(uint64_t slot, Reply&& reply) = 0;
-  // Wakes the thread that consumes the replies. The sender calls it once after one or more calls to
-  // Deliver().
+  // Wakes the thread that consumes the replies. A sender calls Flush() once after one or more calls
+  // to Deliver().
   virtual void Flush() = 0;
 };
 
@@ -35,8 +36,8 @@ class Responder {
  public:
   // Creates an empty Responder, which discards its reply.
   Responder() = default;
-  // Creates a Responder that passes its reply to `sink`. The sink also receives `slot`, a number
-  // that tells it which request the reply belongs to.
+  // Creates a Responder that delivers its reply by calling sink->Deliver(slot, reply). `slot` is
+  // any number by which the receiver can identify the request.
   Responder(ReplySink* sink, uint64_t slot) : sink_(sink), slot_(slot) {}
   // Returns a Responder that passes its reply to the callback `then`. The callback runs on the
   // thread that sends the reply, and must not block.
@@ -77,11 +78,12 @@ class ReplyBatch {
   // woken until Flush().
   void Add(Responder& responder, Reply&& reply);
   void Add(Responder& responder, Error outcome);
-  // Wakes every sink that has received a reply since the last call.
+  // Wakes the receiving threads of all replies that were added since the last Flush().
   void Flush();
 
  private:
-  // The sinks to wake. There are few, so a linear search is enough.
+  // The receivers that Flush() must wake. There are few, so a linear search for duplicates is fast
+  // enough.
   std::vector<ReplySink*> sinks_;
 };
 

@@ -38,15 +38,16 @@ class WaitTable {
   void Add(Waiter waiter);
   // Removes and returns the waiter with this request ID, or nullopt if there is none.
   std::optional<Waiter> Take(uint64_t id);
-  // Moves the waiters whose deadline has passed to `out`, earliest deadline first.
+  // Removes the waiters whose deadline has passed and appends them to `out`, earliest deadline
+  // first.
   void TakeExpired(MonoTime now, std::vector<Waiter>* out);
   // Moves all waiters to `out`, in the order of their IDs.
   void TakeAll(std::vector<Waiter>* out) { TakeStartedBefore(kNever, out); }
   // Moves the waiters that started before `time` to `out`, in the order of their IDs. This scans
   // the whole table.
   void TakeStartedBefore(MonoTime time, std::vector<Waiter>* out);
-  // Returns the earliest deadline of any waiter, or possibly an earlier time. Returns kNever if no
-  // waiter has a deadline.
+  // Returns a time before which no waiter expires. This is normally the earliest deadline in the
+  // table, but may be earlier. Returns kNever if no waiter has a deadline.
   MonoTime next_deadline();
   size_t size() const { return by_id_.size(); }
 
