@@ -17,10 +17,10 @@ std::string_view WithoutBearer(std::string_view token) {
   return token.starts_with(kBearer) ? token.substr(kBearer.size()) : token;
 }
 
-// Separates the two parts of the user name in a JWT that is issued during a live migration (see
-// Login::provisional). The name has the form <user>#migration:<fingerprint of the password hash>.
-// This also makes the token useless on other clusters that trust the same signing key, because they
-// have no user with that name.
+// While `mainstayctl migrate` is copying another cluster into this one, a JWT names its user as
+// <user>#migration:<fingerprint of the password hash>. Login::provisional explains why. Other
+// clusters have no user with such a name, so they reject the token even if they trust the same
+// signing key.
 constexpr std::string_view kProvisionalSeparator = "#migration:";
 
 // Returns the real user name for `claimed`, the name in a JWT. A name of the form

@@ -62,12 +62,13 @@ class Logins {
   struct Login {
     std::string user, password_hash;
     uint64_t auth_revision = 0;
-    // The random part of a simple token, which has the form "<letters>.<Raft index>".
+    // The random letters of the simple token. The whole token has the form "<letters>.<Raft
+    // index>".
     std::string letters;
     // True if the login happens while `mainstayctl migrate` is still copying another cluster into
-    // this one. At that stage any client could have created the user, and the migration may later
-    // import a real user with the same name. The JWT must not grant that real user's rights, so it
-    // is valid only while the user's password hash equals `password_hash`.
+    // this one. Until the real users are imported, any client can create a user and log in. The JWT
+    // from such a login must not give access as an imported user of the same name. So the JWT is
+    // valid only while the user's password hash equals `password_hash`.
     bool provisional = false;
   };
   // Starts a login by looking up `user`. Fails if authentication is off, or if the user is unknown

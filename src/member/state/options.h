@@ -101,8 +101,10 @@ struct Options {
   int64_t compaction_batch_limit = 1000;
   std::chrono::nanoseconds compaction_sleep_interval{0};
   AutoCompactionMode auto_compaction_mode = AutoCompactionMode::kOff;
-  std::chrono::nanoseconds auto_compaction_retention{0};  // Used in mode kPeriodic.
-  int64_t auto_compaction_revisions = 0;  // Used in mode kRevision.
+  // How long old revisions are kept if the auto-compaction mode is kPeriodic.
+  std::chrono::nanoseconds auto_compaction_retention{0};
+  // How many revisions are kept if the auto-compaction mode is kRevision.
+  int64_t auto_compaction_revisions = 0;
 
   // Settings for the corruption checks, which compare hashes between members. See
   // member/repair/corruption.h.
@@ -117,7 +119,8 @@ struct Options {
   int bcrypt_cost = 10;
 
   std::chrono::nanoseconds warning_apply_duration = std::chrono::milliseconds(100);
-  std::chrono::nanoseconds watch_progress_interval{0};  // 0 means 10 minutes.
+  // The interval between progress notifications to idle watchers. 0 means 10 minutes.
+  std::chrono::nanoseconds watch_progress_interval{0};
   bool lease_checkpoint = false;  // The feature gate LeaseCheckpoint.
 
   // The following limits have no flags. Tests lower them to exercise what happens when they are
@@ -126,9 +129,10 @@ struct Options {
   // Size of the in-memory buffer of recent watch events. Older events are read from the store.
   size_t watch_log_bytes = 16 << 20;
   size_t watch_chunk_bytes = 1 << 20;  // Bytes of history that a lagging watcher reads in one step.
-  // Limits on the memory (first field) and disk space (second field) that slow readers can keep
-  // from being freed. See store/mvcc/held_views.h.
+  // The most memory that slow readers may keep in use by holding old views of the store. See
+  // store/mvcc/held_views.h.
   size_t held_view_bytes_max = 4 << 20;
+  // How many bytes the store may grow while a compaction waits for slow readers to finish.
   int64_t reader_growth_bytes_max = 256 << 20;
 
   // Returns the timeout of every proposal and every linearizable read, computed as in etcd.
@@ -173,8 +177,8 @@ struct Environment {
   BackendFactory open_backend;
   // The transport to the other members. If null, the cluster can only ever have this one member.
   transport::Peers* peers = nullptr;
-  // Called on the apply thread when the membership changes, and when a live migration into this
-  // cluster starts or ends. Must not block.
+  // Called on the apply thread when the membership changes. Also called when `mainstayctl migrate`
+  // starts or finishes copying another cluster into this one. Must not block.
   std::function<void()> cluster_changed = nullptr;
 };
 

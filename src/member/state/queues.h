@@ -33,10 +33,9 @@ struct PendingProposal {
   // The local request that waits for this entry. `waiter.id` is 0 if there is none, as for a
   // proposal that another member forwarded.
   Waiter waiter;
-  // If nonzero, the entry is proposed only if this member is the leader in term `only_term`.
-  // Otherwise the proposal fails with kNotLeader. This is for decisions that only the leader may
-  // make, such as expiring a lease. A deposed leader must not forward its outdated decisions to the
-  // new leader.
+  // If nonzero, the proposal fails with kNotLeader unless this member is the leader in this term.
+  // The field protects decisions that only the leader may make, such as expiring a lease. Without
+  // it, a deposed leader would forward its outdated decisions to the new leader.
   Term only_term = {};
 };
 
@@ -80,9 +79,9 @@ struct WalItem {
   std::vector<raft::Entry> entries;
   std::optional<raft::HardState> hard_state;
   bool must_sync = false;
-  // Tells the wal thread to install a snapshot before it writes the rest of the item. The store in
-  // `store_dir` becomes the current store. All entries in the WAL are discarded, and the next entry
-  // will have index `meta.index + 1`.
+  // Tells the wal thread to install a snapshot before it writes `entries` and `hard_state`. The
+  // store in `store_dir` becomes the current store. All old entries in the WAL are discarded, and
+  // the next entry will have index `meta.index + 1`.
   struct Install {
     raft::SnapshotMeta meta;
     std::string store_dir;
@@ -110,17 +109,18 @@ struct ReadBatch {
 struct ApplyItem {
   enum class Kind : uint8_t { kEntry, kReads, kLeadership, kInstall };
   Kind kind = Kind::kEntry;
-  raft::Entry entry;  // kEntry: the committed entry.
-  // kEntry: the request on this member that waits for the entry, if any.
+  raft::Entry entry;  // The committed entry, if `kind` is kEntry.
+  // The request on this member that waits for `entry`, if there is one.
   std::optional<Waiter> waiter;
   std::unique_ptr<ReadBatch> reads;
-  std::shared_ptr<PreparedStore> prepared;  // kInstall: the store that replaces the current store.
-  bool leads = false;  // kLeadership: whether this member is now the leader.
-  Term term;  // kLeadership: the term in which leadership changed.
+  // If `kind` is kInstall, the store that replaces the current store.
+  std::shared_ptr<PreparedStore> prepared;
+  bool leads = false;  // If `kind` is kLeadership, whether this member is now the leader.
+  Term term;  // If `kind` is kLeadership, the term in which leadership changed.
 };
-// The queue from the raft thread to the apply thread. It needs no limit of its own. The Raft core
-// hands out at most `apply_bytes_max` bytes of unapplied entries, and at most kReadsPendingMax
-// reads can be pending.
+// The queue from the raft thread to the apply thread. It needs no limit of its own, because its
+// inputs are limited. The Raft core hands out at most `apply_bytes_max` bytes of unapplied entries,
+// and at most kReadsPendingMax reads can be pending.
 using ApplyQueue = BoundedQueue<ApplyItem>;
 
 }  // namespace mainstay::server

@@ -2,11 +2,11 @@
 // classes in member/repair drive the repair. The state is declared here because the raft, wal and
 // apply threads all take part.
 //
-// In the tables below, each event moves the phase of its line to the phase of the next line. The
-// last event returns to the first phase.
+// Each row of the tables below shows a phase and the event that ends it. The repair then enters the
+// phase in the next row. After the last row, it returns to the first.
 //
 //    Store phase  Event             Raised by     Effect
-//    kServing     kStoreDiverged,   StoreRepair   Client requests fail. A leader hands over.
+//    kServing     kStoreDiverged,   StoreRepair   Client requests fail. A leader steps down.
 //                 kStoreUnreadable
 //    kFenced      kLeadershipEnded  StoreRepair   The member cannot lead. The applier must stop.
 //    kParking     kApplyStopped     apply thread  Another member's store is fetched and loaded.

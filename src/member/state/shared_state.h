@@ -37,7 +37,8 @@ class Waker {
       std::this_thread::yield();
     }
   }
-  // Wakes the task. Does nothing before Open() or after Close().
+  // Schedules the background task (such as the applier) to run again. Does nothing before Open() or
+  // after Close().
   void Wake() {
     callers_.fetch_add(1);
     if (TaskHandle* handle = handle_.load()) {
@@ -121,7 +122,7 @@ struct SharedState {
   // ---- Written by the threads that admit or complete a linearizable read
   std::atomic<uint64_t> reads_pending{0};
   // ---- Written by the member when it starts and stops
-  std::atomic<bool> accepting{false};
+  std::atomic<bool> accepting{false};  // True while the member accepts requests.
 
   // The input queues of the wal thread and the apply thread. Push() does not enforce the capacities
   // given here. Instead, Raft's flow control keeps the queues short.
