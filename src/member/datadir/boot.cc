@@ -20,10 +20,10 @@
 namespace mainstay::server {
 namespace {
 
-// Returns the initial members with which to bootstrap the cluster, or an empty list if this member
-// must not bootstrap. `log` has no hard state yet, so the member is either bootstrapping or joining
-// a running cluster. The member is bootstrapping if the flags describe a new cluster with the same
-// member ID and cluster ID as `log`.
+// Returns the initial members of the new cluster that this member must bootstrap. Returns an empty
+// list if the member is joining a running cluster instead. In both cases the WAL (`log`) has no
+// hard state yet. The member is bootstrapping if the flags yield the member ID and cluster ID that
+// are recorded in the WAL.
 std::vector<membership::Member> InitialMembersOf(const RecoveredLog& log, const Options& options) {
   StatusOr<NewMember> who = NewMemberFrom(options);
   if (!who.ok() || who->ids.member != log.identity.member ||
@@ -72,13 +72,13 @@ Status FinishInstall(const BootResult& out, RecoveredLog& log) {
                           log.hard_state);
 }
 
-// The inputs that all steps of one boot attempt share.
+// The inputs to one attempt at loading the data directory. Boot() makes up to two attempts.
 struct BootContext {
   const Options& options;
   const Environment& env;
   const LogOpener& open_log;
-  // True if damage to the store or the WAL starts a repair. It is false in Boot()'s first attempt,
-  // where damage only returns an error.
+  // If true, damage to the store or the WAL starts a repair. If false, damage only returns an
+  // error. Boot() first tries with false, because a disk read can return wrong bytes just once.
   bool acts_on_damage;
 };
 
@@ -111,9 +111,9 @@ Index LastCompactionEntry(const std::vector<raft::Entry>& entries) {
 }
 
 // Checks that the store and the WAL belong together. The store records the checksum of its last
-// applied entry, and the WAL's copy of that entry must have the same checksum. Comparing the index
-// and term would not be enough. Two copies of a data directory that both ran can have different
-// requests at the same index and term.
+// applied entry, and the WAL's copy of that entry must have the same checksum. Comparing only the
+// index and term would not be enough. If a data directory is copied and both copies are run, they
+// can log different requests at the same index and term.
 Status CheckStoreWasAppliedFromLog(const RecoveredLog& log, const BootResult& out) {
   MS_ASSIGN_OR_RETURN(const std::optional<backend::EntryChecksum> last, out.backend->LastEntry());
   if (!last || !out.log_fault.empty()) {
@@ -176,9 +176,9 @@ StatusOr<RecoveredLog> CreateLog(const BootContext& boot, DataDir& dir) {
 StatusOr<RecoveredLog> RecoverLog(const BootContext& boot, BootResult& out) {
   MS_ASSIGN_OR_RETURN(RecoveredLog log, boot.open_log(out.dir.wal, std::nullopt, out.applied));
   MS_RETURN_IF_ERROR(CheckIdentity(out.dir, out.dir.wal, log.identity));
-  // Treat the store as faulty if it has gone backward, meaning that its applied index is lower than
-  // it once was. Replaying the WAL would not be a safe repair. For example, the WAL of a restored
-  // member starts at index 1 but does not contain the restored data.
+  // Treat the store as faulty if its applied index is lower than one that it reached earlier. The
+  // store has then lost data, and replaying the WAL may not bring that data back. For example, data
+  // that was restored from a snapshot was never in the WAL.
   if (const Index stored = std::max(log.stored, out.dir.installed.value_or(raft::EntryId()).index);
       out.applied.index < stored) {
     return RecordStoreFault(
@@ -195,10 +195,10 @@ StatusOr<RecoveredLog> RecoverLog(const BootContext& boot, BootResult& out) {
 // Returns an empty Raft log in place of a damaged WAL, so that the member can still start. The
 // empty log begins after the store's applied index.
 //
-// The damaged files are not replaced until the Raft core first writes to the log. That write
-// happens only after the other members have elected a leader (raft/recovery.cc). The delay protects
-// against a mistake that affects all members, such as a wrong file owner. No WAL is replaced then,
-// and the operator can still fix the mistake.
+// The damaged files stay on disk until Raft first writes to the log, which happens only after the
+// other members have elected a leader (raft/recovery.cc). Suppose that a mistake, such as a wrong
+// file owner, makes every member's WAL unreadable. Then no leader is elected and no WAL is
+// replaced, so the operator can still fix the mistake.
 StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage, BootResult& out) {
   const Options& options = boot.options;
   MS_ASSIGN_OR_RETURN(LogSalvage plan, PlanLogSalvage(boot.env.files, out.dir, *out.backend));
@@ -248,7 +248,9 @@ void ShrinkLogIfDiskIsFull(const BootContext& boot, BootResult& out) {
 }
 
 StatusOr<RecoveredLog> OpenStoreAndLog(const BootContext& boot, BootResult& out) {
-  if (out.dir.is_new) {  // Create the WAL first. Invariant I1 in data_dir.h relies on this order.
+  if (out.dir.is_new) {
+    // Create the WAL before the store. After a crash, a store without a WAL would look like a
+    // member that has lost its WAL.
     MS_ASSIGN_OR_RETURN(RecoveredLog log, CreateLog(boot, out.dir));
     MS_RETURN_IF_ERROR(OpenBackend(boot, out));
     return log;
@@ -277,9 +279,10 @@ void AdoptLog(RecoveredLog log, BootResult& out) {
   out.log = std::move(log.log);
 }
 
-// Loads the history file into `out.history`. The file identifies the cluster's data, so that
-// members from before and after a restore are not mixed (see history_file.h). etcd and older
-// Mainstay versions write no such file, and its contents are then inferred from the store.
+// Loads the history file into `out.history`. The file holds an ID that changes at each restore, so
+// that members with data from before and after a restore can be kept apart. etcd and older Mainstay
+// versions write no such file. If the file is absent, its contents are inferred from the store.
+//
 // `elected` is true if the WAL shows that a leader has ever been elected.
 Status LoadHistory(const BootContext& boot, bool elected, BootResult& out) {
   FileSystem& files = boot.env.files;
@@ -287,16 +290,18 @@ Status LoadHistory(const BootContext& boot, bool elected, BootResult& out) {
   const auto stored = ReadHistory(files, out.dir.member);
   if (stored.ok() && stored->has_value()) {
     out.history = **stored;
-    // Clear `unused` ("restored, but never ran") if the WAL shows an election, because the member
-    // has then run. The stored flag can be stale, since version 0.1.0 never clears it.
+    // `unused` means that the member was restored from a snapshot and has not run since. If the WAL
+    // shows an election, the member has run, so clear the flag. The flag in the file can be stale,
+    // because Mainstay 0.1.0 never clears it.
     out.history.unused = out.history.unused && !elected;
     return absl::OkStatus();
   }
   if (!stored.ok()) {
     MS_ASSIGN_OR_RETURN(const auto known, LastKnownMembers(files, out.dir, *out.backend));
     if (known->members.size() < 2) {
-      // The history file is unreadable, and there is no peer that could supply the history ID in
-      // it. Refuse to start, because generating a new ID could not be undone.
+      // The history file, which holds the ID of this cluster's data, is unreadable. A single-member
+      // cluster has no peer that could supply the ID. Refuse to start instead of generating a new
+      // ID, which could not be undone.
       return FailedPrecondition(fmt::format(
           "{}. Make {} readable, remove it to continue under a new history ID, or restore a "
           "snapshot",
@@ -311,9 +316,9 @@ Status LoadHistory(const BootContext& boot, bool elected, BootResult& out) {
   if (elected || served || view->members.empty() || out.store->revision() == 1) {
     return absl::OkStatus();
   }
-  // Record that the directory was just restored from a snapshot, by etcdutl or by an older
-  // mainstayutl that writes no history file. Nothing else explains a store that has data although
-  // no leader was ever elected and no member has published client URLs.
+  // The store has data, but no leader was ever elected and no member has published client URLs. So
+  // the directory was just restored from a snapshot, by a tool that writes no history file (etcdutl
+  // or an older mainstayutl). Write that file now to record the restore.
   out.history.history.start = HistoryStart::kRestored;
   out.history.history.first_revision = out.store->revision();
   out.history.unused = true;
@@ -366,8 +371,9 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
 }
 
 // Fails if the data directory was copied from another member, because two processes would then
-// share one member ID. A copy is recognized when the flags give both the name and the peer URLs of
-// a different member. A different --name alone is allowed, since a member may be renamed.
+// share one member ID. The directory counts as a copy if --name and the peer URLs in
+// --initial-cluster match a member other than the directory's owner. A new --name alone is allowed,
+// since a member may be renamed.
 Status CheckNotCloned(const BootContext& boot, const BootResult& out) {
   const Options& options = boot.options;
   if (options.force_new_cluster || out.dir.is_new) {
@@ -439,9 +445,10 @@ StatusOr<RecoveredLog> OpenLogAtCommit(const std::string& dir, const LogOpener& 
 // member cannot become the leader, because it does not know the Raft configuration. It still
 // receives the leader's messages.
 //
-// This function does not mark the store as faulty on disk. StoreRepair does that later, once a
-// leader can supply a new store. The delay protects against a mistake that makes every member's
-// store unreadable. No store is marked then, and the operator can still fix the mistake.
+// The store is not marked as faulty on disk yet. StoreRepair marks it later, once a leader can
+// supply a new store. Suppose that a mistake, such as a wrong file owner, makes every member's
+// store unreadable. Then no leader is elected and no store is marked, so the operator can still fix
+// the mistake.
 Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   const auto& [options, env, open_log, acts_on_damage] = boot;
   out.cluster = std::make_unique<membership::Cluster>(

@@ -19,8 +19,8 @@
 namespace mainstay::server {
 namespace {
 
-// The file that says which store is in use. Its single line holds the store's directory name, a
-// Raft index and a term, separated by spaces.
+// The file that says which store is in use. Its single line holds the store's directory name, and
+// the Raft index and term of the snapshot from which that store was built.
 constexpr char kCurrentFile[] = "/store.current";
 constexpr uint64_t kCurrentBytesMax = 4096;
 // The file that marks a store as damaged or diverged. It holds the store's directory name, a space,
@@ -110,7 +110,8 @@ Status ReadCurrentStore(FileSystem& files, DataDir* dir) {
 }
 
 struct FaultyStore {
-  std::string name;  // Empty if no store is marked as faulty.
+  // The directory name of the store that is marked as faulty, or empty if there is none.
+  std::string name;
   std::string fault{};
   Status disk_error{};  // If not OK, the marker file could not be read.
 };
@@ -259,8 +260,9 @@ Status FindStore(FileSystem& files, DataDir* dir) {
 // Returns true if the member directory uses on-disk format 1 or 2, which only development builds
 // wrote. `names` lists the files in the directory.
 bool HasUnreleasedFormat(FileSystem& files, const std::string& member_dir, const Names& names) {
-  // Read the format from member/member.id, and not from the copy of that file inside the store.
-  // Development builds that upgraded a directory to format 3 left the store's copy at format 2.
+  // Read the format from member/member.id, and not from the copy of that file inside the store. The
+  // copy can be out of date: when a development build upgraded a directory to format 3, it did not
+  // update the copy.
   if (HasFile(names, kMemberIdFile)) {
     return HasOldMemberId(files, member_dir);
   }

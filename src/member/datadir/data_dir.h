@@ -66,10 +66,10 @@ struct DataDir {
   // this field to detect a snapshot installation that a crash interrupted.
   std::optional<raft::EntryId> installed;
   std::string fault;  // Why the store must not be opened. Empty if it may be opened.
-  // True if the store's fault may have been temporary. That is the case if the file store.faulty
-  // describes the store as damaged or unreadable. Startup then verifies the store's files, and uses
-  // the store again if they are intact. False if the store has diverged from the other members,
-  // which checking files cannot detect.
+  // True if the store was marked as damaged or unreadable, a fault that may have been temporary.
+  // Startup then verifies the store's files, and uses the store again if they are intact. False if
+  // the store was marked as diverged from the other members, because intact files do not rule out
+  // divergence.
   bool fault_may_have_passed = false;
   std::unique_ptr<FileLock> lock;
   // Locks the WAL directory, in case two members are given the same --wal-dir.
@@ -82,7 +82,8 @@ struct DataDir {
   // True if the marker file log.incomplete exists. The WAL then lacks entries that this member
   // acknowledged, and the member must not vote.
   bool log_incomplete = false;
-  bool made_by_etcd = false;  // True if etcd created the directory and it has not been taken over.
+  // True if the directory holds etcd's data and has not been converted for Mainstay yet.
+  bool made_by_etcd = false;
   bool in_takeover = false;
 };
 
@@ -122,9 +123,9 @@ Status MarkStoreFaulty(FileSystem& files,
 
 // Durably removes the marker that MarkStoreFaulty() wrote.
 Status UnmarkStoreFaulty(FileSystem& files, const std::string& member_dir);
-// The prefix that marks a fault description as divergence, as in "another state than the
-// majority's". Callers of MarkStoreFaulty() must use this prefix for a store that has diverged.
-// Startup looks for the prefix in the file store.faulty, so it must never change.
+// The file store.faulty holds a description of the store's fault. If the store has diverged from
+// the other members, the description must begin with this prefix ("another state than the
+// majority's"). Startup recognizes a diverged store by the prefix, so the prefix must never change.
 inline constexpr char kDivergedFaultPrefix[] = "another ";
 
 // The conditions that ShrinkFaultyStore() tries to meet.

@@ -46,9 +46,9 @@ class WalLog : public DurableLog {
   }
 
  private:
-  // Preallocates the next WAL segment. This runs on the worker pool, because filling a segment with
-  // zeros is slow. It is first called from Sync() and not from the constructor, so that it does not
-  // slow down startup.
+  // Preallocates the next WAL segment on the worker pool, because filling a segment with zeros is
+  // slow. The constructor does not call this method, to keep startup fast. The first call comes
+  // from Sync().
   void Prepare() {
     if (writer_->wants_next()) {
       // Ignore the result. If the pool is full, the next Sync() submits the job again. If no

@@ -20,8 +20,8 @@ namespace mainstay::server {
 class DurableLog {
  public:
   virtual ~DurableLog() = default;
-  // Appends `entries` in order, and `state` if it is set. An entry whose index already exists
-  // replaces that entry and all later entries. The data is not durable until Sync().
+  // Appends `entries` in order, and `state` if it is set. If a new entry's index is already in the
+  // log, the old entries from that index on are replaced. The data is not durable until Sync().
   virtual Status Append(std::span<const raft::Entry> entries,
                         const std::optional<raft::HardState>& state) = 0;
   // Passes all appended data to the operating system. The data then survives a process crash, but
@@ -39,8 +39,8 @@ class DurableLog {
   // Allows the segments that contain only entries below `index` to be deleted.
   virtual Status Release(Index index) = 0;
   // Returns entries from the index range [from, to), which must have been synced. The result is
-  // limited to `bytes_max` bytes of payload, but always has at least one entry. This is the only
-  // method that any thread may call.
+  // limited to `bytes_max` bytes of payload, but always has at least one entry. Unlike the other
+  // methods, Read() is thread-safe.
   virtual StatusOr<std::vector<raft::Entry>> Read(Index from, Index to, size_t bytes_max) const = 0;
   // Stops background work and syncs.
   virtual Status Close() = 0;

@@ -45,7 +45,7 @@ struct V2Request {
   // For kTranslated: the equivalent v3 entry, an encoded InternalRaftRequest with the same request
   // ID.
   Buffer translation{};
-  // For kClientData, the v2 key that is written. For a delete, the v2 key that is removed.
+  // The v2 key that the request writes or deletes.
   std::string path{};
   // What the request deletes: nothing, the key `path`, or the whole tree below `path`. A
   // conditional DELETE is reported as kNothing, because its condition may have failed.

@@ -128,8 +128,9 @@ Status WriteLastMember(const membership::View& members,
                        Index applied,
                        const Options& options,
                        RecoveredLog& log) {
-  // Count the entries that the store has applied as committed. The commit index in the WAL can be
-  // lower, because the WAL is not synced when only that index changes.
+  // Raise the commit index to the store's applied index, since only committed entries are applied.
+  // The commit index in the WAL can be lower, because the WAL is not synced when only that index
+  // changes.
   const Index commit = std::max(log.hard_state.commit, applied);
   std::erase_if(log.entries, [&](const raft::Entry& entry) { return entry.index > commit; });
   MS_ASSIGN_OR_RETURN(const auto standings, StandingsAfter(members, log.entries));

@@ -26,26 +26,26 @@ inline constexpr char kOriginFile[] = "/origin";
 struct StoredHistory {
   History history;
   // True if this member was restored from a snapshot and has not served clients since. The flag
-  // helps to detect peers that were not restored. A peer that remembers this member serving clients
-  // must belong to the cluster from before the restore.
+  // helps to detect a peer that the operator forgot to restore. Such a peer still lists this member
+  // as having served clients, which contradicts the flag.
   bool unused = false;
 
   friend bool operator==(const StoredHistory&, const StoredHistory&) = default;
 };
 
-// Returns the History record for an initial member of a new, empty cluster. The history ID in the
-// record is still 0. It is assigned later, from HistoryIdOfEntry().
+// Returns the History for an initial member of a new, empty cluster. Its `id` is still 0, and is
+// assigned later from HistoryIdOfEntry().
 History BootstrappedHistory();
 
-// Returns a nonzero history ID (see the top of this file) for a new or restored cluster, by hashing
-// `entry`. Pass the payload of the first Raft entry in which any member publishes its client URLs.
-// All members apply the same entry, so they derive the same ID. Different clusters get different
-// IDs, because the entry contains a member ID and a wall-clock time.
+// Returns the nonzero ID that identifies the data of a new or restored cluster (History::id). The
+// ID is a hash of `entry`, the payload of the first Raft entry in which any member publishes its
+// client URLs. All members apply that same entry, so they derive the same ID. Different clusters
+// get different IDs, because the entry contains a member ID and a wall-clock time.
 uint64_t HistoryIdOfEntry(std::string_view entry);
 
 // Encodes `history` as one line of JSON, for the history file and for the peer protocol.
 std::string HistoryToJson(const History& history);
-// Parses the result of HistoryToJson(), ignoring unknown fields. Returns nullopt if it is
+// Parses the result of HistoryToJson(), ignoring unknown fields. Returns nullopt if `json` is
 // malformed.
 std::optional<History> HistoryFromJson(const Json& json);
 
@@ -57,7 +57,8 @@ StatusOr<std::optional<StoredHistory>> ReadHistory(FileSystem& files,
 // Replaces the history file atomically. The file is durable when this returns OK.
 Status WriteHistory(FileSystem& files, const std::string& member_dir, const StoredHistory& stored);
 
-// Returns the text of kOriginFile, or an empty string if that file is absent or unusable.
+// Returns the text of the file member/origin, in which Mainstay 0.1.0 described where the member's
+// data came from. Returns an empty string if the file is absent or unusable.
 std::string ReadOrigin(FileSystem& files, const std::string& member_dir);
 
 }  // namespace mainstay::server

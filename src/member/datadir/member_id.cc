@@ -31,9 +31,9 @@ StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::
   uint64_t cluster = 0, member = 0, instance = 0;
   words >> std::hex >> label >> cluster >> label >> member >> label >> instance;
   const LogIdentity identity{MemberId(member), ClusterId(cluster), instance};
-  // Report a newer format only if the format number itself is not damaged. To test for damage,
-  // rebuild the line with this version's format number. If the rebuilt line has the checksum that
-  // is stored in the file, then only the number was corrupted.
+  // A format number that is too high means either a newer Mainstay version or a corrupted digit. To
+  // tell them apart, rebuild the line with this version's format number. If the file's checksum
+  // matches the rebuilt line, the digit was corrupted. If not, report the newer format.
   const std::string own = MemberIdText(identity);
   if (newer && !text->ends_with(own.substr(own.rfind(' ')))) {
     return FailedPrecondition(

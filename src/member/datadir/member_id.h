@@ -1,6 +1,6 @@
 // Reads and writes the file member.id, which records the format of a data directory and the member
-// that it belongs to. There is one copy in member/ and one in each store that has been in use.
-// Every WAL segment carries the same identity.
+// that it belongs to. The file is in member/. Each store directory also gets a copy when the member
+// starts using that store. Every WAL segment carries the same member ID and cluster ID.
 //
 // Threads     All functions run on the caller's thread. Those that take a FileSystem do disk I/O.
 // Errors      FailedPrecondition means that the format is newer than this version supports. A copy
@@ -28,7 +28,8 @@ using LogIdentity = wal::Metadata;
 
 // Returns the identity in `dir`/member.id, or nullopt if that file is absent or damaged.
 StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::string& dir);
-// Returns true if the member.id in `dir` is intact and names a format before kDataDirFormat.
+// Returns true if `dir`/member.id is intact and says that the data directory has one of the old
+// formats, 1 or 2.
 bool HasOldMemberId(FileSystem& files, const std::string& dir);
 // Writes `dir`/member.id. The file is durable when this returns.
 Status WriteMemberId(FileSystem& files, const std::string& dir, const LogIdentity& identity);

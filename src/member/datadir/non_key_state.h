@@ -27,7 +27,7 @@ StatusOr<std::unique_ptr<membership::Cluster>> LoadCluster(const backend::Backen
                                                            ClusterId cluster,
                                                            const Options& options,
                                                            const backend::Snapshot* at = nullptr);
-// Loads the leases from `backend`, and attaches each key in `store` that has a lease to its lease.
+// Loads the leases from `backend`, and finds the keys in `store` that are attached to each lease.
 StatusOr<std::unique_ptr<lease::Lessor>> LoadLessor(const backend::Backend& backend,
                                                     const mvcc::Store& store,
                                                     const Options& options,

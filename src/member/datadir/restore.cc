@@ -28,8 +28,10 @@ constexpr Term kFirstTerm{1};
 // The directories that a restore uses.
 struct RestorePaths {
   std::string data_dir;
-  // The final member directory. The last step of the restore creates it by renaming `part`.
+  // The path of <data-dir>/member, which exists only once the restore is complete.
   std::string member;
+  // The temporary directory in which the restore builds the member. The last step renames it to
+  // `member`.
   std::string part;
   std::string wal;  // The directory in which the WAL is written.
   bool own_wal_dir = false;
@@ -162,8 +164,9 @@ Status MakeLog(FileSystem& files,
                const RestorePaths& paths) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<wal::Writer> log,
                       wal::Writer::Create(files, paths.wal, who.ids, paths.log_options));
-  // Record a vote for the first voter in term 1. Every restored member records the same vote, so no
-  // other member can be elected in term 1, the term of the restored entries.
+  // Record that this member has already voted in term 1, the term of the restored entries. Every
+  // restored member records a vote for the same member, the first voter in the configuration. So no
+  // other member can become the leader of that term.
   const raft::HardState state{kFirstTerm, meta.conf_state.voters.front(), meta.index};
   MS_RETURN_IF_ERROR(log->Append(entries, state));
   MS_RETURN_IF_ERROR(log->SaveSnapshot(meta));

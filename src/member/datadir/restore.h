@@ -1,11 +1,12 @@
 // Implements `snapshot restore`, which creates a data directory from a snapshot file. Each member
-// of the new cluster is restored from the same file. When they start, they form that cluster.
+// of the new cluster must be restored from the same file.
 //
-// Role        It imports the snapshot file with the new membership and writes a matching WAL.
+// Role        RestoreMember() imports the snapshot file into a new store, replaces the membership,
+//             and writes a matching WAL.
 // Invariants  I1 No member starts on a directory whose restore was interrupted. The restore can be
 //                run again on that directory.
 //             I2 On success, all files are durable. On failure, they are removed.
-// Threads     It runs on the caller's thread and can take minutes for a large file.
+// Threads     A restore runs on the caller's thread and can take minutes for a large file.
 // Errors      The error texts are etcdutl's. FailedPrecondition means that a target directory is
 //             not empty, and InvalidArgument means that the initial cluster is invalid. Errors in
 //             the file are reported as by snapshot::ImportSnapshotFile().
@@ -36,7 +37,7 @@ struct RestoreOptions {
   // as compacted.
   uint64_t bump_revision = 0;
   // The history ID of the cluster that the snapshot was taken from, or 0 if unknown. A history ID
-  // identifies a cluster's data between restores (see history_file.h).
+  // is a number that identifies a cluster's data, and each restore assigns a new one.
   uint64_t parent_history = 0;
   // Turns authentication off in the restored store, so that a test restore of a backup can read the
   // data without a password.

@@ -1,11 +1,13 @@
-// StoreRegistry owns the backend of the current store and disposes of retired stores. A store is
-// retired when a snapshot replaces it, or when it was built from a snapshot that turned out not to
-// be needed.
+// StoreRegistry owns the backend of the current store, and deletes stores that are no longer
+// needed. A store that is waiting to be deleted is called "retired". A store is retired when a
+// snapshot replaces it. A store that was built from a received snapshot is also retired if Raft
+// rejects that snapshot.
 //
-// Invariants  A retired store stays open and on disk while any view, snapshot or job uses it.
+// Invariants  A retired store stays open and on disk while any reader, snapshot or background job
+//             uses it.
 // Threads     Replace() runs on the apply thread. The other methods are thread-safe.
-// Limits      The number of retired stores is bounded by the rate of incoming snapshots, which are
-//             received one at a time, and by the lifetime of views.
+// Limits      The number of retired stores has no fixed limit. It stays small, because snapshots
+//             are received one at a time and readers eventually finish.
 #pragma once
 
 #include <memory>
@@ -27,8 +29,8 @@ class StoreRegistry {
   struct OpenStore {
     std::string dir;
     std::shared_ptr<backend::Backend> backend;
-    // Set only after the store has been retired (queued for deletion). While a store is in use, the
-    // member owns its mvcc::Store.
+    // The in-memory MVCC state. Null while the store is in use, because the member then owns that
+    // state. Set when the store is queued for deletion, so that remaining readers can finish.
     std::unique_ptr<mvcc::Store> store;
     // The store's leases. Set only after the store has been retired (queued for deletion), so that
     // they are freed together with the store.
@@ -50,7 +52,7 @@ class StoreRegistry {
   // Queues a store for removal by Reap().
   void Retire(OpenStore open_store);
   // Makes Reap() close the store in `dir` without deleting its files, so that an operator can
-  // inspect a damaged store. Only the `dir` of the latest call is kept.
+  // inspect a damaged store. Only one store is spared, so each call overrides the previous one.
   void Keep(std::string dir);
   // Closes and deletes the retired (replaced or unwanted) stores that are no longer in use. The
   // work runs on `pool`. Call this method periodically.
