@@ -155,8 +155,9 @@ StatusOr<membership::View> ClusterAfter(const membership::View& before,
 }
 
 // Checks for keys written through etcd's v2 API, which Mainstay cannot convert. `keys` holds the v2
-// keys from before `entries`, and the function replays the v2 writes and committed v2 deletes on
-// top. If any key remains, `policy` decides between an error and a warning.
+// keys that existed before `entries`. The function adds the keys that `entries` write, and removes
+// the keys that committed entries delete. If any key remains, `policy` decides between an error and
+// a warning.
 Status CheckV2Data(std::set<std::string> keys,
                    std::span<const raft::Entry> entries,
                    Index commit,
@@ -283,13 +284,14 @@ StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
     }
     MS_ASSIGN_OR_RETURN(out.cluster, ClusterAfter(at_snapshot, stored, options));
   }
-  // Look for v2 API keys, which the conversion would lose. For etcd 3.5, check all entries. For
-  // etcd 3.6 and later, check only the unapplied entries, because those versions have already lost
-  // access to older v2 keys.
+  // Look for keys written through etcd's v2 API, which the conversion would lose. For etcd 3.5,
+  // check all entries. etcd 3.6 and later have no v2 API, so their applied v2 keys are already
+  // inaccessible. For those versions, check only the unapplied entries.
   MS_RETURN_IF_ERROR(CheckV2Data(std::move(v2_keys), head.has_storage_version ? pending : entries,
                                  std::max(log.hard_state.commit, applied.index), v2_data));
-  // Compare the membership with the Raft configuration in the WAL's snapshot record. Skip this if
-  // the record lists no voters, as is the case if etcd 3.4 wrote it.
+  // Check the membership against the Raft configuration in the WAL. Skip the check if the WAL has a
+  // snapshot record that lists no voters. etcd 3.4 wrote such records, and they give nothing to
+  // compare with.
   if (log.snapshot.index == Index(0) || !log.snapshot.conf_state.voters.empty()) {
     MS_RETURN_IF_ERROR(CheckMembers(out.cluster, log.snapshot.conf_state, stored));
   }

@@ -1,12 +1,13 @@
 // Reads the data directory of a stopped etcd 3.5, 3.6 or 3.7 and determines the state that etcd
-// itself would recover from it. This is the first step of a takeover (takeover.h).
+// itself would recover from it. This is the first step in converting the directory for Mainstay
+// (takeover.h).
 //
 // Threads     ReadEtcdDir() runs on the caller's thread. It reads the WAL and every bucket of the
 //             database except "key", and changes nothing.
 // Errors      DataLoss means that a file is damaged or that the files do not belong together.
 //             FailedPrecondition is returned for an unsupported etcd version and for v2 data.
-// Limits      It keeps in memory the Raft entries that the database has not applied, and the index
-//             and term of every entry since the last snapshot.
+// Limits      The Raft entries that etcd has not applied are kept in memory. So are the index and
+//             term of every entry since the last snapshot.
 // Sources     etcd, server/etcdserver/bootstrap.go.
 #pragma once
 

@@ -129,16 +129,17 @@ StatusOr<std::vector<raft::Entry>> ReadEtcdEntries(
   Term term_at_base = base.term;
   const RecordVisitor visit = [&](const wal::FrameView& record) -> Status {
     if (record.type == wal::kState) {
-      // If the commit index is past the snapshot `base`, the entries read so far are valid and must
-      // be kept. etcd 3.5 may write the snapshot record after such entries. Reset `term_at_base`,
-      // so that the next branch does not discard the entries when that record is read.
+      // A snapshot record normally discards conflicting entries that precede it (see the next
+      // branch). But etcd 3.5 may write the record late, after valid entries that follow the
+      // snapshot. A commit index beyond the snapshot shows that the entries read so far are valid.
+      // In that case, reset `term_at_base` so that they are kept.
       MS_ASSIGN_OR_RETURN(const raft::HardState state, raft::DecodeHardState(record.data));
       term_at_base = state.commit > base.index ? base.term : term_at_base;
     } else if (record.type == wal::kSnapshot) {
       MS_ASSIGN_OR_RETURN(const raft::SnapshotMeta meta, wal::DecodeSnapshotRecord(record.data));
       if (meta.id() == base && std::exchange(term_at_base, base.term) != base.term) {
-        // Discard the entries read so far. They conflict with this snapshot from the leader,
-        // because the log had a different term at the snapshot's index.
+        // The log had a different term at the snapshot's index, so the leader replaced that log
+        // with this snapshot. Discard the entries read so far, which belong to the replaced log.
         entries.clear();
       }
     }

@@ -105,8 +105,9 @@ bool AdaptEntry(Version version, raft::Entry* entry) {
       static_cast<server::RequestKind>(request.kind) == server::RequestKind::kDowngradeInfoSet &&
       wire::Parse(request.request, &set) && set.enabled() &&
       ParseServerVersion(set.ver()) > version) {
-    // Blank out a downgrade request whose target is newer than the etcd version being exported for.
-    // etcd would refuse to start with such a target.
+    // This entry starts a downgrade to a version newer than `version`, the etcd version that will
+    // run on the exported data. That etcd would refuse to start, so replace the entry with an empty
+    // one.
     entry->data = {};
     return true;
   }
@@ -232,9 +233,9 @@ Status ExportInPlace(FileSystem& files,
   return files.Rename(part, dir.member + server::kExportedDir);
 }
 
-// Moves Mainstay's files into the subdirectory files.mainstay. Also moves snap.etcd and wal.etcd,
-// which hold etcd's original files if this directory was once converted from etcd. A future
-// conversion will need those two names again.
+// Moves Mainstay's files into the subdirectory files.mainstay. If the data directory was once
+// converted from etcd, it also has the directories snap.etcd and wal.etcd with etcd's original
+// files. They are moved too, because converting to Mainstay again would fail while they exist.
 Status PutOwnFilesAside(FileSystem& files,
                         const std::string& member_dir,
                         const std::string& wal_dir) {

@@ -1,13 +1,12 @@
 // Implements `mainstayutl export`, which converts the data of a stopped member into an etcd data
 // directory.
 //
-// Invariants  I1 The result is the same Raft member. It has the same IDs, term and vote, and every
-//                entry after the store's applied index, whether committed or not. It can therefore
-//                rejoin a cluster that kept running.
+// Invariants  I1 The exported member keeps its IDs, its term, its vote and all of its unapplied
+//                Raft entries. It can therefore rejoin a cluster that kept running.
 //             I2 <output>/member appears complete and durable, or not at all.
 //             I3 The contents of the member's own store and WAL do not change.
-//             I4 An in-place export commits with one rename. Mainstay can start before the commit,
-//                etcd can start after FinishExport(), and neither can start in between.
+//             I4 An in-place export takes effect with a single rename. Mainstay can start on the
+//                directory only before that rename, and etcd only after FinishExport().
 // Threads     The functions run on the caller's thread and take time proportional to the store's
 //             size.
 // Errors      DataLoss means that the member is damaged or has lost entries. FailedPrecondition

@@ -12,8 +12,8 @@
 
 namespace mainstay::takeover {
 
-// A subdirectory of the WAL directory. The converted WAL, which has a single segment, stays here
-// until SwapLogs() moves it into place.
+// The subdirectory of the WAL directory in which a conversion between etcd and Mainstay writes the
+// new WAL. The new WAL has a single segment, which stays here until SwapLogs() moves it into place.
 inline constexpr char kWaitingLogDir[] = "/wal.part";
 
 // Moves `name`, which begins with a slash, from directory `from` to directory `to`, and syncs both
@@ -22,11 +22,11 @@ Status MoveDurably(FileSystem& files,
                    const std::string& name,
                    const std::string& from,
                    const std::string& to);
-// Returns the member and cluster IDs in the converted WAL. Works both before and after SwapLogs()
-// has moved that WAL into place.
+// Returns the member and cluster IDs in the new WAL that a conversion between etcd and Mainstay
+// wrote. Works both before and after SwapLogs() has moved the new WAL into place.
 StatusOr<wal::Metadata> IdentityOfNewLog(FileSystem& files, const std::string& wal_dir);
-// Replaces the WAL in `wal_dir` with the converted WAL from the subdirectory kWaitingLogDir. The
-// old segments are moved to the directory `kept`.
+// Replaces the WAL in `wal_dir` with the new WAL in the subdirectory kWaitingLogDir. The old
+// segments are moved to the directory `kept`.
 Status SwapLogs(FileSystem& files, const std::string& wal_dir, const std::string& kept);
 
 }  // namespace mainstay::takeover

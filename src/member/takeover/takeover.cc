@@ -74,16 +74,18 @@ class Takeover {
     MS_ASSIGN_OR_RETURN(const auto lock, files_.Lock(dir_.member + server::kLockFile));
     MS_ASSIGN_OR_RETURN(const bool committed, IsCommitted());
     if (!committed) {
-      return absl::OkStatus();  // Another process has already finished the takeover.
+      // No files are waiting to be moved into place. Another process must have finished the
+      // conversion before this process got the lock.
+      return absl::OkStatus();
     }
     MS_RETURN_IF_ERROR(files_.SyncDir(dir_.member));
     MS_RETURN_IF_ERROR(CheckWalDir());
     MS_ASSIGN_OR_RETURN(const bool guard_waits,
                         CheckExists(files_, new_member_ + server::kSnapDir));
     if (guard_waits) {
-      // Create `snap` as a regular file, which keeps etcd from starting, by moving the prepared
-      // file into place. First remove any directory of that name. Such a directory exists if
-      // someone tried to start etcd after Convert().
+      // Move the regular file `snap` into member/, where it keeps etcd from starting. First remove
+      // any directory of that name. etcd creates such a directory if someone tries to start it
+      // after Convert().
       MS_RETURN_IF_ERROR(files_.RemoveTree(snap_));
       MS_RETURN_IF_ERROR(MoveDurably(files_, server::kSnapDir, new_member_, dir_.member));
     }
@@ -102,7 +104,8 @@ class Takeover {
 
  private:
   // Locks etcd's database, and fails at once if etcd is running. Waiting for the lock would be
-  // dangerous, because the directory would then be converted unexpectedly at etcd's next restart.
+  // dangerous. This process would get the lock whenever etcd next restarts, and would convert the
+  // directory when nobody expects it.
   StatusOr<std::unique_ptr<FileLock>> LockOutEtcd() {
     const std::string database = snap_ + kEtcdDatabase;
     // Check that the file exists, because Lock() would create it.
@@ -143,8 +146,9 @@ class Takeover {
     return absl::OkStatus();
   }
 
-  // Removes the files that a failed or interrupted Convert() left behind. CheckNothingIsKept() must
-  // have succeeded first. Otherwise this could delete etcd's WAL segments from `kept_log_`.
+  // Removes the files that a failed or interrupted Convert() left behind. Call CheckNothingIsKept()
+  // first. It ensures that `kept_log_`, which this function deletes, holds none of etcd's WAL
+  // segments.
   Status Clear() {
     for (const std::string& path : {fence_, kept_log_, new_log_, new_member_}) {
       MS_RETURN_IF_ERROR(files_.RemoveTree(path));
@@ -242,10 +246,11 @@ class Takeover {
     }
   }
 
-  // Checks that the WAL directory is as Convert() left it, in case a later process resumes the
-  // takeover. Two things can have gone wrong:
-  //   - The later process has a different --wal-dir, so the WAL's member or cluster ID differs.
-  //   - Someone removed `fence_`, the directory that blocks etcd, and etcd may have run since.
+  // Checks that the WAL directory is still as Convert() left it. After a crash, a new process
+  // finishes the conversion, and two things may have changed in between:
+  //   - --wal-dir names a different directory. The WAL's member or cluster ID then differs.
+  //   - Someone removed `fence_`, the directory that keeps etcd from starting. etcd may have run
+  //     since then.
   Status CheckWalDir() {
     const bool id_is_moved = !files_.Exists(new_member_ + server::kMemberIdFile);
     MS_ASSIGN_OR_RETURN(const auto own,

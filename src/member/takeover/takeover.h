@@ -1,20 +1,22 @@
 // Converts the data directory of a stopped etcd member, in place, into the data directory of the
-// same member under Mainstay.
+// same member under Mainstay. This conversion is called a takeover.
 //
 // Role        The takeover runs before the member boots. It builds a store and a WAL next to etcd's
-//             files, and then renames etcd's snap directory. That rename is the point of no return,
-//             and is called "the commit" below. The member then applies the WAL entries that etcd's
-//             database did not contain.
+//             files, and then renames etcd's snap directory. That rename is the point of no return.
+//             When the member boots, it applies the WAL entries that etcd had not applied yet.
 // Invariants  I1 etcd's database, snapshots and WAL segments are moved, but never changed or
 //                deleted.
-//             I2 Nothing takes effect before the commit. A failure removes the new files. After a
-//                crash the takeover starts over, because etcd may have run in between.
-//             I3 From just before the commit onward, etcd cannot start on the directory.
-//             I4 Only renames remain after the commit, and the next startup completes them.
-// Threads     It runs on the caller's thread and takes time proportional to the database's size.
+//             I2 Before the point of no return, a failure removes the new files. After a crash, the
+//                takeover starts over, because etcd may have run in between.
+//             I3 From just before the point of no return, etcd cannot start on the directory.
+//             I4 After the point of no return, files only need to be moved into place. If a crash
+//                interrupts the moves, the next startup completes them.
+// Threads     The takeover runs on the caller's thread and takes time proportional to the
+//             database's size.
 // Errors      FailedPrecondition carries a message for the operator. Unavailable means that another
 //             Mainstay process is finishing the takeover.
-// Limits      It needs the memory listed in etcd_dir.h plus that of a member running on this store.
+// Limits      The takeover needs as much memory as a running member, plus the memory for etcd's
+//             unapplied Raft entries (see etcd_dir.h).
 // Sources     docs/migration/takeover.md, and "Takeover" in docs/internals/on-disk-format.md.
 #pragma once
 
@@ -30,9 +32,10 @@
 
 namespace mainstay::takeover {
 
-// The subdirectories in which etcd's original files are preserved after the conversion. The first
-// is inside member/, and the second is inside the WAL directory.
+// The subdirectory of member/ that preserves etcd's original snap directory after the data
+// directory is converted for Mainstay.
 inline constexpr char kKeptSnapDir[] = "/snap.etcd";
+// The subdirectory of the WAL directory that preserves etcd's original WAL segments.
 inline constexpr char kKeptLogDir[] = "/wal.etcd";
 // The name of an empty directory that is placed among the WAL segments to keep etcd from starting.
 // etcd mistakes the directory for its newest segment, fails to read it, and exits.
