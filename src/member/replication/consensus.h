@@ -38,10 +38,11 @@ class Consensus {
   // See PendingProposals.
   virtual void ProposeConfChange(raft::ConfChange change, Responder responder) = 0;
   // Moves leadership to `to` (Raft thesis 3.10), and replies with kOk once that member is the
-  // leader. If `to` is kNoMember, the most up-to-date connected voter is chosen, and the call fails
-  // with kUnhealthy if there is none. A follower can only request leadership for itself, and
-  // otherwise gets kNotLeader. Fails with kBadLeaderTransferee if `to` is not a voter, and with
-  // kLeaderTransferTimeout if the transfer is abandoned or `timeout` expires. See LeaderTransfers.
+  // leader. If `to` is kNoMember, the most up-to-date connected voter is chosen. Errors:
+  //   - kNotLeader: this member is a follower, and may request leadership only for itself.
+  //   - kUnhealthy: `to` is kNoMember, and no other voter is connected.
+  //   - kBadLeaderTransferee: `to` is not a voter.
+  //   - kLeaderTransferTimeout: Raft abandoned the transfer, or `timeout` expired.
   virtual void TransferLeadership(MemberId to,
                                   std::chrono::nanoseconds timeout,
                                   Responder responder) = 0;

@@ -110,12 +110,12 @@ void PendingProposals::Await(PendingProposal& proposal) {
 std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry) {
   const bool opens_term = std::exchange(last_committed_term_, entry.term) != entry.term;
   if (entry.data.empty()) {
-    // If the leader dropped a configuration change, propose this member's pending change again at
-    // the next tick. A leader drops a change while an earlier change is unapplied, and appends an
-    // empty entry instead. So an empty entry that is not the first of its term signals a drop.
-    // (etcd does not retry, and the client times out.)
+    // A leader drops a configuration change if an earlier change is still unapplied, and appends an
+    // empty entry in its place. So an empty entry that is not the first of its term means that a
+    // change was dropped. If this member has an uncommitted change, propose it again at the next
+    // tick. (etcd does not retry, and the client times out.)
     //
-    // The dropped change may have been another member's. This member's change is then proposed
+    // The dropped change may have come from another member. This member's change is then proposed
     // twice, which is harmless because the second copy has no effect.
     repeat_conf_change_ = repeat_conf_change_ || (!opens_term && !conf_changes_.empty());
     return std::nullopt;
@@ -137,9 +137,9 @@ std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry) {
 void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
   FailLostWithLeader(now);
   std::vector<Waiter> expired;
-  // Fail the requests whose deadline has passed. If there has been no leader for two election
-  // timeouts, fail all requests. The wait is this long because these requests are already proposed,
-  // and may still commit after an election.
+  // Fail the proposed requests whose deadline has passed. If there has been no leader for two
+  // election timeouts, fail all proposed requests. Do not give up sooner, because a proposed
+  // request may still commit after an election.
   if (leaderless >= 2 * c_.options.election_timeout) {
     waiters_.TakeAll(&expired);
   } else {
@@ -169,11 +169,11 @@ void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
 // Fails the requests that were probably lost in a leader change, so that their clients do not wait
 // for the full timeout.
 //
-// A proposal that was forwarded to the old leader can be dropped without notice. A proposal that
-// survives commits before the first entry of the new term. So this function waits until an entry of
-// the new term has committed and an election timeout has passed. It then fails the remaining
-// requests from before the leader change. The error is a timeout, because a request could still be
-// applied.
+// The old leader may have dropped a forwarded proposal without notice. Any proposal that was not
+// dropped is committed before the first entry of the new term. So this function waits until an
+// entry of the new term is committed and an election timeout has passed. It then fails the requests
+// from before the leader change that are still waiting. The error is a timeout, because their
+// outcome is not certain.
 void PendingProposals::FailLostWithLeader(MonoTime now) {
   const Leadership& leadership = c_.shared.leadership;
   if (!unsettled_leader_since_ || !leadership.has_leader() ||

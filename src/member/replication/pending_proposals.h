@@ -1,18 +1,19 @@
 // PendingProposals tracks each proposal from its arrival until its Raft entry commits. A proposal
-// passes through three stages. Another thread puts it into the inbox. The raft thread then "holds"
-// it in a list until the Raft core accepts it. Finally it waits for its commit in a table that is
-// keyed by request ID.
+// passes through three containers:
+//   1. `inbox_`, into which any thread can put it.
+//   2. `held_`, where it stays until the Raft core accepts it.
+//   3. `waiters_`, where its request waits for the entry to commit.
 //
 // Invariants  I1 Proposals reach the Raft core in the order in which they arrived.
-//             I2 This class replies only to requests that fail. When an entry commits, its waiter
+//             I2 This class replies only to requests that fail. When an entry commits, the request
 //                is passed to the applier, which replies.
 // Threads     Any thread may call Submit() and inbox_size(). The other methods run on the raft
 //             thread.
 // Errors      kTooManyRequests, kNotLeader, kNoLeader and kContextDeadlineExceeded mean that the
 //             request was never proposed. After kTimeout, kTimeoutDueToLeaderFail or
 //             kTimeoutDueToConnectionLost, the request may still be applied.
-// Limits      The inbox holds kProposalsPendingMax proposals. At most 4,096 proposals or 64 MiB are
-//             held for other members.
+// Limits      The inbox takes at most kProposalsPendingMax proposals. Proposals that other members
+//             forward are buffered while there is no leader, up to 4,096 proposals or 64 MiB.
 #pragma once
 
 #include <chrono>
@@ -65,8 +66,8 @@ class PendingProposals {
     MonoTime deadline;
   };
 
-  // Fails, with kNotLeader, the proposals in `held_` that require this member to lead a term that
-  // it does not lead (see PendingProposal::only_term).
+  // Checks each proposal in `held_` that has `only_term` set. If this member is not the leader of
+  // that term, the proposal fails with kNotLeader.
   void RefuseFenced();
   // Called when the Raft core has accepted `proposal`. Moves the proposal's waiting request into
   // `waiters_`, where it stays until the entry commits.

@@ -48,7 +48,7 @@ void PendingReads::RequestReadIndexes() {
 void PendingReads::OnResult(const raft::ReadResult& result) {
   const auto found = groups_.find(result.token);
   if (found == groups_.end()) {
-    return;  // All reads of the group have already timed out.
+    return;  // All reads that waited for this ReadIndex result have already timed out.
   }
   Group& group = found->second;
   if (result.outcome == raft::ReadOutcome::kNoLeader) {

@@ -98,9 +98,9 @@ ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
   header.username = proposal.info.username;
   header.auth_revision = proposal.info.auth_revision;
   // Enforce --max-request-bytes before Mainstay's extra header fields are added, so that the limit
-  // admits the same requests as in etcd. Requests from `mainstayctl migrate` are exempt, because
-  // they wrap puts that may already have the maximum size. Only the gRPC message limit applies to
-  // them.
+  // admits the same requests as in etcd. Requests from `mainstayctl migrate` are exempt. They carry
+  // key-values copied from another cluster, and one such key-value may already be as large as the
+  // limit.
   if (EncodedEntrySize(header, out.waiter.kind, proposal.request.view()) >
           p_.options.max_request_bytes &&
       proposal.kind != RequestKind::kMigrate) {

@@ -14,9 +14,9 @@ namespace {
 // when the whole process is paused. Running the missed ticks at once would expire Raft's election
 // timer before any heartbeat could arrive.
 constexpr int kRaftTicksLateMax = 1;
-// The most requests and messages that may be waiting for cost() to rate RunOnce() as cheap. A cheap
-// RunOnce() takes a few microseconds, so the thread that queued the work may run it instead of
-// waking the raft thread.
+// cost() reports RunOnce() as cheap if at most this many requests and messages are waiting.
+// RunOnce() then takes only a few microseconds. So the thread that queued the work may call
+// RunOnce() itself instead of waking the raft thread.
 constexpr size_t kShortMax = 8;
 
 size_t EntryBytesOf(const raft::Message& message) {
@@ -212,8 +212,8 @@ bool RaftDriver::PollPersisted() {
 
 bool RaftDriver::PollApplied() {
   bool any = conf_requests_.Drain([this](const ConfRequest& request) {
-    // Stop serving linearizable reads without ReadIndex. That shortcut is safe only for a sole
-    // voter, and this change may add a second voter.
+    // Make linearizable reads use ReadIndex again. A leader that is the only voter may skip
+    // ReadIndex, but this configuration change may add a second voter.
     c_.shared.leadership.SetSoleVoterFrom(Index(0));
     // An error is ignored here, because the applier detects and reports an invalid change itself.
     if (auto state = c_.core.ApplyConfChange(request.index, request.change); state.ok()) {
@@ -231,9 +231,10 @@ bool RaftDriver::PollApplied() {
     if (was_recovering && !c_.core.recovering()) {
       c_.shared.repair.Advance(RepairEvent::kLogCaughtUp);
     }
-    // Retry starting an election, because the applier may just have applied a configuration change.
-    // Raft refuses to campaign while a committed configuration change is unapplied, which is the
-    // case at a member's first startup.
+    // Try again to start an election early. Raft refuses to campaign while a committed
+    // configuration change is unapplied, and the applier may just have applied the last such
+    // change. This matters at a member's first startup, when the Raft log begins with configuration
+    // changes.
     CampaignIfAlone();
     MaybeShortenElectionTimeout();
     any = true;
@@ -319,10 +320,10 @@ void RaftDriver::HandleOutput(raft::Output output) {
   if (c_.shared.fatal.raised()) {
     return;
   }
-  // Publish the new commit index to this member's other threads before sending any message.
-  // Followers that learn the index may apply the entries and respond to clients before this member
-  // does. Code such as lease renewal must then see that this member's applied index lags its commit
-  // index.
+  // Publish the new commit index to this member's other threads before sending it to followers. A
+  // follower may apply the new entries and respond to a client at once. That client's next request
+  // may be a lease renewal on this member. The renewal compares the commit index with the applied
+  // index, to detect that this member's state is not up to date yet.
   c_.shared.commit_index.store(c_.core.commit_index().value(), std::memory_order_release);
   if (output.soft_state) {
     HandleSoftState(*output.soft_state);
@@ -404,9 +405,9 @@ void RaftDriver::HandlePersist(raft::Output& output) {
   // the next write that needs a sync, or until the next tick.
   wal_is_behind_ = !output.must_sync;
   if (output.must_sync) {
-    // Publish the current load. WalTask::cost() uses it to decide whether the calling thread may do
-    // the sync itself instead of waking the wal thread. `proposals_` counts only proposals made on
-    // this member, so use the number of entries if that is larger.
+    // Publish the number of writes in flight. If there is only one, WalTask::cost() lets this
+    // thread sync the WAL itself instead of waking the wal thread. `proposals_` omits writes that
+    // other members proposed, so use the number of new entries if that is larger.
     c_.shared.proposals_waiting.store(std::max(proposals_.size(), entries));
     c_.shared.wal.Wake();
   }

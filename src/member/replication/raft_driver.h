@@ -90,7 +90,8 @@ class RaftDriver : public Task {
   void Report(PeerReport report);
   // Returns true if a WAL sync has been outstanding for an election timeout.
   bool disk_stalled() const { return disk_stalled_.load(); }
-  // Fails all waiting requests with `error`. REQUIRES: no thread runs this task any more.
+  // Fails all waiting requests with `error`. REQUIRES: the raft thread has stopped, and RunOnce()
+  // is no longer called.
   void FailAll(Error error);
 
  private:
@@ -164,8 +165,8 @@ class RaftDriver : public Task {
   // need no sync are left in the queue until the next tick.
   bool wal_is_behind_ = false;
   bool seen_leader_ = false;  // True once any leader has been known since startup.
-  // Requests to read entries from the WAL that could not start because the worker pool was full.
-  // They are retried at the next tick.
+  // WAL reads that could not start because the worker pool was full. They are retried at the next
+  // tick.
   std::vector<raft::LogRequest> log_reads_refused_;
 };
 

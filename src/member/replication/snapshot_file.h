@@ -1,13 +1,13 @@
 // Converts a member's complete state to a snapshot in etcd's database format, and builds a new
-// store from a received snapshot. This code is used by the Snapshot RPC, and to catch up followers
-// that lag too far behind.
+// store from a received snapshot. This code serves the Snapshot RPC, and catches up followers that
+// lag too far behind.
 //
-// Threads     All functions run on the caller's thread, normally a background (bg-N) thread. They
-//             do disk I/O and take time proportional to the size of the state.
+// Threads     All functions run on the caller's thread, normally a background thread. They do disk
+//             I/O and take time proportional to the size of the state.
 // Errors      Disk errors and the errors of store/snapshot/import.h are passed on. DataLoss means
 //             that the snapshot data does not match its Raft message.
-// Limits      Only one batch of data is in memory at a time. A prepared store also holds its key
-//             index.
+// Limits      Snapshot data is streamed, so only a small part is in memory at a time. The key index
+//             of a newly built store is entirely in memory.
 #pragma once
 
 #include <functional>
@@ -34,14 +34,15 @@
 
 namespace mainstay::server {
 
-// Returns a stream that produces a snapshot file of `state`. The bytes are generated on demand, as
-// the stream is read. This call scans the store, and `control` can cancel the scan. The signature
-// matches rpc::SnapshotOpener.
+// Returns a stream that produces a snapshot file of `state`. The bytes are generated as the stream
+// is read. This call first scans the store to compute the file's size, and `control` can cancel
+// that scan.
 StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state,
                                                    const WorkControl& control = {});
 // Like OpenSnapshot(), but returns one stream for each snapshot format that a peer may accept:
 // etcd's database file and Mainstay's own format. The streams call `on_read` before each read, and
-// fail the read if it returns an error. They keep a copy of `on_read` until they are destroyed.
+// an error from `on_read` fails the read. Objects that `on_read` captures stay alive until the
+// streams are destroyed.
 StatusOr<transport::SnapshotSource> OpenSnapshotForPeer(PinnedState state,
                                                        const WorkControl& control,
                                                        const std::function<Status()>& on_read);

@@ -139,12 +139,12 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
   return absl::OkStatus();
 }
 
-// Frees disk space for the store that is being built from the snapshot, and checks that `bytes`
-// more can be written. Space is freed by truncating the old store if it is marked as faulty.
-// Truncation has two goals:
-//   - The disk has space for `bytes` plus a quarter of the new store, which will grow once in use.
-//   - Both stores together are at most 1.5 times the faulty store's original size. This goal never
-//     shrinks the faulty store below kFaultyBytesKept.
+// Checks that `bytes` more can be written to the new store that is being built from the snapshot.
+// If a damaged or diverged old store is still on disk, this function first truncates its files
+// until two conditions hold:
+//   - The free space is at least `bytes` plus a quarter of the new store's size, to allow growth.
+//   - Both stores together take at most 1.5 times the old store's original size. However, the old
+//     store is not cut below kFaultyBytesKept just to meet this second condition.
 Status SnapshotReceiver::EnsureFreeSpace(uint64_t bytes) {
   const std::string& member_dir = p_.prepare.member_dir;
   const std::string in_use = p_.shared.repair.apply_stopped() ? "" : p_.stores.dir();
@@ -158,9 +158,9 @@ Status SnapshotReceiver::EnsureFreeSpace(uint64_t bytes) {
     MS_LOG(kWarn, "failed to delete files of the faulty store").Error(Message(kept.status()));
   }
   faulty_bytes_ = std::max(faulty_bytes_, kept.value_or(0));
-  // Skip the free-space check while the store being built is still small. A small store takes
-  // little space away from the WAL. Also, replacing a large store with a small one may be the only
-  // way to free a full disk.
+  // Skip the free-space check while the new store is still small. The check exists to keep space
+  // free for the WAL, and a small store hardly affects that. Also, replacing a large store with a
+  // small one may be the only way to recover from a full disk.
   return stored_bytes_ < kSpaceCheckBytes ? absl::OkStatus()
                                          : CheckFreeSpace(p_.prepare.files, member_dir, bytes);
 }

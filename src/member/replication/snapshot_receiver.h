@@ -1,15 +1,17 @@
 // SnapshotReceiver builds a new store next to the current store while a snapshot arrives from
 // another member. RaftDriver then decides whether the new store replaces the current store.
 //
-// Threads     Begin() and the returned sinks run on the peer thread. Any thread may call busy().
-//             Disk work runs on the pool, and no pool job waits for the network.
-// Errors      Errors go to the sink's `done` callback. The leader then sends another snapshot.
-// Limits      One snapshot is received at a time. Further snapshots are rejected with Unavailable
-//             until RaftDriver has installed or discarded it. The exception is a stalled transfer:
-//             if fewer than kProgressBytes arrived within kSilenceMax, and this member's disk is
-//             not the cause, a new snapshot replaces the stalled one.
-//             A snapshot never uses the free space that the WAL needs. If space is short, files of
-//             a faulty store are deleted. If that is not enough, the snapshot is rejected.
+// Threads     The peer network thread calls Begin(), and writes the snapshot's data to the
+//             SnapshotSink that Begin() returns. Any thread may call busy(). Disk work runs on the
+//             worker pool and never waits for the network.
+// Errors      Errors are passed to the SnapshotSink's `done` callback. The leader then sends
+//             another snapshot.
+// Limits      One snapshot is handled at a time, and further snapshots are rejected with
+//             Unavailable. However, a new snapshot may replace a transfer that the network has
+//             stalled (fewer than kProgressBytes within kSilenceMax).
+//             A snapshot never uses the free space that the WAL needs. If space is short, the files
+//             of a damaged or diverged old store are truncated. If that is not enough, the snapshot
+//             is rejected.
 #pragma once
 
 #include <atomic>
@@ -45,14 +47,14 @@ class SnapshotReceiver {
     SharedState& shared;
     RaftDriver& driver;
     StoreRegistry& stores;
-    // Vets a snapshot that the member `from` has sent. Returns an error if the snapshot must not
+    // Checks a snapshot that the member `from` has sent. Returns an error if the snapshot must not
     // replace the current store.
     std::function<Status(MemberId from, Index index, int64_t revision)> admit;
   };
   explicit SnapshotReceiver(Params params) : p_(std::move(params)) {}
 
-  // Starts receiving the snapshot that `message` describes, and returns the sink for its data.
-  // Returns Unavailable if another snapshot is in progress.
+  // Starts receiving the snapshot that `message` describes. Returns the object to which the
+  // transport writes the snapshot's data. Returns Unavailable if another snapshot is in progress.
   StatusOr<std::unique_ptr<transport::SnapshotSink>> Begin(raft::Message message,
                                                         transport::SnapshotFormat form);
   // Returns true while a snapshot is being received or loaded.
@@ -88,8 +90,9 @@ class SnapshotReceiver {
   std::atomic<bool> loading_{false};
   // ---- Used only by jobs on the worker pool. They hold `mu_` during disk I/O.
   Mutex mu_;
-  // Bytes imported since `heard_at_` was last updated. The transfer counts as making progress each
-  // time this reaches kProgressBytes.
+  // Bytes imported since progress was last recorded. Each time this count reaches kProgressBytes,
+  // it is reset and `heard_at_` is set to the current time, which shows that the transfer has not
+  // stalled.
   uint64_t fed_bytes_ ABSL_GUARDED_BY(mu_) = 0;
   // Bytes of the current snapshot imported so far.
   uint64_t stored_bytes_ ABSL_GUARDED_BY(mu_) = 0;

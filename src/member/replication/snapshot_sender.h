@@ -1,17 +1,18 @@
 // SnapshotSender creates snapshots for followers that need Raft entries which are no longer in the
-// WAL. After installing a snapshot, a follower needs the entries that follow it. SnapshotSender
-// therefore also keeps that part of the WAL from being deleted until the follower has caught up.
+// WAL. After installing a snapshot, a follower needs the entries that come after the snapshot.
+// SnapshotSender therefore also keeps those entries in the WAL until the follower has caught up.
 //
-// Role        RaftDriver requests a snapshot. The sender pins the current state, computes the
-//             snapshot's size on the pool, and hands the snapshot to RaftDriver. The snapshot's
-//             bytes are generated while the transport sends them.
+// Role        RaftDriver requests a snapshot. A background job takes a consistent view of the
+//             current state, computes the snapshot's size, and hands the snapshot to RaftDriver.
+//             The snapshot's bytes are generated while the transport sends them.
 // Invariants  I1 Each follower gets its own snapshot, whose configuration includes that follower.
 //             I2 Each Request() leads to a call of SnapshotTraffic::Send() or to a failure report.
 //             I3 After a failure, the follower is retried with exponential backoff.
 // Threads     Request() runs on the raft thread and HoldFrom() on the timer thread. The other
-//             methods are thread-safe. Jobs run on background (bg-N) threads.
-// Limits      One snapshot is prepared at a time. The WAL is retained within the bounds in Limits.
-//             A follower that has not caught up by then needs a new snapshot.
+//             methods are thread-safe.
+// Limits      One snapshot is prepared at a time. SnapshotSender::Limits bounds how long WAL
+//             entries are kept for a follower. A follower that exceeds those bounds needs a new
+//             snapshot.
 // Sources     etcd keeps its Raft log for 30 s after a snapshot was sent.
 #pragma once
 
@@ -38,14 +39,15 @@ namespace mainstay::server {
 class SnapshotSender {
  public:
   struct Limits {
-    // Old WAL entries are kept for a follower that is catching up from a snapshot, but only while
-    // the follower makes progress. These two fields limit the time without progress. `stalled_max`
-    // applies while the snapshot is being sent, and `after_sent` applies afterwards.
+    // Old WAL entries are kept for a follower that is being sent a snapshot. They are released if
+    // the transfer makes no progress for this long.
     std::chrono::nanoseconds stalled_max = std::chrono::hours(1);
+    // After a follower has received its snapshot, old WAL entries are kept until it has caught up.
+    // They are released if the follower makes no progress for this long.
     std::chrono::nanoseconds after_sent = std::chrono::seconds(30);
-    // Limits on how much the WAL may grow while old entries are kept for a follower that was sent a
-    // snapshot. The allowed growth is `log_bytes_min` plus four times the snapshot's size. It is
-    // capped at `log_bytes_max` or the snapshot's size, whichever is larger.
+    // Old WAL entries that are kept for a follower are released once the WAL has grown, since the
+    // follower's snapshot was taken, by this many bytes:
+    //   min(log_bytes_min + 4 * snapshot size, max(log_bytes_max, snapshot size))
     uint64_t log_bytes_min = 256 << 20;
     uint64_t log_bytes_max = uint64_t{4} << 30;
     std::chrono::nanoseconds retry_min = std::chrono::seconds(1);

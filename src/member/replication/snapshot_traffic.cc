@@ -32,9 +32,9 @@ bool SnapshotTraffic::RunOutgoing(Index applied) {
   return early_.size() < waiting;
 }
 
-// Sends a snapshot directly through the transport, bypassing the Raft core. This is for a peer that
-// must replace a damaged or diverged store (see member/repair/store_repair.h). The peer's Raft log
-// is intact, so the core sees no reason to send a snapshot.
+// Sends a snapshot to a peer that must replace its damaged or diverged store (see
+// member/repair/store_repair.h). The peer's Raft log is intact, so the Raft core would never send
+// it a snapshot. This function therefore bypasses the core and uses the transport directly.
 void SnapshotTraffic::SendOutsideRaft(OutgoingSnapshot snapshot) {
   raft::Message message;
   message.type = raft::MessageType::kSnap;
@@ -146,9 +146,9 @@ void SnapshotTraffic::OnPersisted(uint64_t seq) {
   }
 }
 
-// Starts replacing this member's damaged or diverged store with the store built from `incoming`.
-// This is for snapshots that the Raft core ignored, because the Raft log is not behind. Returns
-// true if the replacement has started. Returns false in these cases:
+// Starts replacing this member's damaged or diverged store with the store built from the snapshot
+// `incoming`. The Raft core has ignored that snapshot, because this member's Raft log is not
+// behind. Returns true if the replacement has started. Returns false in these cases:
 //   - The applier is not waiting for a new store.
 //   - Another snapshot is being installed.
 //   - The snapshot does not match the Raft log (see raft::Core::FitsStore()).

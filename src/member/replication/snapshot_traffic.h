@@ -4,8 +4,8 @@
 //
 // Role        Outgoing snapshots pass from SnapshotSender to the transport. Incoming snapshots pass
 //             from SnapshotReceiver to the wal thread and then to the apply thread.
-// Invariants  I1 Every kSnap message from the core has its snapshot data, and every snapshot that
-//                the core accepts has its prepared store.
+// Invariants  I1 When the core sends a snapshot message, this class has the data to send with it.
+//                When the core accepts a snapshot, this class has the store that was built from it.
 //             I2 The applier gets a store only after the wal thread has made it the current store
 //                on disk.
 // Threads     Any thread may call Send() and Install(). The other methods run on the raft thread.
@@ -34,7 +34,8 @@ struct FollowerProgress {
   std::atomic<uint64_t> log_from{0};
   std::atomic<uint64_t> snapshot_bytes{0};
   std::atomic<bool> in_flight{true};  // True while the snapshot is still being prepared or sent.
-  // When the follower last received snapshot data or acknowledged later entries.
+  // The last time at which the follower received snapshot data, or acknowledged entries that come
+  // after the snapshot.
   std::atomic<MonoTime> progress_at{MonoTime{0}};
 };
 
@@ -61,8 +62,8 @@ class SnapshotTraffic {
   //
   // Queues a snapshot for the next RunOutgoing().
   void Send(OutgoingSnapshot snapshot) { outgoing_.Post(std::move(snapshot)); }
-  // Passes the queued snapshots to the Raft core for sending. `applied` is the applied index that
-  // the core has been told so far. A snapshot with a higher index stays queued. Returns true if any
+  // Passes the queued snapshots to the Raft core for sending. `applied` is the last applied index
+  // that was reported to the core. A snapshot with a higher index stays queued. Returns true if any
   // snapshot left the queue.
   bool RunOutgoing(Index applied);
   // Removes each kSnap message from `messages` and sends it together with its snapshot data.
@@ -83,9 +84,9 @@ class SnapshotTraffic {
   void Install(IncomingSnapshot snapshot) { incoming_.Post(std::move(snapshot)); }
   // Passes the queued snapshots to the Raft core. Returns true if there were any.
   bool RunIncoming();
-  // Called when the Raft core has accepted a received snapshot. Returns the WalItem::Install that
-  // tells the wal thread to install the snapshot. The caller must put it into the WalItem with
-  // sequence number `seq`.
+  // Called when the Raft core has accepted a received snapshot. Returns the instruction that makes
+  // the wal thread install the snapshot. The caller must attach the instruction to the WAL write
+  // (WalItem) whose sequence number is `seq`.
   WalItem::Install OnAccepted(const raft::SnapshotMeta& meta, uint64_t seq);
   // Called when the wal thread has persisted all WalItems up to sequence number `seq`. If any of
   // those items installed a snapshot, this method hands the snapshot's store to the applier.
@@ -126,7 +127,9 @@ class SnapshotTraffic {
   // The received snapshot that is replacing this member's damaged or diverged store. It is set from
   // SwitchStore() until FinishSwitch(). Unlike a normal Raft snapshot, it leaves the WAL unchanged.
   std::optional<IncomingSnapshot> switching_;
-  uint64_t installs_sent_ = 0;  // Number of stores passed to the applier.
+  // The number of received snapshots that were passed to the applier. While it exceeds
+  // SharedState::installs, the applier is still installing one.
+  uint64_t installs_sent_ = 0;
 };
 
 }  // namespace mainstay::server

@@ -8,9 +8,9 @@
 namespace mainstay::server {
 namespace {
 
-// The longest WAL queue that cost() still treats as a single client write. The limit is 2 because
-// the queue usually also holds the previous write's commit index update. That update needs no sync,
-// so it stays queued until the next write.
+// cost() treats the load as a single client write if at most this many items are queued for the
+// WAL. One item is the write itself. The other is usually the commit index update for the previous
+// write, which needs no sync and was therefore left in the queue.
 constexpr size_t kFewItems = 2;
 
 }  // namespace
@@ -23,7 +23,8 @@ Status WalTask::Write(const WalItem& item, bool* must_sync) {
     p_.shared.repair.Advance(RepairEvent::kStoreSwitched);
     p_.shared.raft.Wake();
   } else if (item.install) {
-    MS_CHECK(item.hard_state);  // Accepting a snapshot always advances the commit index.
+    // Accepting a snapshot advances the commit index, so there must be a new hard state.
+    MS_CHECK(item.hard_state);
     MS_RETURN_IF_ERROR(Install(*item.install, *item.hard_state));
   }
   if (!item.entries.empty() || item.hard_state) {
@@ -47,9 +48,10 @@ Status WalTask::Install(const WalItem::Install& install, const raft::HardState& 
   return p_.log.Restart(install.meta, state);
 }
 
-// Returns kMayBlock if only one write is in flight. The thread that queued the write may then run
-// this task itself, which saves the latency of waking the wal thread. Under higher load the task
-// runs on the wal thread.
+// Tells the executor which thread may call RunOnce(). If only one write is in flight, returns
+// kMayBlock: the work is small, but waits for the disk. The thread that queued the write may then
+// sync the WAL itself, which is faster than waking the wal thread. Under higher load, returns
+// kUnbounded, so that only the wal thread does the work.
 Cost WalTask::cost() const {
   return p_.shared.wal_queue.size() <= kFewItems && p_.shared.proposals_waiting.load() <= 1
              ? Cost::kMayBlock
