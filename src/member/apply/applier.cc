@@ -52,18 +52,19 @@ MonoTime Applier::NextWake() const {
   return compacting_ && p_.shared.repair.may_lead_and_apply() ? next_compaction_step_ : kNever;
 }
 
-// Returns kMayBlock if only one request is in flight. The thread that queued the request may then
-// run this task itself, which saves the latency of waking the apply thread. The cost is not
-// kCpuOnly, because a RocksDB write may block. Under higher load the task runs on the apply thread.
+// Tells the executor which thread may call RunOnce(). If only one request is in flight, returns
+// kMayBlock: the work is small, but a RocksDB write may block. The thread that queued the request
+// may then apply it directly, which is faster than waking the apply thread. Under higher load,
+// returns kUnbounded, so that only the apply thread does the work.
 Cost Applier::cost() const {
   return p_.shared.apply_queue.size() <= 1 && p_.shared.proposals_waiting.load() == 0
              ? Cost::kMayBlock
              : Cost::kUnbounded;
 }
 
-// Applies at most one batch per call, so that the batch's replies go out promptly. The network
-// event loop that sends the replies may run on this same thread, and can then run only after this
-// call returns.
+// Applies at most one batch of entries per call, so that replies go out promptly. The calling
+// thread may be the network thread that has to send those replies, and it cannot send them until
+// this call returns.
 bool Applier::RunOnce() {
   if (p_.shared.fatal.raised()) {
     return false;
@@ -225,9 +226,9 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   if (item.waiter) {
     reply.times = {item.waiter->appended, item.waiter->committed, start, took};
     if (item.waiter->kind != entry.kind) {
-      // Report a timeout, because the outcome of the waiting request is unknown. This entry has the
-      // same request ID but a different request type, so another member must have generated the
-      // same ID.
+      // The entry has the waiting request's ID but a different request type. So another member must
+      // have generated the same ID for a different request. The outcome of the waiting request is
+      // still unknown, so report a timeout.
       reply = {.error = Error::kTimeout};
     }
     reply.raft_term = item.entry.term.value();
@@ -238,8 +239,9 @@ bool Applier::ApplyRequest(ApplyItem& item) {
 }
 
 void Applier::AfterMigrationStep(const ApplyEffects& effects, Term term, MonoTime now) {
-  // End the write batch after this entry, by marking the batch as full. A migration step calls
-  // mvcc::Store::Import(), which must not share a batch with other writes.
+  // Mark the write batch as full, so that no further entry is added to it. This entry came from
+  // `mainstayctl migrate` and may have called mvcc::Store::Import(). An import must not share a
+  // batch with later writes.
   batch_entries_ = kBatchEntriesMax;
   if (!std::exchange(compacting_, p_.state.store.compacting())) {
     compaction_began_ = now;
@@ -425,9 +427,9 @@ PinnedState Applier::Pin() const {
       PinnedState out{p_.state.store.View(), pinned_applied_.index,   pinned_applied_.term,
                       *pinned_conf_,         p_.state.cluster.view(), backend,
                       backend->NewSnapshot()};
-      // Return only if the backend snapshot and the MVCC view are at the same Raft index, and
-      // otherwise retry. The backend is ahead if the applier has written a batch but has not yet
-      // made it visible to readers.
+      // The backend snapshot and the MVCC view must be at the same Raft index. The backend is
+      // briefly ahead while the applier has written a batch but not yet published it to readers. In
+      // that case, try again.
       if (backend->applied().index == pinned_applied_.index) {
         return out;
       }

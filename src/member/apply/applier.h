@@ -2,21 +2,22 @@
 // changes to the backend in batches, publishes each batch to readers and watchers, and replies to
 // the waiting requests.
 //
-// Role        RaftDriver feeds it. It updates the MVCC store, leases, auth state, membership and
-//             alarms, and passes events to the watch hub. StateMachine defines the effect of each
+// Role        RaftDriver supplies the committed entries. The applier updates the MVCC store,
+//             leases, auth state, membership and alarms. StateMachine defines the effect of each
 //             request.
 // Invariants  I1 Each entry is applied exactly once, in order and without gaps.
 //             I2 The effect of an entry depends only on the entry and on the state before it.
-//             I3 Each batch goes through these steps in order: write to the backend, notify the
-//                watch hub, publish the view, advance the applied index, send the replies.
+//             I3 Each batch goes through these steps in order: write to the backend, pass the watch
+//                events to watch::Hub, make the changes visible to readers, advance the applied
+//                index, send the replies.
 //             I4 Every entry advances the applied index in the backend, even if it changes nothing
 //                else.
 // Threads     RunOnce() and NextWake() run on the apply thread. The owner calls FailAll() after
 //             that thread has stopped. The other methods are thread-safe.
-// Errors      A malformed entry has no effect. A request that this version does not know, or a
-//             backend failure, is fatal, and no later entry is applied.
-//             While a faulty store is being replaced, the applier is "parked": it fails all waiting
-//             requests and keeps the entries to apply them to the new store.
+// Errors      A malformed entry has no effect. An unknown request type or a backend failure is
+//             fatal, and no later entry is applied.
+//             While a damaged or diverged store is being replaced, the applier fails all waiting
+//             requests. It saves the committed entries and later applies them to the new store.
 // Limits      A batch is bounded by kBatchBytesMax and kBatchEntriesMax. Compaction runs in steps
 //             that use at most a quarter of the apply thread's time.
 #pragma once
@@ -166,9 +167,9 @@ class Applier : public Task {
   // the store has been replaced by a peer's copy.
   std::deque<ApplyItem> parked_;
   Term leads_term_;  // The term in which this member is the leader, or 0 if it is not the leader.
-  // True if the cluster has had more than one voter at any time since startup. If not, there is no
-  // previous leader that could still be renewing leases, and StartOfTerm() needs no grace period
-  // for lease expiry.
+  // True if the cluster has had more than one voter at any time since startup. Only then can a
+  // deposed leader still be renewing leases. So only then does a new leader add a grace period
+  // before it expires leases (see StartOfTerm()).
   bool saw_other_voters_ = false;
   backend::WriteBatch batch_;
   size_t batch_entries_ = 0;
@@ -191,10 +192,11 @@ class Applier : public Task {
   raft::EntryId pinned_applied_ ABSL_GUARDED_BY(pin_mu_);
   StateHash pinned_hash_ ABSL_GUARDED_BY(pin_mu_);
   std::shared_ptr<const raft::ConfState> pinned_conf_ ABSL_GUARDED_BY(pin_mu_);
-  // The history of the term and of the Raft configuration, for MetaAt(). When a batch changes
-  // either value, the new value is stored under the last Raft index of that batch. The maps are
-  // never empty.
+  // The term as of recent Raft indexes, for MetaAt(). Each key is the last index of a write batch
+  // that changed the term. The map is never empty.
   std::map<uint64_t, Term> term_starts_ ABSL_GUARDED_BY(pin_mu_);
+  // The Raft configuration as of recent Raft indexes, for MetaAt(). Each key is the last index of a
+  // write batch that changed the configuration. The map is never empty.
   std::map<uint64_t, std::shared_ptr<const raft::ConfState>> conf_history_ ABSL_GUARDED_BY(pin_mu_);
 };
 

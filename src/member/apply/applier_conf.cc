@@ -62,14 +62,14 @@ bool Applier::FinishConf() {
   hash_.Add(last_, batch_, changes_before);
   if (wait.item.waiter) {
     Reply reply;
-    // If Raft rejected the change and it is a removal, report kLastVoter. The only reason for Raft
-    // to reject a removal is that no voter would be left.
+    // Choose the error for the reply. Raft rejects a member removal only if no voter would be left,
+    // so a rejected removal is reported as kLastVoter.
     const bool removes = wait.has_change && wait.change.type == membership::ChangeType::kRemoveNode;
     reply.error = state.ok() ? wait.refusal : removes ? Error::kLastVoter : Error::kInternal;
     if (wait.item.waiter->kind != 0) {
-      // Report a timeout, because the outcome of the waiting request is unknown. That request is
-      // not a configuration change, so this entry is not its own. Another member must have
-      // generated the same request ID.
+      // The waiting request has the same ID as this configuration change, but is a different type
+      // of request. So another member must have generated the same ID. The outcome of the waiting
+      // request is still unknown, so report a timeout.
       reply.error = Error::kTimeout;
     }
     reply.raft_term = last_.term.value();

@@ -112,9 +112,9 @@ void Applier::Install(PreparedStore& prepared) {
     term_starts_ = {{meta.index.value(), meta.term}};
     conf_history_ = {{meta.index.value(), pinned_conf_}};
   }
-  // If the old store had diverged, cancel all watches with a "compacted" error, because they may
-  // have delivered wrong events. The old store must also have diverged if its revision is higher
-  // than the new store's.
+  // If the old store had diverged from the other members, watchers may have received wrong events.
+  // Cancel all watches with a "compacted" error, which makes clients reread their data. A new store
+  // with a lower revision than the old store is also proof of divergence.
   if (p_.shared.repair.store_diverged() || p_.state.store.revision() < old_revision) {
     p_.hub.CancelAllAsCompacted(p_.state.store.revision());
   }

@@ -36,7 +36,8 @@ class CompactionHashes {
       hashes_.erase(hashes_.begin());
     }
   }
-  // Returns the number of calls to Clear() so far.
+  // Returns the number of calls to Clear() so far. Store() uses this number to recognize and
+  // discard a hash that was computed from data before the last Clear().
   uint64_t generation() const {
     MutexLock lock(mu_);
     return generation_;

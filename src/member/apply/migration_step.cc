@@ -36,9 +36,9 @@ bool IsWellFormed(const migrationpb::Change& change) {
       change.sub() > kImportedSubMax) {
     return false;
   }
-  // A change without a value must have no fields other than the key. Comparing the encoded sizes
-  // checks this. Such a change is either a tombstone, or the placeholder with an empty key that
-  // `snapshot restore --bump-revision` writes.
+  // Two kinds of change have no value: a deletion, and the placeholder with an empty key that
+  // `snapshot restore --bump-revision` writes. Both may set only the key field. To check that,
+  // compare the encoded size with the size of a record that has only the key.
   if (change.deleted() || kv.key.empty()) {
     return mvcc::EncodedSize(kv) == mvcc::EncodedSize(mvcc::Record{.key = kv.key});
   }
@@ -86,10 +86,10 @@ class MigrationStep {
     if (step_.action() != StepRequest::UNSEAL && sealed != (step_.action() == StepRequest::OPEN)) {
       return sealed ? "the copy is sealed" : "the copy is not sealed";
     }
-    // Check that the step carries the secret key of the current session (one run of `mainstayctl
-    // migrate`). BEGIN and UNSEAL are exempt, because they start a new session with a new key.
-    // OPEN, which makes the cluster writable, is also exempt. It changes no data, and may come from
-    // a later run that does not know the key.
+    // Each run of `mainstayctl migrate` is a session with its own secret key. Check that the step
+    // carries the current session's key. Three actions need no key:
+    //   - BEGIN and UNSEAL start a new session with a new key.
+    //   - OPEN only makes the cluster writable, and may come from a later run of the command.
     const bool needs_key = step_.action() != StepRequest::BEGIN &&
                            step_.action() != StepRequest::UNSEAL &&
                            step_.action() != StepRequest::OPEN;
@@ -142,9 +142,9 @@ class MigrationStep {
     state_.set_session_key_hash(SessionKeyHash());
     state_.set_source_cluster_id(step_.source_cluster_id());
     state_.set_phase(std::min(state_.phase(), MigrationState::FOLLOWING));
-    // Drop the leases that earlier runs of `mainstayctl migrate` imported. All members drop them in
-    // the same order, because Leases() is sorted by ID while lease timers are off, as they are
-    // during a migration.
+    // Drop the leases that earlier runs of `mainstayctl migrate` imported. The order must be the
+    // same on all members. Leases() sorts by expiry time and then by ID. No lease has an expiry
+    // time during a migration, so the order is by ID.
     for (const LeaseId id : s_.lessor.Leases()) {
       DropLease(id);
     }

@@ -1,13 +1,14 @@
 // Applies the steps of a live migration. `mainstayctl migrate` sends these steps to a new cluster
-// to fill it with the data of a source cluster. Each run of the command is a numbered session.
+// to fill it with the data of a source cluster. Each run of the command is a numbered session. The
+// last step, OPEN, lets clients write to the new cluster.
 //
-// Invariants  I1 Only an empty cluster can start waiting for a migration, and only a waiting
-//                cluster accepts the other steps.
+// Invariants  I1 The step AWAIT prepares a cluster for a migration, and only an empty cluster
+//                accepts AWAIT. Steps that import data are rejected before AWAIT.
 //             I2 A step is validated completely before it is applied, so a rejected step has no
 //                effect.
-//             I3 Once a session has begun, steps of earlier sessions are rejected. After starting a
-//                new session, the command can therefore make the source writable again. No delayed
-//                OPEN step can then make this cluster writable as well.
+//             I3 Once a session has begun, steps of earlier sessions are rejected. This lets the
+//                command abort safely: it begins a new session and then makes the source writable
+//                again. A delayed OPEN from the old session cannot make both clusters writable.
 //             I4 Only the client that began a session can change data in that session.
 // Threads     ApplyMigrationStep() runs on the apply thread.
 // Sources     proto/migrationpb/migration.proto and docs/migration/live.md.

@@ -10,9 +10,9 @@
 namespace mainstay::server {
 namespace {
 
-// The first byte of the backend keys that store one revision of a user key (see
-// store/mvcc/entries.h). The key-value itself is in a separate file, and the backend entry holds
-// its checksum. Hashing the backend entry therefore covers the key-value.
+// The first byte of each RocksDB key that stores one revision of a user key (see
+// store/mvcc/entries.h). The RocksDB value does not hold the user's value, only a checksum of the
+// key-value. So hashing the RocksDB value is enough to detect a different key-value.
 constexpr char kRevisionSpace = 'r';
 // The number of leading bytes that are hashed from the backend entry of a revision. These bytes
 // hold the key-value's checksum and length. The rest of the entry is the user key, which the
@@ -205,9 +205,9 @@ class Table {
   size_t size() const { return rows_.size(); }
   Index index(size_t row) const { return rows_[row].index; }
 
-  // Returns true if all members agree. Two members agree if the difference between their hash sums
-  // is the same at every Raft index that both reported. A constant difference means that both made
-  // the same changes between those indexes.
+  // Returns true if all members made the same changes. Each member's running checksum may start
+  // from a different value, so the checksums themselves need not be equal. Instead, the gap between
+  // two members' checksums must be the same at every Raft index that both reported.
   bool AllGrewAlike() const {
     for (size_t a = 0; a < reports_.size(); ++a) {
       for (size_t b = a + 1; b < reports_.size(); ++b) {
@@ -226,9 +226,9 @@ class Table {
     }
     return true;
   }
-  // Groups the members by how much their hash sums grew from row `after` to row `to`. Members in
-  // the same group made the same changes between those two Raft indexes. A member that has no sum
-  // in either row is left out.
+  // Groups the members by how much their running checksums grew between two Raft indexes. `after`
+  // and `to` are the table rows of those indexes. Members in the same group made the same changes
+  // in that range. A member is included only if it reported a checksum at both indexes.
   std::map<uint64_t, std::vector<const HashReport*>> Growth(size_t after, size_t to) const {
     std::map<uint64_t, std::vector<const HashReport*>> out;
     for (size_t r = 0; r < reports_.size(); ++r) {
@@ -263,9 +263,10 @@ HashVerdict CompareStateHashes(std::span<const HashReport> reports, size_t quoru
   }
   out.kind = HashVerdict::Kind::kUndecided;
   std::set<MemberId> wrong;
-  // Compare the members over every range (after, to] of table rows. Start with the earliest and
-  // narrowest range, to locate the divergence as precisely as possible. Continue after the first
-  // difference, because other members may have diverged in a later range.
+  // Each row of `table` holds the members' checksums at one Raft index. For every pair of rows,
+  // compare how much the members' checksums grew between the two indexes. Start with the earliest
+  // and closest pair, to locate the divergence precisely. Continue after the first difference,
+  // because other members may have diverged later.
   for (size_t to = 1; to < table.size(); ++to) {
     for (size_t after = to; after-- > 0;) {
       const auto groups = table.Growth(after, to);

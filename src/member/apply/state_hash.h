@@ -53,9 +53,9 @@ class StateHash {
   static constexpr uint64_t kVersion = 1;
 
   StateHash() : StateHash(backend::AppliedPosition{}) {}
-  // Restores the hash after a restart. `found.metadata` is the result of an earlier metadata()
-  // call, which the backend has stored. If it is absent or has a different hash version, the hash
-  // starts from scratch.
+  // Restores the hash after a restart from `found.metadata`, which the backend saved from an
+  // earlier metadata() call. The hash starts from scratch if nothing was saved, or if the saved
+  // data has a different kVersion.
   explicit StateHash(const backend::AppliedPosition& found);
 
   // Adds one applied Raft entry to the hash. `id` is the entry's index and term. The entry's writes
@@ -69,23 +69,24 @@ class StateHash {
   // Returns the part of this object's state that must survive a restart. The backend stores it
   // together with the applied index, and the constructor restores it.
   backend::AppliedMetadata metadata() const;
-  // Returns the checksums that are still remembered for past Raft indexes, in index order.
+  // Returns the saved values of the running checksum at recent Raft indexes, sorted by index.
   HashSamples samples() const;
 
  private:
   static constexpr size_t kLevels = 6;
   static constexpr int kLevelBits = 6;
   static constexpr size_t kSlots = 8;
-  // The lowest sampling level that survives a restart. Level L records the checksum at Raft indexes
-  // that are multiples of 64^L. metadata() saves the newest sample of levels 2, 3 and 4.
+  // Past checksums are kept in levels: level L holds checksums at Raft indexes that are multiples
+  // of 64^L. This constant is the lowest level that is saved across a restart. metadata() saves the
+  // newest checksum of levels 2, 3 and 4.
   static constexpr size_t kKeptFrom = 2;
 
-  // Saves the current checksum (`sum_`) as the sample for Raft index `last_`. The sample goes into
-  // every level L for which the index is a multiple of 64^L.
+  // Saves the current checksum (`sum_`) in `sums_`, as the checksum at Raft index `last_`. It is
+  // saved in each ring buffer sums_[L] for which `last_` is a multiple of 64^L.
   void RecordSample();
-  // The checksums at recent Raft indexes, with one ring buffer per level. The checksum at index `n
-  // * 64^level` is in sums_[level][n % kSlots]. The value 0 marks an empty slot, so the very rare
-  // checksum that really is 0 is never compared.
+  // Ring buffers of the checksums at recent Raft indexes. Buffer L covers the indexes that are
+  // multiples of 64^L: the checksum at index n * 64^L is in sums_[L][n % kSlots]. The value 0 marks
+  // an empty slot, so a checksum that happens to be 0 is never compared.
   std::array<std::array<uint64_t, kSlots>, kLevels> sums_{};
   Index last_;
   uint64_t sum_ = 1;
@@ -100,8 +101,8 @@ struct HashSummary {
 };
 // Serializes `summary` for the peer protocol.
 std::string EncodeHashSummary(const HashSummary& summary);
-// Parses the result of EncodeHashSummary(). Returns nullopt if it is malformed or has another hash
-// version.
+// Parses the result of EncodeHashSummary(). Returns nullopt if `bytes` is malformed, or was written
+// with a different StateHash::kVersion.
 std::optional<HashSummary> DecodeHashSummary(std::string_view bytes);
 
 // One member's hashes, as input to a comparison.

@@ -96,7 +96,8 @@ class Execution : private mvcc::LeaseLookup {
             ApplyEffects* effects)
       : s_(state), entry_(entry), index_(index), now_(now), batch_(batch), effects_(*effects) {}
 
-  // The switch has no default case, so that the compiler reports a missing request type.
+  // Applies the request and returns its reply. The switch has no default case, so that the compiler
+  // warns about any request type that is not handled.
   Reply Run() {
     switch (static_cast<RequestKind>(entry_.kind)) {
       case RequestKind::kPut:
@@ -326,9 +327,9 @@ class Execution : private mvcc::LeaseLookup {
     ReattachLeasedKeys();
     effects_.migration_step = outcome.result.refusal.empty();
     effects_.cluster_changed = was_migrating != s_.cluster.migrating();
-    // When the migration completes, adopt the cluster version of the source cluster. This keeps a
-    // rollback possible: the operator can replace the members, one at a time, with the etcd version
-    // that the source ran.
+    // When `mainstayctl migrate` finishes copying an etcd cluster into this one, adopt that etcd
+    // cluster's version. The operator can then still go back, by replacing the members one at a
+    // time with the old etcd version.
     if (!outcome.cluster_version.empty()) {
       membershippb::ClusterVersionSetRequest version;
       version.set_ver(outcome.cluster_version);
