@@ -42,8 +42,8 @@ class FlagSet {
                                    std::vector<std::string>& positional,
                                    std::optional<size_t>& dash);
   // Sets the flag `name`, which must have been added. Setting a kStrings flag again appends to its
-  // list. Returns nullopt on success, or an error text if `value` does not parse.
-  std::optional<std::string> Set(std::string_view name, std::string_view value);
+  // list. Returns nullopt on success, or an error text if `text` does not parse.
+  std::optional<std::string> Set(std::string_view name, std::string_view text);
 
   bool help_wanted() const { return help_wanted_; }
   // Returns true if the flag was set explicitly, by Parse() or Set().

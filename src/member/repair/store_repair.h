@@ -21,8 +21,9 @@
 // Invariants  I1 A member is fenced for divergence only if a quorum contradicts it. Without a
 //                quorum, the CORRUPT alarm is raised instead, which stops writes until the operator
 //                intervenes.
-// I2 A faulty store is marked on disk (member/datadir/data_dir.h). A diverged store is still faulty
-//    after a restart. For any other fault, the next startup verifies all files again.
+//             I2 A faulty store is marked on disk (member/datadir/data_dir.h). A diverged store is
+//                still faulty after a restart. For any other fault, the next startup verifies all
+//                files again.
 // Threads     Tick() runs on the timer thread. Any thread may call Diverged() and
 //             OnFatalStoreError(). OnFatalStoreError() does disk I/O.
 // Errors      The only member of a cluster cannot be repaired. It exits with instructions for the
