@@ -109,7 +109,7 @@ std::string PrefixEnd(std::string_view prefix);
 // Describes a snapshot that Client::Snapshot() has downloaded.
 struct SnapshotInfo {
   std::string version;  // The server's storage version. Empty if the server did not send it.
-  uint64_t bytes = 0;  // Number of bytes received, including the checksum at the end.
+  uint64_t bytes = 0;   // Number of bytes received, including the checksum at the end.
 };
 
 // A client of one cluster. The top of this file describes errors, retries and threading. Most

@@ -38,7 +38,7 @@ struct WatchOptions {
   bool prev_kv = false;  // Includes the previous key-value in each event.
   // Makes the server send periodic progress notifications while there are no events.
   bool progress_notify = false;
-  bool no_put = false;  // Filters out PUT events.
+  bool no_put = false;     // Filters out PUT events.
   bool no_delete = false;  // Filters out DELETE events.
   bool fragment = false;  // Allows the server to split a large response into several gRPC messages.
   // If true, a member that has no leader closes the stream. The watch then reopens the stream at
@@ -57,9 +57,9 @@ struct WatchResult {
   // If the watch was canceled because a revision that it needs has been compacted, this is the
   // revision of that compaction. Otherwise it is 0.
   int64_t compact_revision = 0;
-  bool canceled = false;  // True if the watch has failed. No further responses follow.
+  bool canceled = false;      // True if the watch has failed. No further responses follow.
   std::string cancel_reason;  // The server's reason for canceling the watch, if it gave one.
-  absl::Status status;  // The error that ended the watch. OK unless `canceled` is true.
+  absl::Status status;        // The error that ended the watch. OK unless `canceled` is true.
   // Returns true for a progress notification, which promises that all events up to
   // header.revision() have been delivered.
   bool IsProgress() const { return !canceled && events.empty(); }

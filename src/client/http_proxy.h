@@ -22,7 +22,7 @@ struct ProxySettings {
 };
 
 struct HttpProxy {
-  std::string address;  // The proxy's host:port.
+  std::string address;      // The proxy's host:port.
   std::string credentials;  // "user:password", percent-decoded. Empty if the URL has none.
 };
 

@@ -104,7 +104,8 @@ class LeaseKeeper::Impl {
   int refusals_ = 0;
   Transport::TimePoint alive_until_;
 
-  ResponseQueue<etcdserverpb::LeaseKeepAliveResponse> responses_{kResponsesMax, WhenFull::kDropOldest};
+  ResponseQueue<etcdserverpb::LeaseKeepAliveResponse> responses_{kResponsesMax,
+                                                                 WhenFull::kDropOldest};
   Mutex mu_;
   absl::Status status_ ABSL_GUARDED_BY(mu_);
 

@@ -31,8 +31,9 @@ class ResponseQueue {
   // or if `timeout` expires. A zero `timeout` waits forever.
   std::optional<Response> Next(std::chrono::nanoseconds timeout) {
     MutexLock lock(mu_);
-    const auto ready = [this]()
-                           ABSL_NO_THREAD_SAFETY_ANALYSIS { return !responses_.empty() || stopped_; };
+    const auto ready = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS {
+      return !responses_.empty() || stopped_;
+    };
     if (timeout.count() == 0) {
       changed_.wait(mu_, ready);
     } else {

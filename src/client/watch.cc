@@ -54,8 +54,8 @@ class Watch::Impl {
 
   void Run() {
     while (!responses_.stopped()) {
-      const std::shared_ptr<grpc::Channel> channel =
-          transport_->Connected(Transport::TimePoint::max(), [this] { return responses_.stopped(); });
+      const std::shared_ptr<grpc::Channel> channel = transport_->Connected(
+          Transport::TimePoint::max(), [this] { return responses_.stopped(); });
       if (channel == nullptr) {
         break;
       }

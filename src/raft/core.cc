@@ -180,7 +180,8 @@ void Core::StepOlderTerm(const Message& message) {
   // leader's entries. Campaigning would not help: with pre-vote or check-quorum, the other members
   // ignore vote requests while they have a leader.
   const bool reveals_term = options_.check_quorum || options_.pre_vote || recovering();
-  if (reveals_term && (message.type == MessageType::kHeartbeat || message.type == MessageType::kApp)) {
+  if (reveals_term &&
+      (message.type == MessageType::kHeartbeat || message.type == MessageType::kApp)) {
     Message response = Make(MessageType::kAppResp, message.from);
     if (recovering()) {
       response.context = Buffer::Static(kCampaignTransfer);

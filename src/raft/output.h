@@ -35,9 +35,9 @@ struct Proposal {
 enum class ProposeOutcome : uint8_t {
   // The proposals were appended to this leader's log. A later leader may still overwrite them.
   kAccepted,
-  kForwarded,  // The proposals were sent to the leader, which may still drop them.
-  kNoLeader,  // No leader is known.
-  kTransferring,  // A leadership transfer is in progress.
+  kForwarded,           // The proposals were sent to the leader, which may still drop them.
+  kNoLeader,            // No leader is known.
+  kTransferring,        // A leadership transfer is in progress.
   kTooMuchUncommitted,  // CoreOptions::uncommitted_bytes_max would be exceeded.
 };
 
@@ -50,8 +50,8 @@ struct ProposeResult {
 };
 
 enum class ReadOutcome : uint8_t {
-  kOk,  // The read may be served once the store has applied ReadResult::index.
-  kNoLeader,  // No leader is known.
+  kOk,             // The read may be served once the store has applied ReadResult::index.
+  kNoLeader,       // No leader is known.
   kLeaderChanged,  // The leader changed before the read index was confirmed.
 };
 
@@ -87,9 +87,9 @@ struct SoftState {
 // A violation of Raft's safety properties that an incoming message has revealed. It can happen only
 // if some member has lost data that it had made durable.
 enum class Conflict : uint8_t {
-  kLogIsOlder,  // This member lacks entries that it has acknowledged to the leader.
+  kLogIsOlder,      // This member lacks entries that it has acknowledged to the leader.
   kHistoryDiffers,  // The leader's log contradicts entries that this member has committed.
-  kTwoLeaders,  // Another member is the leader of the same term.
+  kTwoLeaders,      // Another member is the leader of the same term.
 };
 
 // The work that the caller of Core::TakeOutput() must carry out, like Ready in etcd's raft library.

@@ -34,7 +34,7 @@ struct Call {
   std::string request;  // The framed request bytes. The first `sent` of them have been sent.
   size_t sent = 0;
   bool keep_open = false;  // If true, the request stream stays open for further messages.
-  std::string partial;  // The bytes received so far of an incomplete message.
+  std::string partial;     // The bytes received so far of an incomplete message.
   uint64_t response_bytes = 0;
   int grpc_status = -1;
   std::string grpc_message;

@@ -184,10 +184,10 @@ class TestMember {
 
  private:
   void StartFront() {
-    services_ = std::make_unique<rpc::Services>(
-        rpc::Services::Params{config_.services, *server_, SystemClock(), *pool_,
- config_.long_response_pool != nullptr ? *config_.long_response_pool : *pool_,
-                              *maintenance_pool_, *metrics_, config_.open_snapshot});
+    services_ = std::make_unique<rpc::Services>(rpc::Services::Params{
+        config_.services, *server_, SystemClock(), *pool_,
+        config_.long_response_pool != nullptr ? *config_.long_response_pool : *pool_,
+        *maintenance_pool_, *metrics_, config_.open_snapshot});
     grpc_front_ = std::make_unique<TestFront>(*services_, config_.snapshot_handler);
     http_front_ = std::make_unique<http::HttpFront>(*services_, config_.http);
     net::GrpcOptions grpc;

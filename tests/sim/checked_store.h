@@ -75,7 +75,9 @@ class CheckedStore : public backend::Backend {
     return inner_->NewIterator(snapshot, lower, upper);
   }
   uint64_t FilesBytes() const override { return inner_->FilesBytes(); }
-  Status CollectGarbage(const backend::GarbageCollectionJob& job) override { return inner_->CollectGarbage(job); }
+  Status CollectGarbage(const backend::GarbageCollectionJob& job) override {
+    return inner_->CollectGarbage(job);
+  }
   uint64_t records_end() const override { return inner_->records_end(); }
   Status ReadRecords(const backend::Snapshot* snapshot,
                      std::span<const backend::RecordRef> refs,

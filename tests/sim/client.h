@@ -6,8 +6,8 @@
 #include <memory>
 #include <string>
 
-#include "tests/sim/client_network.h"
 #include "tests/sim/client_checker.h"
+#include "tests/sim/client_network.h"
 #include "tests/sim/load_pattern.h"
 #include "tests/sim/world.h"
 
@@ -21,7 +21,7 @@ struct ClientContext {
   ClientChecker& checker;
   LoadPattern& load;
   int members;
-  int64_t clock_error_ppm = 0;  // The largest clock drift of any member.
+  int64_t clock_error_ppm = 0;        // The largest clock drift of any member.
   size_t fragment_bytes = 2'000'000;  // The size at which watch responses are fragmented.
 };
 

@@ -60,7 +60,9 @@ void ClientChecker::OnCommit(int64_t revision, const Commit& commit) {
   }
 }
 
-void ClientChecker::CheckFresh(std::string_view what, const Response& response, int64_t seen_before) {
+void ClientChecker::CheckFresh(std::string_view what,
+                               const Response& response,
+                               int64_t seen_before) {
   if (response.revision < seen_before) {
     world_.Violation(fmt::format(
         "{} through member {} is stale: revision {}, but {} was seen before the request", what,
@@ -71,9 +73,8 @@ void ClientChecker::CheckFresh(std::string_view what, const Response& response, 
 
 bool ClientChecker::CheckKnown(std::string_view what, const Response& response) {
   if (response.revision > history_.revision()) {
-    world_.Violation(
-        fmt::format("{} through member {} reports revision {}, which is not committed", what,
-                    response.node, response.revision));
+    world_.Violation(fmt::format("{} through member {} reports revision {}, which is not committed",
+                                 what, response.node, response.revision));
     return false;
   }
   seen_ = std::max(seen_, response.revision);
@@ -89,23 +90,27 @@ bool ClientChecker::Same(const Buffer& record, const History::Version& version) 
          found.version == version.change->version && found.lease.value() == version.change->lease;
 }
 
-void ClientChecker::CheckRange(
-    std::string_view key, std::string_view end, int64_t at, int64_t limit, const Response& response) {
+void ClientChecker::CheckRange(std::string_view key,
+                               std::string_view end,
+                               int64_t at,
+                               int64_t limit,
+                               const Response& response) {
   ++reads;
   const std::vector<History::Version> expected = history_.Range(key, end, at);
   const size_t shown =
       limit > 0 ? std::min(expected.size(), static_cast<size_t>(limit)) : expected.size();
   const std::vector<Buffer>& kvs = response.range.kvs;
-  bool same = kvs.size() == shown && response.range.count == static_cast<int64_t>(expected.size()) &&
+  bool same = kvs.size() == shown &&
+              response.range.count == static_cast<int64_t>(expected.size()) &&
               response.range.more == (shown < expected.size());
   for (size_t i = 0; same && i < shown; ++i) {
     same = Same(kvs[i], expected[i]);
   }
   if (!same) {
-    world_.Violation(
-        fmt::format("member {} returns a wrong range of '{}' at revision {}: {} of {} keys, "
-                    "expected {} of {}",
-                    response.node, key, at, kvs.size(), response.range.count, shown, expected.size()));
+    world_.Violation(fmt::format(
+        "member {} returns a wrong range of '{}' at revision {}: {} of {} keys, "
+        "expected {} of {}",
+        response.node, key, at, kvs.size(), response.range.count, shown, expected.size()));
   }
 }
 

@@ -39,8 +39,11 @@ class ClientChecker {
   bool CheckKnown(std::string_view what, const Response& response);
   // Checks that a range response matches the recorded History at revision `at`. A `limit` of 0
   // means no limit.
-  void CheckRange(
-      std::string_view key, std::string_view end, int64_t at, int64_t limit, const Response& response);
+  void CheckRange(std::string_view key,
+                  std::string_view end,
+                  int64_t at,
+                  int64_t limit,
+                  const Response& response);
   // Returns true if the encoded key-value `record` equals `version`.
   bool Same(const Buffer& record, const History::Version& version) const;
 

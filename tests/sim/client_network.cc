@@ -7,7 +7,8 @@
 
 namespace mainstay::sim {
 
-ClientNetwork::ClientNetwork(World& world, std::vector<std::unique_ptr<Node>>& nodes) : world_(world), nodes_(nodes) {
+ClientNetwork::ClientNetwork(World& world, std::vector<std::unique_ptr<Node>>& nodes)
+    : world_(world), nodes_(nodes) {
   for (const std::unique_ptr<Node>& node : nodes_) {
     node->OnEnd([this, number = node->number()](bool reset) { OnProcessExit(number, reset); });
   }
@@ -15,15 +16,16 @@ ClientNetwork::ClientNetwork(World& world, std::vector<std::unique_ptr<Node>>& n
 
 server::Server* ClientNetwork::Serving(int node, uint64_t incarnation) const {
   Node& at = *nodes_[static_cast<size_t>(node)];
-  return at.ready() && at.incarnation() == incarnation && at.disk().powered() ? &at.server() : nullptr;
+  return at.ready() && at.incarnation() == incarnation && at.disk().powered() ? &at.server()
+                                                                              : nullptr;
 }
 
 void ClientNetwork::Begin(int node,
-                 bool also_by_learner,
-                 Span timeout,
-                 std::string request,
-                 Done done,
-                 std::function<void(uint64_t call, server::Server&)> start) {
+                          bool also_by_learner,
+                          Span timeout,
+                          std::string request,
+                          Done done,
+                          std::function<void(uint64_t call, server::Server&)> start) {
   const uint64_t call = next_call_++;
   const uint64_t incarnation = nodes_[static_cast<size_t>(node)]->incarnation();
   calls_.emplace(call, Call{node, incarnation, std::move(done), timeout, std::move(request)});
@@ -31,20 +33,21 @@ void ClientNetwork::Begin(int node,
   if (world_.Chance(lost_percent_)) {
     return;
   }
-  WhenAwake(node, Delay(), [this, call, node, also_by_learner, incarnation, start = std::move(start)] {
-    if (!calls_.contains(call)) {
-      return;
-    }
-    server::Server* server = Serving(node, incarnation);
-    if (server == nullptr) {
-      Refuse(call, Error::kOk);
-    } else if (server->is_learner() && !also_by_learner) {
-      Refuse(call, Error::kNotSupportedForLearner);
-    } else {
-      start(call, *server);
-      refusable_ = 0;
-    }
-  });
+  WhenAwake(node, Delay(),
+            [this, call, node, also_by_learner, incarnation, start = std::move(start)] {
+              if (!calls_.contains(call)) {
+                return;
+              }
+              server::Server* server = Serving(node, incarnation);
+              if (server == nullptr) {
+                Refuse(call, Error::kOk);
+              } else if (server->is_learner() && !also_by_learner) {
+                Refuse(call, Error::kNotSupportedForLearner);
+              } else {
+                start(call, *server);
+                refusable_ = 0;
+              }
+            });
 }
 
 void ClientNetwork::WhenAwake(int node, Span after, std::function<void()> what) {
@@ -77,7 +80,7 @@ void ClientNetwork::Complete(uint64_t call, Response response) {
   if (auto node = calls_.extract(call); !node.empty()) {
     response.node = node.mapped().node;
     world_.AddToTrace(call ^ static_cast<uint64_t>(response.revision) << 20 ^
-                static_cast<uint64_t>(response.error) << 8);
+                      static_cast<uint64_t>(response.error) << 8);
     node.mapped().done(std::move(response));
   }
 }
@@ -90,7 +93,8 @@ void ClientNetwork::OnProcessExit(int node, bool reset) {
   }
   for (auto& [call, state] : calls_) {
     if (state.node == node) {
-      world_.After(Delay(), [this, call = call] { Complete(call, {.outcome = Response::Outcome::kLost}); });
+      world_.After(Delay(),
+                   [this, call = call] { Complete(call, {.outcome = Response::Outcome::kLost}); });
     }
   }
 }
@@ -161,7 +165,8 @@ void ClientNetwork::ServeRange(uint64_t call) {
     return Respond(call, {.error = Error::kStoreFault});
   }
   if (!result.ok()) {
-    return world_.Violation("a range failed with a store error: " + std::string(Message(result.status())));
+    return world_.Violation("a range failed with a store error: " +
+                            std::string(Message(result.status())));
   }
   Response response{.error = result->error()};
   if (result->ok()) {

@@ -46,9 +46,9 @@ std::vector<std::unique_ptr<Node>> Cluster::MakeNodes(const ClusterOptions& opti
     server.advertise_client_urls = {fmt::format("http://10.0.0.{}:2379", i + 1)};
     const auto number = static_cast<size_t>(i);
     const Machine machine = number < options.machines.size() ? options.machines[number] : Machine();
-    out.push_back(std::make_unique<Node>(Node::Params{world, network,
-                                                      options.one_history ? &history : nullptr, i,
-                                                      server, machine.latencies, machine.drift_ppm}));
+    out.push_back(std::make_unique<Node>(
+        Node::Params{world, network, options.one_history ? &history : nullptr, i, server,
+                     machine.latencies, machine.drift_ppm}));
   }
   return out;
 }

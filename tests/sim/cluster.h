@@ -58,7 +58,7 @@ class Cluster {
   void CheckMessage(int from, const raft::Message& message);
   std::vector<std::unique_ptr<Node>> MakeNodes(const ClusterOptions& options);
 
-  std::map<Term, MemberId> leaders_;  // The leader of each term.
+  std::map<Term, MemberId> leaders_;                     // The leader of each term.
   std::map<std::pair<MemberId, Term>, MemberId> votes_;  // The vote of each member in each term.
 };
 

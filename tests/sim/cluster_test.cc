@@ -40,7 +40,7 @@ TEST(Cluster, ThreeMembersElectALeaderAndEachServesRequests) {
   for (int node = 0; node < 3; ++node) {
     const std::string key = "k" + std::to_string(node);
     cluster.client_network.Write(node, server::RequestKind::kPut, PutRequest(key, "v"), seconds(5),
-                       [&](Response response) { puts.push_back(std::move(response)); });
+                                 [&](Response response) { puts.push_back(std::move(response)); });
   }
   cluster.world.RunFor(seconds(1));
   ASSERT_EQ(puts.size(), 3U);
@@ -51,8 +51,9 @@ TEST(Cluster, ThreeMembersElectALeaderAndEachServesRequests) {
   // Each member must see the key that was written through another member.
   std::vector<Response> reads;
   for (int node = 0; node < 3; ++node) {
-    cluster.client_network.Range(node, RangeRequest("k" + std::to_string((node + 1) % 3)), seconds(5),
-                       [&](Response response) { reads.push_back(std::move(response)); });
+    cluster.client_network.Range(node, RangeRequest("k" + std::to_string((node + 1) % 3)),
+                                 seconds(5),
+                                 [&](Response response) { reads.push_back(std::move(response)); });
   }
   cluster.world.RunFor(seconds(1));
   ASSERT_EQ(reads.size(), 3U);
@@ -80,7 +81,7 @@ class WalSizeTest : public ::testing::Test {
     size_t most = 0;
     for (int i = 0; i < count; ++i) {
       cluster_.client_network.Write(leader, kind, request, seconds(5),
-                          [](const Response& response) { EXPECT_TRUE(response.ok()); });
+                                    [](const Response& response) { EXPECT_TRUE(response.ok()); });
       cluster_.world.RunFor(std::chrono::milliseconds(50));
       most = std::max(most, Segments(NodeAt(leader)));
     }
@@ -168,8 +169,9 @@ uint64_t TraceOf(uint64_t seed) {
   Cluster cluster(seed, {});
   cluster.StartAll();
   for (int i = 0; i < 100; ++i) {
-    cluster.client_network.Write(i % 3, server::RequestKind::kPut, PutRequest(std::to_string(i % 7), "v"),
-                       seconds(5), [](const Response&) {});
+    cluster.client_network.Write(i % 3, server::RequestKind::kPut,
+                                 PutRequest(std::to_string(i % 7), "v"), seconds(5),
+                                 [](const Response&) {});
     cluster.world.RunFor(std::chrono::milliseconds(100));
   }
   EXPECT_EQ(cluster.world.violations(), std::vector<std::string>());

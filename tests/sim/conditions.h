@@ -12,8 +12,8 @@ struct Conditions {
   ClusterOptions cluster;
   FaultOptions faults;
   int64_t clock_error_ppm = 0;  // The largest clock drift of any member.
-  size_t fragment_bytes = 0;  // The size at which watch responses are fragmented.
-  Span client_pause_max{0};  // The longest pause between a client's requests in a busy period.
+  size_t fragment_bytes = 0;    // The size at which watch responses are fragmented.
+  Span client_pause_max{0};     // The longest pause between a client's requests in a busy period.
 };
 
 // Returns the conditions for `options.seed`. The same options always give the same conditions.

@@ -42,7 +42,7 @@ struct Disk::Inode {
   };
   std::string durable;
   std::string current;
-  std::vector<Write> pending;  // The writes since the last sync.
+  std::vector<Write> pending;   // The writes since the last sync.
   std::vector<uint64_t> sizes;  // Every size that the file has had since the last sync.
   bool unreadable = false;
 

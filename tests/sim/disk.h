@@ -32,17 +32,17 @@ inline constexpr uint64_t kSectorBytes = 512;
 
 // Selects how much unsynced data survives a power loss.
 enum class Survival : uint8_t {
-  kNothing,  // Only synced data survives.
+  kNothing,     // Only synced data survives.
   kEverything,  // All written data survives, as it does when a process is killed.
-  kRandom,  // Each sector reverts to any state that it has had since the last sync.
+  kRandom,      // Each sector reverts to any state that it has had since the last sync.
 };
 
 // The ways in which Damage() can corrupt a synced file.
 enum class DamageKind : uint8_t {
   kFlipped,  // One bit is flipped.
-  kZeroed,  // Up to eight consecutive sectors are zeroed.
-  kStale,  // A sector loses its last write, or holds a copy of an earlier sector.
-  kCut,  // The file is truncated at a random offset.
+  kZeroed,   // Up to eight consecutive sectors are zeroed.
+  kStale,    // A sector loses its last write, or holds a copy of an earlier sector.
+  kCut,      // The file is truncated at a random offset.
   kRemoved,
   kUnreadable,  // Opening the file fails with an I/O error.
 };

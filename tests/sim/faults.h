@@ -13,8 +13,8 @@
 #include <vector>
 
 #include "tests/sim/cluster.h"
-#include "tests/sim/old_member.h"
 #include "tests/sim/load_pattern.h"
+#include "tests/sim/old_member.h"
 
 namespace mainstay::sim {
 
@@ -101,7 +101,7 @@ class Faults {
     // If true, the trigger matches messages when they arrive. If false, it matches them when they
     // are sent.
     bool arrives;
-    Term after;  // Only messages with a term above this one match.
+    Term after;      // Only messages with a term above this one match.
     uint64_t count;  // The trigger fires when this many messages have matched.
   };
   void KeepMinimalQuorum(Span length);
@@ -129,7 +129,7 @@ class Faults {
   const NetworkQuality quality_;
   uint64_t count_ = 0;
   Node* replaced_ = nullptr;  // The node whose member is being replaced, or null.
-  Node* damaged_ = nullptr;  // The node that has lost data and is recovering, or null.
+  Node* damaged_ = nullptr;   // The node that has lost data and is recovering, or null.
   // True from the injection of read errors until all members have recovered from them.
   bool unreadable_ = false;
   // True if Replace() adds the new member as a learner. It is reset once the learner is promoted.

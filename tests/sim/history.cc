@@ -6,8 +6,8 @@
 #include "fmt/format.h"
 
 #include "base/common/check.h"
-#include "store/mvcc/request.h"
 #include "store/mvcc/entries.h"
+#include "store/mvcc/request.h"
 
 namespace mainstay::sim {
 namespace {
@@ -32,7 +32,8 @@ const std::string& ScheduledCompaction() {
 bool IsMemberLocal(std::string_view entry_key) {
   static const std::string local_metadata = backend::StateKey("meta", "mainstay");
   static const std::string auth = backend::StateKey("auth", "authRevision");
-  return entry_key == FinishedCompaction() || entry_key == auth || entry_key.starts_with(local_metadata);
+  return entry_key == FinishedCompaction() || entry_key == auth ||
+         entry_key.starts_with(local_metadata);
 }
 
 uint64_t Mix(uint64_t hash, std::string_view bytes) {
@@ -80,7 +81,9 @@ bool InRange(std::string_view key, std::string_view from, std::string_view end) 
   return key >= from && (end == std::string_view("\0", 1) || key < end);
 }
 
-void History::OnWrite(const backend::WriteBatch& batch, backend::AppliedPosition position, Replica* replica) {
+void History::OnWrite(const backend::WriteBatch& batch,
+                      backend::AppliedPosition position,
+                      Replica* replica) {
   std::map<int64_t, Commit> commits;
   size_t records = 0;
   for (size_t i = 0; i < batch.count(); ++i) {
@@ -159,17 +162,17 @@ void History::FinishLoading(backend::AppliedPosition position, Replica* replica)
   const auto known = applied_.find(position.index.value());
   if (known == applied_.end()) {
     return world_.Violation(
-        fmt::format("member {} loads a snapshot of index {}, where no batch has ended", replica->node,
-                    position.index.value()));
+        fmt::format("member {} loads a snapshot of index {}, where no batch has ended",
+                    replica->node, position.index.value()));
   }
   replica->revision = known->second.revision;
   const std::string_view all("\0", 1);
   for (const Version& version : Range(all, all, replica->revision)) {
     const auto found = loaded.find(version.change->key);
     if (found == loaded.end() || found->second != version.revision) {
-      return world_.Violation(
-          fmt::format("member {} loads a snapshot of index {} without revision {} of {}",
-                      replica->node, position.index.value(), version.revision, version.change->key));
+      return world_.Violation(fmt::format(
+          "member {} loads a snapshot of index {} without revision {} of {}", replica->node,
+          position.index.value(), version.revision, version.change->key));
     }
   }
 }
@@ -204,8 +207,8 @@ std::string History::Differences(const Replica& replica) const {
     for (const auto& [key, hash] : replica.entry_hashes) {
       const auto theirs = other->entry_hashes.find(key);
       if (hash != (theirs == other->entry_hashes.end() ? 0 : theirs->second)) {
-        out += fmt::format("; entry {} differs from member {} at index {}", printable(key), other->node,
-                           other->position.index.value());
+        out += fmt::format("; entry {} differs from member {} at index {}", printable(key),
+                           other->node, other->position.index.value());
       }
     }
   }

@@ -58,7 +58,9 @@ class History {
     uint64_t state = 0;  // The sum of `entry_hashes`.
   };
   // Applies `batch` to `replica`, and reports a violation if the result differs from other members.
-  void OnWrite(const backend::WriteBatch& batch, backend::AppliedPosition position, Replica* replica);
+  void OnWrite(const backend::WriteBatch& batch,
+               backend::AppliedPosition position,
+               Replica* replica);
   // Returns the state of a store that a member has just opened, and checks it against the state
   // that was recorded at the same applied index. `from_snapshot` is true if an empty store is about
   // to be filled from a snapshot.

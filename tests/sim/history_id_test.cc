@@ -67,7 +67,7 @@ class HistoryRig {
       AppendBytesField(&put, 1, "k" + std::to_string(i));
       std::optional<Response> response;
       cluster.client_network.Write(0, server::RequestKind::kPut, put, std::chrono::seconds(5),
-                         [&](Response result) { response = std::move(result); });
+                                   [&](Response result) { response = std::move(result); });
       while (!response && !cluster.world.failed()) {
         Run(std::chrono::milliseconds(5));
       }
@@ -318,8 +318,8 @@ TEST(HistoryIdTest, AnEtcdMemberOfTheSameRestoreIsAdmittedHoweverLateItStarts) {
     rig.node(1).Stop();
     ASSERT_TRUE(rig.Serve({0, 2}));
     ASSERT_GT(rig.Write(5), 0);
-    rig.cluster.client_network.MoveLeader(rig.cluster.Leader(), rig.node(2).id(), std::chrono::seconds(5),
-                                [](const Response&) {});
+    rig.cluster.client_network.MoveLeader(rig.cluster.Leader(), rig.node(2).id(),
+                                          std::chrono::seconds(5), [](const Response&) {});
     rig.Run(std::chrono::seconds(2));
     ASSERT_EQ(rig.cluster.Leader(), 2);
     EXPECT_TRUE(rig.Serve({1}));
@@ -328,7 +328,8 @@ TEST(HistoryIdTest, AnEtcdMemberOfTheSameRestoreIsAdmittedHoweverLateItStarts) {
 
 TEST(HistoryIdTest, ARollingUpgradeGivesAllMembersOneId) {
   ForEachHistorySeed([](HistoryRig& rig) {
-    const auto before = rig.Chance(50) ? Network::Implementation::kEtcd : Network::Implementation::kOlderMainstay;
+    const auto before =
+        rig.Chance(50) ? Network::Implementation::kEtcd : Network::Implementation::kOlderMainstay;
     for (const int i : {0, 1, 2}) {
       rig.cluster.network.ActAs(i, before);
     }

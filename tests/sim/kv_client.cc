@@ -118,8 +118,8 @@ class KvClient : public Client {
             CheckNewRevision("a delete", response, seen);
           }
           if (!c_.history.Range(key, end, response.revision).empty()) {
-            c_.world.Violation(fmt::format(
-                "{} still exists at revision {}, after its delete", key, response.revision));
+            c_.world.Violation(fmt::format("{} still exists at revision {}, after its delete", key,
+                                           response.revision));
           }
           Done();
         });
@@ -127,21 +127,22 @@ class KvClient : public Client {
 
   void Get(int from, const std::string& key, const std::string& end, bool serializable) {
     const std::string request = RangeBytes({.key = key, .end = end, .serializable = serializable});
-    c_.client_network.Range(from, request, kClientTimeout,
-                  [this, key, end, serializable, seen = c_.checker.seen()](const Response& response) {
-                    if (!response.ok()) {
-                      return Failed();
-                    }
-                    if (serializable) {
-                      CheckMonotonic(response);
-                    } else {
-                      c_.checker.CheckFresh("a read", response, seen);
-                    }
-                    if (c_.checker.CheckKnown("a read", response)) {
-                      c_.checker.CheckRange(key, end, response.revision, 0, response);
-                    }
-                    Done();
-                  });
+    c_.client_network.Range(
+        from, request, kClientTimeout,
+        [this, key, end, serializable, seen = c_.checker.seen()](const Response& response) {
+          if (!response.ok()) {
+            return Failed();
+          }
+          if (serializable) {
+            CheckMonotonic(response);
+          } else {
+            c_.checker.CheckFresh("a read", response, seen);
+          }
+          if (c_.checker.CheckKnown("a read", response)) {
+            c_.checker.CheckRange(key, end, response.revision, 0, response);
+          }
+          Done();
+        });
   }
 
   // Checks that the revision of one member's serializable reads never decreases, even across
@@ -179,18 +180,19 @@ class Auditor : public Client {
     if (member == c_.members) {
       return Done();
     }
-    c_.client_network.HashKv(member, at, kClientTimeout, [this, member, at, found](const Response& response) {
-      Hashes all = found;
-      if (response.ok()) {
-        const auto& result = std::get<server::HashKvResult>(response.body);
-        const auto [first, is_new] = all.emplace(result.compact_revision, result.hash);
-        if (!is_new && first->second != result.hash) {
-          c_.world.Violation(
-              fmt::format("member {} differs from the others in the hash of revision {}", member, at));
-        }
-      }
-      RequestHash(member + 1, at, all);
-    });
+    c_.client_network.HashKv(
+        member, at, kClientTimeout, [this, member, at, found](const Response& response) {
+          Hashes all = found;
+          if (response.ok()) {
+            const auto& result = std::get<server::HashKvResult>(response.body);
+            const auto [first, is_new] = all.emplace(result.compact_revision, result.hash);
+            if (!is_new && first->second != result.hash) {
+              c_.world.Violation(fmt::format(
+                  "member {} differs from the others in the hash of revision {}", member, at));
+            }
+          }
+          RequestHash(member + 1, at, all);
+        });
   }
 };
 
@@ -212,14 +214,15 @@ class Compactor : public Client {
       ++target;
     }
     const bool physical = c_.world.Chance(30);
-    c_.client_network.Write(node(), server::RequestKind::kCompaction, CompactBytes(target, physical),
-                  kClientTimeout, [this](const Response& response) {
-                    if (response.ok() || response.error == Error::kCompacted) {
-                      Done();
-                    } else {
-                      Failed();
-                    }
-                  });
+    c_.client_network.Write(node(), server::RequestKind::kCompaction,
+                            CompactBytes(target, physical), kClientTimeout,
+                            [this](const Response& response) {
+                              if (response.ok() || response.error == Error::kCompacted) {
+                                Done();
+                              } else {
+                                Failed();
+                              }
+                            });
   }
 };
 

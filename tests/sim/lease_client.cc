@@ -32,8 +32,7 @@ class LeaseClient : public Client {
   void CheckSettled() override {
     for (const std::string& key : abandoned_) {
       if (c_.history.Find(key, c_.history.revision()).live()) {
-        c_.world.Violation(
-            fmt::format("{} still exists although its lease was abandoned", key));
+        c_.world.Violation(fmt::format("{} still exists although its lease was abandoned", key));
       }
     }
   }
@@ -71,19 +70,20 @@ class LeaseClient : public Client {
   void Grant() {
     const int64_t ttl = kTtlMin + static_cast<int64_t>(c_.world.random().Below(kTtlSpread));
     const int64_t id = static_cast<int64_t>(c_.world.random().Next64() >> 1 | 1);
-    c_.client_network.Write(node(), server::RequestKind::kLeaseGrant, GrantBytes(id, ttl), kClientTimeout,
-                  [this, id, sent = c_.world.now()](const Response& response) {
-                    if (!response.ok()) {
-                      return Failed();
-                    }
-                    id_ = id;
-                    ttl_ = std::get<server::LeaseGrantResult>(response.body).ttl_s;
-                    key_ = fmt::format("/lease/{:x}/{}", number_, next_key_++);
-                    ended_ = false;
-                    attached_ = false;
-                    OnRenewed(sent);
-                    Done();
-                  });
+    c_.client_network.Write(node(), server::RequestKind::kLeaseGrant, GrantBytes(id, ttl),
+                            kClientTimeout,
+                            [this, id, sent = c_.world.now()](const Response& response) {
+                              if (!response.ok()) {
+                                return Failed();
+                              }
+                              id_ = id;
+                              ttl_ = std::get<server::LeaseGrantResult>(response.body).ttl_s;
+                              key_ = fmt::format("/lease/{:x}/{}", number_, next_key_++);
+                              ended_ = false;
+                              attached_ = false;
+                              OnRenewed(sent);
+                              Done();
+                            });
   }
 
   // Called after a successful grant or renewal that was sent at time `sent`. Advances until_, the
@@ -116,45 +116,48 @@ class LeaseClient : public Client {
   }
 
   void Attach() {
-    c_.client_network.Write(
-        node(), server::RequestKind::kPut, PutBytes(key_, c_.checker.NewValue(20), *id_), kClientTimeout,
-        [this](const Response& response) {
-          if (response.outcome == Response::Outcome::kResponded && response.error == Error::kLeaseNotFound) {
-            return OnLeaseNotFound("a put");
-          }
+    c_.client_network.Write(node(), server::RequestKind::kPut,
+                            PutBytes(key_, c_.checker.NewValue(20), *id_), kClientTimeout,
+                            [this](const Response& response) {
+                              if (response.outcome == Response::Outcome::kResponded &&
+                                  response.error == Error::kLeaseNotFound) {
+                                return OnLeaseNotFound("a put");
+                              }
+                              if (!response.ok()) {
+                                return Failed();
+                              }
+                              attached_ = true;
+                              Done();
+                            });
+  }
+
+  void Renew() {
+    c_.client_network.KeepAlive(
+        node(), LeaseId(*id_), kClientTimeout,
+        [this, sent = c_.world.now()](const Response& response) {
           if (!response.ok()) {
             return Failed();
           }
-          attached_ = true;
+          if (std::get<server::LeaseRenewResult>(response.body).ttl_s == 0) {
+            return OnLeaseNotFound("a renewal");
+          }
+          OnRenewed(sent);
           Done();
         });
   }
 
-  void Renew() {
-    c_.client_network.KeepAlive(node(), LeaseId(*id_), kClientTimeout,
-                      [this, sent = c_.world.now()](const Response& response) {
-                        if (!response.ok()) {
-                          return Failed();
-                        }
-                        if (std::get<server::LeaseRenewResult>(response.body).ttl_s == 0) {
-                          return OnLeaseNotFound("a renewal");
-                        }
-                        OnRenewed(sent);
-                        Done();
-                      });
-  }
-
   void Revoke() {
     revoking_ = true;
-    c_.client_network.Write(node(), server::RequestKind::kLeaseRevoke, RevokeBytes(*id_), kClientTimeout,
-                  [this](const Response& response) {
-                    if (response.ok() && c_.history.Find(key_, response.revision).live()) {
-                      c_.world.Violation(fmt::format("{} outlives its revoked lease", key_));
-                    }
-                    revoking_ = false;
-                    Abandon();
-                    response.ok() ? Done() : Failed();
-                  });
+    c_.client_network.Write(
+        node(), server::RequestKind::kLeaseRevoke, RevokeBytes(*id_), kClientTimeout,
+        [this](const Response& response) {
+          if (response.ok() && c_.history.Find(key_, response.revision).live()) {
+            c_.world.Violation(fmt::format("{} outlives its revoked lease", key_));
+          }
+          revoking_ = false;
+          Abandon();
+          response.ok() ? Done() : Failed();
+        });
   }
 
   void OnCommit(int64_t revision, const Commit& commit) {

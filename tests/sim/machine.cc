@@ -26,7 +26,7 @@ struct Process::Thread {
   const MonoTime* stalled_until;
   bool stopped = false;
   bool running = false;
-  bool woken = false;  // True if Wake() has been called since the last run.
+  bool woken = false;    // True if Wake() has been called since the last run.
   MonoTime at = kNever;  // The time of the next scheduled run.
 };
 
@@ -59,8 +59,8 @@ Span Process::WakeDelay(const Thread& thread) {
   if (thread.is_wal) {
     return world_.Between(latencies_.sync_min, latencies_.sync_max);
   }
-  return world_.Between(Span(0),
-                        world_.Chance(latencies_.late_percent) ? latencies_.late_max : latencies_.wake_max);
+  return world_.Between(
+      Span(0), world_.Chance(latencies_.late_percent) ? latencies_.late_max : latencies_.wake_max);
 }
 
 void Process::Wake(const std::shared_ptr<Thread>& thread) {

@@ -89,13 +89,13 @@ class Network::Links : public transport::Peers {
   // then.
   template <class What>
   void Later(Span within, What what) {
-    network_.world_.After(
-        network_.world_.Between(Span(0), within),
-        [&network = network_, node = node, incarnation = incarnation, what = std::move(what)]() mutable {
-          if (Links* links = network.Find(node, incarnation)) {
-            what(*links);
-          }
-        });
+    network_.world_.After(network_.world_.Between(Span(0), within),
+                          [&network = network_, node = node, incarnation = incarnation,
+                           what = std::move(what)]() mutable {
+                            if (Links* links = network.Find(node, incarnation)) {
+                              what(*links);
+                            }
+                          });
   }
 
   const int node;
@@ -150,8 +150,12 @@ void Network::Links::Post(int to, std::vector<raft::Message>&& messages) {
   network_.Deliver(node, to, peer->incarnation, std::move(messages));
 }
 
-void Network::Deliver(int from, int to, Incarnation incarnation, std::vector<raft::Message> messages) {
-  world_.At(Arrival({from, to}), [this, from, to, incarnation, messages = std::move(messages)]() mutable {
+void Network::Deliver(int from,
+                      int to,
+                      Incarnation incarnation,
+                      std::vector<raft::Message> messages) {
+  world_.At(Arrival({from, to}), [this, from, to, incarnation,
+                                  messages = std::move(messages)]() mutable {
     Links* links = Find(to, incarnation);
     if (links == nullptr || IsCut(from, to)) {
       return;
@@ -170,16 +174,16 @@ void Network::Deliver(int from, int to, Incarnation incarnation, std::vector<raf
     NotifyTap(from, to, messages, true);
     for (raft::Message& message : messages) {
       world_.AddToTrace(static_cast<uint64_t>(message.type) << 32 ^ message.index.value() ^
-                  message.term.value() << 16);
+                        message.term.value() << 16);
       links->host->OnMessage(std::move(message));
     }
   });
 }
 
 void Network::NotifyTap(int from,
-                   int to,
-                   const std::vector<raft::Message>& messages,
-                   bool arrive) const {
+                        int to,
+                        const std::vector<raft::Message>& messages,
+                        bool arrive) const {
   for (const raft::Message& message : messages) {
     if (tap_) {
       tap_(from, to, message, arrive);
@@ -228,9 +232,9 @@ void Network::Links::Complete(uint64_t number, StatusOr<transport::CallResponse>
 }
 
 void Network::Links::SendCall(MemberId to,
-                         transport::Call call,
-                         Span timeout,
-                         transport::CallDone done) {
+                              transport::Call call,
+                              Span timeout,
+                              transport::CallDone done) {
   const uint64_t number = next_call_++;
   calls_.emplace(number, std::move(done));
   World& world = network_.world_;
@@ -247,35 +251,37 @@ void Network::Links::SendCall(MemberId to,
   }
   // Deliver the request after a network delay. The request is dropped if the link is cut at the
   // time of its arrival, and the same holds for the response.
-  world.After(network_.Delay(), [&network = network_, from = node, caller_incarnation = incarnation, self = self,
-                                 to = peer->node, callee_incarnation = peer->incarnation, number, for_any_history,
-                                 call = std::move(call)]() mutable {
-    Links* there = network.Find(to, callee_incarnation);
-    if (there == nullptr || network.IsCut(from, to)) {
-      return;
-    }
-    Links* caller = network.Find(from, caller_incarnation);
-    if (caller != nullptr &&
-        (network.implementations_[to] == Implementation::kEtcd
-             ? call.path.starts_with("/mainstay/")
-             : !network.KnowsHistories(to) && call.path == transport::kHistoryPath)) {
-      return caller->Complete(number, transport::CallResponse{kHttpNotFound});
-    }
-    if (caller != nullptr && !for_any_history && network.KnowsHistories(from) &&
-        !network.Admits(*there, *caller)) {
-      return caller->Complete(number, transport::CallResponse{kHttpPreconditionFailed});
-    }
-    there->host->OnCall(
-        self, std::move(call), [&network, from, caller_incarnation, to, number](transport::CallResponse response) {
-          network.world_.After(network.Delay(), [&network, from, caller_incarnation, to, number,
-                                                 response = std::move(response)]() mutable {
-            Links* own = network.Find(from, caller_incarnation);
-            if (own != nullptr && !network.IsCut(to, from)) {
-              own->Complete(number, std::move(response));
-            }
-          });
-        });
-  });
+  world.After(
+      network_.Delay(), [&network = network_, from = node, caller_incarnation = incarnation,
+                         self = self, to = peer->node, callee_incarnation = peer->incarnation,
+                         number, for_any_history, call = std::move(call)]() mutable {
+        Links* there = network.Find(to, callee_incarnation);
+        if (there == nullptr || network.IsCut(from, to)) {
+          return;
+        }
+        Links* caller = network.Find(from, caller_incarnation);
+        if (caller != nullptr &&
+            (network.implementations_[to] == Implementation::kEtcd
+                 ? call.path.starts_with("/mainstay/")
+                 : !network.KnowsHistories(to) && call.path == transport::kHistoryPath)) {
+          return caller->Complete(number, transport::CallResponse{kHttpNotFound});
+        }
+        if (caller != nullptr && !for_any_history && network.KnowsHistories(from) &&
+            !network.Admits(*there, *caller)) {
+          return caller->Complete(number, transport::CallResponse{kHttpPreconditionFailed});
+        }
+        there->host->OnCall(
+            self, std::move(call),
+            [&network, from, caller_incarnation, to, number](transport::CallResponse response) {
+              network.world_.After(network.Delay(), [&network, from, caller_incarnation, to, number,
+                                                     response = std::move(response)]() mutable {
+                Links* own = network.Find(from, caller_incarnation);
+                if (own != nullptr && !network.IsCut(to, from)) {
+                  own->Complete(number, std::move(response));
+                }
+              });
+            });
+      });
 }
 
 // ---- Snapshots
@@ -326,7 +332,8 @@ void Network::Links::SendSnapshot(raft::Message message, transport::SnapshotSour
   transfer->to = peer->node;
   transfer->to_incarnation = peer->incarnation;
   const bool entry_stream = !network_.world_.Chance(kDatabasePercent);
-  transfer->format = entry_stream ? transport::SnapshotFormat::kEntryStream : transport::SnapshotFormat::kDatabase;
+  transfer->format =
+      entry_stream ? transport::SnapshotFormat::kEntryStream : transport::SnapshotFormat::kDatabase;
   sources_[transfer->number] = std::move(entry_stream ? source.entry_stream : source.database);
   SendChunk(transfer);
 }
@@ -355,7 +362,7 @@ void Network::Links::SendChunk(const std::shared_ptr<Transfer>& transfer) {
 }
 
 void Network::Links::ReceiveChunk(const std::shared_ptr<Transfer>& transfer,
-                               const std::string& chunk) {
+                                  const std::string& chunk) {
   std::unique_ptr<transport::SnapshotSink>& sink = sinks_[transfer->number];
   if (sink == nullptr) {
     auto begun = host->OnSnapshot(transfer->message, transfer->format);
@@ -390,7 +397,8 @@ std::unique_ptr<transport::Peers> Network::NewPeers(int node,
 
 Network::Links* Network::Find(int node, Incarnation incarnation) const {
   const auto links = links_.find(node);
-  return links != links_.end() && links->second->incarnation == incarnation ? links->second : nullptr;
+  return links != links_.end() && links->second->incarnation == incarnation ? links->second
+                                                                            : nullptr;
 }
 
 Network::Links* Network::Find(MemberId id) const {
@@ -417,7 +425,8 @@ void Network::Detach(Links& links, bool reset) {
   for (const auto& [other, peer] : links_) {
     up_.erase(std::minmax(links.node, other));
     if (reset && !IsCut(links.node, other)) {
-      peer->Later(kNotifyDelayMax, [gone = links.self](Links& own) { own.host->OnDisconnected(gone); });
+      peer->Later(kNotifyDelayMax,
+                  [gone = links.self](Links& own) { own.host->OnDisconnected(gone); });
     }
   }
 }

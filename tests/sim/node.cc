@@ -35,13 +35,15 @@ Status Node::Start() {
   }
   ++incarnations_;
   refusals_ = disk_.refusals();
-  incarnation_ = std::make_unique<Incarnation>(p_.world, clock_, p_.latencies, p_.world.random().Next64());
-  incarnation_->peers =
-      p_.network.NewPeers(p_.number, incarnation_->process, clock_, [this] { return disk_.powered(); });
+  incarnation_ =
+      std::make_unique<Incarnation>(p_.world, clock_, p_.latencies, p_.world.random().Next64());
+  incarnation_->peers = p_.network.NewPeers(p_.number, incarnation_->process, clock_,
+                                            [this] { return disk_.powered(); });
   StatusOr<std::unique_ptr<server::Server>> opened = server::Server::Open(
-      p_.options, {clock_, *files_, incarnation_->random, incarnation_->process, incarnation_->process, incarnation_->process,
-                   incarnation_->metrics, [this](const std::string& dir) { return OpenStore(dir); },
-                   incarnation_->peers.get()});
+      p_.options,
+      {clock_, *files_, incarnation_->random, incarnation_->process, incarnation_->process,
+       incarnation_->process, incarnation_->metrics,
+       [this](const std::string& dir) { return OpenStore(dir); }, incarnation_->peers.get()});
   if (!opened.ok()) {
     incarnation_.reset();
     return opened.status();
@@ -63,8 +65,8 @@ Status Node::Start() {
 void Node::OnFatal(const Status& status) {
   const bool disk_failed = disk_.refusals() > refusals_;
   if (disk_.powered() && !disk_failed && !server::WasRemoved(status)) {
-    p_.world.Violation(
-        fmt::format("member {} exited with a fatal error: {}", p_.number, std::string(Message(status))));
+    p_.world.Violation(fmt::format("member {} exited with a fatal error: {}", p_.number,
+                                   std::string(Message(status))));
     return;
   }
   p_.world.After(Span(0), [this, incarnation = incarnations_, status] {

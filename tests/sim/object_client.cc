@@ -44,7 +44,8 @@ class ObjectClient : public Client {
     c_.client_network.Write(
         node(), server::RequestKind::kTxn,
         GuardedBytes(key, mod_revision, deletes ? nullptr : &value), kClientTimeout,
-        [this, key, mod_revision, deletes, value, seen = c_.checker.seen()](const Response& response) {
+        [this, key, mod_revision, deletes, value,
+         seen = c_.checker.seen()](const Response& response) {
           if (response.outcome == Response::Outcome::kRefused) {
             c_.checker.Refused(value);
           }
@@ -82,9 +83,9 @@ class ObjectClient : public Client {
   }
 
   void CheckFailedCompare(const std::string& key,
-                    int64_t mod_revision,
-                    const mvcc::TxnResult& result,
-                    int64_t revision) {
+                          int64_t mod_revision,
+                          const mvcc::TxnResult& result,
+                          int64_t revision) {
     const History::Version now = c_.history.Find(key, revision);
     const auto& found = std::get<mvcc::RangeResult>(result.responses.at(0).result);
     if ((now.live() ? now.revision : 0) == mod_revision) {
@@ -102,19 +103,20 @@ class ObjectClient : public Client {
     const bool serializable = c_.world.Chance(30);
     const std::string request =
         RangeBytes({.key = kPrefix, .end = kPrefixEnd, .serializable = serializable});
-    c_.client_network.Range(node(), request, kClientTimeout,
-                  [this, serializable, seen = c_.checker.seen()](const Response& response) {
-                    if (!response.ok()) {
-                      return Failed();
-                    }
-                    if (!serializable) {
-                      c_.checker.CheckFresh("a list", response, seen);
-                    }
-                    if (c_.checker.CheckKnown("a list", response)) {
-                      c_.checker.CheckRange(kPrefix, kPrefixEnd, response.revision, 0, response);
-                    }
-                    Done();
-                  });
+    c_.client_network.Range(
+        node(), request, kClientTimeout,
+        [this, serializable, seen = c_.checker.seen()](const Response& response) {
+          if (!response.ok()) {
+            return Failed();
+          }
+          if (!serializable) {
+            c_.checker.CheckFresh("a list", response, seen);
+          }
+          if (c_.checker.CheckKnown("a list", response)) {
+            c_.checker.CheckRange(kPrefix, kPrefixEnd, response.revision, 0, response);
+          }
+          Done();
+        });
   }
 
   // Reads one page at a past revision, as a client does when it continues a paginated list.
@@ -127,14 +129,15 @@ class ObjectClient : public Client {
     const std::string request =
         RangeBytes({.key = kPrefix, .end = kPrefixEnd, .revision = at, .limit = kLimit});
     c_.client_network.Range(
-        node(), request, kClientTimeout, [this, at, seen = c_.checker.seen()](const Response& response) {
+        node(), request, kClientTimeout,
+        [this, at, seen = c_.checker.seen()](const Response& response) {
           if (response.error == Error::kCompacted && at < c_.history.compacted()) {
             return Done();
           }
           if (!response.ok()) {
             if (response.error == Error::kFutureRev) {
-              c_.world.Violation(
-                  fmt::format("member {} rejects revision {} as a future revision", response.node, at));
+              c_.world.Violation(fmt::format("member {} rejects revision {} as a future revision",
+                                             response.node, at));
             }
             return Failed();
           }

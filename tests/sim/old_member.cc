@@ -28,7 +28,7 @@ uint64_t RunOlderHistory(Cluster& older, uint64_t terms) {
       std::string put;
       AppendBytesField(&put, 1, fmt::format("older/{}", i));
       older.client_network.Write(0, server::RequestKind::kPut, put, std::chrono::seconds(1),
-                       [](const Response&) {});
+                                 [](const Response&) {});
     }
     older.world.RunFor(std::chrono::milliseconds(200));
     for (const std::unique_ptr<Node>& node : older.nodes) {

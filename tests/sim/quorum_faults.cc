@@ -88,7 +88,8 @@ int Faults::ChooseIsolatedNode() {
 
 Faults::Trigger Faults::NewTrigger() {
   if (isolate_leaders_) {
-    const uint64_t max = kLeaderMessageLimits[world_.random().Below(std::size(kLeaderMessageLimits))];
+    const uint64_t max =
+        kLeaderMessageLimits[world_.random().Below(std::size(kLeaderMessageLimits))];
     return {.type = MessageType::kApp,
             .arrives = false,
             .after = newest_term_,

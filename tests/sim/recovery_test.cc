@@ -39,10 +39,11 @@ class Rig {
     AppendBytesField(&put, 1, std::to_string(random().Below(50)));
     AppendBytesField(&put, 2,
                      std::string(random().Below(2000), random().Below(4) == 0 ? '\0' : 'v'));
-    cluster.client_network.Write(static_cast<int>(through), server::RequestKind::kPut, put, seconds(5),
-                       [this](const Response& response) {
-                         acknowledged = std::max(acknowledged, response.ok() ? response.revision : 0);
-                       });
+    cluster.client_network.Write(static_cast<int>(through), server::RequestKind::kPut, put,
+                                 seconds(5), [this](const Response& response) {
+                                   acknowledged = std::max(acknowledged,
+                                                           response.ok() ? response.revision : 0);
+                                 });
   }
   void Write(uint64_t count, uint64_t through = 0) {
     for (uint64_t i = 0; i < count; ++i) {

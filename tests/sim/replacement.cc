@@ -99,10 +99,11 @@ void Faults::ChangeMembers(int via, server::MemberChange change, ClientNetwork::
 }
 
 void Faults::RemoveMember(MemberId id) {
-  ChangeMembers(OtherNode(replaced_->number()), {.kind = server::MemberChange::Kind::kRemove, .id = id},
+  ChangeMembers(OtherNode(replaced_->number()),
+                {.kind = server::MemberChange::Kind::kRemove, .id = id},
                 [this, id](const Response& response) {
                   if (response.ok() || (response.outcome == Response::Outcome::kResponded &&
-                                      response.error == Error::kMemberNotFound)) {
+                                        response.error == Error::kMemberNotFound)) {
                     if (replaced_->running()) {
                       replaced_->Kill();
                     }

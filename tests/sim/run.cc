@@ -7,9 +7,9 @@
 #include "fmt/ranges.h"
 
 #include "tests/sim/client.h"
+#include "tests/sim/client_checker.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/conditions.h"
-#include "tests/sim/client_checker.h"
 #include "tests/sim/load_pattern.h"
 
 namespace mainstay::sim {
@@ -56,14 +56,9 @@ class Runner {
 
  private:
   void AddClients() {
-    const ClientContext context{cluster_.world,
-                                cluster_.client_network,
-                                cluster_.history,
-                                checker_,
-                                load_,
-                                options_.members,
-                                conditions_.clock_error_ppm,
-                                conditions_.fragment_bytes};
+    const ClientContext context{
+        cluster_.world,   cluster_.client_network,     cluster_.history,          checker_, load_,
+        options_.members, conditions_.clock_error_ppm, conditions_.fragment_bytes};
     const bool all = options_.workload == "mixed";
     const Span pause = conditions_.client_pause_max;
     for (int i = 0; i < 3; ++i) {
@@ -101,9 +96,8 @@ class Runner {
     cluster_.world.RunFor(kHealing);
     for (size_t i = 0; i < clients_.size() && !cluster_.world.failed(); ++i) {
       if (clients_[i]->successes() == before[i]) {
-        cluster_.world.Violation(
-            fmt::format("a client ({}) is not served although all faults are healed",
-                        clients_[i]->name()));
+        cluster_.world.Violation(fmt::format(
+            "a client ({}) is not served although all faults are healed", clients_[i]->name()));
       }
     }
     for (const std::unique_ptr<Client>& client : clients_) {

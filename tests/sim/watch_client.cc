@@ -43,10 +43,10 @@ class WatchClient : public Client {
         c_.world.Violation("a watching client still cannot list at the end of the run");
       } else if (const int64_t missing = NextChange(watch, watch.next);
                  missing <= c_.history.revision()) {
-        c_.world.Violation(fmt::format(
-            "a watch of '{}' lacks revision {} although the cluster is idle: it "
-            "has all events before {}",
-            watch.target.key, missing, watch.next));
+        c_.world.Violation(
+            fmt::format("a watch of '{}' lacks revision {} although the cluster is idle: it "
+                        "has all events before {}",
+                        watch.target.key, missing, watch.next));
       }
     }
   }
@@ -62,7 +62,7 @@ class WatchClient : public Client {
     etcdserverpb::WatchResponse parts;  // The fragments received so far of the current response.
     bool listed = false;
     MonoTime lost_at{0};  // The time at which the watch was canceled as compacted.
-    int64_t next = 0;  // All events before this revision have been received.
+    int64_t next = 0;     // All events before this revision have been received.
   };
 
   void Next() override {
@@ -112,28 +112,30 @@ class WatchClient : public Client {
     const bool serializable = c_.world.Chance(50);
     const std::string request = RangeBytes(
         {.key = watch.target.key, .end = watch.target.end, .serializable = serializable});
-    c_.client_network.Range(node(), request, kClientTimeout, [this, &watch](const Response& response) {
-      if (!response.ok()) {
-        return Failed();
-      }
-      if (c_.checker.CheckKnown("a list", response)) {
-        c_.checker.CheckRange(watch.target.key, watch.target.end, response.revision, 0, response);
-      }
-      watch.listed = true;
-      watch.next = response.revision + 1;
-      Done();
-    });
+    c_.client_network.Range(node(), request, kClientTimeout,
+                            [this, &watch](const Response& response) {
+                              if (!response.ok()) {
+                                return Failed();
+                              }
+                              if (c_.checker.CheckKnown("a list", response)) {
+                                c_.checker.CheckRange(watch.target.key, watch.target.end,
+                                                      response.revision, 0, response);
+                              }
+                              watch.listed = true;
+                              watch.next = response.revision + 1;
+                              Done();
+                            });
   }
 
   void Open() {
-    stream_ =
-        WatchStream::Open(c_.world, c_.client_network, c_.client_network.node(node()), c_.fragment_bytes,
-                     {.message = [this](const etcdserverpb::WatchResponse& m) { OnMessage(m); },
-                      .broken =
-                          [this] {
-                            // Destroy the stream in a separate event, outside its own callback.
-                            c_.world.After(Span(0), [this] { stream_ = nullptr; });
-                          }});
+    stream_ = WatchStream::Open(
+        c_.world, c_.client_network, c_.client_network.node(node()), c_.fragment_bytes,
+        {.message = [this](const etcdserverpb::WatchResponse& m) { OnMessage(m); },
+         .broken =
+             [this] {
+               // Destroy the stream in a separate event, outside its own callback.
+               c_.world.After(Span(0), [this] { stream_ = nullptr; });
+             }});
     if (stream_ == nullptr) {
       return Failed();
     }
@@ -207,8 +209,8 @@ class WatchClient : public Client {
     if (message.compact_revision() == 0 || message.compact_revision() > c_.history.compacted() ||
         needed >= message.compact_revision()) {
       return c_.world.Violation(
-          fmt::format("a watch that needs revision {} was canceled as compacted at {}: {}", watch.next,
-                      message.compact_revision(), message.cancel_reason()));
+          fmt::format("a watch that needs revision {} was canceled as compacted at {}: {}",
+                      watch.next, message.compact_revision(), message.cancel_reason()));
     }
     watch.listed = false;
     watch.lost_at = c_.world.now();
@@ -244,9 +246,8 @@ class WatchClient : public Client {
       for (const Change& change : c_.history.commit(revision).changes) {
         if (Wants(watch, change) &&
             (at == message.events_size() || !Same(watch, message.events(at++), change, revision))) {
-          return c_.world.Violation(
-              fmt::format("a watch of '{}' gets the wrong events for revision {}",
-                          watch.target.key, revision));
+          return c_.world.Violation(fmt::format(
+              "a watch of '{}' gets the wrong events for revision {}", watch.target.key, revision));
         }
       }
       watch.next = revision + 1;

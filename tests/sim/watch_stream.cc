@@ -19,9 +19,14 @@ constexpr Span kPing = std::chrono::seconds(5);
 // The state of a watch stream, shared by the client's WatchStream and the member's watch::Hub. The
 // hub keeps this state alive until it has processed the end of the stream, possibly after the
 // WatchStream is gone.
-class WatchStream::Connection : public watch::StreamSink, public std::enable_shared_from_this<Connection> {
+class WatchStream::Connection : public watch::StreamSink,
+                                public std::enable_shared_from_this<Connection> {
  public:
-  Connection(World& world, ClientNetwork& client_network, const Node& node, size_t fragment_bytes, Events events)
+  Connection(World& world,
+             ClientNetwork& client_network,
+             const Node& node,
+             size_t fragment_bytes,
+             Events events)
       : world_(world),
         client_network_(client_network),
         fragment_bytes_(fragment_bytes),
@@ -129,10 +134,15 @@ class WatchStream::Connection : public watch::StreamSink, public std::enable_sha
   MonoTime to_client_{0};
 };
 
-std::unique_ptr<WatchStream> WatchStream::Open(
-    World& world, ClientNetwork& client_network, const Node& node, size_t fragment_bytes, Events events) {
-  auto connection = std::make_shared<Connection>(world, client_network, node, fragment_bytes, std::move(events));
-  return connection->Open() ? std::unique_ptr<WatchStream>(new WatchStream(std::move(connection))) : nullptr;
+std::unique_ptr<WatchStream> WatchStream::Open(World& world,
+                                               ClientNetwork& client_network,
+                                               const Node& node,
+                                               size_t fragment_bytes,
+                                               Events events) {
+  auto connection =
+      std::make_shared<Connection>(world, client_network, node, fragment_bytes, std::move(events));
+  return connection->Open() ? std::unique_ptr<WatchStream>(new WatchStream(std::move(connection)))
+                            : nullptr;
 }
 
 WatchStream::~WatchStream() {
@@ -140,12 +150,12 @@ WatchStream::~WatchStream() {
 }
 
 void WatchStream::Create(watch::CreateRequest request) {
-  connection_->SendToMember(
-      [connection = connection_.get(), request = std::move(request)](watch::Hub& hub, watch::StreamId id) {
-        if (!hub.Create(id, request)) {
-          connection->Break();
-        }
-      });
+  connection_->SendToMember([connection = connection_.get(), request = std::move(request)](
+                                watch::Hub& hub, watch::StreamId id) {
+    if (!hub.Create(id, request)) {
+      connection->Break();
+    }
+  });
 }
 
 void WatchStream::RequestProgress() {

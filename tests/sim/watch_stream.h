@@ -20,8 +20,11 @@ class WatchStream {
     std::function<void()> broken;
   };
   // Opens a stream to `node`. Returns null if the member is not serving watches.
-  static std::unique_ptr<WatchStream> Open(
-      World& world, ClientNetwork& client_network, const Node& node, size_t fragment_bytes, Events events);
+  static std::unique_ptr<WatchStream> Open(World& world,
+                                           ClientNetwork& client_network,
+                                           const Node& node,
+                                           size_t fragment_bytes,
+                                           Events events);
   // Closes the stream. No callback runs afterward.
   ~WatchStream();
 
@@ -34,7 +37,8 @@ class WatchStream {
 
  private:
   class Connection;
-  explicit WatchStream(std::shared_ptr<Connection> connection) : connection_(std::move(connection)) {}
+  explicit WatchStream(std::shared_ptr<Connection> connection)
+      : connection_(std::move(connection)) {}
   const std::shared_ptr<Connection> connection_;
 };
 

@@ -47,9 +47,7 @@ void World::RunUntil(MonoTime end) {
 
 void World::Violation(std::string what) {
   // Replace control characters, because the message may contain binary keys.
-  std::replace_if(
-      what.begin(), what.end(), [](char c) { return c >= 0 && c < ' '; },
-      '?');
+  std::replace_if(what.begin(), what.end(), [](char c) { return c >= 0 && c < ' '; }, '?');
   violations_.push_back(std::move(what));
 }
 

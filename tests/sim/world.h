@@ -61,7 +61,9 @@ class World {
   const std::vector<std::string>& violations() const { return violations_; }
 
   // Mixes `value` into the trace, a hash that must be equal for two runs of the same seed.
-  void AddToTrace(uint64_t value) { trace_ = (trace_ ^ value) * 0x9E3779B97F4A7C15 + (trace_ >> 29); }
+  void AddToTrace(uint64_t value) {
+    trace_ = (trace_ ^ value) * 0x9E3779B97F4A7C15 + (trace_ >> 29);
+  }
   uint64_t trace() const { return trace_; }
   uint64_t events() const { return next_number_; }
 

@@ -32,9 +32,9 @@ class FakeNames : public NameService {
     return at->second;
   }
 
-  std::map<std::string, std::string> hosts;  // Maps "name:port" to "address:port".
+  std::map<std::string, std::string> hosts;              // Maps "name:port" to "address:port".
   std::map<std::string, std::vector<Service>> services;  // SRV records by name.
-  int lookups = 0;  // Number of calls to Address().
+  int lookups = 0;                                       // Number of calls to Address().
 };
 
 }  // namespace mainstay::testing

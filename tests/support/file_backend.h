@@ -74,7 +74,9 @@ class FileBackend : public backend::Backend {
     return memory_->NewIterator(snapshot, lower, upper);
   }
   uint64_t FilesBytes() const override { return memory_->FilesBytes(); }
-  Status CollectGarbage(const backend::GarbageCollectionJob& job) override { return memory_->CollectGarbage(job); }
+  Status CollectGarbage(const backend::GarbageCollectionJob& job) override {
+    return memory_->CollectGarbage(job);
+  }
   uint64_t records_end() const override { return memory_->records_end(); }
   Status ReadRecords(const backend::Snapshot* snapshot,
                      std::span<const backend::RecordRef> refs,
@@ -99,7 +101,8 @@ class FileBackend : public backend::Backend {
       return DataLoss(path_ + ": checksum mismatch");
     }
     backend::WriteBatch batch;
-    backend::AppliedPosition position{Index(LoadBE64(bytes->data())), Term(LoadBE64(bytes->data() + 8))};
+    backend::AppliedPosition position{Index(LoadBE64(bytes->data())),
+                                      Term(LoadBE64(bytes->data() + 8))};
     for (size_t i = 0; i < position.metadata.size(); ++i) {
       position.metadata[i] = LoadBE64(bytes->data() + 16 + 8 * i);
     }

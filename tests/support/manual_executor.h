@@ -131,7 +131,8 @@ class ManualExecutor : public Executor {
     const bool any = entry->task->RunOnce();
     entry = Find(handle);  // The task may have started or stopped other tasks.
     if (any && entry != nullptr && !entry->task->HasMore() && !handle->woken) {
-      MS_CHECK_MSG(!entry->task->RunOnce(), entry->name + " had work left although HasMore() was false");
+      MS_CHECK_MSG(!entry->task->RunOnce(),
+                   entry->name + " had work left although HasMore() was false");
     }
     return any;
   }

@@ -141,9 +141,9 @@ class MemoryNetwork {
       MS_CHECK_MSG(false, "no test of this network needs snapshots");
     }
     void SendCall(MemberId to,
-             transport::Call call,
-             std::chrono::nanoseconds timeout,
-             transport::CallDone done) override {
+                  transport::Call call,
+                  std::chrono::nanoseconds timeout,
+                  transport::CallDone done) override {
       network_.calls_.push_back(std::make_shared<OpenCall>(OpenCall{self_,
                                                                     to,
                                                                     std::move(call),
@@ -224,9 +224,9 @@ class MemoryNetwork {
       return false;
     }
     call->delivered = true;
-    endpoints_.at(call->to)->host_->OnCall(call->from, call->call, [call](transport::CallResponse response) {
-      call->response = std::move(response);
-    });
+    endpoints_.at(call->to)->host_->OnCall(
+        call->from, call->call,
+        [call](transport::CallResponse response) { call->response = std::move(response); });
     return true;
   }
 

@@ -20,7 +20,8 @@ class SilentPeers : public transport::Peers {
   void SetMembers(transport::Members members) override { known = std::move(members); }
   void Send(std::vector<raft::Message> messages) override { sent += messages.size(); }
   void SendSnapshot(raft::Message, transport::SnapshotSource) override {}
-  void SendCall(MemberId, transport::Call, std::chrono::nanoseconds, transport::CallDone) override {}
+  void SendCall(MemberId, transport::Call, std::chrono::nanoseconds, transport::CallDone) override {
+  }
   MonoTime ActiveSince(MemberId) const override { return kNever; }
 
   ClusterId cluster;

@@ -30,11 +30,11 @@ class TestBackend {
   // Calls `f(key, value)` for every entry in `bucket`.
   void ForEach(std::string_view bucket,
                const std::function<void(std::string_view, std::string_view)>& f) const {
-    const Status status = backend::ForEachBucketEntry(*backend_, nullptr, bucket,
-                                              [&](std::string_view key, std::string_view value) {
-                                                f(key, value);
-                                                return Status();
-                                              });
+    const Status status = backend::ForEachBucketEntry(
+        *backend_, nullptr, bucket, [&](std::string_view key, std::string_view value) {
+          f(key, value);
+          return Status();
+        });
     MS_CHECK(status.ok());
   }
 

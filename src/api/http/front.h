@@ -23,13 +23,13 @@ struct FrontOptions {
   // If true, only the health endpoints and /metrics are served, without CORS or the host whitelist.
   // It is set for --listen-metrics-urls.
   bool metrics_only = false;
-  bool gateway = true;  // Set by --enable-grpc-gateway.
-  bool profiles = false;  // Set by --enable-pprof.
-  std::string mainstay_version{}, commit{};  // Reported by /version.
-  std::vector<std::string> cors = {"*"};  // Set by --cors.
+  bool gateway = true;                              // Set by --enable-grpc-gateway.
+  bool profiles = false;                            // Set by --enable-pprof.
+  std::string mainstay_version{}, commit{};         // Reported by /version.
+  std::vector<std::string> cors = {"*"};            // Set by --cors.
   std::vector<std::string> host_whitelist = {"*"};  // Set by --host-whitelist.
-  std::vector<std::string> command_line;  // Reported by /debug/vars.
-  CertificateCheck certificate_check{};  // Run by /readyz and /health.
+  std::vector<std::string> command_line;            // Reported by /debug/vars.
+  CertificateCheck certificate_check{};             // Run by /readyz and /health.
 };
 
 class HttpFront : public net::Handler {

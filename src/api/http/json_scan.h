@@ -26,7 +26,7 @@ class JsonScanner {
   enum class Step : uint8_t {
     kContinue,
     kEndBefore,  // The document (a number, literal or string) ended before this byte.
-    kEndAfter,  // The document (an object or array) ended with this byte.
+    kEndAfter,   // The document (an object or array) ended with this byte.
     kError,
   };
   // Consumes the next byte of the input.
@@ -103,7 +103,7 @@ class DocumentSplitter {
   JsonScanner scanner_;
   std::string text_;
   size_t start_ = 0;  // Offset of the current document in `text_`.
-  size_t at_ = 0;  // Offset of the next byte to scan.
+  size_t at_ = 0;     // Offset of the next byte to scan.
 };
 
 }  // namespace mainstay::http

@@ -59,9 +59,11 @@ class ProfileSink : public net::StreamSink {
   }
 
   void ServeCpu() {
-    const Parsed<int64_t> requested = GoParseInt(Query(exchange_->head().query).First("seconds"), 10);
-    const auto duration =
-        requested.ok() && requested.value > 0 ? std::chrono::seconds(requested.value) : kProfileTimeDefault;
+    const Parsed<int64_t> requested =
+        GoParseInt(Query(exchange_->head().query).First("seconds"), 10);
+    const auto duration = requested.ok() && requested.value > 0
+                              ? std::chrono::seconds(requested.value)
+                              : kProfileTimeDefault;
     if (duration > kProfileTimeMax) {
       return Refuse(*exchange_, 400, "profile duration exceeds one hour");
     }

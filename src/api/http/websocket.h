@@ -58,7 +58,7 @@ class FrameReader {
     std::function<void(std::string_view message)> on_message;
     std::function<void(std::string_view payload)> on_ping;
     std::function<void(std::string_view payload)> on_close;  // The reader stops after this event.
-    std::function<void(CloseCode why)> on_error;  // The reader stops after this event.
+    std::function<void(CloseCode why)> on_error;             // The reader stops after this event.
   };
   FrameReader(size_t message_bytes_max, Events events);
   FrameReader(const FrameReader&) = delete;
@@ -80,9 +80,9 @@ class FrameReader {
   const size_t message_bytes_max_;
   const Events events_;
   wslay_frame_context* wslay_ = nullptr;
-  std::string_view input_;  // The part of Add()'s input that wslay has not read yet.
+  std::string_view input_;     // The part of Add()'s input that wslay has not read yet.
   uint64_t payload_left_ = 0;  // Payload bytes of the current frame that have not arrived yet.
-  bool in_message_ = false;  // True while a fragmented message waits for its final frame.
+  bool in_message_ = false;    // True while a fragmented message waits for its final frame.
   std::string message_;
   std::string control_;
   bool stopped_ = false;

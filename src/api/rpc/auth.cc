@@ -89,9 +89,9 @@ void LogIn(const CallPtr& call,
            const std::shared_ptr<const etcdserverpb::AuthenticateRequest>& request);
 
 void RespondToLogin(const CallPtr& call,
-                 const server::Logins::Login& login,
-                 const server::LoginResult& result,
-                 const Header& header) {
+                    const server::Logins::Login& login,
+                    const server::LoginResult& result,
+                    const Header& header) {
   auto token = std::make_shared<ErrorOr<std::string>>(Error::kInternal);
   // Signing a JWT is slow, so the token is created on the worker pool.
   InPool(
@@ -153,7 +153,9 @@ void LogIn(const CallPtr& call,
   const auto valid = std::make_shared<bool>(false);
   call->loop().services().passwords().RunInPool(
       call,
-      [request, login, valid] { *valid = server::Logins::VerifyPassword(request->password(), *login); },
+      [request, login, valid] {
+        *valid = server::Logins::VerifyPassword(request->password(), *login);
+      },
       [call, request, login, valid] {
         if (!*valid) {
           MS_LOG(kInfo, "invalid password").Str("user-name", login->user);

@@ -70,7 +70,7 @@ struct CallSubject {
   }
 
   ShortText address;
-  ShortText user;  // The authenticated user, or else the common name of the client's certificate.
+  ShortText user;    // The authenticated user, or else the common name of the client's certificate.
   ShortText prefix;  // The common prefix of all keys that the call touches.
   bool has_keys = false;
   bool ranges = false;  // True if the call touches a key range and not only single keys.
@@ -135,7 +135,7 @@ struct CallTrace {
   std::string description;
   std::string_view read_kind;
   uint64_t request_bytes = 0, response_bytes = 0;
-  int64_t request_count = 0;  // Number of operations that a put or a transaction executed.
+  int64_t request_count = 0;   // Number of operations that a put or a transaction executed.
   int64_t response_count = 0;  // Number of keys in the range, or number of keys deleted.
   int64_t revision = 0;
   Code code = Code::kOk;

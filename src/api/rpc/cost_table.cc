@@ -32,8 +32,8 @@ std::string_view KeyGroupOf(std::string_view key) {
 uint64_t CostEntryId(std::string_view method, const CallSubject& subject, std::string_view group) {
   const std::string_view address = subject.address.view();
   return kUsedEntryBit | absl::HashOf(reinterpret_cast<uintptr_t>(method.data()), subject.ranges,
-                                    ToAbsl(address.substr(0, address.rfind(':'))),
-                                    ToAbsl(subject.user.view()), ToAbsl(group));
+                                      ToAbsl(address.substr(0, address.rfind(':'))),
+                                      ToAbsl(subject.user.view()), ToAbsl(group));
 }
 
 std::vector<ClientCost> JoinAndSort(const std::vector<ClientCost>& entries) {
@@ -148,7 +148,8 @@ std::vector<ClientCost> RankCosts(const std::vector<ClientCost>& entries) {
   // all its keys, and such minor entries would make that prefix too short to be useful.
   std::unordered_map<uint64_t, const ClientCost*> heaviest;
   for (ClientCost& entry : groups) {
-    const uint64_t connection = CostEntryId(entry.method, entry.subject, entry.subject.address.view());
+    const uint64_t connection =
+        CostEntryId(entry.method, entry.subject, entry.subject.address.view());
     const ClientCost& first = *heaviest.try_emplace(connection, &entry).first->second;
     if (kMinorGroupDivisor * ProcessorTime(entry.usage) >= ProcessorTime(first.usage)) {
       entry.id = first.id;

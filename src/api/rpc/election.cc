@@ -95,7 +95,7 @@ class ObserveHandler : public StreamHandler, public HubListener {
   void Refresh(int64_t revision) {
     stream_.reset();
     FindLeader(call_.shared_from_this(), prefix_, revision,
-                  [this](const LeaderLookup& lookup) { Follow(lookup); });
+               [this](const LeaderLookup& lookup) { Follow(lookup); });
   }
 
   // Sends the current leader and watches its key. If there is no leader, watches the election's
@@ -192,7 +192,8 @@ void Campaign(const CallPtr& call, Buffer request) {
          // If the candidate's key is deleted while the candidate waits, the campaign fails with
          // this error. In etcd, the candidate could still win the election.
          .lost = Error::kElectionNotLeader},
-        [name = campaign.name(), lease](const CallPtr& c, const QueueEntry& position, const Header&) {
+        [name = campaign.name(), lease](const CallPtr& c, const QueueEntry& position,
+                                        const Header&) {
           v3electionpb::CampaignResponse response;
           FillHeader(response.mutable_header(), position.entered);
           v3electionpb::LeaderKey* leader = response.mutable_leader();

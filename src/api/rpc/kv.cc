@@ -45,7 +45,8 @@ void ServeReadTxn(const CallPtr& call, const std::shared_ptr<ReadTxn>& txn) {
     } else if (txn->error != Error::kOk) {
       FinishError(call, txn->error);
     } else {
-      SendTxnResponse(call, MakeHeader(*call, txn->result.revision), txn->result, Error::kCompacted);
+      SendTxnResponse(call, MakeHeader(*call, txn->result.revision), txn->result,
+                      Error::kCompacted);
     }
   };
   txn->whole_bytes_max = call->loop().services().options().whole_response_bytes_max;

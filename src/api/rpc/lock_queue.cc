@@ -80,7 +80,9 @@ class TurnHandler : public StreamHandler, public HubListener {
     // The key that precedes the call's key in the queue, or empty if there is none.
     std::string key_before;
 
-    void Run(const std::string& prefix, const QueueEntry& position) { status = Read(prefix, position); }
+    void Run(const std::string& prefix, const QueueEntry& position) {
+      status = Read(prefix, position);
+    }
 
    private:
     Status Read(const std::string& prefix, const QueueEntry& position) {
@@ -91,8 +93,8 @@ class TurnHandler : public StreamHandler, public HubListener {
       MS_ASSIGN_OR_RETURN(ErrorOr<mvcc::RangeResult> found, view.Range(own));
       mvcc::Record record;
       key_exists = found.ok() && !found->kvs.empty() &&
-               mvcc::DecodeRecord(found->kvs.front().view(), &record) &&
-               record.create_revision == position.created;
+                   mvcc::DecodeRecord(found->kvs.front().view(), &record) &&
+                   record.create_revision == position.created;
       MS_ASSIGN_OR_RETURN(const Buffer before, FindByCreation(view, prefix, position.created));
       if (!before.empty()) {
         if (!mvcc::DecodeRecord(before.view(), &record)) {

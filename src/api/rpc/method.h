@@ -33,7 +33,7 @@ using StreamFn = std::unique_ptr<StreamHandler> (*)(const CallPtr& call);
 
 struct Method {
   std::string_view service;  // For example "etcdserverpb.KV".
-  std::string_view name;  // For example "Range".
+  std::string_view name;     // For example "Range".
   MethodType type = MethodType::kUnary;
   // Fully qualified names of the request and response messages.
   std::string_view request_type = {};

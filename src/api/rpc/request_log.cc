@@ -77,8 +77,9 @@ RequestLog::RequestLog(RequestLogOptions options, Clock& clock, MetricRegistry& 
     : options_(options),
       clock_(clock),
       began_(clock.Now()),
-      slow_requests_(metrics.AddCounter("mainstay_slow_requests_total",
-                                        "Requests that took longer than --warning-unary-request-duration.")),
+      slow_requests_(
+          metrics.AddCounter("mainstay_slow_requests_total",
+                             "Requests that took longer than --warning-unary-request-duration.")),
       slow_applies_(metrics.AddCounter(
           "etcd_server_slow_apply_total",
           "The total number of slow apply requests (likely overloaded from slow disk).")),

@@ -8,7 +8,8 @@
 namespace mainstay::rpc {
 
 ResponseStreamer::ResponseStreamer(Call& call, Mode mode, Produce produce)
-    : ResponseStreamer(call, mode, call.loop().services().long_response_pool(), std::move(produce)) {}
+    : ResponseStreamer(
+          call, mode, call.loop().services().long_response_pool(), std::move(produce)) {}
 
 ResponseStreamer::ResponseStreamer(Call& call, Mode mode, WorkPool& pool, Produce produce)
     : call_(call),
@@ -20,7 +21,9 @@ ResponseStreamer::~ResponseStreamer() {
   shared_->owner = nullptr;
 }
 
-void ResponseStreamer::EndIfSlow(std::chrono::nanoseconds period, UnderPressure under_pressure, Error error) {
+void ResponseStreamer::EndIfSlow(std::chrono::nanoseconds period,
+                                 UnderPressure under_pressure,
+                                 Error error) {
   limit_ = {period, std::move(under_pressure), error};
   ScheduleProgressCheck();
 }
@@ -30,7 +33,7 @@ void ResponseStreamer::EndIfSlowWithCursors(int64_t read_revision,
                                             Error error) {
   Services& services = call_.loop().services();
   const auto under_pressure = [&server = services.server(), read_revision, uses_sort_budget,
-                       stores = services.server().stores_installed()] {
+                               stores = services.server().stores_installed()] {
     const mvcc::ReadView view = server.View();
     return view.compact_revision() > read_revision || server.stores_installed() != stores ||
            (uses_sort_budget && view.sort_budget_half_used());

@@ -42,9 +42,9 @@ using SnapshotOpener = std::function<StatusOr<std::unique_ptr<ByteStream>>(
     server::PinnedState state, const WorkControl& control)>;
 
 struct ServicesOptions {
-  size_t txn_ops_max = 128;  // Set by --max-txn-ops.
+  size_t txn_ops_max = 128;            // Set by --max-txn-ops.
   size_t request_bytes_max = 1572864;  // Set by --max-request-bytes.
-  bool extensive_metrics = false;  // Set by --metrics=extensive.
+  bool extensive_metrics = false;      // Set by --metrics=extensive.
   // Set by --client-cert-auth. If true, a client certificate identifies the user.
   bool client_certificates = false;
   // A streamed response stops reading from the store while this many bytes wait to be written to

@@ -130,7 +130,7 @@ class Sending {
   mainstay::Status Open() {
     stores_installed_ = services_.server().stores_installed();
     MS_ASSIGN_OR_RETURN(snapshot_, services_.open_snapshot()(services_.server().PinState(),
-                                                          WorkControl(abandoned_)));
+                                                             WorkControl(abandoned_)));
     return {};
   }
   mainstay::Status AddChunk(ResponseStreamer::Step* step, BufferChain* blobs) {

@@ -106,9 +106,9 @@ Status ReadDeferred(uint64_t whole_max,
 }
 
 void SendTxnResponse(const CallPtr& call,
-               const Header& header,
-               const mvcc::TxnResult& result,
-               Error if_slow) {
+                     const Header& header,
+                     const mvcc::TxnResult& result,
+                     Error if_slow) {
   call->trace().request_count = std::ssize(result.responses);
   if (call->RefusedAsTooLarge(result.record_bytes)) {
     return;

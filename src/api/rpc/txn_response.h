@@ -43,8 +43,8 @@ Status ReadDeferred(uint64_t whole_max,
 // slowly that it blocks a compaction, the call ends with `if_slow`.
 // REQUIRES: HasDeferred(result) is false, unless the response is too large to send.
 void SendTxnResponse(const CallPtr& call,
-               const Header& header,
-               const mvcc::TxnResult& result,
-               Error if_slow);
+                     const Header& header,
+                     const mvcc::TxnResult& result,
+                     Error if_slow);
 
 }  // namespace mainstay::rpc

@@ -90,7 +90,8 @@ class WatchHandler : public StreamHandler, public HubListener {
     }
     pending_.push_back(message.size());
     pending_bytes_ += message.size();
-    if (!paused_ && (pending_.size() >= kPendingRequestsMax || pending_bytes_ > kPendingRequestBytesMax)) {
+    if (!paused_ &&
+        (pending_.size() >= kPendingRequestsMax || pending_bytes_ > kPendingRequestBytesMax)) {
       paused_ = true;
       call_.SetInputPaused(true);
     }
@@ -127,7 +128,8 @@ class WatchHandler : public StreamHandler, public HubListener {
     if (!ReservePending()) {
       return;
     }
-    if (paused_ && pending_.size() <= kPendingRequestsResume && pending_bytes_ <= kPendingRequestBytesMax) {
+    if (paused_ && pending_.size() <= kPendingRequestsResume &&
+        pending_bytes_ <= kPendingRequestBytesMax) {
       paused_ = false;
       call_.SetInputPaused(false);
     }

@@ -88,11 +88,11 @@ enum class Error : uint8_t {
   kVerifyOnly,
   kPasswordTooLong,
   // Errors that only Mainstay returns, and etcd does not.
-  kInternal,  // An unexpected failure, whose details are in the server log.
-  kOverloaded,  // A memory or queue limit was reached.
+  kInternal,     // An unexpected failure, whose details are in the server log.
+  kOverloaded,   // A memory or queue limit was reached.
   kUnknownEnum,  // The request has an undefined enum value.
-  kStoreFault,  // This member's key-value store is faulty and is being replaced.
-  kLastVoter,  // The membership change would leave the cluster without a voter.
+  kStoreFault,   // This member's key-value store is faulty and is being replaced.
+  kLastVoter,    // The membership change would leave the cluster without a voter.
   kNameTooLong,  // The user or role name is longer than etcd can store.
   kCount,
 };

@@ -12,32 +12,32 @@
 #include <cstdint>
 
 // Expands FAULT(name, description) once for each fault.
-#define MS_PLANTED_FAULTS(FAULT)                                                            \
-  FAULT(kSkipSync, "the WAL is written but never synced")                                   \
-  FAULT(kSkipDirSync, "the directory is not synced after a WAL segment is created")         \
-  FAULT(kCommitOldTerm, "entries of earlier terms are committed by counting replicas")      \
-  FAULT(kAckBeforeDurable, "followers acknowledge entries that are not on disk yet")        \
-  FAULT(kVoteBeforeDurable, "a vote is sent before it is on disk")                          \
-  FAULT(kCountOwnEarly, "the leader counts its own copy before it is on disk")              \
-  FAULT(kReuseReadId, "all ReadIndex rounds use the same ID")                               \
-  FAULT(kReadWithoutQuorum, "a leader serves reads without confirming its leadership")      \
-  FAULT(kReadOldTerm, "a new leader serves reads before it commits an entry of its term")   \
-  FAULT(kIgnoreUpToDate, "a candidate with an outdated log can be elected")                 \
-  FAULT(kReadBeforeApply, "a read is served before its read index is applied")              \
-  FAULT(kRevokeUnfenced, "a deposed leader revokes a lease through the new leader")         \
-  FAULT(kEarlyRevision, "a response header reports a revision that does not exist yet")     \
-  FAULT(kHashOtherRevision, "members compare their hashes at different revisions")          \
-  FAULT(kLoseTombstone, "compaction drops a delete at exactly the compacted revision")      \
-  FAULT(kLoseBoundary, "compaction drops a key's newest version at the compacted revision") \
+#define MS_PLANTED_FAULTS(FAULT)                                                             \
+  FAULT(kSkipSync, "the WAL is written but never synced")                                    \
+  FAULT(kSkipDirSync, "the directory is not synced after a WAL segment is created")          \
+  FAULT(kCommitOldTerm, "entries of earlier terms are committed by counting replicas")       \
+  FAULT(kAckBeforeDurable, "followers acknowledge entries that are not on disk yet")         \
+  FAULT(kVoteBeforeDurable, "a vote is sent before it is on disk")                           \
+  FAULT(kCountOwnEarly, "the leader counts its own copy before it is on disk")               \
+  FAULT(kReuseReadId, "all ReadIndex rounds use the same ID")                                \
+  FAULT(kReadWithoutQuorum, "a leader serves reads without confirming its leadership")       \
+  FAULT(kReadOldTerm, "a new leader serves reads before it commits an entry of its term")    \
+  FAULT(kIgnoreUpToDate, "a candidate with an outdated log can be elected")                  \
+  FAULT(kReadBeforeApply, "a read is served before its read index is applied")               \
+  FAULT(kRevokeUnfenced, "a deposed leader revokes a lease through the new leader")          \
+  FAULT(kEarlyRevision, "a response header reports a revision that does not exist yet")      \
+  FAULT(kHashOtherRevision, "members compare their hashes at different revisions")           \
+  FAULT(kLoseTombstone, "compaction drops a delete at exactly the compacted revision")       \
+  FAULT(kLoseBoundary, "compaction drops a key's newest version at the compacted revision")  \
   FAULT(kGuardSeesDeleted, "a transaction compares against an old version of a deleted key") \
-  FAULT(kNoExtension, "a new leader does not restart the TTLs of leases")                   \
-  FAULT(kRenewExpired, "an expired lease can be renewed")                                   \
-  FAULT(kForgetAttachment, "keys are not attached to their leases after a restart")         \
-  FAULT(kLeaveLastKey, "revoking a lease leaves one of its keys behind")                    \
-  FAULT(kJoinLate, "a watcher skips a revision when it becomes synced")                     \
-  FAULT(kJoinEarly, "a watcher repeats a revision while it catches up")                     \
-  FAULT(kProgressAhead, "a progress notification runs ahead of the events sent")            \
-  FAULT(kAdmitAnyHistory, "a member of an older history is admitted")                       \
+  FAULT(kNoExtension, "a new leader does not restart the TTLs of leases")                    \
+  FAULT(kRenewExpired, "an expired lease can be renewed")                                    \
+  FAULT(kForgetAttachment, "keys are not attached to their leases after a restart")          \
+  FAULT(kLeaveLastKey, "revoking a lease leaves one of its keys behind")                     \
+  FAULT(kJoinLate, "a watcher skips a revision when it becomes synced")                      \
+  FAULT(kJoinEarly, "a watcher repeats a revision while it catches up")                      \
+  FAULT(kProgressAhead, "a progress notification runs ahead of the events sent")             \
+  FAULT(kAdmitAnyHistory, "a member of an older history is admitted")                        \
   FAULT(kSplitRevision, "a watch message ends in the middle of a revision")
 
 namespace mainstay {

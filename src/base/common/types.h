@@ -39,7 +39,7 @@ class Counter64 : public Tagged<Tag, uint64_t> {
   constexpr auto operator<=>(const Counter64&) const = default;
 };
 
-using Term = Counter64<struct TermTag>;  // A Raft term.
+using Term = Counter64<struct TermTag>;    // A Raft term.
 using Index = Counter64<struct IndexTag>;  // A Raft log index. The first entry has index 1.
 
 using MemberId = Tagged<struct MemberIdTag, uint64_t>;  // The ID 0 means no member.

@@ -36,11 +36,11 @@ struct UrlParts {
   // True if "//" follows the scheme. If false, userinfo, host_port, host and port are empty.
   bool has_authority = false;
   std::optional<std::string_view> userinfo;  // The part before '@', such as "me:secret".
-  std::string_view host_port;  // The host and port, such as "[::1]:2379".
-  std::string_view host;  // The host without brackets, such as "::1".
-  std::string_view port;  // The port, such as "2379".
-  std::string_view path;  // The path, such as "/a/b".
-  std::string_view query_and_fragment;  // The rest of the URL, such as "?x=1#top".
+  std::string_view host_port;                // The host and port, such as "[::1]:2379".
+  std::string_view host;                     // The host without brackets, such as "::1".
+  std::string_view port;                     // The port, such as "2379".
+  std::string_view path;                     // The path, such as "/a/b".
+  std::string_view query_and_fragment;       // The rest of the URL, such as "?x=1#top".
 
   bool is_http() const { return scheme == "http" || scheme == "https"; }
   bool is_unix() const { return scheme == "unix" || scheme == "unixs"; }

@@ -143,7 +143,8 @@ Status DiskRetry::Run(absl::FunctionRef<Status()> call) {
   // and by adding up the pauses (`slept`), because a simulated clock in tests does not advance
   // during this loop.
   std::chrono::nanoseconds slept{0};
-  for (auto pause = kRetryPauseMin; is_transient(status); pause = std::min(2 * pause, kRetryPauseMax)) {
+  for (auto pause = kRetryPauseMin; is_transient(status);
+       pause = std::min(2 * pause, kRetryPauseMax)) {
     const MonoTime now = clock_.Now();
     if (now < fail_fast_until_.load() || std::max(slept, now - began) >= kRetryTimeout) {
       fail_fast_until_.store(now + kRetryTimeout);

@@ -54,9 +54,9 @@ class File {
 };
 
 enum class OpenMode : uint8_t {
-  kRead,  // Opens an existing file for reading.
-  kReadWrite,  // Opens an existing file for reading and writing.
-  kCreate,  // Creates a file for reading and writing, and fails if it exists.
+  kRead,          // Opens an existing file for reading.
+  kReadWrite,     // Opens an existing file for reading and writing.
+  kCreate,        // Creates a file for reading and writing, and fails if it exists.
   kCreateOrOpen,  // Opens a file for reading and writing, and creates it if necessary.
 };
 

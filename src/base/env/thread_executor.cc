@@ -69,7 +69,7 @@ class Runner : public InlineTask, public std::enable_shared_from_this<Runner> {
   void Sleep(MonoTime until);
 
   std::mutex running_;  // Held while any method of `task_` runs, except for Task::cost().
-  Task* task_;  // Only changed while `running_` is held.
+  Task* task_;          // Only changed while `running_` is held.
   Clock& clock_;
   std::atomic<bool> stop_{false};
   std::atomic<bool> sleeps_{false};

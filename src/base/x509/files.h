@@ -32,7 +32,7 @@ StatusOr<std::vector<Certificate>> ParseCertificates(const File& file);
 
 struct KeyPair {
   std::vector<Certificate> chain;  // The certificate chain, starting with the leaf.
-  std::shared_ptr<EVP_PKEY> key;  // The private key of the leaf certificate.
+  std::shared_ptr<EVP_PKEY> key;   // The private key of the leaf certificate.
 };
 // Parses a certificate chain and its private key, and checks that they match. An encrypted key is
 // an error.

@@ -35,10 +35,10 @@ struct Invocation;
 // A node of the command tree, such as `lease` or `lease grant`.
 struct Command {
   std::string name{};
-  std::string arguments{};  // Text after the name in the usage line, such as "<key>".
-  std::string summary{};  // One-line help, shown in the parent's command list.
+  std::string arguments{};    // Text after the name in the usage line, such as "<key>".
+  std::string summary{};      // One-line help, shown in the parent's command list.
   std::string description{};  // Full help text. If it is empty, the summary is shown.
-  std::string group{};  // Heading under which the parent's help lists this command.
+  std::string group{};        // Heading under which the parent's help lists this command.
   std::vector<FlagSpec> flags{};
   // Flags that this command and all commands below it accept.
   std::vector<FlagSpec> inherited_flags{};
@@ -57,14 +57,14 @@ struct Invocation {
   std::string path;  // Full name of the command, such as "mainstayctl lease grant".
   FlagSet flags;
   std::vector<FlagSpec> inherited;  // Flags inherited from the parent commands.
-  std::vector<std::string> args;  // Positional arguments.
+  std::vector<std::string> args;    // Positional arguments.
   std::optional<size_t> dash;  // Number of positional arguments before "--", if "--" was given.
 };
 
 // The result of FindCommand().
 struct CommandMatch {
   std::vector<const Command*> path;  // Commands from the root down to the selected command.
-  std::vector<std::string> rest;  // The arguments that remain after removing the command names.
+  std::vector<std::string> rest;     // The arguments that remain after removing the command names.
 };
 // Follows the command names in `args` down the tree, and stops at the first positional argument
 // that does not name a subcommand. The path contains only `root` if no name matches.

@@ -9,7 +9,7 @@ namespace {
 
 // The completions that the shell offers after one command.
 struct Choice {
-  std::string path;  // Command names, such as "lease grant". It is empty for the root.
+  std::string path;   // Command names, such as "lease grant". It is empty for the root.
   std::string words;  // The command's subcommands and flags, separated by spaces.
 };
 

@@ -23,7 +23,7 @@ struct FlagSpec {
   char shorthand = 0;  // One-letter form, such as 'w' for -w, or 0 if there is none.
   FlagType type = FlagType::kString;
   std::string_view default_value{};  // Written as it would be on the command line.
-  std::string_view usage{};  // Help text.
+  std::string_view usage{};          // Help text.
   bool hidden = false;  // If true, --help omits the flag, and only the `options` command lists it.
 };
 

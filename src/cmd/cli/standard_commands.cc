@@ -61,17 +61,16 @@ Command OptionsCommand() {
 }
 
 Command CompletionCommand() {
-  return {
-      .name = "completion",
-      .arguments = "[bash|zsh|fish|powershell]",
-      .summary = "Prints a completion script for a shell",
-      .description =
+  return {.name = "completion",
+          .arguments = "[bash|zsh|fish|powershell]",
+          .summary = "Prints a completion script for a shell",
+          .description =
               "Prints a script that completes command and flag names in the given shell. For\n"
               "example, to load the script for mainstayctl into bash:\n\n"
               "  source <(mainstayctl completion bash)",
-      .group = std::string(kUtilityGroup),
-      .run = RunCompletion,
-      .plain_usage_line = true};
+          .group = std::string(kUtilityGroup),
+          .run = RunCompletion,
+          .plain_usage_line = true};
 }
 
 Command HelpCommand() {

@@ -11,7 +11,7 @@ namespace mainstay::cli {
 
 enum class TableStyle {
   kUnicode,  // Unicode box-drawing characters, as in etcdctl 3.7.
-  kAscii,  // '+', '-' and '|', as in etcdctl 3.6, for scripts that split lines at '|'.
+  kAscii,    // '+', '-' and '|', as in etcdctl 3.6, for scripts that split lines at '|'.
 };
 
 // Returns kAscii if the environment has ETCDCTL_TABLE_STYLE=ascii, and kUnicode otherwise.

@@ -20,8 +20,8 @@ constexpr std::string_view kExclusive = "--from-key and --prefix flags are mutua
 // formatted by `print`. Returns the exit code.
 template <class Response>
 int CallAndPrint(Invocation& in,
-        const std::function<absl::StatusOr<Response>(client::Client&)>& call,
-        const std::function<Printed(const Printer&, const Response&)>& print) {
+                 const std::function<absl::StatusOr<Response>(client::Client&)>& call,
+                 const std::function<Printed(const Printer&, const Response&)>& print) {
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const absl::StatusOr<Response> response = call(*to.client);
@@ -34,8 +34,8 @@ int CallAndPrint(Invocation& in,
 // printed.
 template <class Response>
 int CallAndConfirm(Invocation& in,
-              const std::function<absl::StatusOr<Response>(client::Client&)>& call,
-              const std::string& simple) {
+                   const std::function<absl::StatusOr<Response>(client::Client&)>& call,
+                   const std::string& simple) {
   return CallAndPrint<Response>(in, call, [&](const Printer& printer, const Response& response) {
     return printer.HeaderOnly(response, response.header(), simple);
   });
@@ -107,7 +107,8 @@ int ReadNewPassword(const Invocation& in, const std::string& user, std::string& 
   if (password.empty()) {
     return Fail(kExitBadArguments, "empty password");
   }
-  if (PromptForPassword(fmt::format("Type password of {} again for confirmation: ", user)) != password) {
+  if (PromptForPassword(fmt::format("Type password of {} again for confirmation: ", user)) !=
+      password) {
     return Fail(kExitBadArguments, "given passwords are different");
   }
   return kExitOk;
@@ -339,31 +340,39 @@ int RunRevokePermission(Invocation& in) {
 }  // namespace
 
 Command AuthCommand() {
-  return {.name = "auth",
-          .summary = "Commands that enable, disable and report on authentication",
-          .group = std::string(kAuthGroup),
-          .subcommands = {
-              {.name = "enable", .summary = "Enables authentication; the user root must already exist", .run = RunEnable},
-              {.name = "disable", .summary = "Disables authentication", .run = RunDisable},
-              {.name = "status", .summary = "Shows whether authentication is enabled", .run = RunAuthStatus}}};
+  return {
+      .name = "auth",
+      .summary = "Commands that enable, disable and report on authentication",
+      .group = std::string(kAuthGroup),
+      .subcommands = {{.name = "enable",
+                       .summary = "Enables authentication; the user root must already exist",
+                       .run = RunEnable},
+                      {.name = "disable", .summary = "Disables authentication", .run = RunDisable},
+                      {.name = "status",
+                       .summary = "Shows whether authentication is enabled",
+                       .run = RunAuthStatus}}};
 }
 
 Command UserCommand() {
-  const FlagSpec interactive{"interactive", 0, FlagType::kBool, "true",
-                             "prompt for the password; with --interactive=false, read it from stdin instead"};
+  const FlagSpec interactive{
+      "interactive", 0, FlagType::kBool, "true",
+      "prompt for the password; with --interactive=false, read it from stdin instead"};
   Command add{.name = "add",
               .arguments = "<user name or user:password> [options]",
               .summary = "Creates a user",
               .flags = {interactive,
-                        {"new-user-password", 0, FlagType::kString, "", "password of the new user; the user name may then contain a colon"},
+                        {"new-user-password", 0, FlagType::kString, "",
+                         "password of the new user; the user name may then contain a colon"},
                         {"no-password", 0, FlagType::kBool, "false",
-                         "create a user without a password, who can authenticate only with a client certificate"}},
+                         "create a user without a password, who can authenticate only with a "
+                         "client certificate"}},
               .run = RunUserAdd};
-  Command get{.name = "get",
-              .arguments = "<user name> [options]",
-              .summary = "Shows a user's roles",
-              .flags = {{"detail", 0, FlagType::kBool, "false", "also show the permissions of each role"}},
-              .run = RunUserGet};
+  Command get{
+      .name = "get",
+      .arguments = "<user name> [options]",
+      .summary = "Shows a user's roles",
+      .flags = {{"detail", 0, FlagType::kBool, "false", "also show the permissions of each role"}},
+      .run = RunUserGet};
   Command passwd{.name = "passwd",
                  .arguments = "<user name> [options]",
                  .summary = "Changes a user's password",
@@ -393,13 +402,14 @@ Command UserCommand() {
 Command RoleCommand() {
   const std::vector<FlagSpec> range{
       {"prefix", 0, FlagType::kBool, "false", "cover all keys that start with <key>"},
-      {"from-key", 0, FlagType::kBool, "false", "cover all keys that are greater than or equal to <key> in byte order"}};
+      {"from-key", 0, FlagType::kBool, "false",
+       "cover all keys that are greater than or equal to <key> in byte order"}};
   Command grant{.name = "grant-permission",
                 .arguments = "[options] <role name> <permission type> <key> [endkey]",
                 .summary = "Grants a role access to a key or a range of keys",
                 .description =
-              "Grants a role access to <key>, or to the range [key, endkey). The permission\n"
-              "type is read, write or readwrite.",
+                    "Grants a role access to <key>, or to the range [key, endkey). The permission\n"
+                    "type is read, write or readwrite.",
                 .flags = range,
                 .run = RunGrantPermission};
   Command revoke{.name = "revoke-permission",

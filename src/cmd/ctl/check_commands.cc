@@ -28,8 +28,8 @@ using SteadyClock = std::chrono::steady_clock;
 // The workload that a value of --load selects.
 struct Load {
   int writes_per_s;  // Target write rate of `check perf`.
-  int clients;  // Number of concurrent clients.
-  int keys;  // Number of keys that `check datascale` writes.
+  int clients;       // Number of concurrent clients.
+  int keys;          // Number of keys that `check datascale` writes.
 };
 
 std::optional<Load> FindLoad(const std::string& name) {
@@ -192,8 +192,8 @@ bool PrintErrors(const Results& results) ABSL_NO_THREAD_SAFETY_ANALYSIS {
 // latency, and returns true if all checks pass. The writer threads must have exited, because
 // `results` is read without its lock.
 bool EvaluateResults(const Results& results,
-           const Load& load,
-           double seconds) ABSL_NO_THREAD_SAFETY_ANALYSIS {
+                     const Load& load,
+                     double seconds) ABSL_NO_THREAD_SAFETY_ANALYSIS {
   bool ok = PrintErrors(results);
   const auto count = static_cast<double>(results.latencies_s.size());
   double sum = 0;
@@ -254,7 +254,8 @@ int RunPerf(Invocation& in) {
   MS_RETURN_IF_FAILED(RefuseExistingKeys(*clients[0], prefix));
   Results results;
   const auto start = SteadyClock::now();
-  WriteSchedule schedule(load->writes_per_s, start + kDuration, std::numeric_limits<int64_t>::max());
+  WriteSchedule schedule(load->writes_per_s, start + kDuration,
+                         std::numeric_limits<int64_t>::max());
   std::chrono::duration<double> seconds{};
   {
     const ProgressBar bar(kDuration.count(), [start] {
@@ -352,21 +353,27 @@ Command CheckCommand() {
       .name = "perf",
       .arguments = "[options]",
       .summary = "Writes at a fixed rate for one minute, and checks throughput and latency",
-      .flags = {{"load", 0, FlagType::kString, "s", "workload: s (150 writes/s), m (1,000), l (8,000) or xl (15,000)"},
+      .flags = {{"load", 0, FlagType::kString, "s",
+                 "workload: s (150 writes/s), m (1,000), l (8,000) or xl (15,000)"},
                 {"prefix", 0, FlagType::kString, "/etcdctl-check-perf/",
                  "prefix for the test keys, which are deleted afterward; it must contain no keys"},
-                {"auto-compact", 0, FlagType::kBool, "false", "compact all history up to the current revision after the check"},
-                {"auto-defrag", 0, FlagType::kBool, "false", "defragment the endpoints after the check"}},
+                {"auto-compact", 0, FlagType::kBool, "false",
+                 "compact all history up to the current revision after the check"},
+                {"auto-defrag", 0, FlagType::kBool, "false",
+                 "defragment the endpoints after the check"}},
       .run = RunPerf};
   Command datascale{
       .name = "datascale",
       .arguments = "[options]",
       .summary = "Writes many keys, and reports how much the first endpoint's memory use grew",
-      .flags = {{"load", 0, FlagType::kString, "s", "workload: s (10,000 keys), m (100,000), l (1,000,000) or xl (3,000,000)"},
+      .flags = {{"load", 0, FlagType::kString, "s",
+                 "workload: s (10,000 keys), m (100,000), l (1,000,000) or xl (3,000,000)"},
                 {"prefix", 0, FlagType::kString, "/etcdctl-check-datascale/",
                  "prefix for the test keys, which are deleted afterward; it must contain no keys"},
-                {"auto-compact", 0, FlagType::kBool, "false", "compact all history up to the current revision after the check"},
-                {"auto-defrag", 0, FlagType::kBool, "false", "defragment the endpoints after the check"}},
+                {"auto-compact", 0, FlagType::kBool, "false",
+                 "compact all history up to the current revision after the check"},
+                {"auto-defrag", 0, FlagType::kBool, "false",
+                 "defragment the endpoints after the check"}},
       .run = RunDatascale};
   return {.name = "check",
           .summary = "Commands that test the cluster's performance and memory use",

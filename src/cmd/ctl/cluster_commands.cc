@@ -150,7 +150,7 @@ struct HashedMember {
 // Runs `work` for all members in parallel and waits for it. Running in parallel makes it unlikely
 // that a compaction happens between two members' hashes.
 void ForEachInParallel(std::vector<HashedMember>& members,
-                  const std::function<void(HashedMember&)>& work) {
+                       const std::function<void(HashedMember&)>& work) {
   std::vector<std::jthread> threads;
   for (HashedMember& member : members) {
     threads.emplace_back([&work, &member] { work(member); });
@@ -393,33 +393,37 @@ int RunDowngrade(Invocation& in,
 
 Command EndpointCommand() {
   Command health{
-      .name = "health", .summary = "Checks that each endpoint can serve a linearizable read and has no alarms", .run = RunHealth};
+      .name = "health",
+      .summary = "Checks that each endpoint can serve a linearizable read and has no alarms",
+      .run = RunHealth};
   Command status{
       .name = "status",
       .summary = "Shows the status of each endpoint",
       .description =
-              "Shows the status of each endpoint. The simple output format prints these\n"
-              "comma-separated fields: endpoint, member ID, version, storage version, database\n"
-              "size, size in use, percentage not in use, quota, is leader, is learner, Raft\n"
-              "term, Raft index, Raft applied index, errors, downgrade target version, and\n"
-              "downgrade enabled.",
+          "Shows the status of each endpoint. The simple output format prints these\n"
+          "comma-separated fields: endpoint, member ID, version, storage version, database\n"
+          "size, size in use, percentage not in use, quota, is leader, is learner, Raft\n"
+          "term, Raft index, Raft applied index, errors, downgrade target version, and\n"
+          "downgrade enabled.",
       .run = RunEndpointStatus};
   Command hashkv{
       .name = "hashkv",
       .summary = "Prints the hash of each endpoint's key-value history",
       .description =
-              "Prints the hash of each endpoint's key-value history. With --cluster or\n"
-              "--compare, all members are hashed at the same revision, so that the hashes can\n"
-              "be compared even while clients are writing.",
-      .flags = {{"rev", 0, FlagType::kInt, "0", "hash the history up to this revision (0 means the current revision)"},
+          "Prints the hash of each endpoint's key-value history. With --cluster or\n"
+          "--compare, all members are hashed at the same revision, so that the hashes can\n"
+          "be compared even while clients are writing.",
+      .flags = {{"rev", 0, FlagType::kInt, "0",
+                 "hash the history up to this revision (0 means the current revision)"},
                 {"compare", 0, FlagType::kBool, "false",
                  "exit with code 1 unless all endpoints have the same hash at the same revision"}},
       .run = RunHashKv};
   return {.name = "endpoint",
           .summary = "Commands that report the health, status and hash of each endpoint",
           .group = std::string(kClusterGroup),
-          .inherited_flags = {{"cluster", 0, FlagType::kBool, "false",
-                               "use the client URLs of all cluster members, instead of only --endpoints"}},
+          .inherited_flags =
+              {{"cluster", 0, FlagType::kBool, "false",
+                "use the client URLs of all cluster members, instead of only --endpoints"}},
           .subcommands = {health, status, hashkv}};
 }
 
@@ -433,9 +437,9 @@ Command DefragCommand() {
 }
 
 Command AlarmCommand() {
-  Command disarm{.name = "disarm", .summary = "Clears all active alarms", .run = [](Invocation& in) {
-                   return RunAlarm(in, true);
-                 }};
+  Command disarm{.name = "disarm",
+                 .summary = "Clears all active alarms",
+                 .run = [](Invocation& in) { return RunAlarm(in, true); }};
   Command list{.name = "list", .summary = "Lists all active alarms", .run = [](Invocation& in) {
                  return RunAlarm(in, false);
                }};

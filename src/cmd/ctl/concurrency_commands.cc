@@ -53,9 +53,9 @@ class SignalWait {
 // mask, and waits for it. Stores its exit code in `code`. Returns 0, or an errno value if the
 // command could not be started.
 int RunWithLock(const std::vector<std::string>& command,
-               const DistributedLock& lock,
-               const sigset_t& mask,
-               int& code) {
+                const DistributedLock& lock,
+                const sigset_t& mask,
+                int& code) {
   std::vector<std::string> variables{"ETCD_LOCK_KEY=" + lock.key(),
                                      fmt::format("ETCD_LOCK_REV={}", lock.revision())};
   for (char** entry = environ; *entry != nullptr; ++entry) {
@@ -221,7 +221,9 @@ Command LockCommand() {
               "when it exits. The command's environment contains ETCD_LOCK_KEY and\n"
               "ETCD_LOCK_REV, and its exit code becomes the exit code of `lock`.",
           .group = std::string(kConcurrencyGroup),
-          .flags = {{"ttl", 0, FlagType::kInt, "10", "TTL of the lock's lease in seconds; the lock of a crashed holder is released after this time"}},
+          .flags = {{"ttl", 0, FlagType::kInt, "10",
+                     "TTL of the lock's lease in seconds; the lock of a crashed holder is released "
+                     "after this time"}},
           .run = RunLock};
 }
 
@@ -234,7 +236,8 @@ Command ElectCommand() {
               "prints its key and stays leader until you interrupt it. With --listen, it takes\n"
               "no proposal and prints each new leader instead.",
           .group = std::string(kConcurrencyGroup),
-          .flags = {{"listen", 'l', FlagType::kBool, "false", "observe the election without campaigning"}},
+          .flags = {{"listen", 'l', FlagType::kBool, "false",
+                     "observe the election without campaigning"}},
           .run = RunElect};
 }
 

@@ -218,11 +218,10 @@ Command DeleteCommand() {
 }
 
 Command TxnCommand() {
-  return {
-      .name = "txn",
-      .arguments = "[options]",
-      .summary = "Runs several requests as one transaction",
-      .description =
+  return {.name = "txn",
+          .arguments = "[options]",
+          .summary = "Runs several requests as one transaction",
+          .description =
               "Reads a transaction from stdin and runs it atomically. The input has three\n"
               "sections, and each ends with an empty line: the comparisons, the requests to run\n"
               "if all comparisons are true, and the requests to run otherwise. For example:\n\n"
@@ -233,9 +232,10 @@ Command TxnCommand() {
               "A comparison has the form TARGET(\"key\") OP \"value\". TARGET is version, create,\n"
               "mod, value or lease, and OP is =, !=, < or >. Lease IDs are hexadecimal. A\n"
               "request is a get, put or del command with its flags.",
-      .group = std::string(kKvGroup),
-      .flags = {{"interactive", 'i', FlagType::kBool, "false", "print a prompt before each section of the transaction"}},
-      .run = RunTxn};
+          .group = std::string(kKvGroup),
+          .flags = {{"interactive", 'i', FlagType::kBool, "false",
+                     "print a prompt before each section of the transaction"}},
+          .run = RunTxn};
 }
 
 Command CompactionCommand() {

@@ -100,20 +100,29 @@ int SetRevisionFilters(const FlagSet& flags, pb::RangeRequest& request) {
 const std::vector<FlagSpec>& GetFlags() {
   using enum FlagType;
   static const auto& flags = *new std::vector<FlagSpec>{
-      {"consistency", 0, kString, "l", "l for a linearizable read, or s for a serializable read, which may be stale"},
+      {"consistency", 0, kString, "l",
+       "l for a linearizable read, or s for a serializable read, which may be stale"},
       {"order", 0, kString, "", "sort order of the results: ASCEND or DESCEND"},
-      {"sort-by", 0, kString, "", "field to sort the results by: CREATE, KEY, MODIFY, VALUE or VERSION"},
+      {"sort-by", 0, kString, "",
+       "field to sort the results by: CREATE, KEY, MODIFY, VALUE or VERSION"},
       {"limit", 0, kInt, "0", "maximum number of keys to return (0 means no limit)"},
       {"prefix", 0, kBool, "false", "read all keys that start with <key>"},
-      {"from-key", 0, kBool, "false", "read all keys that are greater than or equal to <key> in byte order"},
-      {"rev", 0, kInt, "0", "read the keys as they were at this revision (0 means the current revision)"},
+      {"from-key", 0, kBool, "false",
+       "read all keys that are greater than or equal to <key> in byte order"},
+      {"rev", 0, kInt, "0",
+       "read the keys as they were at this revision (0 means the current revision)"},
       {"keys-only", 0, kBool, "false", "return the keys without their values"},
       {"count-only", 0, kBool, "false", "return only the number of keys (requires -w fields)"},
-      {"print-value-only", 0, kBool, "false", "print values without their keys (requires -w simple)"},
-      {"min-create-rev", 0, kInt, "0", "return only keys that were created at or after this revision"},
-      {"max-create-rev", 0, kInt, "0", "return only keys that were created at or before this revision"},
-      {"min-mod-rev", 0, kInt, "0", "return only keys that were last modified at or after this revision"},
-      {"max-mod-rev", 0, kInt, "0", "return only keys that were last modified at or before this revision"},
+      {"print-value-only", 0, kBool, "false",
+       "print values without their keys (requires -w simple)"},
+      {"min-create-rev", 0, kInt, "0",
+       "return only keys that were created at or after this revision"},
+      {"max-create-rev", 0, kInt, "0",
+       "return only keys that were created at or before this revision"},
+      {"min-mod-rev", 0, kInt, "0",
+       "return only keys that were last modified at or after this revision"},
+      {"max-mod-rev", 0, kInt, "0",
+       "return only keys that were last modified at or before this revision"},
       {"stream", 0, kBool, "false", "receive the response in chunks, using the RangeStream RPC"}};
   return flags;
 }
@@ -133,8 +142,11 @@ const std::vector<FlagSpec>& DeleteFlags() {
   static const auto& flags = *new std::vector<FlagSpec>{
       {"prefix", 0, kBool, "false", "delete all keys that start with <key>"},
       {"prev-kv", 0, kBool, "false", "also print the deleted keys and values"},
-      {"from-key", 0, kBool, "false", "delete all keys that are greater than or equal to <key> in byte order"},
-      {"range", 0, kBool, "false", "confirm the deletion of [key, range_end), which skips the warning and its two-second delay"}};
+      {"from-key", 0, kBool, "false",
+       "delete all keys that are greater than or equal to <key> in byte order"},
+      {"range", 0, kBool, "false",
+       "confirm the deletion of [key, range_end), which skips the warning and its two-second "
+       "delay"}};
   return flags;
 }
 

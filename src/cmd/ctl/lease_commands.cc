@@ -101,17 +101,20 @@ int RunKeepAlive(Invocation& in) {
 }  // namespace
 
 Command LeaseCommand() {
-  Command grant{
-      .name = "grant", .arguments = "<ttl>", .summary = "Creates a lease with a TTL in seconds", .run = RunGrant};
+  Command grant{.name = "grant",
+                .arguments = "<ttl>",
+                .summary = "Creates a lease with a TTL in seconds",
+                .run = RunGrant};
   Command revoke{.name = "revoke",
                  .arguments = "<leaseID>",
                  .summary = "Revokes a lease and deletes the keys attached to it",
                  .run = RunRevoke};
-  Command ttl{.name = "timetolive",
-              .arguments = "<leaseID> [options]",
-              .summary = "Shows the granted and remaining TTL of a lease",
-              .flags = {{"keys", 0, FlagType::kBool, "false", "also list the keys attached to the lease"}},
-              .run = RunTimeToLive};
+  Command ttl{
+      .name = "timetolive",
+      .arguments = "<leaseID> [options]",
+      .summary = "Shows the granted and remaining TTL of a lease",
+      .flags = {{"keys", 0, FlagType::kBool, "false", "also list the keys attached to the lease"}},
+      .run = RunTimeToLive};
   Command list{.name = "list", .summary = "Lists all leases", .run = RunLeaseList};
   Command keep{.name = "keep-alive",
                .arguments = "[options] <leaseID>",

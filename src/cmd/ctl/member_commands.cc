@@ -90,9 +90,9 @@ int ParseMember(const Invocation& in, uint64_t& id) {
 // describes the change, such as "removed from".
 template <class Response>
 int PrintMemberChange(const Session& session,
-           uint64_t id,
-           std::string_view done,
-           const absl::StatusOr<Response>& response) {
+                      uint64_t id,
+                      std::string_view done,
+                      const absl::StatusOr<Response>& response) {
   if (!response.ok()) {
     return Fail(kExitError, ErrorText(response.status()));
   }
@@ -106,7 +106,8 @@ int RunRemove(Invocation& in) {
   MS_RETURN_IF_FAILED(ParseMember(in, id));
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  return PrintMemberChange(to.session, id, "removed from", to.client->MemberRemove(id, to.session.Timed()));
+  return PrintMemberChange(to.session, id, "removed from",
+                           to.client->MemberRemove(id, to.session.Timed()));
 }
 
 int RunUpdate(Invocation& in) {
@@ -119,7 +120,7 @@ int RunUpdate(Invocation& in) {
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   return PrintMemberChange(to.session, id, "updated in",
-                to.client->MemberUpdate(id, Split(urls, ','), to.session.Timed()));
+                           to.client->MemberUpdate(id, Split(urls, ','), to.session.Timed()));
 }
 
 int RunPromote(Invocation& in) {
@@ -127,7 +128,8 @@ int RunPromote(Invocation& in) {
   MS_RETURN_IF_FAILED(ParseMember(in, id));
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  return PrintMemberChange(to.session, id, "promoted in", to.client->MemberPromote(id, to.session.Timed()));
+  return PrintMemberChange(to.session, id, "promoted in",
+                           to.client->MemberPromote(id, to.session.Timed()));
 }
 
 }  // namespace
@@ -138,7 +140,9 @@ Command MemberCommand() {
   Command add{.name = "add",
               .arguments = "<memberName> [options]",
               .summary = "Adds a member to the cluster",
-              .flags = {urls, {"learner", 0, FlagType::kBool, "false", "add the member as a learner, which does not vote until it is promoted"}},
+              .flags = {urls,
+                        {"learner", 0, FlagType::kBool, "false",
+                         "add the member as a learner, which does not vote until it is promoted"}},
               .run = RunAdd};
   Command remove{.name = "remove",
                  .arguments = "<memberID>",
@@ -149,15 +153,16 @@ Command MemberCommand() {
                  .summary = "Changes a member's peer URLs",
                  .flags = {urls},
                  .run = RunUpdate};
-  Command list{.name = "list",
-               .summary = "Lists the members of the cluster",
-               .description =
-              "Lists the members of the cluster. The simple output format prints these\n"
-              "comma-separated fields: member ID, status, name, peer URLs, client URLs, and is\n"
-              "learner.",
-               .flags = {{"consistency", 0, FlagType::kString, "l",
-                          "l for a linearizable read, or s for a serializable read, which may be stale"}},
-               .run = RunMemberList};
+  Command list{
+      .name = "list",
+      .summary = "Lists the members of the cluster",
+      .description =
+          "Lists the members of the cluster. The simple output format prints these\n"
+          "comma-separated fields: member ID, status, name, peer URLs, client URLs, and is\n"
+          "learner.",
+      .flags = {{"consistency", 0, FlagType::kString, "l",
+                 "l for a linearizable read, or s for a serializable read, which may be stale"}},
+      .run = RunMemberList};
   Command promote{.name = "promote",
                   .arguments = "<memberID>",
                   .summary = "Promotes a learner to a voting member",

@@ -176,7 +176,8 @@ class LiveMigration {
     return Fail(kExitError,
                 fmt::format("{}{}", Message(status),
                             may_be_closed_
-                                ? "\nThe source may be closed for writes. Run this command again to finish the handover, or add --abort to reopen the source."
+                                ? "\nThe source may be closed for writes. Run this command again "
+                                  "to finish the handover, or add --abort to reopen the source."
                                 : ""));
   }
 
@@ -201,7 +202,8 @@ class LiveMigration {
     if (flags_.Bool("abort")) {
       MS_RETURN_IF_ERROR(BeginSession(StepRequest::UNSEAL));
       display_.PrintLine(
-          "the migration is aborted: the source has no alarm of this migration, and the new cluster serves no clients");
+          "the migration is aborted: the source has no alarm of this migration, and the new "
+          "cluster serves no clients");
       return absl::OkStatus();
     }
     MS_RETURN_IF_ERROR(BeginSession(StepRequest::BEGIN));
@@ -443,7 +445,8 @@ class LiveMigration {
       }
     }
     return FailedPrecondition(
-        "the copy does not come close enough to the source for a handover within --max-pause; reduce the load, or raise --max-pause");
+        "the copy does not come close enough to the source for a handover within --max-pause; "
+        "reduce the load, or raise --max-pause");
   }
 
   // Blocks writes to the source and copies the remaining changes to the new cluster. If `with_hash`
@@ -506,7 +509,8 @@ class LiveMigration {
     MS_RETURN_IF_ERROR(StopSourceAndOpen());
     if (copy.leases_unchecked() > 0) {
       display_.PrintLine(
-          fmt::format("the pause was too short to recheck {} leases without keys; a lease that was just revoked and granted again with the same ID keeps its earlier TTL",
+          fmt::format("the pause was too short to recheck {} leases without keys; a lease that was "
+                      "just revoked and granted again with the same ID keeps its earlier TTL",
                       copy.leases_unchecked()));
     }
     return absl::OkStatus();
@@ -575,7 +579,9 @@ class LiveMigration {
       return flags_.Bool("source-is-gone")
                  ? StopSourceAndOpen()
                  : FailedPrecondition(
-                       "the copy is sealed, but the source does not respond; if the source is permanently stopped and its alarm was never disarmed, add --source-is-gone");
+                       "the copy is sealed, but the source does not respond; if the source is "
+                       "permanently stopped and its alarm was never disarmed, add "
+                       "--source-is-gone");
     }
     MS_RETURN_IF_ERROR(reached);
     MS_ASSIGN_OR_RETURN(const bool closed, SourceIsStillClosed());
@@ -601,7 +607,8 @@ class LiveMigration {
     may_be_closed_ = false;
     if (flags_.Bool("abort") || flags_.Bool("follow")) {
       return FailedPrecondition(
-          "the handover is done, and the source is out of date; to return to etcd, see docs/migration/rollback.md");
+          "the handover is done, and the source is out of date; to return to etcd, see "
+          "docs/migration/rollback.md");
     }
     if (source_stopped_) {
       return ReportDone();
@@ -609,7 +616,8 @@ class LiveMigration {
     const Status reached = ConnectSource();
     if (IsWorthRetrying(reached)) {
       display_.PrintLine(
-          fmt::format("cluster {:x} was already handed over at revision {}; --from does not respond, and was not checked",
+          fmt::format("cluster {:x} was already handed over at revision {}; --from does not "
+                      "respond, and was not checked",
                       state_.source_cluster_id(), state_.revision()));
       return absl::OkStatus();
     }
@@ -617,7 +625,8 @@ class LiveMigration {
     MS_ASSIGN_OR_RETURN(const bool closed, SourceIsStillClosed());
     if (!closed) {
       return FailedPrecondition(
-          "the new cluster has been serving clients since an earlier handover, but this source is not closed by it; stop one of the two clusters");
+          "the new cluster has been serving clients since an earlier handover, but this source is "
+          "not closed by it; stop one of the two clusters");
     }
     if (!flags_.String("stop-source").empty()) {
       MS_RETURN_IF_ERROR(RunStopCommand(flags_.String("stop-source")));
@@ -635,7 +644,8 @@ class LiveMigration {
     display_.PrintLine(line);
     if (flags_.String("stop-source").empty()) {
       display_.PrintLine(
-          "stop the old cluster now; until then, its clients read stale data and their writes fail. Never disarm its alarm");
+          "stop the old cluster now; until then, its clients read stale data and their writes "
+          "fail. Never disarm its alarm");
     }
     return absl::OkStatus();
   }
@@ -719,31 +729,42 @@ Command LiveMigrateCommand() {
       .arguments = "--from <endpoints> --to <endpoints>",
       .summary = "Migrates a running cluster into a new Mainstay cluster",
       .description =
-              "Copies a running etcd or Mainstay cluster (the source) into a new Mainstay\n"
-              "cluster, including its history, leases, users and roles. The command follows the\n"
-              "source's changes and compares the hashes of both clusters. It then performs the\n"
-              "handover: it blocks writes to the source, copies the last changes, and opens the\n"
-              "new cluster to clients.\n\n"
-              "The new members must run with --listen-migration-urls. The global TLS and\n"
-              "authentication flags apply to both clusters. If the command is interrupted, run\n"
-              "it again with the same flags.",
+          "Copies a running etcd or Mainstay cluster (the source) into a new Mainstay\n"
+          "cluster, including its history, leases, users and roles. The command follows the\n"
+          "source's changes and compares the hashes of both clusters. It then performs the\n"
+          "handover: it blocks writes to the source, copies the last changes, and opens the\n"
+          "new cluster to clients.\n\n"
+          "The new members must run with --listen-migration-urls. The global TLS and\n"
+          "authentication flags apply to both clusters. If the command is interrupted, run\n"
+          "it again with the same flags.",
       .group = "Cluster maintenance commands",
       .flags =
-          {{"from", 0, kStrings, "", "comma-separated client URLs of the source's members (required)"},
-           {"to", 0, kStrings, "", "comma-separated --listen-migration-urls of the new members (required)"},
-           {"follow", 0, kBool, "false", "copy the source and keep following its changes, but never hand over"},
+          {{"from", 0, kStrings, "",
+            "comma-separated client URLs of the source's members (required)"},
+           {"to", 0, kStrings, "",
+            "comma-separated --listen-migration-urls of the new members (required)"},
+           {"follow", 0, kBool, "false",
+            "copy the source and keep following its changes, but never hand over"},
            {"stop-source", 0, kString, "",
-            "shell command that stops the source; it runs just before the new cluster opens, and may take up to a minute"},
+            "shell command that stops the source; it runs just before the new cluster opens, and "
+            "may take up to a minute"},
            {"source-is-gone", 0, kBool, "false",
-            "finish an interrupted handover without verifying the copy if the source does not respond"},
-           {"abort", 0, kBool, "false", "cancel an unfinished handover, so that the source accepts writes again"},
+            "finish an interrupted handover without verifying the copy if the source does not "
+            "respond"},
+           {"abort", 0, kBool, "false",
+            "cancel an unfinished handover, so that the source accepts writes again"},
            {"max-pause", 0, kDuration, "750ms",
-            "time limit for copying the last changes while writes are blocked; if it is exceeded, the source is reopened and the handover is retried, up to three attempts in all"},
-           {"retries", 0, kUint, "20", "number of retries without progress after which the command fails"},
-           {"spool-dir", 0, kString, "/var/tmp", "directory with free space for one snapshot of the source"},
-           {"dest-cert", 0, kString, "", "file with the client certificate for the new cluster (default: --cert)"},
+            "time limit for copying the last changes while writes are blocked; if it is exceeded, "
+            "the source is reopened and the handover is retried, up to three attempts in all"},
+           {"retries", 0, kUint, "20",
+            "number of retries without progress after which the command fails"},
+           {"spool-dir", 0, kString, "/var/tmp",
+            "directory with free space for one snapshot of the source"},
+           {"dest-cert", 0, kString, "",
+            "file with the client certificate for the new cluster (default: --cert)"},
            {"dest-key", 0, kString, "", "file with the private key for --dest-cert"},
-           {"dest-cacert", 0, kString, "", "file with the CA certificates that verify the new cluster (default: --cacert)"}},
+           {"dest-cacert", 0, kString, "",
+            "file with the CA certificates that verify the new cluster (default: --cacert)"}},
       .run = RunLiveMigrate};
 }
 

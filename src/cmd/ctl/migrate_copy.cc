@@ -46,8 +46,8 @@ Status ReadRevisionKey(std::string_view key, migrationpb::Change* change) {
 
 // Calls `visit` for each entry of the snapshot `file`, except those in the bucket `skipped`.
 Status WalkSnapshot(const File& file,
-                 const snapshot::BoltReader::PairVisitor& visit,
-                 std::optional<std::string_view> skipped) {
+                    const snapshot::BoltReader::PairVisitor& visit,
+                    std::optional<std::string_view> skipped) {
   MS_ASSIGN_OR_RETURN(snapshot::BoltReader reader, snapshot::BoltReader::Open(file));
   return reader.Walk([](std::string_view) { return absl::OkStatus(); }, visit, skipped);
 }
@@ -60,8 +60,8 @@ Status ForEachChange(const File& file, const std::function<Status(migrationpb::C
     migrationpb::Change change;
     MS_RETURN_IF_ERROR(ReadRevisionKey(key, &change));
     if (!change.mutable_kv()->ParseFromArray(value.data(), static_cast<int>(value.size()))) {
-      return DataLoss(
-          fmt::format("the source's key-value at revision {} cannot be decoded", change.revision()));
+      return DataLoss(fmt::format("the source's key-value at revision {} cannot be decoded",
+                                  change.revision()));
     }
     return visit(change);
   };
@@ -236,7 +236,7 @@ Status ClusterCopy::Start(bool trusted) {
                                           .pending_max = kWatchResponsesMax});
   if (!resumes) {
     p_.display.PrintLine(fmt::format("copying a snapshot of cluster {:x} (etcd {})",
-                               p_.source.cluster_id(), p_.source.version()));
+                                     p_.source.cluster_id(), p_.source.version()));
     const bool has_keys =
         state_.revision() > 1 || state_.next_sub() > 0 || state_.compact_revision() >= 0;
     MS_RETURN_IF_ERROR(CopySnapshotAndVerify(head, /*verify=*/has_keys && !trusted));

@@ -42,7 +42,7 @@ class MigrationDisplay {
   void Clear();
 
  private:
-  MonoTime next_{};  // Earliest time of the next progress update.
+  MonoTime next_{};     // Earliest time of the next progress update.
   bool drawn_ = false;  // True while a progress line is on the terminal.
 };
 
@@ -52,7 +52,7 @@ class MigrationDisplay {
 struct SnapshotContent {
   // SHA-256 of the compaction revision and of all key versions that the compaction keeps.
   std::string history;
-  std::string users;  // SHA-256 of all users and roles.
+  std::string users;                      // SHA-256 of all users and roles.
   std::map<int64_t, int64_t> lease_ttls;  // Granted TTL in seconds, by lease ID.
   friend bool operator==(const SnapshotContent&, const SnapshotContent&) = default;
 };
@@ -129,7 +129,7 @@ class ClusterCopy {
   Params p_;
   migrationpb::State state_;
   std::unique_ptr<client::Watch> watch_;
-  bool following_ = false;  // True once changes come from the watch, not from the snapshot.
+  bool following_ = false;          // True once changes come from the watch, not from the snapshot.
   migrationpb::StepRequest batch_;  // Changes that have not been sent yet.
   size_t batch_bytes_ = 0;
   // Says whether the copied TTL of a lease is still known to be correct. A lease can be revoked and

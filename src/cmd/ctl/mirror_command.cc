@@ -149,22 +149,30 @@ Command MakeMirrorCommand() {
       .arguments = "[options] <destination>",
       .summary = "Copies keys to another cluster and keeps them up to date",
       .description =
-              "Copies keys to the cluster at the endpoint <destination>, and then keeps copying\n"
-              "their changes until interrupted. Leases are not copied. Every 30 seconds, the\n"
-              "command prints the number of changes copied so far.",
+          "Copies keys to the cluster at the endpoint <destination>, and then keeps copying\n"
+          "their changes until interrupted. Leases are not copied. Every 30 seconds, the\n"
+          "command prints the number of changes copied so far.",
       .group = "Utility commands",
       .flags = {{"prefix", 0, kString, "", "copy only keys that start with this prefix"},
-                {"rev", 0, kInt, "0", "skip the initial copy, and copy only the changes from this revision on (must be above 1)"},
-                {"max-txn-ops", 0, kUint, "128", "maximum number of changes to write in one transaction"},
+                {"rev", 0, kInt, "0",
+                 "skip the initial copy, and copy only the changes from this revision on (must be "
+                 "above 1)"},
+                {"max-txn-ops", 0, kUint, "128",
+                 "maximum number of changes to write in one transaction"},
                 {"dest-prefix", 0, kString, "", "prefix that replaces --prefix at the destination"},
-                {"no-dest-prefix", 0, kBool, "false", "remove --prefix from the keys at the destination"},
-                {"dest-cert", 0, kString, "", "file with the client certificate for the destination"},
+                {"no-dest-prefix", 0, kBool, "false",
+                 "remove --prefix from the keys at the destination"},
+                {"dest-cert", 0, kString, "",
+                 "file with the client certificate for the destination"},
                 {"dest-key", 0, kString, "", "file with the private key for --dest-cert"},
-                {"dest-cacert", 0, kString, "", "file with the CA certificates that verify the destination"},
+                {"dest-cacert", 0, kString, "",
+                 "file with the CA certificates that verify the destination"},
                 {"dest-insecure-transport", 0, kBool, "true",
-                 "connect to the destination without TLS, unless an https:// endpoint or a TLS flag selects it"},
+                 "connect to the destination without TLS, unless an https:// endpoint or a TLS "
+                 "flag selects it"},
                 {"dest-user", 0, kString, "",
-                 "user for the destination, in the form name[:password]; prompts if no password is given"},
+                 "user for the destination, in the form name[:password]; prompts if no password is "
+                 "given"},
                 {"dest-password", 0, kString, "",
                  "password for --dest-user, which must then contain only the user name"}},
       .run = RunMakeMirror};

@@ -166,16 +166,15 @@ int RunSave(Invocation& in) {
 }  // namespace
 
 Command SnapshotCommand() {
-  Command save{
-      .name = "save",
-      .arguments = "<filename>",
-      .summary = "Saves a snapshot of one member to a file",
-      .description =
-              "Downloads a snapshot from one member and saves it to a file. --endpoints must\n"
-              "name exactly one endpoint. The data is written to <filename>.part, which is\n"
-              "renamed when it is complete. There is no time limit unless you set\n"
-              "--command-timeout.",
-      .run = RunSave};
+  Command save{.name = "save",
+               .arguments = "<filename>",
+               .summary = "Saves a snapshot of one member to a file",
+               .description =
+                   "Downloads a snapshot from one member and saves it to a file. --endpoints must\n"
+                   "name exactly one endpoint. The data is written to <filename>.part, which is\n"
+                   "renamed when it is complete. There is no time limit unless you set\n"
+                   "--command-timeout.",
+               .run = RunSave};
   return {.name = "snapshot",
           .summary = "Commands that save, inspect and restore snapshots",
           .group = "Cluster maintenance commands",

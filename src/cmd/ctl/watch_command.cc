@@ -28,11 +28,14 @@ constexpr std::string_view kNoCommand =
 const std::vector<FlagSpec>& WatchFlags() {
   using enum FlagType;
   static const auto& flags = *new std::vector<FlagSpec>{
-      {"interactive", 'i', kBool, "false", "read commands from stdin: \"watch ...\" starts a watch, and \"progress\" requests a progress notification"},
+      {"interactive", 'i', kBool, "false",
+       "read commands from stdin: \"watch ...\" starts a watch, and \"progress\" requests a "
+       "progress notification"},
       {"prefix", 0, kBool, "false", "watch all keys that start with the given key"},
       {"rev", 0, kInt, "0", "start watching at this revision (0 means only future changes)"},
       {"prev-kv", 0, kBool, "false", "also print the previous key-value of each event"},
-      {"progress-notify", 0, kBool, "false", "request periodic progress notifications from the server, and print them"}};
+      {"progress-notify", 0, kBool, "false",
+       "request periodic progress notifications from the server, and print them"}};
   return flags;
 }
 
@@ -148,9 +151,9 @@ std::string RunForEvent(const std::vector<std::string>& command,
 // event. Returns kExitOk when the watch ends. If printing or `exec` fails, returns the code with
 // which the process must exit.
 int PrintWatchResponses(client::Watch& watch,
-                 const Printer& printer,
-                 const std::vector<std::string>& exec,
-                 Mutex& output) {
+                        const Printer& printer,
+                        const std::vector<std::string>& exec,
+                        Mutex& output) {
   while (std::optional<client::WatchResult> result = watch.Next()) {
     MutexLock lock(output);
     if (result->canceled) {

@@ -522,7 +522,9 @@ const FlagRow kMonitoringFlags[] = {
      .value = Into(&Config::metrics),
      .help = "Level of detail of the metrics: 'basic', or 'extensive' to add latency histograms "
              "for gRPC requests."},
-    {.name = "logger", .value = Into(&Config::logger), .help = "The logger implementation. The flag exists for compatibility with etcd and accepts "
+    {.name = "logger",
+     .value = Into(&Config::logger),
+     .help = "The logger implementation. The flag exists for compatibility with etcd and accepts "
              "only 'zap'."},
     {.name = "log-outputs",
      .value = Into(&Config::log_outputs),
@@ -531,7 +533,9 @@ const FlagRow kMonitoringFlags[] = {
     {.name = "log-level",
      .value = Into(&Config::log_level),
      .help = "Minimum level of the messages to log: debug, info, warn, error, panic or fatal."},
-    {.name = "log-format", .value = Into(&Config::log_format), .help = "Format of the server log: 'json' or 'console'."},
+    {.name = "log-format",
+     .value = Into(&Config::log_format),
+     .help = "Format of the server log: 'json' or 'console'."},
     {.name = "enable-log-rotation",
      .value = Into(&Config::enable_log_rotation),
      .help = "Rotate the server log file as --log-rotation-config-json specifies. --log-outputs "

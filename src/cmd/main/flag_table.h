@@ -36,7 +36,7 @@ struct FlagRow {
   // shows the text instead of `help`, and setting the flag logs a warning.
   std::string_view no_effect{};
   std::string_view deprecation{};  // The deprecation warning that etcd logs if the flag is set.
-  std::string_view section{};  // The flag's heading in --help. FlagTable() fills it in.
+  std::string_view section{};      // The flag's heading in --help. FlagTable() fills it in.
 
   bool is_switch() const { return value.type == FlagValue::Type::kSwitch; }
   // Parses `text` as this flag's value and stores it in `config`. Returns an empty string on

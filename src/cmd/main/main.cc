@@ -14,7 +14,6 @@
 #include "cmd/main/log_output.h"
 #include "cmd/main/process.h"
 
-
 namespace mainstay::main {
 namespace {
 

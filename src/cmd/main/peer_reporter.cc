@@ -58,7 +58,8 @@ void PeerReporter::Probe(const membership::Member& peer) const {
   const ClusterId own = server_.Header().cluster_id;
   Status failure;
   for (const std::string& url : peer.peer_urls) {
-    const StatusOr<transport::UrlResponse> got = call_url_(url, {.path = "/members"}, kProbeTimeout);
+    const StatusOr<transport::UrlResponse> got =
+        call_url_(url, {.path = "/members"}, kProbeTimeout);
     failure = got.status();
     if (!got.ok()) {
       continue;

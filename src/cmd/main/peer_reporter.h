@@ -23,7 +23,10 @@ class PeerReporter : public Task {
  public:
   // `flags` is the parsed --initial-cluster flag. It supplies the names of the peers that have not
   // yet published their names to the cluster.
-  PeerReporter(const Clock& clock, const server::Server& server, server::UrlsByName flags, UrlCaller call_url);
+  PeerReporter(const Clock& clock,
+               const server::Server& server,
+               server::UrlsByName flags,
+               UrlCaller call_url);
 
   bool RunOnce() override;
   MonoTime NextWake() const override { return next_round_; }

@@ -197,7 +197,8 @@ class Process {
     AddProcessMetrics(*metrics_);
     AddBuildMetrics(*metrics_, config_);
     read_pool_ = NewThreadPool("read", kReadThreads, kPoolPendingMax);
-    long_response_pool_ = NewThreadPool("list", kLongResponseThreads, kPoolPendingMax, kLongResponseNice);
+    long_response_pool_ =
+        NewThreadPool("list", kLongResponseThreads, kPoolPendingMax, kLongResponseNice);
     maintenance_pool_ = NewThreadPool("bg", kMaintenanceThreads, kPoolPendingMax, kMaintenanceNice);
     // Give Raft snapshot transfers their own thread. In the maintenance pool, a transfer could wait
     // so long behind a HashKV or a defragmentation that the receiving member would time out.
@@ -213,9 +214,9 @@ class Process {
     MS_RETURN_IF_ERROR(SetBootstrapOptions(&options));
     MS_ASSIGN_OR_RETURN(server_, OpenServer(options));
     MS_RETURN_IF_ERROR(OpenBackups());
-    services_ = std::make_unique<rpc::Services>(
-        rpc::Services::Params{RpcOptions(config_), *server_, SystemClock(), *read_pool_,
-                              *long_response_pool_, *maintenance_pool_, *metrics_, server::OpenSnapshot});
+    services_ = std::make_unique<rpc::Services>(rpc::Services::Params{
+        RpcOptions(config_), *server_, SystemClock(), *read_pool_, *long_response_pool_,
+        *maintenance_pool_, *metrics_, server::OpenSnapshot});
     grpc_front_ = std::make_unique<rpc::GrpcFront>(*services_);
     http::FrontOptions front = config_.front;
     front.mainstay_version = release::kVersion;
@@ -514,9 +515,9 @@ class Process {
       network.server_tls->watch = {tls_monitor_.get(), kPeerRole, verified};
     }
     call_peer_ = UrlCallerWith(network.client_tls);
-    MS_ASSIGN_OR_RETURN(
-        peers_, transport::NewNetwork(std::move(network),
-                                      {SystemClock(), *snapshot_pool_, *metrics_, PosixFileSystem()}));
+    MS_ASSIGN_OR_RETURN(peers_,
+                        transport::NewNetwork(std::move(network), {SystemClock(), *snapshot_pool_,
+                                                                   *metrics_, PosixFileSystem()}));
     return absl::OkStatus();
   }
 
@@ -571,9 +572,9 @@ class Process {
     step_ = kOpenDataDir;
     MS_ASSIGN_OR_RETURN(
         std::unique_ptr<server::Server> server,
-        server::Server::Open(
-            options, {SystemClock(), files, SystemRandom(), *executor_, *read_pool_, *maintenance_pool_,
-                      *metrics_, open, peers_.get(), WakeMainThread}));
+        server::Server::Open(options,
+                             {SystemClock(), files, SystemRandom(), *executor_, *read_pool_,
+                              *maintenance_pool_, *metrics_, open, peers_.get(), WakeMainThread}));
     if (const Status kept = server::KeepEtcdOut(files, options.data_dir + "/member"); !kept.ok()) {
       MS_LOG(kWarn, "failed to mark the data directory so that etcd refuses it")
           .Error(Message(kept));

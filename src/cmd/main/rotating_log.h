@@ -25,8 +25,8 @@ namespace mainstay::main {
 struct Rotation {
   uint64_t bytes_max = 100 << 20;
   int64_t age_days_max = 0;  // Delete rotated files that are older than this. 0 means no limit.
-  int64_t backups_max = 0;  // Keep at most this many rotated files. 0 means no limit.
-  bool local_time = false;  // Use local time instead of UTC in the names of rotated files.
+  int64_t backups_max = 0;   // Keep at most this many rotated files. 0 means no limit.
+  bool local_time = false;   // Use local time instead of UTC in the names of rotated files.
   bool compress = false;
 };
 // Parses --log-rotation-config-json. Returns InvalidArgument, in etcd's wording, if it is

@@ -39,7 +39,8 @@ std::vector<std::string> UrlsOfOthers(const server::UrlsByName& cluster, const s
 StatusOr<RunningCluster> MembersFrom(const std::string& url,
                                      const UrlCaller& call_url,
                                      std::chrono::nanoseconds timeout) {
-  MS_ASSIGN_OR_RETURN(const transport::UrlResponse got, call_url(url, {.path = "/members"}, timeout));
+  MS_ASSIGN_OR_RETURN(const transport::UrlResponse got,
+                      call_url(url, {.path = "/members"}, timeout));
   RunningCluster out{got.cluster, {}};
   MS_ASSIGN_OR_RETURN(out.members, membership::MembersFromJson(got.response.body));
   if (out.id == ClusterId(0)) {
@@ -112,16 +113,17 @@ constexpr Version kLowest{3, 0}, kOwn{3, 7};
 // Requests `path` from each of the member's peer URLs in turn, and returns the body of the first
 // successful response.
 StatusOr<std::string> GetFromMember(const membership::Member& member,
-                                const std::string& path,
-                                const UrlCaller& call_url,
-                                std::chrono::nanoseconds timeout) {
+                                    const std::string& path,
+                                    const UrlCaller& call_url,
+                                    std::chrono::nanoseconds timeout) {
   Status last = Unavailable("the member has no URL");
   for (const std::string& url : member.peer_urls) {
     StatusOr<transport::UrlResponse> got = call_url(url, {.path = path}, timeout);
     if (got.ok() && got->response.status == kHttpOk) {
       return std::move(got->response.body);
     }
-    last = got.ok() ? Unavailable(fmt::format("HTTP status {}", got->response.status)) : got.status();
+    last =
+        got.ok() ? Unavailable(fmt::format("HTTP status {}", got->response.status)) : got.status();
     MS_LOG(kWarn, "failed to reach the peer URL")
         .Str("address", url + path)
         .Hex("remote-member-id", member.id.value())
@@ -151,7 +153,8 @@ bool IsDowngrading(const std::vector<membership::Member>& others,
                    const UrlCaller& call_url,
                    std::chrono::nanoseconds timeout) {
   for (const membership::Member& member : others) {
-    const StatusOr<std::string> text = GetFromMember(member, "/downgrade/enabled", call_url, timeout);
+    const StatusOr<std::string> text =
+        GetFromMember(member, "/downgrade/enabled", call_url, timeout);
     if (text.ok()) {
       return *text == "true";
     }

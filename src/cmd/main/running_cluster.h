@@ -25,7 +25,7 @@ using UrlCaller = std::function<StatusOr<transport::UrlResponse>(
     const std::string& url, const transport::Call& call, std::chrono::nanoseconds timeout)>;
 
 struct JoinParams {
-  const std::string& name;  // The name of this member.
+  const std::string& name;            // The name of this member.
   const server::UrlsByName& cluster;  // The parsed --initial-cluster.
   // Timeout of each HTTP request that asks another member for its version or downgrade status.
   std::chrono::nanoseconds timeout{0};

@@ -167,7 +167,8 @@ class Discovery {
                          .authorization = token};
     Status last = Unavailable("no discovery endpoint");
     for (const std::string& endpoint : params_.endpoints) {
-      const StatusOr<transport::UrlResponse> got = call_url_(endpoint, call, params_.request_timeout);
+      const StatusOr<transport::UrlResponse> got =
+          call_url_(endpoint, call, params_.request_timeout);
       if (!got.ok()) {
         last = got.status();
         continue;
@@ -177,10 +178,11 @@ class Discovery {
                                        got->response.status, got->response.body));
         continue;
       }
-      MS_ASSIGN_OR_RETURN(const std::string bytes,
-                          http::JsonToBytes(Response::descriptor()->full_name(), got->response.body));
+      MS_ASSIGN_OR_RETURN(
+          const std::string bytes,
+          http::JsonToBytes(Response::descriptor()->full_name(), got->response.body));
       return response->ParseFromString(bytes) ? absl::OkStatus()
-                                            : Unavailable(endpoint + path + ": invalid response");
+                                              : Unavailable(endpoint + path + ": invalid response");
     }
     return last;
   }

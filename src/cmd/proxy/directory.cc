@@ -22,7 +22,8 @@ UpstreamHead OwnCall(const std::string& method) {
 
 template <class Response>
 Status ParseResponse(const StatusOr<Buffer>& response, Response* out) {
-  return response.ok() && !wire::Parse(response->view(), out) ? MalformedResponse() : response.status();
+  return response.ok() && !wire::Parse(response->view(), out) ? MalformedResponse()
+                                                              : response.status();
 }
 
 std::string OwnHostName() {
@@ -46,12 +47,12 @@ class ProxyListCall : public SingleRequestCall {
     etcdserverpb::RangeRequest request;
     request.set_key(in().context.key_prefix + options_.resolver_prefix + "/");
     request.set_range_end(client::PrefixEnd(request.key()));
-    upstream_ = in().context.upstream.Unary(OwnCall("KV/Range"), wire::Serialize(request),
-                                            [this](const StatusOr<Buffer>& response) {
-                                              etcdserverpb::RangeResponse registered;
-                                              const Status status = ParseResponse(response, &registered);
-                                              status.ok() ? List(registered) : Finish(status);
-                                            });
+    upstream_ = in().context.upstream.Unary(
+        OwnCall("KV/Range"), wire::Serialize(request), [this](const StatusOr<Buffer>& response) {
+          etcdserverpb::RangeResponse registered;
+          const Status status = ParseResponse(response, &registered);
+          status.ok() ? List(registered) : Finish(status);
+        });
   }
 
   void List(const etcdserverpb::RangeResponse& registered) {

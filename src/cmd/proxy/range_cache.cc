@@ -15,8 +15,7 @@ constexpr std::chrono::seconds kCacheAgeMax{5};
 
 RangeCache::RangeCache(MetricRegistry& metrics)
     : size_(metrics.AddGauge("etcd_grpc_proxy_cache_keys_total", "Ranges in the cache.")),
-      hits_(
-          metrics.AddGauge("etcd_grpc_proxy_cache_hits_total", "Ranges served from the cache.")),
+      hits_(metrics.AddGauge("etcd_grpc_proxy_cache_hits_total", "Ranges served from the cache.")),
       misses_(metrics.AddGauge("etcd_grpc_proxy_cache_misses_total",
                                "Serializable ranges sent to a member.")) {}
 

@@ -161,7 +161,8 @@ class RelayedCall : public SingleRequestCall {
         CallMember(request);
       }
     };
-    memory.HasCapacity(net::ResponseMemory::Source::kDisk) ? read() : memory.WhenCapacityAvailable(read);
+    memory.HasCapacity(net::ResponseMemory::Source::kDisk) ? read()
+                                                           : memory.WhenCapacityAvailable(read);
   }
 
   void CallMember(Buffer request) {

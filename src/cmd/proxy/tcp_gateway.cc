@@ -167,7 +167,8 @@ class Tunnel {
     }
     const int error =
         ::connect(fd, address.get(), address.length) == 0 || errno == EINPROGRESS ? 0 : errno;
-    member_ = GatewaySocket::Add(gateway_.loop, fd, [this] { connected_ ? Copy() : OnConnectResult(); });
+    member_ =
+        GatewaySocket::Add(gateway_.loop, fd, [this] { connected_ ? Copy() : OnConnectResult(); });
     if (error != 0 || member_ == nullptr) {
       return DialNextAddress(ErrnoStatus("connect", error != 0 ? error : ENOMEM));
     }

@@ -112,7 +112,7 @@ std::string DescribeUnresponsiveMembers(client::Options options, const std::stri
 // Requests /members from `url` over HTTP/1.1. Only a peer port serves this path, so the response
 // reveals whether the user gave a peer URL by mistake.
 StatusOr<transport::UrlResponse> GetMembersPage(const std::string& url,
-                                              const client::TlsOptions& tls) {
+                                                const client::TlsOptions& tls) {
   return transport::CallUrl(url, {.path = "/members"},
                             {.cert_file = tls.cert_file,
                              .key_file = tls.key_file,
@@ -215,12 +215,11 @@ Finding Diagnose(const client::Options& options, const std::string& endpoint) {
     return {kUnreachable, endpoint + " " + ExplainNoConnection(options, endpoint, probe.status())};
   }
   if (Message(probe.status()) == "etcdserver: no leader") {
-    return {
-        kCannotServe,
-        fmt::format("{} responds but has no leader, because it cannot reach a quorum of the "
-                    "members.{} Start the members that are down, or repair the network between "
-                    "them; if they are permanently lost, see docs/operations/quorum-loss.md",
-                    endpoint, DescribeUnresponsiveMembers(options, endpoint))};
+    return {kCannotServe,
+            fmt::format("{} responds but has no leader, because it cannot reach a quorum of the "
+                        "members.{} Start the members that are down, or repair the network between "
+                        "them; if they are permanently lost, see docs/operations/quorum-loss.md",
+                        endpoint, DescribeUnresponsiveMembers(options, endpoint))};
   }
   if (probe.ok() && !probe->errors().empty()) {
     return {kCannotServe,

@@ -28,9 +28,9 @@ std::optional<Format> ParseFormat(std::string_view name);
 
 // The formatted output of a command, ready for Print().
 struct Printed {
-  std::string out{};  // Text for stdout.
-  std::string err{};  // Text for stderr.
-  int code = 0;  // Exit code.
+  std::string out{};    // Text for stdout.
+  std::string err{};    // Text for stderr.
+  int code = 0;         // Exit code.
   std::string error{};  // Error message, printed after "Error: " if `code` is not 0.
 };
 

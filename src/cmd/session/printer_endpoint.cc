@@ -37,9 +37,9 @@ Printed Printer::Health(const std::vector<EndpointHealth>& endpoints) const {
   Printed simple;
   for (const EndpointHealth& e : endpoints) {
     responses.rows.push_back({e.endpoint, e.healthy ? "true" : "false", e.took, e.error});
-    responses.json.push_back(fmt::format(R"({{"endpoint":{},"health":{},"took":{}{}}})",
-                                       JsonString(e.endpoint), e.healthy, JsonString(e.took),
-                                       e.error.empty() ? "" : ",\"error\":" + JsonString(e.error)));
+    responses.json.push_back(fmt::format(
+        R"({{"endpoint":{},"health":{},"took":{}{}}})", JsonString(e.endpoint), e.healthy,
+        JsonString(e.took), e.error.empty() ? "" : ",\"error\":" + JsonString(e.error)));
     responses.fields +=
         fmt::format("\"Endpoint\" : {}\n\"Health\" : {}\n\"Took\" : {}\n\"Error\" : {}\n\n",
                     GoQuote(e.endpoint), e.healthy, e.took, e.error);
@@ -79,9 +79,10 @@ std::string Printer::StatusFields(const EndpointStatus& endpoint) const {
 
 Printed Printer::Statuses(const std::vector<EndpointStatus>& endpoints) const {
   EndpointResponses responses{.head = {"endpoint", "ID", "version", "storage version", "db size",
-                                   "in use", "percentage not in use", "quota", "is leader",
-                                   "is learner", "raft term", "raft index", "raft applied index",
-                                   "errors", "downgrade target version", "downgrade enabled"}};
+                                       "in use", "percentage not in use", "quota", "is leader",
+                                       "is learner", "raft term", "raft index",
+                                       "raft applied index", "errors", "downgrade target version",
+                                       "downgrade enabled"}};
   for (const EndpointStatus& e : endpoints) {
     responses.rows.push_back(StatusRow(e));
     responses.json.push_back(
@@ -100,7 +101,7 @@ Printed Printer::Hashes(const std::vector<EndpointHash>& endpoints) const {
         fmt::format(R"({{"Endpoint":{},"HashKV":{}}})", JsonString(e.endpoint), ToJson(e.hash)));
     responses.fields += Header(e.hash.header());
     responses.fields += fmt::format("\"Endpoint\" : {}\n\"Hash\" : {}\n\"HashRevision\" : {}\n\n",
-                                  GoQuote(e.endpoint), e.hash.hash(), e.hash.hash_revision());
+                                    GoQuote(e.endpoint), e.hash.hash(), e.hash.hash_revision());
   }
   return Render(responses);
 }

@@ -46,7 +46,8 @@ Printed Printer::LeaseRevoke(int64_t id, const pb::LeaseRevokeResponse& response
     // etcdctl fails for `lease revoke -w protobuf`. Fail with the same exit code and error text.
     return {.code = 4, .error = "marshal unsupported for type *clientv3.LeaseRevokeResponse"};
   }
-  return HeaderOnly(response, response.header(), fmt::format("lease {:016x} revoked\n", AsUnsigned(id)));
+  return HeaderOnly(response, response.header(),
+                    fmt::format("lease {:016x} revoked\n", AsUnsigned(id)));
 }
 
 Printed Printer::LeaseKeepAlive(const pb::LeaseKeepAliveResponse& response) const {

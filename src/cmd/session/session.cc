@@ -112,35 +112,49 @@ const char* Environment(const std::string& name) {
 const std::vector<FlagSpec>& GlobalFlags() {
   using enum FlagType;
   static const auto& flags = *new std::vector<FlagSpec>{
-      {"endpoints", 0, kStrings, "127.0.0.1:2379", "comma-separated client URLs or HOST:PORT addresses of the members", true},
+      {"endpoints", 0, kStrings, "127.0.0.1:2379",
+       "comma-separated client URLs or HOST:PORT addresses of the members", true},
       {"debug", 0, kBool, "false", "print the settings and gRPC's own log to stderr", true},
       {"write-out", 'w', kString, "simple",
        "output format: fields, json, protobuf, simple or table", true},
       {"hex", 0, kBool, "false", "print keys, values and IDs in hexadecimal", true},
       {"fail-if-missing", 0, kBool, "false",
-       "exit with code 7 if get, del or lease finds no key or lease, or if a txn's comparison fails", true},
-      {"dial-timeout", 0, kDuration, "2s", "timeout for connecting and authenticating with --user", true},
+       "exit with code 7 if get, del or lease finds no key or lease, or if a txn's comparison "
+       "fails",
+       true},
+      {"dial-timeout", 0, kDuration, "2s", "timeout for connecting and authenticating with --user",
+       true},
       {"command-timeout", 0, kDuration, "5s",
        "timeout for the request of a short-running command, including the time to connect", true},
       {"keepalive-time", 0, kDuration, "2s",
        "idle time after which the client pings the server; values below 10s count as 10s", true},
-      {"keepalive-timeout", 0, kDuration, "6s", "how long to wait for the response to a ping before closing the connection", true},
-      {"max-request-bytes", 0, kInt, "0", "maximum size of a request in bytes (0 means 2 MiB)", true},
-      {"max-recv-bytes", 0, kInt, "0", "maximum size of a response in bytes (0 means 2147483647)", true},
-      {"insecure-transport", 0, kBool, "true", "connect without TLS, unless an https:// endpoint or a TLS flag selects it", true},
-      {"insecure-discovery", 0, kBool, "true", "accept endpoints without TLS from --discovery-srv", true},
+      {"keepalive-timeout", 0, kDuration, "6s",
+       "how long to wait for the response to a ping before closing the connection", true},
+      {"max-request-bytes", 0, kInt, "0", "maximum size of a request in bytes (0 means 2 MiB)",
+       true},
+      {"max-recv-bytes", 0, kInt, "0", "maximum size of a response in bytes (0 means 2147483647)",
+       true},
+      {"insecure-transport", 0, kBool, "true",
+       "connect without TLS, unless an https:// endpoint or a TLS flag selects it", true},
+      {"insecure-discovery", 0, kBool, "true", "accept endpoints without TLS from --discovery-srv",
+       true},
       {"insecure-skip-tls-verify", 0, kBool, "false",
        "do not verify the server's certificate (insecure; for tests only)", true},
       {"cert", 0, kString, "", "file with the client's TLS certificate", true},
       {"key", 0, kString, "", "file with the private key for --cert", true},
-      {"cacert", 0, kString, "", "file with the CA certificates that verify the server's certificate", true},
-      {"auth-jwt-token", 0, kString, "", "JWT to authenticate with; --user and --password are then ignored",
+      {"cacert", 0, kString, "",
+       "file with the CA certificates that verify the server's certificate", true},
+      {"auth-jwt-token", 0, kString, "",
+       "JWT to authenticate with; --user and --password are then ignored", true},
+      {"user", 0, kString, "",
+       "user to authenticate as, in the form name[:password]; prompts if no password is given",
        true},
-      {"user", 0, kString, "", "user to authenticate as, in the form name[:password]; prompts if no password is given",
-       true},
-      {"password", 0, kString, "", "password for --user, which must then contain only the user name", true},
-      {"discovery-srv", 'd', kString, "", "domain whose DNS SRV records list the endpoints; overrides --endpoints", true},
-      {"discovery-srv-name", 0, kString, "", "suffix of the service name in the SRV lookup of --discovery-srv", true},
+      {"password", 0, kString, "",
+       "password for --user, which must then contain only the user name", true},
+      {"discovery-srv", 'd', kString, "",
+       "domain whose DNS SRV records list the endpoints; overrides --endpoints", true},
+      {"discovery-srv-name", 0, kString, "",
+       "suffix of the service name in the SRV lookup of --discovery-srv", true},
   };
   return flags;
 }
@@ -217,7 +231,8 @@ void Session::SetUser(const std::string& user,
   }
   const size_t colon = user.find(':');
   options_.user = user.substr(0, colon);
-  options_.password = colon == std::string::npos ? PromptForPassword(prompt) : user.substr(colon + 1);
+  options_.password =
+      colon == std::string::npos ? PromptForPassword(prompt) : user.substr(colon + 1);
 }
 
 int Session::Open(Invocation& invocation) {

@@ -201,10 +201,10 @@ StatusOr<ArchiveEntry> TakeZipEntry(const File& file, std::string_view* director
     return DamagedArchive("the zip directory is malformed");
   }
   ArchiveEntry packed{.encoding = method == kStoredMethod ? ArchiveEntry::Encoding::kStored
-                                                        : ArchiveEntry::Encoding::kDeflate,
-                    .offset = LoadLE<uint32_t>(entry + 42),
-                    .compressed_bytes = LoadLE<uint32_t>(entry + 20),
-                    .crc = LoadLE<uint32_t>(entry + 16)};
+                                                          : ArchiveEntry::Encoding::kDeflate,
+                      .offset = LoadLE<uint32_t>(entry + 42),
+                      .compressed_bytes = LoadLE<uint32_t>(entry + 20),
+                      .crc = LoadLE<uint32_t>(entry + 16)};
   uint64_t content_bytes = LoadLE<uint32_t>(entry + 24);
   ReadZip64Fields(directory->substr(extra_at, extra_bytes),
                   {&content_bytes, &packed.compressed_bytes, &packed.offset});
@@ -232,8 +232,8 @@ StatusOr<std::vector<ArchiveEntry>> ListArchiveEntries(const File& file) {
 Status CheckScratchSpace(const std::string& output, uint64_t bytes) {
   const Status space = CheckFreeSpace(PosixFileSystem(), output, bytes);
   return space.ok() ? space
-                   : ResourceExhausted(
-                         fmt::format("{}; choose another disk with --scratch-dir", Message(space)));
+                    : ResourceExhausted(fmt::format("{}; choose another disk with --scratch-dir",
+                                                    Message(space)));
 }
 
 Status WriteUnpacked(const File& file,

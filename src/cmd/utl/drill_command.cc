@@ -239,22 +239,27 @@ Status RunDrills(const Invocation& in) {
 
 Command UtilityDrillCommand() {
   using enum FlagType;
-  return {.name = "drill",
-          .summary = "Tests that the newest backup can be restored",
-          .description =
-              "Restores the newest backup and the archived WAL after it into a scratch\n"
-              "directory, and starts a private server on the result. It then checks the\n"
-              "server's revision, hash and number of keys. The exit code is 0 if all checks\n"
-              "pass, and 1 otherwise. The drill only reads the backup target, and removes its\n"
-              "scratch directory at the end.",
-          .flags = WithPointInTimeFlags(
-              {{"from", 0, kString, "", "URL of the backup target, as in the members' --backup-to (required)"},
-               {"max-age", 0, kDuration, "0s", "fail if the backup is older than this duration (0s accepts any age)"},
-               {"every", 0, kDuration, "0s", "repeat the drill at this interval until it fails (0s runs it once)"},
-               {"server", 0, kString, "", "path of the server binary (default: the mainstay in the directory of this binary)"},
-               {"server-timeout", 0, kDuration, "30m0s",
-                "how long to wait for the server to start, and for each of its responses"}}),
-          .run = [](Invocation& in) { return ExitWith(RunDrills(in)); }};
+  return {
+      .name = "drill",
+      .summary = "Tests that the newest backup can be restored",
+      .description =
+          "Restores the newest backup and the archived WAL after it into a scratch\n"
+          "directory, and starts a private server on the result. It then checks the\n"
+          "server's revision, hash and number of keys. The exit code is 0 if all checks\n"
+          "pass, and 1 otherwise. The drill only reads the backup target, and removes its\n"
+          "scratch directory at the end.",
+      .flags = WithPointInTimeFlags(
+          {{"from", 0, kString, "",
+            "URL of the backup target, as in the members' --backup-to (required)"},
+           {"max-age", 0, kDuration, "0s",
+            "fail if the backup is older than this duration (0s accepts any age)"},
+           {"every", 0, kDuration, "0s",
+            "repeat the drill at this interval until it fails (0s runs it once)"},
+           {"server", 0, kString, "",
+            "path of the server binary (default: the mainstay in the directory of this binary)"},
+           {"server-timeout", 0, kDuration, "30m0s",
+            "how long to wait for the server to start, and for each of its responses"}}),
+      .run = [](Invocation& in) { return ExitWith(RunDrills(in)); }};
 }
 
 }  // namespace mainstay::cli

@@ -31,17 +31,17 @@ namespace {
 using TableRows = std::vector<std::vector<std::string>>;
 
 constexpr std::string_view kSourceHelp =
-              "\n\n"
-              "A source is a snapshot file, the data directory of a stopped member, or the URL\n"
-              "or directory of a backup target. The command reads the newest state of the\n"
-              "source, unless --at, --revision or --backup selects an earlier one.";
+    "\n\n"
+    "A source is a snapshot file, the data directory of a stopped member, or the URL\n"
+    "or directory of a backup target. The command reads the newest state of the\n"
+    "source, unless --at, --revision or --backup selects an earlier one.";
 
 // One put or deletion from the MVCC history in a snapshot file.
 struct StoredChange {
   int64_t revision;
   bool deleted;
   std::string_view bytes;  // The serialized mvccpb.KeyValue.
-  mvcc::Record record;  // The decoded fields of `bytes`.
+  mvcc::Record record;     // The decoded fields of `bytes`.
 };
 
 // Calls `visit` for each change in the snapshot file up to revision `at`, in revision order. An
@@ -79,7 +79,8 @@ StatusOr<int64_t> ForEachChange(const std::string& path,
   newest = std::max(newest, oldest);
   if (at != 0 && (at < oldest || at > newest)) {
     return absl::OutOfRangeError(
-        fmt::format("the snapshot contains revisions {} to {}, but revision {} was requested", oldest, newest, at));
+        fmt::format("the snapshot contains revisions {} to {}, but revision {} was requested",
+                    oldest, newest, at));
   }
   return at != 0 ? at : newest;
 }
@@ -111,7 +112,8 @@ Status AddBackupRows(backup::Archive archive,
     MS_RETURN_IF_ERROR(manifest.status());
     backup::Label end = label;
     for (const backup::Label& segment : segments) {
-      if (segment.timeline == end.timeline && segment.first <= end.index + 1 && segment.index > end.index) {
+      if (segment.timeline == end.timeline && segment.first <= end.index + 1 &&
+          segment.index > end.index) {
         end.index = segment.index;
         end.revision = std::max(end.revision, segment.revision);
       }
@@ -248,7 +250,8 @@ StatusOr<pb::RangeResponse> FindKeys(const Invocation& in) {
   if (in.flags.Bool("deleted") && in.flags.Bool("prefix") && HoldsBackups(in.args[0]) &&
       !in.flags.Changed("at") && !in.flags.Changed("revision") && !in.flags.Changed("backup")) {
     return InvalidArgument(
-        "--deleted --prefix requires a point in time before the deletion; add --at, --revision or --backup");
+        "--deleted --prefix requires a point in time before the deletion; add --at, --revision or "
+        "--backup");
   }
   MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(in.flags.String("scratch-dir")));
   MS_ASSIGN_OR_RETURN(const std::string path,
@@ -263,7 +266,8 @@ StatusOr<pb::RangeResponse> FindKeys(const Invocation& in) {
   }
   if (keys.ok() ? keys->count() == 0 : absl::IsOutOfRange(keys.status())) {
     return NotFound(
-        "there is no such key in the selected state; select a point in time before the deletion with --at or --revision");
+        "there is no such key in the selected state; select a point in time before the deletion "
+        "with --at or --revision");
   }
   return keys;
 }
@@ -362,11 +366,14 @@ Command SnapshotLsCommand() {
           .description = fmt::format(
               "Groups the keys by prefix and shows the number of keys and bytes in each group,\n"
               "with the largest group first. With --backups, it lists the backups on a backup\n"
-              "target instead.{}", kSourceHelp),
+              "target instead.{}",
+              kSourceHelp),
           .flags = WithPointInTimeFlags(
               {kSourceWalDirFlag,
-               {"depth", 0, FlagType::kUint, "2", "number of slash-separated components after [prefix] by which keys are grouped"},
-               {"backups", 0, FlagType::kBool, "false", "list the backups on the target instead of key prefixes"}}),
+               {"depth", 0, FlagType::kUint, "2",
+                "number of slash-separated components after [prefix] by which keys are grouped"},
+               {"backups", 0, FlagType::kBool, "false",
+                "list the backups on the target instead of key prefixes"}}),
           .run = [](Invocation& in) { return ExitWith(RunLs(in)); }};
 }
 
@@ -375,8 +382,10 @@ Command SnapshotGetCommand() {
   std::vector<FlagSpec> flags = WithPointInTimeFlags(
       {kSourceWalDirFlag,
        {"prefix", 0, kBool, "false", "select all keys that start with <key>"},
-       {"print-value-only", 0, kBool, "false", "print values without their keys (simple output format only)"},
-       {"deleted", 0, kBool, "false", "write the selected keys into the cluster at --endpoints, unless they exist there"},
+       {"print-value-only", 0, kBool, "false",
+        "print values without their keys (simple output format only)"},
+       {"deleted", 0, kBool, "false",
+        "write the selected keys into the cluster at --endpoints, unless they exist there"},
        {"drop-leases", 0, kBool, "false",
         "with --deleted, also restore keys whose lease has ended, and attach no lease to them"}});
   for (const FlagSpec& flag : GlobalFlags()) {
@@ -400,24 +409,23 @@ Command SnapshotGetCommand() {
 
 Command SnapshotDiffCommand() {
   using enum FlagType;
-  return {
-      .name = "diff",
-      .arguments = "<source> [second source]",
-      .summary = "Lists the keys that differ between two snapshots or points in time",
-      .description = fmt::format(
+  return {.name = "diff",
+          .arguments = "<source> [second source]",
+          .summary = "Lists the keys that differ between two snapshots or points in time",
+          .description = fmt::format(
               "Compares two states and lists the keys that were added, deleted, changed, or\n"
               "rewritten with the same value. The --to-* flags select the second state. If\n"
               "there is no second source, both states come from the first source.{}",
-          kSourceHelp),
-      .flags = WithPointInTimeFlags(
-          {{"prefix", 0, kString, "", "compare only keys that start with this prefix"},
-           kSourceWalDirFlag,
-           {"to-source-wal-dir", 0, kString, "", "like --source-wal-dir, for the second state"},
-           {"to-at", 0, kString, "", "like --at, for the second state"},
-           {"to-revision", 0, kInt, "0", "like --revision, for the second state"},
-           {"to-history", 0, kString, "", "like --history, for the second state"},
-           {"to-backup", 0, kString, "", "like --backup, for the second state"}}),
-      .run = [](Invocation& in) { return ExitWith(RunDiff(in)); }};
+              kSourceHelp),
+          .flags = WithPointInTimeFlags(
+              {{"prefix", 0, kString, "", "compare only keys that start with this prefix"},
+               kSourceWalDirFlag,
+               {"to-source-wal-dir", 0, kString, "", "like --source-wal-dir, for the second state"},
+               {"to-at", 0, kString, "", "like --at, for the second state"},
+               {"to-revision", 0, kInt, "0", "like --revision, for the second state"},
+               {"to-history", 0, kString, "", "like --history, for the second state"},
+               {"to-backup", 0, kString, "", "like --backup, for the second state"}}),
+          .run = [](Invocation& in) { return ExitWith(RunDiff(in)); }};
 }
 
 Command SnapshotUnpackCommand() {

@@ -148,7 +148,8 @@ Status CheckOwner(const std::string& member_dir) {
   struct stat info{};
   if (::geteuid() == 0 && ::stat((member_dir + server::kLockFile).c_str(), &info) == 0 &&
       info.st_uid != 0) {
-    return FailedPrecondition(fmt::format("run this as user {}, who owns the data directory", info.st_uid));
+    return FailedPrecondition(
+        fmt::format("run this as user {}, who owns the data directory", info.st_uid));
   }
   return absl::OkStatus();
 }
@@ -175,7 +176,9 @@ void PrintSalvage(const server::LogSalvage& plan) {
   fmt::print("Damage: {}\nKept:   entries up to {} ({} in the store, {} in the WAL)\n", plan.damage,
              kept, plan.kept.snapshot.index.value(), plan.kept.entries.size());
   if (!plan.last_synced) {
-    fmt::print("Lost:   all entries after {}; their number is unknown, because the WAL has no sync mark\n", kept);
+    fmt::print(
+        "Lost:   all entries after {}; their number is unknown, because the WAL has no sync mark\n",
+        kept);
   } else if (const uint64_t last = plan.last_synced->value(); last > kept) {
     fmt::print("Lost:   entries {} to {} ({} requests that may have been acknowledged)\n", kept + 1,
                last, last - kept);
@@ -310,12 +313,12 @@ Command SnapshotRestoreCommand() {
       .arguments = "<filename> --data-dir {output dir} [options]",
       .summary = "Creates a member's data directory from a snapshot file",
       .description =
-              "Creates the data directory for one member of a new cluster from a snapshot file.\n"
-              "Run the command for each member with the same file, --initial-cluster and\n"
-              "--initial-cluster-token, and then start all members.\n\n"
-              "The file may be compressed with gzip or zip. You can also give the data\n"
-              "directory of a stopped member instead of a file. The command then includes the\n"
-              "writes in that member's WAL, and does not modify its directory.",
+          "Creates the data directory for one member of a new cluster from a snapshot file.\n"
+          "Run the command for each member with the same file, --initial-cluster and\n"
+          "--initial-cluster-token, and then start all members.\n\n"
+          "The file may be compressed with gzip or zip. You can also give the data\n"
+          "directory of a stopped member instead of a file. The command then includes the\n"
+          "writes in that member's WAL, and does not modify its directory.",
       .flags = {{"data-dir", 0, FlagType::kString, "",
                  "data directory to create (default: <name>.etcd)"},
                 {"wal-dir", 0, FlagType::kString, "",
@@ -324,11 +327,13 @@ Command SnapshotRestoreCommand() {
                 {"initial-cluster", 0, FlagType::kString, "default=http://localhost:2380",
                  "all members of the new cluster, as comma-separated name=peer-URL pairs"},
                 {"initial-cluster-token", 0, FlagType::kString, "etcd-cluster",
-                 "token that gives the new cluster a different ID from other clusters with the same URLs"},
+                 "token that gives the new cluster a different ID from other clusters with the "
+                 "same URLs"},
                 {"initial-advertise-peer-urls", 0, FlagType::kString, "http://localhost:2380",
                  "comma-separated peer URLs of the member that is restored"},
                 {"skip-hash-check", 0, FlagType::kBool, "false",
-                 "do not verify the file's SHA-256 digest; required for a database file copied from etcd's data directory"},
+                 "do not verify the file's SHA-256 digest; required for a database file copied "
+                 "from etcd's data directory"},
                 {"initial-memory-map-size", 0, FlagType::kUint, "10737418240",
                  "has no effect; accepted for compatibility with etcdutl"},
                 {"bump-revision", 0, FlagType::kUint, "0",
@@ -348,10 +353,13 @@ Command UtilityRestoreCommand() {
   });
   for (FlagSpec& flag : flags) {
     if (flag.name == "bump-revision") {
-      flag.usage = "number to add to the restored revision, repeatedly if needed to exceed every revision on the target (requires --mark-compacted)";
+      flag.usage =
+          "number to add to the restored revision, repeatedly if needed to exceed every revision "
+          "on the target (requires --mark-compacted)";
     }
   }
-  flags.push_back({"from", 0, FlagType::kString, "", "URL of the backup target, as in the members' --backup-to (required)"});
+  flags.push_back({"from", 0, FlagType::kString, "",
+                   "URL of the backup target, as in the members' --backup-to (required)"});
   return {.name = "restore",
           .summary = "Creates a member's data directory from backups, at any point in time",
           .description =
@@ -368,48 +376,54 @@ Command UtilityLogCommand() {
       .name = "repair",
       .summary = "Repairs a stopped member's damaged WAL by discarding the lost entries",
       .description =
-              "Shows where the WAL of a stopped member is damaged and which entries are lost,\n"
-              "and then writes a new WAL with the remaining entries. The old segments are kept\n"
-              "as *.damaged. Run the command as the user that runs the server.\n\n"
-              "A member of a healthy cluster of three or more does not need this command. Start\n"
-              "the member, and it fetches the lost entries from the leader.",
-      .flags = {{"data-dir", 0, FlagType::kString, "", "data directory of the stopped member (required)"},
+          "Shows where the WAL of a stopped member is damaged and which entries are lost,\n"
+          "and then writes a new WAL with the remaining entries. The old segments are kept\n"
+          "as *.damaged. Run the command as the user that runs the server.\n\n"
+          "A member of a healthy cluster of three or more does not need this command. Start\n"
+          "the member, and it fetches the lost entries from the leader.",
+      .flags = {{"data-dir", 0, FlagType::kString, "",
+                 "data directory of the stopped member (required)"},
                 {"wal-dir", 0, FlagType::kString, "", "the member's --wal-dir, if it has one"},
-                {"dry-run", 0, FlagType::kBool, "false", "show what would be lost, without changing the WAL"}},
+                {"dry-run", 0, FlagType::kBool, "false",
+                 "show what would be lost, without changing the WAL"}},
       .run = RunLogRepair};
-  return {.name = "log", .summary = "Commands for a stopped member's write-ahead log (WAL)", .subcommands = {repair}};
+  return {.name = "log",
+          .summary = "Commands for a stopped member's write-ahead log (WAL)",
+          .subcommands = {repair}};
 }
 
 Command UtilityExportCommand() {
-  return {
-      .name = "export",
-      .summary = "Converts a stopped member's data into an etcd data directory",
-      .description =
+  return {.name = "export",
+          .summary = "Converts a stopped member's data into an etcd data directory",
+          .description =
               "Writes a data directory on which etcd can start as the same member, with the\n"
               "same IDs, revisions, leases, users and Raft state. The other members may keep\n"
               "running. Run the command as the user that runs the server.",
-      .flags = {{"data-dir", 0, FlagType::kString, "", "data directory of the stopped member (required)"},
-                {"wal-dir", 0, FlagType::kString, "", "the member's --wal-dir, if it has one"},
-                {"output-dir", 0, FlagType::kString, "", "new or empty directory to write etcd's data directory to"},
-                {"in-place", 0, FlagType::kBool, "false",
-                 "convert the member's own data directory, instead of writing to --output-dir"},
-                {"storage-version", 0, FlagType::kString, "",
-                 "version of etcd that will use the directory: 3.5, 3.6 or 3.7 (required)"},
-                {"whole-cluster", 0, FlagType::kBool, "false",
-                 "confirm that all members are stopped and will be exported, which allows lowering the cluster version"}},
-      .run = RunExport};
+          .flags = {{"data-dir", 0, FlagType::kString, "",
+                     "data directory of the stopped member (required)"},
+                    {"wal-dir", 0, FlagType::kString, "", "the member's --wal-dir, if it has one"},
+                    {"output-dir", 0, FlagType::kString, "",
+                     "new or empty directory to write etcd's data directory to"},
+                    {"in-place", 0, FlagType::kBool, "false",
+                     "convert the member's own data directory, instead of writing to --output-dir"},
+                    {"storage-version", 0, FlagType::kString, "",
+                     "version of etcd that will use the directory: 3.5, 3.6 or 3.7 (required)"},
+                    {"whole-cluster", 0, FlagType::kBool, "false",
+                     "confirm that all members are stopped and will be exported, which allows "
+                     "lowering the cluster version"}},
+          .run = RunExport};
 }
 
 Command UtilityDefragCommand() {
-  return {
-      .name = "defrag",
-      .summary = "Frees the disk space of deleted data in a stopped member's data directory",
-      .description =
+  return {.name = "defrag",
+          .summary = "Frees the disk space of deleted data in a stopped member's data directory",
+          .description =
               "Runs garbage collection on the data directory of a stopped member, which frees\n"
               "the disk space of deleted data. This is rarely needed, because a running member\n"
               "collects garbage automatically.",
-      .flags = {{"data-dir", 0, FlagType::kString, "", "data directory of the stopped member (required)"}},
-      .run = RunOfflineDefrag};
+          .flags = {{"data-dir", 0, FlagType::kString, "",
+                     "data directory of the stopped member (required)"}},
+          .run = RunOfflineDefrag};
 }
 
 }  // namespace mainstay::cli

@@ -64,9 +64,12 @@ std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags) {
   using enum FlagType;
   flags.insert(
       flags.end(),
-      {{"backup-key-file", 0, kString, "", "file with the key that the backups were encrypted with"},
-       {"backup-credentials-file", 0, kString, "", "file with the S3 credentials (default: the AWS_* environment variables)"},
-       {"history", 0, kString, "", "ID of the history to use if the backup target has several; see `snapshot ls --backups`"},
+      {{"backup-key-file", 0, kString, "",
+        "file with the key that the backups were encrypted with"},
+       {"backup-credentials-file", 0, kString, "",
+        "file with the S3 credentials (default: the AWS_* environment variables)"},
+       {"history", 0, kString, "",
+        "ID of the history to use if the backup target has several; see `snapshot ls --backups`"},
        {"cluster-id", 0, kString, "", "consider only histories with this hexadecimal cluster ID"},
        kScratchDirFlag});
   return flags;
@@ -74,11 +77,13 @@ std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags) {
 
 std::vector<FlagSpec> WithPointInTimeFlags(std::vector<FlagSpec> flags) {
   using enum FlagType;
-  flags.insert(
-      flags.end(),
-      {{"at", 0, kString, "", "use the state at this time (RFC 3339), or \"latest\" to accept the newest available state even if later writes may be missing"},
-       {"revision", 0, kInt, "0", "use the state at this revision"},
-       {"backup", 0, kString, "", "name of the backup to use; with --at or --revision, the backup from which WAL replay starts"}});
+  flags.insert(flags.end(), {{"at", 0, kString, "",
+                              "use the state at this time (RFC 3339), or \"latest\" to accept the "
+                              "newest available state even if later writes may be missing"},
+                             {"revision", 0, kInt, "0", "use the state at this revision"},
+                             {"backup", 0, kString, "",
+                              "name of the backup to use; with --at or --revision, the backup from "
+                              "which WAL replay starts"}});
   return WithBackupFlags(std::move(flags));
 }
 

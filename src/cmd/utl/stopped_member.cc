@@ -132,10 +132,11 @@ StatusOr<StoreAndLog> ReadEtcdMember(const std::string& member_dir,
   import.position = {at.index, at.term};
   import.digest = snapshot::DigestCheck::kSkip;
   import.entries = {{std::string(server::kMetaBucket), std::string(server::kConfStateKey),
-                  server::ConfStateToJson(at.conf_state)}};
+                     server::ConfStateToJson(at.conf_state)}};
   StoreAndLog out;
   MS_ASSIGN_OR_RETURN(out.store, backend::OpenRocks(work_dir + "/store", {}));
-  MS_RETURN_IF_ERROR(snapshot::ImportSnapshotFile(files, etcd.database, *out.store, import).status());
+  MS_RETURN_IF_ERROR(
+      snapshot::ImportSnapshotFile(files, etcd.database, *out.store, import).status());
   MS_RETURN_IF_ERROR(server::ReplaceMembers(*out.store, etcd.cluster));
   out.log = std::move(etcd.log);
   return out;

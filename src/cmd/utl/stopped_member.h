@@ -20,7 +20,7 @@ namespace mainstay::cli {
 
 // The `member` directory inside a data directory.
 struct MemberDirectory {
-  std::string path;  // Path of the form DATA_DIR/member.
+  std::string path;      // Path of the form DATA_DIR/member.
   bool of_etcd = false;  // True if etcd wrote the directory, and false if Mainstay did.
 };
 

@@ -21,17 +21,18 @@ const std::vector<FlagSpec>& UtilityFlags() {
       {"write-out", 'w', FlagType::kString, "simple",
        "output format: simple, table, json or fields; not every command supports all of them"},
       {"timeout", 0, FlagType::kDuration, "10s",
-       "has no effect, because snapshot files are read without a lock; accepted for compatibility with etcdutl"},
+       "has no effect, because snapshot files are read without a lock; accepted for compatibility "
+       "with etcdutl"},
   };
   return flags;
 }
 
 // One value of a command's result, with its name and text in each output format.
 struct Column {
-  std::string head;  // Column heading for -w table.
-  std::string field;  // Field name for -w fields.
-  std::string json;  // Field name for -w json.
-  std::string value;  // Text for -w simple and -w table.
+  std::string head;    // Column heading for -w table.
+  std::string field;   // Field name for -w fields.
+  std::string json;    // Field name for -w json.
+  std::string value;   // Text for -w simple and -w table.
   std::string number;  // Text for -w fields and -w json.
 };
 
@@ -113,7 +114,8 @@ int RunOfflineHashKv(Invocation& in) {
   if (!file.ok()) {
     return Fail(kExitError, Message(file.status()));
   }
-  const auto hash = snapshot::ReadSnapshotFileHash(PosixFileSystem(), file->path, in.flags.Int("rev"));
+  const auto hash =
+      snapshot::ReadSnapshotFileHash(PosixFileSystem(), file->path, in.flags.Int("rev"));
   if (!hash.ok()) {
     return Fail(kExitError, FileError(in.args[0], hash.status()));
   }
@@ -140,9 +142,12 @@ Command MigrateCommand() {
               "Always fails. etcdutl's migrate changes the storage version of an etcd data\n"
               "directory, which Mainstay does not need. To write a data directory for a\n"
               "specific etcd version, use `export`.",
-          .flags = {{"data-dir", 0, FlagType::kString, "", "has no effect; accepted for compatibility with etcdutl"},
-                    {"target-version", 0, FlagType::kString, "", "has no effect; accepted for compatibility with etcdutl"},
-                    {"force", 0, FlagType::kBool, "false", "has no effect; accepted for compatibility with etcdutl"}},
+          .flags = {{"data-dir", 0, FlagType::kString, "",
+                     "has no effect; accepted for compatibility with etcdutl"},
+                    {"target-version", 0, FlagType::kString, "",
+                     "has no effect; accepted for compatibility with etcdutl"},
+                    {"force", 0, FlagType::kBool, "false",
+                     "has no effect; accepted for compatibility with etcdutl"}},
           .run = RunMigrate};
 }
 
@@ -175,12 +180,13 @@ Command MainstayutlRoot() {
       .summary = "Commands that inspect and restore snapshot files and backups",
       .subcommands = {SnapshotStatusCommand(), SnapshotRestoreCommand(), SnapshotLsCommand(),
                       SnapshotGetCommand(), SnapshotDiffCommand(), SnapshotUnpackCommand()}};
-  return {.name = "mainstayutl",
-          .summary = "Works on the snapshot files, backups and data directories of Mainstay and etcd",
-          .inherited_flags = UtilityFlags(),
-          .subcommands = {hashkv, snapshot, UtilityRestoreCommand(), UtilityDrillCommand(),
-                          UtilityLogCommand(), UtilityDefragCommand(), UtilityExportCommand(),
-                          MigrateCommand(), CompletionCommand(), VersionCommand()}};
+  return {
+      .name = "mainstayutl",
+      .summary = "Works on the snapshot files, backups and data directories of Mainstay and etcd",
+      .inherited_flags = UtilityFlags(),
+      .subcommands = {hashkv, snapshot, UtilityRestoreCommand(), UtilityDrillCommand(),
+                      UtilityLogCommand(), UtilityDefragCommand(), UtilityExportCommand(),
+                      MigrateCommand(), CompletionCommand(), VersionCommand()}};
 }
 
 }  // namespace mainstay::cli

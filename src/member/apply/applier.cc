@@ -349,7 +349,8 @@ void Applier::SendReplies() {
     return;
   }
   if (!physical_waiting_.empty() && !p_.state.store.compacting()) {
-    std::move(physical_waiting_.begin(), physical_waiting_.end(), std::back_inserter(pending_replies_));
+    std::move(physical_waiting_.begin(), physical_waiting_.end(),
+              std::back_inserter(pending_replies_));
     physical_waiting_.clear();
   }
   const MonoTime now = p_.clock.Now();
@@ -387,7 +388,8 @@ void Applier::CompleteReads(std::vector<PendingRead>& reads) {
 void Applier::CompactStep(MonoTime now) {
   const int64_t removed_before = p_.state.store.entries_removed();
   const bool done_something = p_.state.store.CompactSome(batch_);
-  metrics_.compaction_keys.Add(static_cast<double>(p_.state.store.entries_removed() - removed_before));
+  metrics_.compaction_keys.Add(
+      static_cast<double>(p_.state.store.entries_removed() - removed_before));
   if (done_something) {
     if (!Write(written_)) {
       return;

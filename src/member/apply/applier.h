@@ -55,7 +55,7 @@ class Applier : public Task {
     StoreRegistry& stores;
     StateMachine state;
     watch::Hub& hub;
-    raft::EntryId applied;  // The last applied entry, as recorded in the store at startup.
+    raft::EntryId applied;       // The last applied entry, as recorded in the store at startup.
     raft::ConfState conf_state;  // The Raft configuration as of `applied`.
     std::function<void()> raise_no_space;
     std::function<void(CompactionBegun)> compaction_begun;

@@ -85,7 +85,9 @@ void StateHash::Add(raft::EntryId id, const backend::WriteBatch& batch, size_t f
     const char space = change.key.front();
     digest = Mix(digest ^ (change.is_delete ? 1 : 0), change.key);
     if (space == kRevisionSpace) {
-      digest = Mix(digest, mvcc::CommonPartOfRevisionEntry(change.value).substr(0, kRevisionEntryHeaderBytes));
+      digest =
+          Mix(digest,
+              mvcc::CommonPartOfRevisionEntry(change.value).substr(0, kRevisionEntryHeaderBytes));
     } else if (!IsLease(change.key)) {
       digest = Mix(digest, change.value);
     }
@@ -307,7 +309,7 @@ std::optional<int64_t> OutvotedAtCompaction(const HashSummary& own,
     for (const HashReport& report : others) {
       for (const mvcc::ReadView::KvHash& theirs : report.summary.compactions) {
         const bool same_revisions = theirs.hash_revision == mine.hash_revision &&
-                                theirs.compact_revision == mine.compact_revision;
+                                    theirs.compact_revision == mine.compact_revision;
         if (report.votes && same_revisions && theirs.hash != mine.hash &&
             ++votes[theirs.hash] >= quorum) {
           return mine.hash_revision;

@@ -115,7 +115,7 @@ struct HashReport {
 // The result of comparing the members' state hashes.
 struct HashVerdict {
   enum class Kind : uint8_t {
-    kSame,  // No difference was found at the Raft indexes that could be compared.
+    kSame,   // No difference was found at the Raft indexes that could be compared.
     kFound,  // A quorum of voters agrees, and the members in `wrong` differ from that quorum.
     // The members differ, but no quorum of voters agrees, so it is unknown which members are wrong.
     kUndecided,

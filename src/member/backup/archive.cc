@@ -339,11 +339,12 @@ Status Archive::ReadSnapshot(const Manifest& manifest,
   RunningSha256 sha;
   uint64_t offset = 0;
   MS_ASSIGN_OR_RETURN(std::string head, target_.Get(name, 0, kFrameHeaderBytes));
-  for (uint64_t number = 0; number * kFrameBytes < manifest.size && head.size() == kFrameHeaderBytes;
-       ++number) {
+  for (uint64_t number = 0;
+       number * kFrameBytes < manifest.size && head.size() == kFrameHeaderBytes; ++number) {
     // Each request also fetches the header of the next frame, which gives that frame's size.
     const size_t size = std::min(FrameCodec::FrameBytes(head), EncodedBytesMax(kFrameBytes));
-    MS_ASSIGN_OR_RETURN(const std::string bytes, target_.Get(name, offset, size + kFrameHeaderBytes));
+    MS_ASSIGN_OR_RETURN(const std::string bytes,
+                        target_.Get(name, offset, size + kFrameHeaderBytes));
     MS_ASSIGN_OR_RETURN(
         const std::string plain,
         codec_.Decode(name, number, std::string_view(bytes).substr(0, size), kFrameBytes));
@@ -363,9 +364,9 @@ Status Archive::RemoveBackup(const Label& backup) {
 }
 
 StatusOr<std::vector<Label>> Archive::ListSegments(const Label& after) {
-  MS_ASSIGN_OR_RETURN(
-      const std::vector<std::string> names,
-      target_.List(directory_ + "log/", fmt::format("{:08x}-{:016x}", after.timeline, after.index + 1)));
+  MS_ASSIGN_OR_RETURN(const std::vector<std::string> names,
+                      target_.List(directory_ + "log/",
+                                   fmt::format("{:08x}-{:016x}", after.timeline, after.index + 1)));
   std::vector<Label> out;
   for (const std::string& name : names) {
     if (const auto label = LabelOf(name, ".log"); label && label->first != 0) {
@@ -423,11 +424,11 @@ StatusOr<ArchivedSegment> Archive::ReadSegment(const Label& label, size_t bytes_
   const Json json(head);
   MS_RETURN_IF_ERROR(CheckFormat(name, json));
   ArchivedSegment out{.label = label,
-               .before = {label.first - 1, json["follows"].String()},
-               .not_before = WallTime(json["not_before"].Signed()),
-               .as_of = WallTime(json["as_of"].Signed()),
-               .keys = json["keys"].Signed(),
-               .auth_enabled = json["auth_enabled"].Bool()};
+                      .before = {label.first - 1, json["follows"].String()},
+                      .not_before = WallTime(json["not_before"].Signed()),
+                      .as_of = WallTime(json["as_of"].Signed()),
+                      .keys = json["keys"].Signed(),
+                      .auth_enabled = json["auth_enabled"].Bool()};
   if (json["name"].String() != name || !json.ok() || head.size() == text.size() ||
       !DecodeEntries(Buffer::Copy(text.substr(head.size() + 1)), &out)) {
     return DataLoss(name + " is damaged: its entries do not match its name");

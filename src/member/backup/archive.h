@@ -138,9 +138,9 @@ struct Manifest {
   int64_t compact_revision = -1;
   uint32_t hash = 0;  // The HashKV of the store at the backup's revision.
   int64_t keys = 0;
-  uint64_t size = 0;  // Size of the snapshot file in bytes.
+  uint64_t size = 0;         // Size of the snapshot file in bytes.
   uint64_t packed_size = 0;  // Size on the backup target, after compression and encryption.
-  std::string sha256{};  // SHA-256 of the snapshot file, in hex.
+  std::string sha256{};      // SHA-256 of the snapshot file, in hex.
   bool auth_enabled = false;
   std::optional<HistoryRecord> history{};
   LogPoint point() const { return {label.index, fingerprint}; }
@@ -149,12 +149,12 @@ struct Manifest {
 // A run of consecutive committed Raft entries, as stored in one object on the backup target.
 struct ArchivedSegment {
   Label label{};
-  LogPoint before{};  // The Raft log position just before the segment's first entry.
+  LogPoint before{};       // The Raft log position just before the segment's first entry.
   WallTime not_before{0};  // None of the entries was acknowledged before this time.
   // All writes that were acknowledged by this time are in this segment or in earlier ones. 0 if
   // unknown.
   WallTime as_of{0};
-  int64_t keys = 0;  // Number of keys at label.revision.
+  int64_t keys = 0;           // Number of keys at label.revision.
   bool auth_enabled = false;  // True if authentication is known to be enabled after the last entry.
   std::vector<raft::Entry> entries{};
 };
@@ -206,7 +206,8 @@ class Archive {
   // Writes a WAL segment and verifies it by reading it back.
   Status WriteSegment(const ArchivedSegment& segment);
   // Reads a WAL segment. Returns DataLoss if it is damaged or larger than `bytes_max`.
-  StatusOr<ArchivedSegment> ReadSegment(const Label& label, size_t bytes_max = kArchivedSegmentBytesMax);
+  StatusOr<ArchivedSegment> ReadSegment(const Label& label,
+                                        size_t bytes_max = kArchivedSegmentBytesMax);
   // Deletes an archived WAL segment. Succeeds if the segment does not exist.
   Status RemoveSegment(const Label& label);
 

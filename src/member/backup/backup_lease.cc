@@ -45,20 +45,20 @@ std::string LeaseObjectName(const Archive& archive) {
 
 StatusOr<BackupLeaseRecord> ParseBackupLease(const Archive& archive, std::string_view document) {
   MS_ASSIGN_OR_RETURN(const Json json, archive.codec().Verify(LeaseObjectName(archive), document));
-  BackupLeaseRecord out{.member = MemberId(ToInteger<uint64_t>(json["member"].String(), 16).value_or(0)),
-                 .offered = json["offered"].Bool(),
-                 .point = {json["index"].Unsigned(), json["fingerprint"].String()},
-                 .as_of = ParseTimeText(json["as_of"].String()).value_or(WallTime(0)),
-                 .timeline = static_cast<uint32_t>(json["series"].Unsigned()),
-                 .saved = json["saved"].Unsigned(),
-                 .log_failing = json["log_failing"].Bool(),
-                 .gap = json["gap"].Bool(),
-                 .revision = json["revision"].Signed(),
-                 .keys = json["keys"].Signed(),
-                 .log_every = std::chrono::milliseconds(json["log_every_ms"].exists()
-                                                            ? json["log_every_ms"].Signed()
-                                                            : kAssumedLogEveryMs),
-                 .history = HistoryFromJson(json["history"])};
+  BackupLeaseRecord out{
+      .member = MemberId(ToInteger<uint64_t>(json["member"].String(), 16).value_or(0)),
+      .offered = json["offered"].Bool(),
+      .point = {json["index"].Unsigned(), json["fingerprint"].String()},
+      .as_of = ParseTimeText(json["as_of"].String()).value_or(WallTime(0)),
+      .timeline = static_cast<uint32_t>(json["series"].Unsigned()),
+      .saved = json["saved"].Unsigned(),
+      .log_failing = json["log_failing"].Bool(),
+      .gap = json["gap"].Bool(),
+      .revision = json["revision"].Signed(),
+      .keys = json["keys"].Signed(),
+      .log_every = std::chrono::milliseconds(
+          json["log_every_ms"].exists() ? json["log_every_ms"].Signed() : kAssumedLogEveryMs),
+      .history = HistoryFromJson(json["history"])};
   if (!json.ok()) {
     return DataLoss(LeaseObjectName(archive) + " is damaged");
   }
@@ -78,7 +78,8 @@ BackupLease::BackupLease(Archive& archive, const Clock& clock, std::chrono::nano
 
 Status BackupLease::Read() {
   read_began_ = clock_.Now();
-  StatusOr<std::string> document = archive_.target().Get(LeaseObjectName(archive_), 0, kDocumentBytesMax);
+  StatusOr<std::string> document =
+      archive_.target().Get(LeaseObjectName(archive_), 0, kDocumentBytesMax);
   if (absl::IsNotFound(document.status())) {
     document = std::string();
   }
@@ -107,7 +108,8 @@ Status BackupLease::Read() {
   return absl::OkStatus();
 }
 
-Status BackupLease::Write(const BackupLeaseRecord& own, const std::function<bool(const LogPoint&)>& is_own) {
+Status BackupLease::Write(const BackupLeaseRecord& own,
+                          const std::function<bool(const LogPoint&)>& is_own) {
   MS_CHECK(seen_.has_value());
   if (clock_.Now() - read_began_ > validity_) {
     // Skip the write, because the last Read() was too long ago. Another member may have taken over

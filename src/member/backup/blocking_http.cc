@@ -26,8 +26,8 @@ BlockingHttp::~BlockingHttp() {
 }
 
 StatusOr<HttpResponse> BlockingHttp::Call(net::ClientRequest request,
-                                        size_t body_bytes_max,
-                                        const WorkControl& control) {
+                                          size_t body_bytes_max,
+                                          const WorkControl& control) {
   MS_RETURN_IF_ERROR(control.Check());
   if (loop_ == nullptr) {
     // Ignore SIGPIPE. OpenSSL writes without MSG_NOSIGNAL, so a closed connection would otherwise
@@ -73,8 +73,8 @@ void BlockingHttp::OnHead(int status, const net::Headers& headers) {
 
 void BlockingHttp::OnBody(std::string_view bytes) {
   if (response_.body.size() + bytes.size() > body_bytes_max_) {
-    return End(
-        Unavailable(fmt::format("{} responded with more than {} bytes", url_.text, body_bytes_max_)));
+    return End(Unavailable(
+        fmt::format("{} responded with more than {} bytes", url_.text, body_bytes_max_)));
   }
   response_.body += bytes;
 }

@@ -33,8 +33,8 @@ class BlockingHttp : private net::ResponseSink {
   // Sends `request` and returns the response, whatever its HTTP status. Fails if the body is larger
   // than `body_bytes_max`.
   StatusOr<HttpResponse> Call(net::ClientRequest request,
-                            size_t body_bytes_max,
-                            const WorkControl& control);
+                              size_t body_bytes_max,
+                              const WorkControl& control);
 
  private:
   void OnHead(int status, const net::Headers& headers) override;

@@ -29,7 +29,7 @@ struct StoredHistory {
   // cluster identifier that changes with each restore). If the history ID is missing or another
   // directory shares it, this field is dir.id().
   uint64_t id = 0;
-  std::optional<HistoryRecord> record{};  // Absent if an older Mainstay wrote the directory.
+  std::optional<HistoryRecord> record{};     // Absent if an older Mainstay wrote the directory.
   std::optional<BackupLeaseRecord> lease{};  // Absent if the backup lease is missing or unreadable.
   std::vector<Label> backups{};
   Label end{};  // The last backup or WAL segment. If there is none, `end.timeline` is 0.
@@ -38,7 +38,7 @@ struct StoredHistory {
   std::optional<int64_t> keys{};
   WallTime last_seen{0};  // The time of the last write to the directory, by the writer's clock.
   Status damage{};  // Not OK if the backup lease or the newest manifest is damaged or unreadable.
-  Status error{};  // Not OK if ReadCatalog() could not read the directory at all.
+  Status error{};   // Not OK if ReadCatalog() could not read the directory at all.
 
   uint64_t history_id() const { return record ? record->history.id : 0; }
   bool empty() const { return !lease && end.timeline == 0 && damage.ok() && error.ok(); }
@@ -76,7 +76,7 @@ StatusOr<std::vector<const StoredHistory*>> FilterHistories(const Catalog& catal
 
 struct HistoryChoice {
   const StoredHistory* history;  // Points into the catalog.
-  std::string reason;  // Completes the sentence "It was chosen because ...".
+  std::string reason;            // Completes the sentence "It was chosen because ...".
 };
 // Chooses the backup directory from which to restore the state at `moment`. Returns NotFound if no
 // directory matches `filter`. If the choice is ambiguous, returns FailedPrecondition with a list of

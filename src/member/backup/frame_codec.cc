@@ -92,7 +92,9 @@ StatusOr<std::string> FrameCodec::FindKey(std::string_view name, std::string_vie
                                : "is encrypted and needs --backup-key-file"));
 }
 
-std::string FrameCodec::Encode(std::string_view name, uint64_t number, std::string_view plain) const {
+std::string FrameCodec::Encode(std::string_view name,
+                               uint64_t number,
+                               std::string_view plain) const {
   std::string body = Compress(plain);
   std::string head(kPlainHead);
   if (encrypts()) {
@@ -110,9 +112,9 @@ size_t FrameCodec::FrameBytes(std::string_view head) {
 }
 
 StatusOr<std::string> FrameCodec::Decode(std::string_view name,
-                                     uint64_t number,
-                                     std::string_view frame,
-                                     size_t plain_bytes_max) const {
+                                         uint64_t number,
+                                         std::string_view frame,
+                                         size_t plain_bytes_max) const {
   const auto damaged = [&](std::string_view how) {
     return DataLoss(fmt::format("{} is damaged: frame {} {}", name, number, how));
   };

@@ -69,9 +69,9 @@ StatusOr<std::vector<size_t>> ChangedKeys(const mvcc::ReadView& view, const Work
 // Uploads the snapshot as a sequence of frames, and records its sizes and SHA-256 in `manifest`.
 // Returns the location and checksum of each frame, for the verification.
 StatusOr<std::vector<WrittenFrame>> UploadSnapshot(Archive& archive,
-                                                std::unique_ptr<ByteStream> stream,
-                                                const WorkControl& control,
-                                                Manifest* manifest) {
+                                                   std::unique_ptr<ByteStream> stream,
+                                                   const WorkControl& control,
+                                                   Manifest* manifest) {
   const std::string name = archive.SnapshotName(manifest->label);
   manifest->size = stream->size() + kSha256Bytes;
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<Upload> upload,
@@ -186,8 +186,8 @@ class RemoteSnapshot : public File {
 // Computes etcd's HashKV at the newest revision from a snapshot file, which must not contain an
 // unfinished compaction. `changed` is the result of ChangedKeys().
 StatusOr<uint32_t> HashSnapshot(const File& file,
-                             const Manifest& manifest,
-                             const std::vector<size_t>& changed) {
+                                const Manifest& manifest,
+                                const std::vector<size_t>& changed) {
   // Size of a key in bbolt's "key" bucket. A tombstone's key is one byte longer.
   constexpr size_t kRevisionKeyBytes = 17;
   uint32_t hash = Crc32c("key");

@@ -74,9 +74,9 @@ StatusOr<LogHead> FindLogHead(const MemberSource& member,
     return FailedPrecondition("the clock of this machine is not between 1970 and 2200");
   }
   std::string enabled;
-  MS_ASSIGN_OR_RETURN(
-      const bool has_entry,
-      state.backend->Get(state.backend_snapshot.get(), backend::StateKey("auth", "authEnabled"), &enabled));
+  MS_ASSIGN_OR_RETURN(const bool has_entry,
+                      state.backend->Get(state.backend_snapshot.get(),
+                                         backend::StateKey("auth", "authEnabled"), &enabled));
   out.auth_enabled = has_entry && enabled == "\1";
   if (index == last.point.index && last.in_log) {
     out.point = last.point;

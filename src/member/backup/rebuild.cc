@@ -88,7 +88,8 @@ Status CheckNewestTimeline(Archive& archive, const std::vector<Label>& backups, 
     if (end.last.timeline >= base.timeline) {
       break;
     }
-    const auto next = std::lower_bound(backups.begin(), backups.end(), Label{end.last.timeline + 1});
+    const auto next =
+        std::lower_bound(backups.begin(), backups.end(), Label{end.last.timeline + 1});
     const bool went_back = end.revision > next->revision || end.last.index > next->index;
     if (end.revision > base.revision || (went_back && !identified)) {
       return FailedPrecondition(fmt::format(
@@ -118,10 +119,9 @@ StatusOr<Label> ChooseBase(Archive& archive,
   });
   if (base == backups.rend()) {
     return absl::OutOfRangeError(
-        moment.backup
-            ? "that backup is not on the target, or is later than the requested moment"
-            : fmt::format("the oldest backup is of revision {} and {}", backups.front().revision,
-                          TimeText(backups.front().time)));
+        moment.backup ? "that backup is not on the target, or is later than the requested moment"
+                      : fmt::format("the oldest backup is of revision {} and {}",
+                                    backups.front().revision, TimeText(backups.front().time)));
   }
   if (moment.backup) {
     return *base;
@@ -160,11 +160,13 @@ class Rebuilder {
     // segments. In the opposite order, the lease could report entries that were archived after the
     // listing, and those entries would appear to be missing.
     const StatusOr<BackupLeaseRecord> backup_lease = ReadBackupLease(archive_);
-    MS_RETURN_IF_ERROR(IsBadObject(backup_lease.status()) ? absl::OkStatus() : backup_lease.status());
+    MS_RETURN_IF_ERROR(IsBadObject(backup_lease.status()) ? absl::OkStatus()
+                                                          : backup_lease.status());
     MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive_.ListBackups());
     MS_ASSIGN_OR_RETURN(const Label base, ChooseBase(archive_, backups, moment_));
     if (wants_newest() && !moment_.backup && !moment_.confirmed) {
-      MS_RETURN_IF_ERROR(CheckNewestTimeline(archive_, backups, backup_lease.ok() && backup_lease->history));
+      MS_RETURN_IF_ERROR(
+          CheckNewestTimeline(archive_, backups, backup_lease.ok() && backup_lease->history));
     }
     if (const Status status = Download(base);
         absl::IsDataLoss(status) || absl::IsNotFound(status)) {
@@ -181,7 +183,8 @@ class Rebuilder {
       MS_RETURN_IF_ERROR(FollowLog());
     }
     if (wants_newest()) {
-      MS_RETURN_IF_ERROR(backup_lease.ok() ? AwaitAnnouncedEntries(*backup_lease) : absl::OkStatus());
+      MS_RETURN_IF_ERROR(backup_lease.ok() ? AwaitAnnouncedEntries(*backup_lease)
+                                           : absl::OkStatus());
       out_.doubt = DoubtAboutEnd(backup_lease);
     }
     if (!arrived_) {
@@ -224,7 +227,8 @@ class Rebuilder {
     // Skip any segment that is damaged or follows a gap. Segments may overlap, so a later segment
     // may still supply the missing entries. That later segment also covers all entries of the
     // skipped segment, so one pass is enough.
-    for (size_t i = 0; i < segments.size() && segments[i].timeline == base.timeline && !arrived_; ++i) {
+    for (size_t i = 0; i < segments.size() && segments[i].timeline == base.timeline && !arrived_;
+         ++i) {
       if (segments[i].index <= point_.index) {
         continue;
       }
@@ -319,8 +323,8 @@ class Rebuilder {
       const WallTime time = stamp.value_or(segment.label.time);
       if (moment_.time && time > *moment_.time) {
         arrived_ = true;
-        if (!stamp &&
-            *moment_.time - kTimeDoubtMax > std::max({segment.not_before, known_until_, out_.time})) {
+        if (!stamp && *moment_.time - kTimeDoubtMax >
+                          std::max({segment.not_before, known_until_, out_.time})) {
           return FailedPrecondition(fmt::format(
               "the request after revision {} has no time and was saved late; use --revision",
               out_.revision));
@@ -343,7 +347,8 @@ class Rebuilder {
     if (view.revision() != segment.label.revision || CountKeys(view) != segment.keys) {
       return DataLoss(fmt::format(
           "replaying {} gives revision {} with {} keys, but the cluster had revision {} with {}",
-          segment.label.Text(), view.revision(), CountKeys(view), segment.label.revision, segment.keys));
+          segment.label.Text(), view.revision(), CountKeys(view), segment.label.revision,
+          segment.keys));
     }
     return absl::OkStatus();
   }
@@ -373,7 +378,8 @@ class Rebuilder {
   // state is still the right result, which is true in two cases:
   //   - The newest state was requested, and no segment is missing.
   //   - A time was requested, and the cluster is known to have been idle until that time.
-  Status CheckEndIsWanted(const std::vector<Label>& backups, const BackupLeaseRecord& backup_lease) {
+  Status CheckEndIsWanted(const std::vector<Label>& backups,
+                          const BackupLeaseRecord& backup_lease) {
     if (backup_lease.point == point_) {
       known_until_ = std::max(known_until_, backup_lease.as_of);
     }

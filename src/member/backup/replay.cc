@@ -114,7 +114,7 @@ class StoreReplay : public Replay {
     }
     conf_state_ = *next;
     backend::PutBucketEntry(batch_, server::kMetaBucket, server::kConfStateKey,
-                    server::ConfStateToJson(conf_state_));
+                            server::ConfStateToJson(conf_state_));
     return absl::OkStatus();
   }
 
@@ -149,7 +149,8 @@ class StoreReplay : public Replay {
 StatusOr<std::unique_ptr<Replay>> Replay::Open(const std::string& snapshot,
                                                const std::string& dir) {
   MS_ASSIGN_OR_RETURN(std::unique_ptr<backend::Backend> store, backend::OpenRocks(dir, {}));
-  MS_RETURN_IF_ERROR(snapshot::ImportSnapshotFile(PosixFileSystem(), snapshot, *store, {}).status());
+  MS_RETURN_IF_ERROR(
+      snapshot::ImportSnapshotFile(PosixFileSystem(), snapshot, *store, {}).status());
   return Open(std::move(store));
 }
 

@@ -139,7 +139,8 @@ Expired FindExpired(const Retention& retention,
       // backup, keep it.
       const auto base =
           std::lower_bound(bases.begin(), bases.end(), Label{segment.timeline, segment.first - 1});
-      if (base != bases.end() && base->timeline == segment.timeline && base->index < segment.index) {
+      if (base != bases.end() && base->timeline == segment.timeline &&
+          base->index < segment.index) {
         kept.insert(*base);
       } else if (segment.timeline != reached.timeline && segment < backups.back()) {
         out.segments.push_back(segment);
@@ -199,7 +200,9 @@ StatusOr<Expired> ReadExpired(Archive& archive, const Retention& retention, cons
     unreadable_timelines.erase(label.timeline);
   }
   MS_ASSIGN_OR_RETURN(std::vector<Label> segments, archive.ListSegments({}));
-  std::erase_if(segments, [&](const Label& segment) { return unreadable_timelines.contains(segment.timeline); });
+  std::erase_if(segments, [&](const Label& segment) {
+    return unreadable_timelines.contains(segment.timeline);
+  });
   Expired expired = FindExpired(retention, backups, segments);
   if (backups.size() != listed.size()) {
     // Also compute what would expire if the unreadable backups were readable, and delete only what

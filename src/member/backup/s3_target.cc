@@ -71,8 +71,8 @@ Status S3Error(const S3Request& request,
     return absl::PermissionDeniedError(text);
   }
   const bool transient = response.status >= kHttpInternalError || response.status == kHttpOk ||
-                       response.status == kTooManyRequests || code == "RequestTimeout" ||
-                       code == "BadDigest";
+                         response.status == kTooManyRequests || code == "RequestTimeout" ||
+                         code == "BadDigest";
   return transient ? Unavailable(text) : absl::UnknownError(text);
 }
 
@@ -149,8 +149,8 @@ class S3Target : public Target {
         break;
       }
     }
-    return FailedPrecondition(
-        fmt::format("the listing of {} does not end within {} names", PathOf(directory), kNamesMax));
+    return FailedPrecondition(fmt::format("the listing of {} does not end within {} names",
+                                          PathOf(directory), kNamesMax));
   }
 
   Status Remove(const std::string& name) override { return Delete({.path = PathOf(name)}); }

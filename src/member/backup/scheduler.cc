@@ -136,7 +136,10 @@ struct BackupMetrics {
 // The state that the "backup-log" thread keeps for one directory on the backup target. A new
 // Session starts when the member switches to another directory.
 struct Session {
-  Session(Target& target, const FrameCodec& codec, const SchedulerParams& p, const Destination& destination)
+  Session(Target& target,
+          const FrameCodec& codec,
+          const SchedulerParams& p,
+          const Destination& destination)
       : archive(target, codec, destination.dir),
         backup_lease(archive, p.clock, p.settings.log_every),
         archiver(archive, *p.member),
@@ -210,7 +213,7 @@ class RunningScheduler : public Scheduler {
   struct CatchUpResult {
     MonoTime began;  // The monotonic time at which the member began to catch up.
     WallTime as_of;  // The wall-clock time at which the member began to catch up.
-    bool current;  // True if the member has applied every entry that was committed by `began`.
+    bool current;    // True if the member has applied every entry that was committed by `began`.
   };
 
   // The main loop of the "backup-log" thread. Calls Round() once per --backup-log-every, and once
@@ -365,19 +368,20 @@ class RunningScheduler : public Scheduler {
     // member has listed the archive itself, copy both values from the previous lease.
     const bool looked = timeline_ != 0 || s.gap_since;
     const BackupLeaseRecord own{.member = p_.self,
-                         .offered = gap || (condition.leads_others && backup_timeline_ == 0) ||
-                                    p_.clock.Now() < offer_lease_until_.load(),
-                         .point = head_.point,
-                         .as_of = as_of,
-                         .timeline = looked ? s.archiver.timeline() : previous.timeline,
-                         .saved = looked ? s.archiver.archived_index() : previous.saved,
-                         .log_failing = archive_failures_ == kFailuresBeforeOffer,
-                         .gap = gap,
-                         .revision = head_.revision,
-                         .keys = head_.keys,
-                         .log_every = std::chrono::ceil<std::chrono::milliseconds>(
-                             archives_wal() ? p_.settings.log_every : MonoTime(0)),
-                         .history = s.history};
+                                .offered = gap ||
+                                           (condition.leads_others && backup_timeline_ == 0) ||
+                                           p_.clock.Now() < offer_lease_until_.load(),
+                                .point = head_.point,
+                                .as_of = as_of,
+                                .timeline = looked ? s.archiver.timeline() : previous.timeline,
+                                .saved = looked ? s.archiver.archived_index() : previous.saved,
+                                .log_failing = archive_failures_ == kFailuresBeforeOffer,
+                                .gap = gap,
+                                .revision = head_.revision,
+                                .keys = head_.keys,
+                                .log_every = std::chrono::ceil<std::chrono::milliseconds>(
+                                    archives_wal() ? p_.settings.log_every : MonoTime(0)),
+                                .history = s.history};
     return s.backup_lease.Write(own, [this](const LogPoint& point) {
       const bool unprovable = point.fingerprint.empty() || head_.point.fingerprint.empty();
       return unprovable ? point.index <= head_.point.index : lease_relation_ == Relation::kOwn;
@@ -435,8 +439,8 @@ class RunningScheduler : public Scheduler {
       return absl::OkStatus();
     }
     const auto [began, as_of, current] = catch_up;
-    const StatusOr<bool> complete =
-        ArchiveUntil(began + p_.settings.log_every, session_->archiver, current ? as_of : WallTime(0));
+    const StatusOr<bool> complete = ArchiveUntil(began + p_.settings.log_every, session_->archiver,
+                                                 current ? as_of : WallTime(0));
     archive_failures_ = complete.ok() ? 0 : std::min(archive_failures_ + 1, kFailuresBeforeOffer);
     if (absl::IsOutOfRange(complete.status())) {
       // This member's WAL lacks the next entries to archive. Clearing `timeline_` makes the next
@@ -619,7 +623,8 @@ class RunningScheduler : public Scheduler {
                       .auth_enabled = head.auth_enabled,
                       .history = history};
     attempted_ = manifest.label;
-    MS_RETURN_IF_ERROR(WriteBackup(archive, std::move(state), backup_control_, WorkControl(stopping_), &manifest));
+    MS_RETURN_IF_ERROR(
+        WriteBackup(archive, std::move(state), backup_control_, WorkControl(stopping_), &manifest));
     attempted_ = {};
     const MonoTime took = p_.clock.Now() - began;
     MS_LOG(kInfo, "made and verified a backup")
@@ -661,9 +666,8 @@ class RunningScheduler : public Scheduler {
   const WorkControl log_control_{[this](size_t) {
     return p_.clock.Now() < stop_at_.load() ? absl::OkStatus() : absl::CancelledError();
   }};
-  const WorkControl until_stop_{[this](size_t) {
-    return stopping() ? absl::CancelledError() : absl::OkStatus();
-  }};
+  const WorkControl until_stop_{
+      [this](size_t) { return stopping() ? absl::CancelledError() : absl::OkStatus(); }};
   const WorkControl backup_control_{[this](size_t) { return CheckBackupMayContinue(); }};
   BackupMetrics metrics_;
   std::vector<std::thread> threads_;

@@ -15,8 +15,8 @@
 namespace mainstay::backup {
 
 StatusOr<std::optional<ArchivedEnd>> WalArchiver::FindStart(const LogHead& head,
-                                                           const Label& log_end,
-                                                           const Label& end) {
+                                                            const Label& log_end,
+                                                            const Label& end) {
   obstacle_ = absl::OkStatus();
   std::optional<ArchivedEnd> start;
   if (end.timeline == 0 || end.index > head.point.index) {
@@ -49,15 +49,16 @@ Status WalArchiver::RetryFailedRead(const LogHead& head) {
 }
 
 StatusOr<WalArchiver::Resumed> WalArchiver::Resume(const LogHead& head,
-                                                 const Label& leased,
-                                                 bool accept_gap) {
+                                                   const Label& leased,
+                                                   bool accept_gap) {
   MS_RETURN_IF_ERROR(RetryFailedRead(head));
   MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive_.ListBackups());
   const Label newest = backups.empty() ? Label{} : backups.back();
   // Find the last archived WAL segment (`log_end`), so that archiving can resume there without a
   // gap. That segment may be older than the newest full backup, so start the search at the second
   // newest backup.
-  const bool has_two = backups.size() > 1 && backups[backups.size() - 2].timeline == newest.timeline;
+  const bool has_two =
+      backups.size() > 1 && backups[backups.size() - 2].timeline == newest.timeline;
   const Label older = has_two ? backups[backups.size() - 2] : newest;
   MS_ASSIGN_OR_RETURN(const std::vector<Label> segments, archive_.ListSegments(older));
   const Label log_end = segments.empty() ? older : segments.back();
@@ -96,7 +97,9 @@ StatusOr<WalArchiver::Resumed> WalArchiver::Resume(const LogHead& head,
   return Resumed{.ready = true};
 }
 
-StatusOr<bool> WalArchiver::ArchiveNextSegment(const LogHead& head, WallTime as_of, size_t bytes_max) {
+StatusOr<bool> WalArchiver::ArchiveNextSegment(const LogHead& head,
+                                               WallTime as_of,
+                                               size_t bytes_max) {
   MS_CHECK(timeline_ != 0);
   if (archived_.point.index < head.point.index) {
     const uint64_t first = archived_.point.index + 1;

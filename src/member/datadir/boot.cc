@@ -34,9 +34,9 @@ std::vector<membership::Member> InitialMembersOf(const RecoveredLog& log, const 
 }
 
 Status LoadNonKeyState(BootResult& out,
-                     ClusterId cluster,
-                     const Options& options,
-                     MetricRegistry& metrics) {
+                       ClusterId cluster,
+                       const Options& options,
+                       MetricRegistry& metrics) {
   MS_ASSIGN_OR_RETURN(auth::View users, LoadUsers(*out.backend));
   out.users = std::make_unique<auth::Store>(std::move(users));
   MS_ASSIGN_OR_RETURN(out.cluster, LoadCluster(*out.backend, cluster, options));
@@ -154,7 +154,8 @@ Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& o
 StatusOr<RecoveredLog> CreateLog(const BootContext& boot, DataDir& dir) {
   MS_ASSIGN_OR_RETURN(NewMember who, NewMemberFrom(boot.options));
   if (boot.env.peers == nullptr && who.initial_members.size() != 1) {
-    return FailedPrecondition("the cluster has several members, but this member has no peer transport");
+    return FailedPrecondition(
+        "the cluster has several members, but this member has no peer transport");
   }
   if (boot.options.join && boot.options.join->served_before) {
     MS_RETURN_IF_ERROR(MarkLogIncomplete(boot.env.files, dir.member, "the directory was emptied"));
@@ -210,7 +211,8 @@ StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage,
     return DataLoss(fmt::format(
         "{}. Check that {} is the right directory (--wal-dir), mounted and readable. If it is, "
         "restore "
-        "a snapshot, or run `mainstayutl log repair --data-dir {}{}` to continue without the lost entries",
+        "a snapshot, or run `mainstayutl log repair --data-dir {}{}` to continue without the lost "
+        "entries",
         Message(damage), out.dir.wal, options.data_dir,
         options.wal_dir.empty() ? "" : " --wal-dir " + options.wal_dir));
   }
@@ -465,11 +467,11 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   }
   StatusOr<RecoveredLog> opened = OpenLogAtCommit(out.dir.wal, open_log);
   if (absl::IsDataLoss(opened.status())) {
-    return DataLoss(
-        fmt::format("both the store and the WAL are damaged ({}; {}); if the other members are healthy, "
-                    "move {} away and "
-                    "start with --initial-cluster-state existing",
-                    out.store_fault, Message(opened.status()), options.data_dir));
+    return DataLoss(fmt::format(
+        "both the store and the WAL are damaged ({}; {}); if the other members are healthy, "
+        "move {} away and "
+        "start with --initial-cluster-state existing",
+        out.store_fault, Message(opened.status()), options.data_dir));
   }
   MS_ASSIGN_OR_RETURN(RecoveredLog log, std::move(opened));
   MS_RETURN_IF_ERROR(CheckIdentity(out.dir, out.dir.wal, log.identity));

@@ -41,8 +41,9 @@ StatusOr<Names> NamesIn(FileSystem& files, const std::string& dir) {
     return Names();
   }
   if (!names.ok()) {
-    return Internal(fmt::format("{} cannot be listed ({}); check its owner, its permissions and the disk",
-                                dir, Message(names.status())));
+    return Internal(
+        fmt::format("{} cannot be listed ({}); check its owner, its permissions and the disk", dir,
+                    Message(names.status())));
   }
   return names;
 }
@@ -157,7 +158,8 @@ Status RemoveUnusedStores(FileSystem& files, const DataDir& dir, bool confirmed)
 Status RemoveLeftovers(FileSystem& files, const DataDir& dir) {
   for (const std::string& directory : {dir.wal, dir.member, dir.store}) {
     const StatusOr<Names> names = NamesIn(files, directory);
-    if (!names.ok() && directory != dir.store) {  // An unreadable store is reported when it is opened.
+    if (!names.ok() &&
+        directory != dir.store) {  // An unreadable store is reported when it is opened.
       return names.status();
     }
     for (const std::string& name : names.value_or(Names())) {

@@ -54,8 +54,8 @@ struct RecoveredLog {
   // record was written.
   Index stored;
   raft::HardState hard_state;
-  raft::EntryId compacted;  // The entry just before the first element of `entries`.
-  std::vector<raft::Entry> entries;  // The recovered entries, with consecutive indexes.
+  raft::EntryId compacted;            // The entry just before the first element of `entries`.
+  std::vector<raft::Entry> entries;   // The recovered entries, with consecutive indexes.
   bool has_surplus_segments = false;  // True if the WAL has more segments than --max-wals.
 };
 

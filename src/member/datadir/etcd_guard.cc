@@ -8,8 +8,8 @@ Status KeepEtcdOut(FileSystem& files, const std::string& member_dir) {
   const std::string path = member_dir + kSnapDir;
   if (files.Exists(path)) {
     return files.List(path).ok()
-               ? FailedPrecondition(path +
-                                    " is a directory: etcd was started here by mistake; move it away")
+               ? FailedPrecondition(
+                     path + " is a directory: etcd was started here by mistake; move it away")
                : absl::OkStatus();
   }
   return WriteFileAtomically(files, path,

@@ -162,12 +162,13 @@ std::string EncodeV2Store(const membership::View& cluster) {
     const std::string for_clients = fmt::format(
         R"({{"name":{},"clientURLs":{}}})", JsonString(member.name), V2Strings(member.client_urls));
     members.push_back(V2Directory(path, {V2Key(path + kV2RaftAttributes, for_peers),
-                                      V2Key(path + kV2Attributes, for_clients)}));
+                                         V2Key(path + kV2Attributes, for_clients)}));
   }
   for (const MemberId id : cluster.removed) {
     removed.push_back(V2Key(fmt::format("{}/{:x}", kV2Removed, id.value()), ""));
   }
-  std::vector<std::string> parts = {V2Directory(kV2Members, members), V2Directory(kV2Removed, removed)};
+  std::vector<std::string> parts = {V2Directory(kV2Members, members),
+                                    V2Directory(kV2Removed, removed)};
   if (!cluster.cluster_version.empty()) {
     parts.push_back(V2Key(kV2Version, cluster.cluster_version));
   }

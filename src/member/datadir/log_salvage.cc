@@ -24,7 +24,8 @@ Status CheckLogFitsStore(raft::EntryId before,
   }
   if (applied.index > last) {
     return DataLoss(
-        fmt::format("{} but the WAL ends at index {}: the last entries of the WAL are lost", store, last.value()));
+        fmt::format("{} but the WAL ends at index {}: the last entries of the WAL are lost", store,
+                    last.value()));
   }
   const Term term =
       applied.index == before.index ? before.term : entries[applied.index - before.index - 1].term;

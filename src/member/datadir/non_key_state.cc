@@ -24,8 +24,8 @@ StatusOr<std::unique_ptr<membership::Cluster>> LoadCluster(const backend::Backen
       membership::Cluster::Options{.learners_max = options.learners_max});
   out->SetClusterId(cluster);
   for (const std::string_view bucket : kMembershipBuckets) {
-    MS_RETURN_IF_ERROR(
-        backend::ForEachBucketEntry(backend, at, bucket, [&](std::string_view key, std::string_view value) {
+    MS_RETURN_IF_ERROR(backend::ForEachBucketEntry(
+        backend, at, bucket, [&](std::string_view key, std::string_view value) {
           return out->LoadEntry(bucket, key, value);
         }));
   }
@@ -64,10 +64,10 @@ StatusOr<std::vector<std::string>> LoadAlarmKeys(const backend::Backend& backend
 StatusOr<auth::View> LoadUsers(const backend::Backend& backend) {
   auth::View out;
   for (const std::string_view bucket : auth::kBuckets) {
-    MS_RETURN_IF_ERROR(backend::ForEachBucketEntry(backend, nullptr, bucket,
-                                           [&](std::string_view key, std::string_view value) {
-                                             return auth::LoadEntry(bucket, key, value, &out);
-                                           }));
+    MS_RETURN_IF_ERROR(backend::ForEachBucketEntry(
+        backend, nullptr, bucket, [&](std::string_view key, std::string_view value) {
+          return auth::LoadEntry(bucket, key, value, &out);
+        }));
   }
   return out;
 }
@@ -87,13 +87,13 @@ StatusOr<raft::ConfState> LoadConfState(const backend::Backend& backend) {
 }
 
 StatusOr<snapshot::BucketEntries> LoadNonKeyBuckets(const backend::Backend& backend,
-                                             const backend::Snapshot* at,
-                                             raft::EntryId applied) {
+                                                    const backend::Snapshot* at,
+                                                    raft::EntryId applied) {
   snapshot::BucketEntries buckets;
   for (const std::string_view bucket : {"alarm", "auth", "authRoles", "authUsers", "cluster",
                                         "lease", "members", "members_removed", "meta"}) {
-    MS_RETURN_IF_ERROR(
-        backend::ForEachBucketEntry(backend, at, bucket, [&](std::string_view key, std::string_view value) {
+    MS_RETURN_IF_ERROR(backend::ForEachBucketEntry(
+        backend, at, bucket, [&](std::string_view key, std::string_view value) {
           buckets[std::string(bucket)].emplace(key, value);
           return absl::OkStatus();
         }));
@@ -105,29 +105,30 @@ StatusOr<snapshot::BucketEntries> LoadNonKeyBuckets(const backend::Backend& back
   buckets["meta"]["consistent_index"] = index;
   buckets["meta"]["term"] = term;
   // Omit Mainstay's own metadata keys, which etcd's tools do not know.
-  std::erase_if(buckets["meta"], [](const auto& entry) { return entry.first.starts_with("mainstay"); });
+  std::erase_if(buckets["meta"],
+                [](const auto& entry) { return entry.first.starts_with("mainstay"); });
   return buckets;
 }
 
 Status ReplaceMembers(backend::Backend& backend, const membership::View& cluster) {
   backend::WriteBatch batch;
   for (const std::string_view bucket : {membership::kMembersBucket, membership::kRemovedBucket}) {
-    MS_RETURN_IF_ERROR(
-        backend::ForEachBucketEntry(backend, nullptr, bucket, [&](std::string_view key, std::string_view) {
-          backend::DeleteBucketEntry(batch, bucket, key);
-          return absl::OkStatus();
-        }));
+    MS_RETURN_IF_ERROR(backend::ForEachBucketEntry(backend, nullptr, bucket,
+                                                   [&](std::string_view key, std::string_view) {
+                                                     backend::DeleteBucketEntry(batch, bucket, key);
+                                                     return absl::OkStatus();
+                                                   }));
   }
   for (const auto& [id, member] : cluster.members) {
     backend::PutBucketEntry(batch, membership::kMembersBucket, HexId(id.value()),
-                    membership::MemberToJson(member));
+                            membership::MemberToJson(member));
   }
   for (const MemberId id : cluster.removed) {
     backend::PutBucketEntry(batch, membership::kRemovedBucket, HexId(id.value()), "removed");
   }
   if (!cluster.cluster_version.empty()) {
     backend::PutBucketEntry(batch, membership::kClusterBucket, membership::kClusterVersionKey,
-                    cluster.cluster_version);
+                            cluster.cluster_version);
   }
   MS_RETURN_IF_ERROR(backend.Write(batch, backend.applied()));
   return backend.Flush();

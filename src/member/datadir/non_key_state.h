@@ -41,8 +41,8 @@ StatusOr<raft::ConfState> LoadConfState(const backend::Backend& backend);
 // Returns the contents of etcd's buckets other than "key", for writing into a snapshot file. They
 // are read from the backend snapshot `at`. `applied` is the last Raft entry that `at` includes.
 StatusOr<snapshot::BucketEntries> LoadNonKeyBuckets(const backend::Backend& backend,
-                                             const backend::Snapshot* at,
-                                             raft::EntryId applied);
+                                                    const backend::Snapshot* at,
+                                                    raft::EntryId applied);
 
 // Overwrites the members stored in `backend` with those in `cluster`, and flushes the backend. Also
 // overwrites the cluster version if `cluster` has one. The store must not be in use yet.

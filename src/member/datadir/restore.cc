@@ -138,7 +138,7 @@ StatusOr<snapshot::Imported> MakeStore(FileSystem& files,
   import.bump_revision = options.bump_revision;
   for (const membership::Member& member : who.initial_members) {
     import.entries.push_back({std::string(membership::kMembersBucket), HexId(member.id.value()),
-                           membership::MemberToJson(member)});
+                              membership::MemberToJson(member)});
   }
   import.entries.push_back(
       {std::string(kMetaBucket), std::string(kConfStateKey), ConfStateToJson(meta.conf_state)});
@@ -216,7 +216,9 @@ void LogInitialMembers(const NewMember& who) {
   }
 }
 
-void LogRestorePaths(std::string_view message, const RestoreOptions& options, const RestorePaths& paths) {
+void LogRestorePaths(std::string_view message,
+                     const RestoreOptions& options,
+                     const RestorePaths& paths) {
   MS_LOG(kInfo, message)
       .Str("path", options.snapshot)
       .Str("wal-dir", paths.own_wal_dir ? paths.wal : paths.member + "/wal")

@@ -68,8 +68,9 @@ void StoreRegistry::Reap(WorkPool& pool) {
   std::string kept;
   {
     MutexLock lock(mu_);
-    const auto first = std::partition(retired_.begin(), retired_.end(),
-                                      [](const OpenStore& open_store) { return !IsUnused(open_store); });
+    const auto first =
+        std::partition(retired_.begin(), retired_.end(),
+                       [](const OpenStore& open_store) { return !IsUnused(open_store); });
     std::move(first, retired_.end(), std::back_inserter(unused));
     retired_.erase(first, retired_.end());
     kept = kept_;

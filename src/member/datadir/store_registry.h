@@ -36,7 +36,8 @@ class StoreRegistry {
     // they are freed together with the store.
     std::unique_ptr<lease::Lessor> lessor = nullptr;
   };
-  StoreRegistry(FileSystem& files, OpenStore current) : files_(files), current_(std::move(current)) {}
+  StoreRegistry(FileSystem& files, OpenStore current)
+      : files_(files), current_(std::move(current)) {}
 
   // Returns the current backend. It stays open as long as the pointer is held.
   std::shared_ptr<backend::Backend> backend() const;

@@ -86,8 +86,8 @@ void CorruptionMonitor::Tick(MonoTime now) {
 // ---- Querying the peers
 
 void CorruptionMonitor::QueryPeers(int64_t revision,
-                                 std::chrono::nanoseconds own_hash_took,
-                                 absl::AnyInvocable<void(PeerResponses)> then) {
+                                   std::chrono::nanoseconds own_hash_took,
+                                   absl::AnyInvocable<void(PeerResponses)> then) {
   std::vector<MemberId> others;
   const std::shared_ptr<const membership::View> view = p_.cluster.view();
   for (const auto& [id, member] : view->members) {
@@ -120,8 +120,8 @@ void CorruptionMonitor::QueryPeers(int64_t revision,
 // this function instead requests each peer's current hash, which is never a saved one. Peers at
 // other revisions are ignored.
 void CorruptionMonitor::QueryComparableHashes(const PeerHashResponse& own,
-                                      std::chrono::nanoseconds own_hash_took,
-                                      absl::AnyInvocable<void(PeerResponses)> then) {
+                                              std::chrono::nanoseconds own_hash_took,
+                                              absl::AnyInvocable<void(PeerResponses)> then) {
   const int64_t revision = own.hash.hash_revision;
   if (revision != own.hash.compact_revision) {
     return QueryPeers(revision, own_hash_took, std::move(then));
@@ -157,7 +157,7 @@ void CorruptionMonitor::CheckAtStart() {
         return;
       }
       QueryComparableHashes(own, p_.clock.Now() - began,
-                    [this, own](const PeerResponses& peers) { JudgeStart(own, peers); });
+                            [this, own](const PeerResponses& peers) { JudgeStart(own, peers); });
     });
   });
 }
@@ -337,18 +337,21 @@ void CorruptionMonitor::CheckCompaction(std::vector<mvcc::ReadView::KvHash> hash
     return;
   }
   const int64_t revision = hashes[at].hash_revision;
-  QueryPeers(revision, {}, [this, hashes = std::move(hashes), at](const PeerResponses& peers) mutable {
-    if (JudgeCompaction(hashes[at], peers)) {
-      compaction_checked_.store(hashes[at].hash_revision);
-      MS_LOG(kInfo, "finished compaction hash check").Unsigned("number-of-hashes-checked", at + 1);
-      compaction_running_.store(false);
-      return;
-    }
-    CheckCompaction(std::move(hashes), at + 1);
-  });
+  QueryPeers(revision, {},
+             [this, hashes = std::move(hashes), at](const PeerResponses& peers) mutable {
+               if (JudgeCompaction(hashes[at], peers)) {
+                 compaction_checked_.store(hashes[at].hash_revision);
+                 MS_LOG(kInfo, "finished compaction hash check")
+                     .Unsigned("number-of-hashes-checked", at + 1);
+                 compaction_running_.store(false);
+                 return;
+               }
+               CheckCompaction(std::move(hashes), at + 1);
+             });
 }
 
-bool CorruptionMonitor::JudgeCompaction(const mvcc::ReadView::KvHash& own, const PeerResponses& peers) {
+bool CorruptionMonitor::JudgeCompaction(const mvcc::ReadView::KvHash& own,
+                                        const PeerResponses& peers) {
   std::map<uint32_t, std::vector<MemberId>> by_hash{{own.hash, {p_.self}}};
   size_t compared = 0;
   for (const PeerResponse& peer : peers) {

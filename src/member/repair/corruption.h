@@ -116,26 +116,28 @@ class CorruptionMonitor {
   // Requests the hash at `revision` from all other members in parallel. A member that does not
   // respond is reported with kTimeout.
   void QueryPeers(int64_t revision,
-                std::chrono::nanoseconds own_hash_took,
-                absl::AnyInvocable<void(PeerResponses)> then);
+                  std::chrono::nanoseconds own_hash_took,
+                  absl::AnyInvocable<void(PeerResponses)> then);
   // Requests a hash from every other member, for comparison with `own`. `own` is this member's hash
   // at its current revision.
   void QueryComparableHashes(const PeerHashResponse& own,
-                     std::chrono::nanoseconds own_hash_took,
-                     absl::AnyInvocable<void(PeerResponses)> then);
+                             std::chrono::nanoseconds own_hash_took,
+                             absl::AnyInvocable<void(PeerResponses)> then);
 
   // How the peers' hashes compare with this member's.
   struct Tally {
     size_t compared = 0;
     size_t mismatches = 0;
     bool confirmed = false;  // A quorum of voters has this member's hash.
-    bool outvoted = false;  // A quorum of voters agrees on a different hash.
+    bool outvoted = false;   // A quorum of voters agrees on a different hash.
   };
   void CheckAtStart();
   Tally TallyStart(const PeerHashResponse& own, const PeerResponses& peers) const;
   void JudgeStart(const PeerHashResponse& own, const PeerResponses& peers);
   void CheckPeriodically();
-  void JudgePeriodic(const PeerHashResponse& before, const PeerHashResponse& after, const PeerResponses& peers);
+  void JudgePeriodic(const PeerHashResponse& before,
+                     const PeerHashResponse& after,
+                     const PeerResponses& peers);
   void CheckCompactions();
   void CheckCompaction(std::vector<mvcc::ReadView::KvHash> hashes, size_t at);
   // Compares the hashes that the members computed at one compaction, and raises alarms for

@@ -23,7 +23,7 @@ namespace mainstay::server {
 // it has published its client URLs through Raft.
 enum class Service : uint8_t {
   kUnknown,  // It is not known whether the member has published its client URLs.
-  kServed,  // The member has published its client URLs, or was removed from the cluster.
+  kServed,   // The member has published its client URLs, or was removed from the cluster.
   // The member has never published its client URLs, although a quorum of the voters have published
   // theirs.
   kNever,

@@ -206,11 +206,13 @@ void HistoryGuard::Tick(MonoTime now, bool ready) {
   }
   if (query_claims) {
     Query(peers, transport::kHistoryPath,
-        [this, may_generate](std::vector<MemberResponse> responses) { OnClaims(responses, may_generate); });
+          [this, may_generate](std::vector<MemberResponse> responses) {
+            OnClaims(responses, may_generate);
+          });
   }
   if (query_members) {
     Query(peers, "/members",
-        [this](std::vector<MemberResponse> responses) { OnMemberLists(responses); });
+          [this](std::vector<MemberResponse> responses) { OnMemberLists(responses); });
   }
 }
 
@@ -241,8 +243,8 @@ std::vector<MemberId> HistoryGuard::ReviewPeers(MonoTime now, bool ready) {
 }
 
 void HistoryGuard::Query(const std::vector<MemberId>& peers,
-                       const char* path,
-                       absl::AnyInvocable<void(std::vector<MemberResponse>)> then) {
+                         const char* path,
+                         absl::AnyInvocable<void(std::vector<MemberResponse>)> then) {
   if (p_.peers == nullptr) {
     return then({});
   }
@@ -268,7 +270,8 @@ void HistoryGuard::OnClaims(const std::vector<MemberResponse>& responses, bool m
         without_claim.push_back(id);
       } else if (status == kHttpOk && AdmitLocked(id, response->body).ok()) {
         const std::optional<HistoryClaim>& claim = Remember(id).claim;
-        may_generate = may_generate && claim && claim->history.id == 0 && !claim->awaits_id && p_.self < id;
+        may_generate =
+            may_generate && claim && claim->history.id == 0 && !claim->awaits_id && p_.self < id;
       } else {
         may_generate = false;
       }

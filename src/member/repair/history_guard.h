@@ -149,8 +149,8 @@ class HistoryGuard {
   void ShowHistory() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
 
   void Query(const std::vector<MemberId>& peers,
-           const char* path,
-           absl::AnyInvocable<void(std::vector<MemberResponse>)> then);
+             const char* path,
+             absl::AnyInvocable<void(std::vector<MemberResponse>)> then);
   void GenerateIdIf(bool nobody_has_one);
   void OnClaims(const std::vector<MemberResponse>& responses, bool may_generate);
   void OnMemberLists(const std::vector<MemberResponse>& responses);

@@ -21,9 +21,10 @@ constexpr std::chrono::seconds kLogWarningInterval{10};
 
 LogRepair::LogRepair(Params params)
     : p_(std::move(params)),
-      incomplete_(p_.metrics.AddGauge("mainstay_log_incomplete",
-                                      "1 while this member does not vote because its Raft log lacks "
-                                      "entries that it had acknowledged, and 0 otherwise.")) {
+      incomplete_(
+          p_.metrics.AddGauge("mainstay_log_incomplete",
+                              "1 while this member does not vote because its Raft log lacks "
+                              "entries that it had acknowledged, and 0 otherwise.")) {
   if (!p_.fault.empty()) {
     Begin(p_.fault);
   }
@@ -72,10 +73,11 @@ bool LogRepair::Admit(const raft::Message& message) {
     return true;
   }
   if (!querying_.exchange(true)) {
-    p_.peers->SendCall(message.from, {.path = "/members"}, kMembersTimeout,
-                  [this, from = message.from](const StatusOr<transport::CallResponse>& result) {
-                    OnMembers(from, result);
-                  });
+    p_.peers->SendCall(
+        message.from, {.path = "/members"}, kMembersTimeout,
+        [this, from = message.from](const StatusOr<transport::CallResponse>& result) {
+          OnMembers(from, result);
+        });
   }
   return false;
 }

@@ -19,10 +19,10 @@ struct Gather {
 }  // namespace
 
 void QueryMembers(transport::Peers& peers,
-                const std::vector<MemberId>& members,
-                const transport::Call& call,
-                std::chrono::nanoseconds timeout,
-                absl::AnyInvocable<void(std::vector<MemberResponse>)> then) {
+                  const std::vector<MemberId>& members,
+                  const transport::Call& call,
+                  std::chrono::nanoseconds timeout,
+                  absl::AnyInvocable<void(std::vector<MemberResponse>)> then) {
   if (members.empty()) {
     return then({});
   }
@@ -33,21 +33,22 @@ void QueryMembers(transport::Peers& peers,
     gather->open = members.size();
   }
   for (const MemberId member : members) {
-    peers.SendCall(member, call, timeout, [gather, member](StatusOr<transport::CallResponse> result) {
-      std::vector<MemberResponse> all;
-      {
-        MutexLock lock(gather->mu);
-        gather->responses.push_back({member, std::move(result)});
-        if (--gather->open > 0) {
-          return;
-        }
-        all.swap(gather->responses);
-      }
-      // Sort the responses, so that decisions based on them do not depend on their arrival order.
-      std::sort(all.begin(), all.end(),
-                [](const auto& a, const auto& b) { return a.member < b.member; });
-      gather->then(std::move(all));
-    });
+    peers.SendCall(member, call, timeout,
+                   [gather, member](StatusOr<transport::CallResponse> result) {
+                     std::vector<MemberResponse> all;
+                     {
+                       MutexLock lock(gather->mu);
+                       gather->responses.push_back({member, std::move(result)});
+                       if (--gather->open > 0) {
+                         return;
+                       }
+                       all.swap(gather->responses);
+                     }
+                     // Sort the responses, so that decisions based on them do not depend on their arrival order.
+                     std::sort(all.begin(), all.end(),
+                               [](const auto& a, const auto& b) { return a.member < b.member; });
+                     gather->then(std::move(all));
+                   });
   }
 }
 

@@ -20,9 +20,9 @@ struct MemberResponse {
 // `then` runs on the thread that receives the last response, or immediately if `members` is empty.
 // This function is thread-safe.
 void QueryMembers(transport::Peers& peers,
-                const std::vector<MemberId>& members,
-                const transport::Call& call,
-                std::chrono::nanoseconds timeout,
-                absl::AnyInvocable<void(std::vector<MemberResponse>)> then);
+                  const std::vector<MemberId>& members,
+                  const transport::Call& call,
+                  std::chrono::nanoseconds timeout,
+                  absl::AnyInvocable<void(std::vector<MemberResponse>)> then);
 
 }  // namespace mainstay::server

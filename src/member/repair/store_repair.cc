@@ -134,10 +134,10 @@ bool StoreRepair::WatchReadErrors(MonoTime now) {
     // kStateHashPath works as a probe, because a member responds with 200 only if it can read its
     // store.
     QueryMembers(*p_.peers, Others(), {.path = kStateHashPath}, kRequestTimeout,
-               [this, error](const std::vector<MemberResponse>& responses) {
-                 GiveUpUnreadableStore(responses, std::string(Message(error)));
-                 comparing_.store(false);
-               });
+                 [this, error](const std::vector<MemberResponse>& responses) {
+                   GiveUpUnreadableStore(responses, std::string(Message(error)));
+                   comparing_.store(false);
+                 });
   }
   return true;
 }
@@ -201,10 +201,10 @@ void StoreRepair::Compare() {
     return;
   }
   QueryMembers(*p_.peers, others, {.path = kStateHashPath}, kRequestTimeout,
-             [this](const std::vector<MemberResponse>& responses) {
-               Judge(responses);
-               comparing_.store(false);
-             });
+               [this](const std::vector<MemberResponse>& responses) {
+                 Judge(responses);
+                 comparing_.store(false);
+               });
 }
 
 void StoreRepair::Judge(const std::vector<MemberResponse>& responses) {
@@ -353,7 +353,8 @@ void StoreRepair::MarkOnDisk() {
     marked_.store(status.ok());
   });
   if (!taken) {
-    MS_LOG(kWarn, "the worker pool is full; the faulty store will be marked later").Str("path", dir);
+    MS_LOG(kWarn, "the worker pool is full; the faulty store will be marked later")
+        .Str("path", dir);
   }
 }
 
@@ -418,9 +419,9 @@ void StoreRepair::RequestReplacementStore(MonoTime now) {
   call.content_type = "application/protobuf";
   call.body = EncodeStoreRequest({p_.self, Index(p_.shared.applied_index.load())});
   p_.peers->SendCall(helper, std::move(call), kRequestTimeout,
-                [this, helper](const StatusOr<transport::CallResponse>& result) {
-                  OnStoreResponse(helper, result);
-                });
+                     [this, helper](const StatusOr<transport::CallResponse>& result) {
+                       OnStoreResponse(helper, result);
+                     });
 }
 
 void StoreRepair::OnStoreResponse(MemberId from, const StatusOr<transport::CallResponse>& result) {

@@ -128,7 +128,8 @@ class StoreRepair {
   std::vector<MemberId> Others() const;
   // Tracks read errors of the store and reacts if they persist. Returns true while reads fail.
   bool WatchReadErrors(MonoTime now);
-  void GiveUpUnreadableStore(const std::vector<MemberResponse>& responses, const std::string& reason);
+  void GiveUpUnreadableStore(const std::vector<MemberResponse>& responses,
+                             const std::string& reason);
   void Compare();
   void Judge(const std::vector<MemberResponse>& responses);
   void Decide(const HashVerdict& verdict, const membership::View& cluster);

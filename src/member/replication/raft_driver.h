@@ -52,8 +52,8 @@ class RaftDriver : public Task {
     Clock& clock;
     MetricRegistry& metrics;
     SharedState& shared;
-    const DurableLog& log;  // Used to read entries that are no longer in memory.
-    WorkPool& pool;  // Must be closed before the driver is destroyed.
+    const DurableLog& log;              // Used to read entries that are no longer in memory.
+    WorkPool& pool;                     // Must be closed before the driver is destroyed.
     transport::Peers* peers = nullptr;  // Null if the member runs without a peer transport.
     raft::CoreOptions core;
     raft::InitialState initial;

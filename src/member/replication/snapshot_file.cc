@@ -58,8 +58,8 @@ Status LoadImported(const PrepareParams& params,
 class PinnedSnapshotStream : public ByteStream {
  public:
   PinnedSnapshotStream(std::shared_ptr<const backend::Backend> backend,
-              std::unique_ptr<ByteStream> source,
-              std::function<Status()> on_read)
+                       std::unique_ptr<ByteStream> source,
+                       std::function<Status()> on_read)
       : backend_(std::move(backend)), stream_(std::move(source)), on_read_(std::move(on_read)) {}
   uint64_t size() const override { return stream_->size(); }
   Status Read(size_t length, std::string* out) override {
@@ -76,25 +76,26 @@ class PinnedSnapshotStream : public ByteStream {
 };
 
 StatusOr<snapshot::BucketEntries> NonKeyBuckets(const PinnedState& state) {
-  return LoadNonKeyBuckets(*state.backend, state.backend_snapshot.get(), {state.applied_term, state.applied_index});
+  return LoadNonKeyBuckets(*state.backend, state.backend_snapshot.get(),
+                           {state.applied_term, state.applied_index});
 }
 
 }  // namespace
 
-StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state,
-                                                   const WorkControl& control) {
+StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state, const WorkControl& control) {
   MS_ASSIGN_OR_RETURN(transport::SnapshotSource source,
                       OpenSnapshotForPeer(std::move(state), control, [] { return Status(); }));
   return std::move(source.database);
 }
 
 StatusOr<transport::SnapshotSource> OpenSnapshotForPeer(PinnedState state,
-                                                       const WorkControl& control,
-                                                       const std::function<Status()>& on_read) {
+                                                        const WorkControl& control,
+                                                        const std::function<Status()>& on_read) {
   MS_ASSIGN_OR_RETURN(snapshot::BucketEntries buckets, NonKeyBuckets(state));
   state.backend_snapshot.reset();
-  MS_ASSIGN_OR_RETURN(snapshot::SnapshotStreams forms,
-                      snapshot::OpenSnapshotStreams(std::move(state.view), std::move(buckets), control));
+  MS_ASSIGN_OR_RETURN(
+      snapshot::SnapshotStreams forms,
+      snapshot::OpenSnapshotStreams(std::move(state.view), std::move(buckets), control));
   return transport::SnapshotSource{
       std::make_unique<PinnedSnapshotStream>(state.backend, std::move(forms.database), on_read),
       std::make_unique<PinnedSnapshotStream>(state.backend, std::move(forms.entries), on_read)};
@@ -140,7 +141,7 @@ Status ArrivingStore::Begin(transport::SnapshotFormat form) {
   // Also, snapshot data from before etcd 3.5 contains no term.
   options.position = backend::AppliedPosition{made_->meta.index, made_->meta.term};
   options.entries = {{std::string(kMetaBucket), std::string(kConfStateKey),
-                   ConfStateToJson(made_->meta.conf_state)}};
+                      ConfStateToJson(made_->meta.conf_state)}};
   // Raise the size limit for one imported key-value to at least four times --max-request-bytes. The
   // margin is needed because the key-value may have been written under a higher setting of that
   // flag.
@@ -148,7 +149,8 @@ Status ArrivingStore::Begin(transport::SnapshotFormat form) {
       std::max(options.entry_bytes_max,
                4 * std::min<uint64_t>(params_.options.max_request_bytes, UINT32_MAX / 4));
   if (form == transport::SnapshotFormat::kEntryStream) {
-    MS_ASSIGN_OR_RETURN(import_, snapshot::BeginEntryStreamImport(*made_->backend, std::move(options)));
+    MS_ASSIGN_OR_RETURN(import_,
+                        snapshot::BeginEntryStreamImport(*made_->backend, std::move(options)));
     return absl::OkStatus();
   }
   const std::string spool = params_.spool_dir + "/in.snap.db";

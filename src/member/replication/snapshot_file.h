@@ -44,8 +44,8 @@ StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state,
 // an error from `on_read` fails the read. Objects that `on_read` captures stay alive until the
 // streams are destroyed.
 StatusOr<transport::SnapshotSource> OpenSnapshotForPeer(PinnedState state,
-                                                       const WorkControl& control,
-                                                       const std::function<Status()>& on_read);
+                                                        const WorkControl& control,
+                                                        const std::function<Status()>& on_read);
 // Returns the contents of the `data` field of the Raft snapshot message. For cluster versions up to
 // 3.6, this is the JSON of etcd's v2 store, which those etcd versions read. For later versions the
 // result is empty.

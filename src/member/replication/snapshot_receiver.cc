@@ -80,8 +80,8 @@ class SnapshotReceiver::ArrivalSink : public transport::SnapshotSink {
   bool finished_ = false;
 };
 
-StatusOr<std::unique_ptr<transport::SnapshotSink>> SnapshotReceiver::Begin(raft::Message message,
-                                                                        transport::SnapshotFormat form) {
+StatusOr<std::unique_ptr<transport::SnapshotSink>> SnapshotReceiver::Begin(
+    raft::Message message, transport::SnapshotFormat form) {
   if (!message.snapshot || message.snapshot->meta.index == Index(0)) {
     return InvalidArgument("the message holds no snapshot");
   }
@@ -162,7 +162,7 @@ Status SnapshotReceiver::EnsureFreeSpace(uint64_t bytes) {
   // free for the WAL, and a small store hardly affects that. Also, replacing a large store with a
   // small one may be the only way to recover from a full disk.
   return stored_bytes_ < kSpaceCheckBytes ? absl::OkStatus()
-                                         : CheckFreeSpace(p_.prepare.files, member_dir, bytes);
+                                          : CheckFreeSpace(p_.prepare.files, member_dir, bytes);
 }
 
 // Completes and returns the new store, or returns null if the snapshot is not needed.
@@ -175,7 +175,8 @@ StatusOr<std::unique_ptr<PreparedStore>> SnapshotReceiver::FinishStore(const Arr
     // Check that there is space for Finish(). A snapshot in etcd's database format is still in a
     // temporary file, and importing that file takes the same amount of space again. A snapshot in
     // Mainstay's own format (kEntryStream) was imported as it arrived, and needs no more space.
-    const Status space = EnsureFreeSpace(arrival.form == transport::SnapshotFormat::kEntryStream ? 0 : stored_bytes_);
+    const Status space = EnsureFreeSpace(
+        arrival.form == transport::SnapshotFormat::kEntryStream ? 0 : stored_bytes_);
     out = space.ok() ? store_->Finish() : space;
   }
   store_.reset();

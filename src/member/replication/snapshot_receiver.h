@@ -56,7 +56,7 @@ class SnapshotReceiver {
   // Starts receiving the snapshot that `message` describes. Returns the object to which the
   // transport writes the snapshot's data. Returns Unavailable if another snapshot is in progress.
   StatusOr<std::unique_ptr<transport::SnapshotSink>> Begin(raft::Message message,
-                                                        transport::SnapshotFormat form);
+                                                           transport::SnapshotFormat form);
   // Returns true while a snapshot is being received or loaded.
   bool busy() const { return arriving_.load() != 0 || loading_.load(); }
 

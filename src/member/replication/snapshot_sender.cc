@@ -155,7 +155,8 @@ void SnapshotSender::DropOldHolds() {
   std::erase_if(holds_, [this](const LogHold& hold) {
     const FollowerProgress& need = *hold.need;
     const auto patience = need.in_flight.load() ? p_.limits.stalled_max : p_.limits.after_sent;
-    const uint64_t snapshot_bytes = need.snapshot_bytes.load();  // 0 until the snapshot's size is known.
+    const uint64_t snapshot_bytes =
+        need.snapshot_bytes.load();  // 0 until the snapshot's size is known.
     uint64_t bytes_max = std::max(p_.limits.log_bytes_max, snapshot_bytes);
     if (snapshot_bytes > 0) {
       bytes_max = std::min(bytes_max, p_.limits.log_bytes_min + 4 * snapshot_bytes);

@@ -25,11 +25,11 @@ namespace mainstay::server {
 
 // The permission that an operation requires.
 enum class Access : uint8_t {
-  kRead,  // Read permission for [key, range_end).
-  kWrite,  // Write permission for [key, range_end).
-  kReadLease,  // Read permission for every key attached to the lease.
-  kWriteLease,  // Write permission for every key attached to the lease.
-  kAdmin,  // The user must have the root role.
+  kRead,           // Read permission for [key, range_end).
+  kWrite,          // Write permission for [key, range_end).
+  kReadLease,      // Read permission for every key attached to the lease.
+  kWriteLease,     // Write permission for every key attached to the lease.
+  kAdmin,          // The user must have the root role.
   kAuthenticated,  // Any authenticated user is allowed.
 };
 

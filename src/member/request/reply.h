@@ -84,22 +84,21 @@ struct ErrorDetail {
   std::string text;
 };
 
-using ReplyBody =
-    std::variant<std::monostate,  // No body, as in the reply to a compaction.
-                 mvcc::PutResult,
-                 mvcc::DeleteResult,
-                 mvcc::TxnResult,
-                 LeaseGrantResult,
-                 LeaseRenewResult,
-                 LeaseTimeToLiveResult,
-                 AlarmResult,
-                 HashResult,
-                 HashKvResult,
-                 LoginResult,
-                 DowngradeResult,
-                 MigrateResult,
-                 MembersResult,
-                 ErrorDetail>;
+using ReplyBody = std::variant<std::monostate,  // No body, as in the reply to a compaction.
+                               mvcc::PutResult,
+                               mvcc::DeleteResult,
+                               mvcc::TxnResult,
+                               LeaseGrantResult,
+                               LeaseRenewResult,
+                               LeaseTimeToLiveResult,
+                               AlarmResult,
+                               HashResult,
+                               HashKvResult,
+                               LoginResult,
+                               DowngradeResult,
+                               MigrateResult,
+                               MembersResult,
+                               ErrorDetail>;
 
 // The times at which a write request passed each stage. They are used to log slow requests. In the
 // reply to a request that is not a write, `apply_began` is 0.

@@ -43,9 +43,9 @@ enum class RequestKind : uint32_t {
 
 // The part of the replicated state that a request changes.
 enum class RequestScope : uint8_t {
-  kKeys,  // Keys and leases. An active alarm can forbid these requests.
-  kAuth,  // Users, roles and tokens.
-  kCluster,  // Versions, member attributes, alarms and lease checkpoints.
+  kKeys,       // Keys and leases. An active alarm can forbid these requests.
+  kAuth,       // Users, roles and tokens.
+  kCluster,    // Versions, member attributes, alarms and lease checkpoints.
   kMigration,  // The data that `mainstayctl migrate` copies from another cluster.
   // The request only reads. etcd members put some reads into the Raft log, but Mainstay never does.
   kNothing,

@@ -21,9 +21,10 @@ namespace mainstay::server {
 class SlowLineLimit {
  public:
   explicit SlowLineLimit(MetricRegistry& metrics)
-      : suppressed_total_(metrics.AddCounter("mainstay_slow_request_lines_suppressed_total",
-                                             "Number of slow-request warnings that were left out of "
-                                             "the server log because of its rate limit.")) {}
+      : suppressed_total_(
+            metrics.AddCounter("mainstay_slow_request_lines_suppressed_total",
+                               "Number of slow-request warnings that were left out of "
+                               "the server log because of its rate limit.")) {}
 
   // Decides whether to log a warning about a slow request that ran for `took`. Returns nullopt if
   // the warning must be suppressed. Otherwise returns how many warnings were suppressed since the

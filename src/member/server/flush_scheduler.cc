@@ -119,7 +119,8 @@ void FlushScheduler::MaybeReleaseLog() {
   // the entries after that snapshot, because the follower will need them next.
   const Index releasable = std::min(flushed, p_.hold_from().value_or(flushed));
   const Index by_bytes = std::min(releasable, IndexBefore(CatchUpBytesMax()));
-  const bool due = flushed >= snapshot_record_index_ + options.snapshot_count || by_bytes > released_ ||
+  const bool due = flushed >= snapshot_record_index_ + options.snapshot_count ||
+                   by_bytes > released_ ||
                    bytes_ - bytes_at_release_ >= options.wal_segment_bytes / 2;
   if (!due) {
     return;

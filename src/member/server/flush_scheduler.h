@@ -65,8 +65,8 @@ class FlushScheduler {
 
   const Params p_;
   Index snapshot_record_index_;  // Index of the newest snapshot record in the WAL.
-  Index released_;  // The WAL may delete the entries below this index.
-  Index flush_requested_;  // The applied index at the time of the last flush request.
+  Index released_;               // The WAL may delete the entries below this index.
+  Index flush_requested_;        // The applied index at the time of the last flush request.
   // The time of the last flush request, or the last time that the store had nothing to flush. The
   // next flush is due at most kUnflushedTimeMax later.
   MonoTime flush_at_;

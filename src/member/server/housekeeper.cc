@@ -129,8 +129,12 @@ void Housekeeper::OnReady(absl::AnyInvocable<void()> then) {
   then();
 }
 
-bool Housekeeper::ProposeForTask(
-    PeriodicTask task, RequestKind kind, Buffer request, int64_t revision, MonoTime now, Term only_term) {
+bool Housekeeper::ProposeForTask(PeriodicTask task,
+                                 RequestKind kind,
+                                 Buffer request,
+                                 int64_t revision,
+                                 MonoTime now,
+                                 Term only_term) {
   const auto slot = static_cast<size_t>(task);
   if (task != PeriodicTask::kRevoke && task != PeriodicTask::kPublish) {
     if (outstanding_[slot] || now < retry_at_[slot]) {
@@ -266,7 +270,7 @@ void Housekeeper::Publish(MonoTime now) {
     return;
   }
   ProposeForTask(PeriodicTask::kPublish, RequestKind::kClusterMemberAttrSet,
-              AttributesRequest(p_.self, p_.options), 0, now, Term(0));
+                 AttributesRequest(p_.self, p_.options), 0, now, Term(0));
   publish_.pause =
       std::min<std::chrono::nanoseconds>(2 * publish_.pause, p_.options.election_timeout);
   publish_.repeat_at = p_.shared.leadership.leads() ? kNever : now + publish_.pause;
@@ -289,8 +293,8 @@ void Housekeeper::DecideVersion(MonoTime now) {
   }
   membershippb::ClusterVersionSetRequest request;
   request.set_ver(*next);
-  if (ProposeForTask(PeriodicTask::kVersion, RequestKind::kClusterVersionSet, wire::Serialize(request), 0, now,
-                  p_.shared.leadership.term())) {
+  if (ProposeForTask(PeriodicTask::kVersion, RequestKind::kClusterVersionSet,
+                     wire::Serialize(request), 0, now, p_.shared.leadership.term())) {
     MS_LOG(kInfo, cluster->cluster_version.empty()
                       ? "setting up initial cluster version using v3 API"
                       : "updating cluster version using v3 API")
@@ -308,7 +312,8 @@ void Housekeeper::RevokeExpiredLeases(MonoTime now) {
   for (const LeaseId id : expired) {
     etcdserverpb::LeaseRevokeRequest request;
     request.set_id(id.value());
-    ProposeForTask(PeriodicTask::kRevoke, RequestKind::kLeaseRevoke, wire::Serialize(request), 0, now, *term);
+    ProposeForTask(PeriodicTask::kRevoke, RequestKind::kLeaseRevoke, wire::Serialize(request), 0,
+                   now, *term);
   }
 }
 
@@ -327,8 +332,8 @@ void Housekeeper::CheckpointLeases(MonoTime now) {
     to->set_id(checkpoint.id.value());
     to->set_remaining_ttl(checkpoint.remaining_ttl_seconds);
   }
-  ProposeForTask(PeriodicTask::kCheckpoint, RequestKind::kLeaseCheckpoint, wire::Serialize(request), 0, now,
-              *term);
+  ProposeForTask(PeriodicTask::kCheckpoint, RequestKind::kLeaseCheckpoint, wire::Serialize(request),
+                 0, now, *term);
   p_.lessor.OnCheckpointsProposed();
 }
 
@@ -341,8 +346,8 @@ void Housekeeper::Compact(MonoTime now) {
   MS_LOG(kInfo, "starting auto compaction").Num("revision", *target);
   etcdserverpb::CompactionRequest request;
   request.set_revision(*target);
-  if (!ProposeForTask(PeriodicTask::kCompact, RequestKind::kCompaction, wire::Serialize(request), *target, now,
-                   Term(0))) {
+  if (!ProposeForTask(PeriodicTask::kCompact, RequestKind::kCompaction, wire::Serialize(request),
+                      *target, now, Term(0))) {
     compactor_.Done(*target, false, now);
   }
 }
@@ -365,8 +370,8 @@ void Housekeeper::MaybeClearNoSpaceAlarm(MonoTime now) {
   if (now - low_since_ < kLowFor) {
     return;
   }
-  if (ProposeForTask(PeriodicTask::kClearAlarm, RequestKind::kAlarm, EncodeAlarmRequest(own, /*active=*/false),
-                  0, now, Term(0))) {
+  if (ProposeForTask(PeriodicTask::kClearAlarm, RequestKind::kAlarm,
+                     EncodeAlarmRequest(own, /*active=*/false), 0, now, Term(0))) {
     MS_LOG(kInfo, "clearing the NOSPACE alarm because the store is well below its quota")
         .Num("quota-size-bytes", quota)
         .Num("store-used-bytes", used);

@@ -76,7 +76,14 @@ class Housekeeper : public Task {
 
  private:
   // The periodic tasks that propose Raft entries.
-  enum class PeriodicTask : uint64_t { kPublish, kVersion, kCompact, kRevoke, kClearAlarm, kCheckpoint };
+  enum class PeriodicTask : uint64_t {
+    kPublish,
+    kVersion,
+    kCompact,
+    kRevoke,
+    kClearAlarm,
+    kCheckpoint
+  };
   static constexpr size_t kPeriodicTaskCount = 6;
   // The result of a periodic task's proposal.
   struct ProposalResult {
@@ -107,8 +114,12 @@ class Housekeeper : public Task {
   // Proposes `request` on behalf of a periodic task. OnProposalDone() later receives the result.
   // Returns false without proposing if the task's previous proposal is still outstanding or has
   // just failed. This restriction does not apply to kRevoke and kPublish.
-  bool ProposeForTask(
-      PeriodicTask task, RequestKind kind, Buffer request, int64_t revision, MonoTime now, Term only_term);
+  bool ProposeForTask(PeriodicTask task,
+                      RequestKind kind,
+                      Buffer request,
+                      int64_t revision,
+                      MonoTime now,
+                      Term only_term);
   bool Outstanding(PeriodicTask task) const { return outstanding_[static_cast<size_t>(task)]; }
   // Returns true if this member is the leader and its Raft thread is not stalled.
   bool IsActiveLeader(MonoTime now) const;

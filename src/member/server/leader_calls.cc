@@ -53,15 +53,16 @@ LeaderCalls::Due LeaderCalls::MarkSent(uint64_t id, Open& open, MemberId leader,
 }
 
 void LeaderCalls::Send(const Due& due, MemberId leader) {
-  p_.peers->SendCall(leader, due.request->call, kApplyWaitMax + p_.options.election_timeout,
-                [this, id = due.id, leader](const StatusOr<transport::CallResponse>& response) {
-                  OnResponse(id, leader, response);
-                });
+  p_.peers->SendCall(
+      leader, due.request->call, kApplyWaitMax + p_.options.election_timeout,
+      [this, id = due.id, leader](const StatusOr<transport::CallResponse>& response) {
+        OnResponse(id, leader, response);
+      });
 }
 
 void LeaderCalls::OnResponse(uint64_t id,
-                           MemberId from,
-                           const StatusOr<transport::CallResponse>& response) {
+                             MemberId from,
+                             const StatusOr<transport::CallResponse>& response) {
   std::shared_ptr<Request> request;
   {
     MutexLock lock(mu_);

@@ -18,7 +18,8 @@ constexpr char kLeaseCallType[] = "application/protobuf";
 LeaderCalls::Request RenewCall(const SharedState& shared, LeaseId id) {
   etcdserverpb::LeaseKeepAliveRequest request;
   request.set_id(id.value());
-  const auto read = [&shared, id](const transport::CallResponse& from_leader) -> std::optional<Reply> {
+  const auto read = [&shared,
+                     id](const transport::CallResponse& from_leader) -> std::optional<Reply> {
     if (from_leader.status == kHttpNotFound) {
       return CurrentReply(shared, LeaseRenewResult{0});
     }
@@ -38,7 +39,8 @@ LeaderCalls::Request TimeToLiveCall(const SharedState& shared, LeaseId id, bool 
   leasepb::LeaseInternalRequest request;
   request.mutable_leasetimetoliverequest()->set_id(id.value());
   request.mutable_leasetimetoliverequest()->set_keys(keys);
-  const auto read = [&shared, id](const transport::CallResponse& from_leader) -> std::optional<Reply> {
+  const auto read = [&shared,
+                     id](const transport::CallResponse& from_leader) -> std::optional<Reply> {
     if (from_leader.status == kHttpNotFound) {
       return CurrentReply(shared, LeaseTimeToLiveResult{});
     }

@@ -514,7 +514,7 @@ int64_t Member::DbSizeInUse() const {
   constexpr size_t kAuthEntryBytes = 128;
   const std::shared_ptr<const auth::View> users = Users();
   const size_t other_bytes = kEmptyFileBytes + kLeaseEntryBytes * boot_.lessor->size() +
-                            kAuthEntryBytes * (users->users.size() + users->roles.size());
+                             kAuthEntryBytes * (users->users.size() + users->roles.size());
   return shared_.store_used_bytes.load() + static_cast<int64_t>(other_bytes);
 }
 

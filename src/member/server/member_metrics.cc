@@ -16,30 +16,33 @@ MemberMetrics::MemberMetrics(MetricRegistry& r, MemberId self, int64_t quota_byt
       .Set(static_cast<double>(quota_bytes));
   AddAlwaysZeroMetrics();
   AddCallbackGauge("etcd_mvcc_db_total_size_in_bytes",
-          "Total size of the underlying database physically allocated in bytes.",
-          std::move(sources.db_size));
+                   "Total size of the underlying database physically allocated in bytes.",
+                   std::move(sources.db_size));
   AddCallbackGauge("etcd_mvcc_db_total_size_in_use_in_bytes",
-          "Total size of the underlying database logically in use in bytes.",
-          std::move(sources.db_size_in_use));
+                   "Total size of the underlying database logically in use in bytes.",
+                   std::move(sources.db_size_in_use));
   AddCallbackGauge("etcd_debugging_mvcc_current_revision", "The current revision of store.",
-          std::move(sources.revision));
-  AddCallbackGauge("etcd_debugging_mvcc_compact_revision", "The revision of the last compaction in store.",
-          std::move(sources.compact_revision));
-  AddCallbackGauge("etcd_mvcc_db_open_read_transactions", "The number of currently open read transactions",
-          std::move(sources.open_views));
+                   std::move(sources.revision));
+  AddCallbackGauge("etcd_debugging_mvcc_compact_revision",
+                   "The revision of the last compaction in store.",
+                   std::move(sources.compact_revision));
+  AddCallbackGauge("etcd_mvcc_db_open_read_transactions",
+                   "The number of currently open read transactions", std::move(sources.open_views));
   const auto costs = std::move(sources.reader_costs);
-  AddCallbackGauge("mainstay_readers_waiting",
-          "The number of reads in progress that are waiting for a slow client or in a queue.",
-          [costs] { return static_cast<double>(costs().held_views); });
+  AddCallbackGauge(
+      "mainstay_readers_waiting",
+      "The number of reads in progress that are waiting for a slow client or in a queue.",
+      [costs] { return static_cast<double>(costs().held_views); });
   AddCallbackGauge("mainstay_readers_retained_bytes",
-          "Bytes of memory in outdated key index nodes that reads in progress keep alive.",
-          [costs] { return static_cast<double>(costs().retained_bytes); });
-  AddCallbackGauge("mainstay_readers_compaction_wait_bytes",
-          "Bytes by which the store has grown since a compaction began to wait for reads in "
-          "progress. 0 if no compaction is waiting.",
-          [costs] { return static_cast<double>(costs().compaction_wait_bytes); });
+                   "Bytes of memory in outdated key index nodes that reads in progress keep alive.",
+                   [costs] { return static_cast<double>(costs().retained_bytes); });
+  AddCallbackGauge(
+      "mainstay_readers_compaction_wait_bytes",
+      "Bytes by which the store has grown since a compaction began to wait for reads in "
+      "progress. 0 if no compaction is waiting.",
+      [costs] { return static_cast<double>(costs().compaction_wait_bytes); });
   AddCallbackGauge("etcd_debugging_auth_revision", "The current revision of auth store.",
-          std::move(sources.auth_revision));
+                   std::move(sources.auth_revision));
 }
 
 // Registers etcd metrics that always stay at zero in Mainstay, such as those of bbolt and the v2
@@ -94,7 +97,9 @@ void MemberMetrics::AddAlwaysZeroMetrics() {
                          ExponentialBuckets(0.1, 2, 10));
 }
 
-void MemberMetrics::AddCallbackGauge(const char* name, const char* help, std::function<double()> read) {
+void MemberMetrics::AddCallbackGauge(const char* name,
+                                     const char* help,
+                                     std::function<double()> read) {
   registry_.AddGaugeFn(name, help, std::move(read));
   callback_gauge_names_.push_back(name);
 }

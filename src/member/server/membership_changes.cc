@@ -156,8 +156,9 @@ Sequence MembershipChanges::Add(MemberChange change, Responder responder) {
 // the URLs first, because a malformed URL would make the member unreachable.
 void MembershipChanges::Update(const MemberChange& change, Responder responder) {
   if (change.peer_urls.empty() ||
-      !std::all_of(change.peer_urls.begin(), change.peer_urls.end(),
-                   [](const std::string& url) { return CheckUrl(url, UrlRules::kMembership).ok(); })) {
+      !std::all_of(change.peer_urls.begin(), change.peer_urls.end(), [](const std::string& url) {
+        return CheckUrl(url, UrlRules::kMembership).ok();
+      })) {
     return responder.Send(Error::kMemberBadUrls);
   }
   p_.consensus.ProposeConfChange(ToConfChange(change), std::move(responder));
@@ -243,12 +244,12 @@ Sequence MembershipChanges::Check(MemberChange change, Responder responder) {
     if (!others.empty()) {
       const transport::Call probe{"GET", kDowngradeEnabledPath};
       QueryMembers(*p_.peers, others, probe,
-                 std::clamp<std::chrono::nanoseconds>(p_.options.election_timeout, kProbeTimeMin,
-                                                      kProbeTimeMax),
-                 [&](std::vector<MemberResponse> responses) {
-                   probes = std::move(responses);
-                   step.Complete({});
-                 });
+                   std::clamp<std::chrono::nanoseconds>(p_.options.election_timeout, kProbeTimeMin,
+                                                        kProbeTimeMax),
+                   [&](std::vector<MemberResponse> responses) {
+                     probes = std::move(responses);
+                     step.Complete({});
+                   });
       co_await step;
     }
     verdict = Evaluate(change, probes);
@@ -298,8 +299,8 @@ Reply MembershipChanges::Evaluate(const MemberChange& change, const Probes& prob
 }
 
 Reply MembershipChanges::EvaluateQuorum(const membership::View& cluster,
-                                     const MemberChange& change,
-                                     const Probes& probes) const {
+                                        const MemberChange& change,
+                                        const Probes& probes) const {
   // As in etcd, require the voters to have been connected for kHealthyFor before adding a member or
   // removing a running member. Do not require that for promoting a learner or for removing a member
   // that is down.

@@ -60,8 +60,8 @@ class MembershipChanges {
   Reply Evaluate(const MemberChange& change, const Probes& probes) const;
   // Returns kUnhealthy if the healthy voters would not form a quorum after `change`, or else kOk.
   Reply EvaluateQuorum(const membership::View& cluster,
-                    const MemberChange& change,
-                    const Probes& probes) const;
+                       const MemberChange& change,
+                       const Probes& probes) const;
   // Returns why member `id` counts as unhealthy, such as "is not responding", or an empty string if
   // the member is healthy.
   std::string_view UnhealthyReason(MemberId id, const Probes& probes) const;

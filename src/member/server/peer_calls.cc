@@ -66,16 +66,16 @@ CallResponse PromoteError(Error error) {
 
 CallResponse HashError(Error error) {
   return TextResponse(kHttpBadRequest,
-                    error == Error::kCompacted   ? "mvcc: required revision has been compacted"
-                    : error == Error::kFutureRev ? "mvcc: required revision is a future revision"
-                                                 : "the store could not be hashed");
+                      error == Error::kCompacted   ? "mvcc: required revision has been compacted"
+                      : error == Error::kFutureRev ? "mvcc: required revision is a future revision"
+                                                   : "the store could not be hashed");
 }
 
 CallResponse LeaseError(Error error) {
   return error == Error::kNotPrimaryLessor
              ? TextResponse(kHttpBadRequest, "not a primary lessor")
              : TextResponse(kHttpRequestTimeout,
-                          "waiting for node to catch up its applied index has timed out");
+                            "waiting for node to catch up its applied index has timed out");
 }
 
 void AppendJsonNumber(std::string* out, std::string_view name, int64_t value) {
@@ -313,15 +313,16 @@ CallResponse PeerCalls::GiveStore(std::string_view body) {
   if (!request || member_.Members()->Find(request->member) == nullptr) {
     return Unreadable();
   }
-  return member_.GiveStore(*request) ? CallResponse{kHttpAccepted}
-                                     : TextResponse(kHttpUnavailable, "this member is behind itself");
+  return member_.GiveStore(*request)
+             ? CallResponse{kHttpAccepted}
+             : TextResponse(kHttpUnavailable, "this member is behind itself");
 }
 
 void PeerCalls::DowngradeEnabled(Done done) {
   const auto write = [&member = member_](const Reply& reply) -> CallResponse {
     if (reply.error != Error::kOk) {
       return TextResponse(kHttpInternalError,
-                        "failed linearized read: etcdserver: request timed out");
+                          "failed linearized read: etcdserver: request timed out");
     }
     return {kHttpOk, "text/plain", member.Members()->downgrade.enabled ? "true" : "false"};
   };

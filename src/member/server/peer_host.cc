@@ -40,8 +40,8 @@ bool PeerHost::OnMessage(raft::Message message) {
   return !p_.log_repair.Admit(message) || p_.driver.Step(std::move(message));
 }
 
-StatusOr<std::unique_ptr<transport::SnapshotSink>> PeerHost::OnSnapshot(raft::Message message,
-                                                                     transport::SnapshotFormat format) {
+StatusOr<std::unique_ptr<transport::SnapshotSink>> PeerHost::OnSnapshot(
+    raft::Message message, transport::SnapshotFormat format) {
   if (Status checked = CheckPeerMessage(message); !Accept(checked, message.from)) {
     return checked;
   }

@@ -43,8 +43,8 @@ class PeerHost : public transport::Host {
   }
   bool Refuses(MemberId peer) const override { return p_.history.Refuses(peer); }
   bool OnMessage(raft::Message message) override;
-  StatusOr<std::unique_ptr<transport::SnapshotSink>> OnSnapshot(raft::Message message,
-                                                             transport::SnapshotFormat format) override;
+  StatusOr<std::unique_ptr<transport::SnapshotSink>> OnSnapshot(
+      raft::Message message, transport::SnapshotFormat format) override;
   void OnSnapshotSent(MemberId to, bool ok) override;
   void OnUnreachable(MemberId peer) override;
   void OnConnected(MemberId peer) override;

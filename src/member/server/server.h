@@ -62,7 +62,7 @@ struct MemberChange {
   Kind kind = Kind::kAdd;
   MemberId id = {};  // The member to change. For kAdd, the server chooses the ID.
   std::vector<std::string> peer_urls = {};  // Used by kAdd and kUpdate.
-  bool is_learner = false;  // Used by kAdd.
+  bool is_learner = false;                  // Used by kAdd.
 };
 
 // The fields of a response header, other than the revision.
@@ -78,14 +78,14 @@ struct MemberStatus {
   int64_t db_size_bytes = 0;
   int64_t db_size_in_use_bytes = 0;
   int64_t db_size_quota_bytes = 0;
-  MemberId leader;  // 0 if no leader is known.
+  MemberId leader;          // 0 if no leader is known.
   uint64_t raft_index = 0;  // The commit index.
   uint64_t raft_term = 0;
   uint64_t raft_applied_index = 0;
   bool is_learner = false;
-  std::string storage_version;  // For example "3.7.0". Empty until the leader has set it.
-  std::string cluster_version;  // For example "3.7.0". Empty until the leader has set it.
-  std::string downgrade_target;  // For example "3.6.0". Empty if no downgrade is in progress.
+  std::string storage_version;      // For example "3.7.0". Empty until the leader has set it.
+  std::string cluster_version;      // For example "3.7.0". Empty until the leader has set it.
+  std::string downgrade_target;     // For example "3.6.0". Empty if no downgrade is in progress.
   std::vector<AlarmMember> alarms;  // The active alarms of all members, sorted by member and type.
   int64_t revision = 0;
 };

@@ -115,9 +115,9 @@ void StoreJobs::Stop() {
 }
 
 void StoreJobs::StartBackgroundJob(std::atomic<MonoTime>& next,
-                           MonoTime now,
-                           std::string_view failure,
-                           absl::AnyInvocable<Status(Canceled&)> work) {
+                                   MonoTime now,
+                                   std::string_view failure,
+                                   absl::AnyInvocable<Status(Canceled&)> work) {
   if (now < next.load()) {
     return;
   }
@@ -142,10 +142,11 @@ void StoreJobs::Tick(MonoTime now) {
   }
   if (const mvcc::Store::IndexLag lag = p_.store.index_lag();
       lag.changes >= std::max(kIndexChangesMin, lag.size / kIndexPart)) {
-    StartBackgroundJob(next_index_checkpoint_, now, "failed to write the index checkpoint; startup will be slower",
-               [this](Canceled& canceled) {
-                 return p_.store.WriteIndexCheckpoint(WorkControl(canceled));
-               });
+    StartBackgroundJob(next_index_checkpoint_, now,
+                       "failed to write the index checkpoint; startup will be slower",
+                       [this](Canceled& canceled) {
+                         return p_.store.WriteIndexCheckpoint(WorkControl(canceled));
+                       });
   }
   // Garbage collect the value log (the files that hold values) when its garbage reaches half the
   // size of the live data. During a compaction, raise the threshold to three quarters. Collecting
@@ -155,9 +156,10 @@ void StoreJobs::Tick(MonoTime now) {
   if (stored - live >=
       std::max(kGarbageBytesMin, live / 4 * (p_.store.published_compacting() ? 3 : 2))) {
     StartBackgroundJob(next_garbage_collection_, now, "failed to garbage collect the value log",
-               [this](Canceled& canceled) {
-                 return mvcc::CollectGarbage(*p_.stores.backend(), /*everything=*/false, WorkControl(canceled));
-               });
+                       [this](Canceled& canceled) {
+                         return mvcc::CollectGarbage(*p_.stores.backend(), /*everything=*/false,
+                                                     WorkControl(canceled));
+                       });
   }
 }
 
@@ -189,7 +191,8 @@ void StoreJobs::Defragment(Responder responder) {
     defrag_inflight_.Set(1);
     const std::string dir = p_.stores.dir();
     MS_LOG(kInfo, "defragmenting").Str("path", dir);
-    const Status status = mvcc::CollectGarbage(*p_.stores.backend(), /*everything=*/true, WorkControl(canceled));
+    const Status status =
+        mvcc::CollectGarbage(*p_.stores.backend(), /*everything=*/true, WorkControl(canceled));
     if (defragmenting_.fetch_sub(1) == 1) {
       defrag_inflight_.Set(0);
     }
@@ -277,7 +280,8 @@ void StoreJobs::HashKv(int64_t revision, Responder responder) {
     const MonoTime start = p_.clock.Now();
     mvcc::ReadView view = p_.store.View();
     const int64_t newest = view.revision();
-    StatusOr<ErrorOr<mvcc::ReadView::KvHash>> hash = std::move(view).HashKv(revision, WorkControl(canceled));
+    StatusOr<ErrorOr<mvcc::ReadView::KvHash>> hash =
+        std::move(view).HashKv(revision, WorkControl(canceled));
     hash_rev_seconds_.Observe(Seconds(p_.clock.Now() - start));
     if (!hash.ok()) {
       return HashFailed(hash.status());

@@ -73,9 +73,9 @@ class StoreJobs {
   // holds the earliest time at which the job may start again. `failure` is the message to log if
   // the job fails.
   void StartBackgroundJob(std::atomic<MonoTime>& next,
-                  MonoTime now,
-                  std::string_view failure,
-                  absl::AnyInvocable<Status(Canceled&)> work);
+                          MonoTime now,
+                          std::string_view failure,
+                          absl::AnyInvocable<Status(Canceled&)> work);
   Reply HashFailed(const Status& status) const;
   void Run(Responder responder, ClientJob work);
   Reply RunOnHealthyStore(ClientJob& work);

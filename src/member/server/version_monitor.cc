@@ -54,15 +54,15 @@ void VersionMonitor::Begin(const membership::View& cluster, MonoTime now) {
   }
   for (const MemberId id : others) {
     p_.peers->SendCall(id, {"GET", "/version"}, kVersionCallTimeout,
-                  [this, number, id](const StatusOr<transport::CallResponse>& response) {
-                    OnResponse(number, id, response);
-                  });
+                       [this, number, id](const StatusOr<transport::CallResponse>& response) {
+                         OnResponse(number, id, response);
+                       });
   }
 }
 
 void VersionMonitor::OnResponse(uint64_t round,
-                              MemberId from,
-                              const StatusOr<transport::CallResponse>& response) {
+                                MemberId from,
+                                const StatusOr<transport::CallResponse>& response) {
   const std::optional<Version> version = response.ok() ? ReadVersion(*response) : std::nullopt;
   if (!version) {
     MS_LOG(kWarn, "failed to get version").Hex("remote-member-id", from.value());

@@ -33,15 +33,16 @@ std::string ResolveProvisionalName(std::string claimed, const auth::Store& users
   }
   const std::shared_ptr<const auth::View> view = users.view();
   const auth::Account* const account = view->Find(claimed.substr(0, separator));
-  const bool current = account != nullptr && claimed.substr(separator + kProvisionalSeparator.size()) ==
-                                                 auth::Fingerprint(account->user.password);
+  const bool current =
+      account != nullptr && claimed.substr(separator + kProvisionalSeparator.size()) ==
+                                auth::Fingerprint(account->user.password);
   return current ? claimed.substr(0, separator) : claimed;
 }
 
 std::string ClaimedName(const Logins::Login& login) {
-  return login.provisional
-             ? login.user + std::string(kProvisionalSeparator) + auth::Fingerprint(login.password_hash)
-             : login.user;
+  return login.provisional ? login.user + std::string(kProvisionalSeparator) +
+                                 auth::Fingerprint(login.password_hash)
+                           : login.user;
 }
 
 }  // namespace

@@ -108,9 +108,9 @@ struct Options {
 
   // Settings for the corruption checks, which compare hashes between members. See
   // member/repair/corruption.h.
-  bool initial_corrupt_check = false;  // The feature gate InitialCorruptCheck.
+  bool initial_corrupt_check = false;              // The feature gate InitialCorruptCheck.
   std::chrono::nanoseconds corrupt_check_time{0};  // 0 disables the periodic check.
-  bool compact_hash_check = false;  // The feature gate CompactHashCheck.
+  bool compact_hash_check = false;                 // The feature gate CompactHashCheck.
   std::chrono::nanoseconds compact_hash_check_time = std::chrono::minutes(1);
 
   TokenKind tokens = TokenKind::kSimple;

@@ -116,7 +116,7 @@ struct ApplyItem {
   // If `kind` is kInstall, the store that replaces the current store.
   std::shared_ptr<PreparedStore> prepared;
   bool leads = false;  // If `kind` is kLeadership, whether this member is now the leader.
-  Term term;  // If `kind` is kLeadership, the term in which leadership changed.
+  Term term;           // If `kind` is kLeadership, the term in which leadership changed.
 };
 // The queue from the raft thread to the apply thread. It needs no limit of its own, because its
 // inputs are limited. The Raft core hands out at most `apply_bytes_max` bytes of unapplied entries,

@@ -37,7 +37,7 @@ enum class StorePhase : uint8_t { kServing, kFenced, kParking, kParked, kSwitchi
 enum class LogPhase : uint8_t { kComplete, kMissing, kCaughtUp };
 
 enum class RepairEvent : uint8_t {
-  kStoreDiverged,  // The store is readable, but its contents differ from the majority's.
+  kStoreDiverged,    // The store is readable, but its contents differ from the majority's.
   kStoreUnreadable,  // The backend found damaged data in the store.
   kLeadershipEnded,
   kApplyStopped,

@@ -116,9 +116,9 @@ struct SharedState {
   // ---- Written by the apply thread
   std::atomic<uint64_t> applied_index{0};
   std::atomic<uint64_t> applied_term{0};
-  std::atomic<int64_t> revision{1};  // The latest revision that is visible to readers.
+  std::atomic<int64_t> revision{1};          // The latest revision that is visible to readers.
   std::atomic<int64_t> store_used_bytes{0};  // The store size that counts against the quota.
-  std::atomic<uint64_t> installs{0};  // Number of snapshots installed since startup.
+  std::atomic<uint64_t> installs{0};         // Number of snapshots installed since startup.
   // ---- Written by the threads that admit or complete a linearizable read
   std::atomic<uint64_t> reads_pending{0};
   // ---- Written by the member when it starts and stops

@@ -46,8 +46,8 @@ struct ExportPlan {
 // entries. Exporting such a WAL would be unsafe, because etcd would not notice the loss and would
 // vote with an incomplete Raft log.
 StatusOr<wal::Contents> LogAfterStore(FileSystem& files,
-                                       const server::DataDir& dir,
-                                       const backend::Backend& store) {
+                                      const server::DataDir& dir,
+                                      const backend::Backend& store) {
   const raft::EntryId applied{store.applied().term, store.applied().index};
   if (dir.log_incomplete) {
     return DataLoss("the member has lost entries; start it and let it catch up first");
@@ -262,7 +262,8 @@ Status ExportEtcdDir(FileSystem& files,
                      const ExportOptions& options) {
   ExportPlan plan;
   MS_ASSIGN_OR_RETURN(plan.log, LogAfterStore(files, dir, store));
-  MS_ASSIGN_OR_RETURN(plan.buckets, server::LoadNonKeyBuckets(store, nullptr, plan.log.snapshot.id()));
+  MS_ASSIGN_OR_RETURN(plan.buckets,
+                      server::LoadNonKeyBuckets(store, nullptr, plan.log.snapshot.id()));
   MS_ASSIGN_OR_RETURN(const auto cluster, server::LoadCluster(store, ClusterId(0), {}));
   plan.cluster = *cluster->view();
   if (plan.cluster.migrating || std::ranges::any_of(plan.log.entries, IsMigrationStep)) {

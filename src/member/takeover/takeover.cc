@@ -187,7 +187,7 @@ class Takeover {
     import.position = {at.index, at.term};
     import.digest = snapshot::DigestCheck::kSkip;
     import.entries = {{std::string(server::kMetaBucket), std::string(server::kConfStateKey),
-                    server::ConfStateToJson(at.conf_state)}};
+                       server::ConfStateToJson(at.conf_state)}};
     import.progress = [this](uint64_t bytes) { Report("converting the database of etcd", bytes); };
     MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,
                         snapshot::ImportSnapshotFile(files_, etcd.database, *backend, import));
@@ -222,8 +222,8 @@ class Takeover {
     MetricRegistry unused;
     MS_ASSIGN_OR_RETURN(
         const auto store,
-        mvcc::Store::Open(backend,
-                          {.index_checkpoint = {&files_, new_store_ + server::kIndexCheckpointFile}}));
+        mvcc::Store::Open(
+            backend, {.index_checkpoint = {&files_, new_store_ + server::kIndexCheckpointFile}}));
     MS_RETURN_IF_ERROR(server::LoadUsers(backend).status());
     MS_RETURN_IF_ERROR(server::LoadLessor(backend, *store, options_, unused).status());
     MS_ASSIGN_OR_RETURN(const std::vector<std::string> keys, server::LoadAlarmKeys(backend));

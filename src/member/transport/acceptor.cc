@@ -244,7 +244,9 @@ std::unique_ptr<net::StreamSink> Acceptor::ReceiveSnapshot(net::Stream& stream) 
     return std::make_unique<DiscardingSink>();
   }
   return std::make_unique<SnapshotReceiver>(
-      stream, stream.head().path == kEntryStreamPath ? SnapshotFormat::kEntryStream : SnapshotFormat::kDatabase,
+      stream,
+      stream.head().path == kEntryStreamPath ? SnapshotFormat::kEntryStream
+                                             : SnapshotFormat::kDatabase,
       [this, share = snapshots_] { return links_ != nullptr ? &links_->context() : nullptr; },
       [this](const raft::Message& message) { return CheckMessage(message); });
 }

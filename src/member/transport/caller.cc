@@ -79,10 +79,10 @@ Caller::~Caller() {
 }
 
 void Caller::SendCall(MemberId to,
-                 std::vector<net::Url> urls,
-                 Call call,
-                 std::chrono::nanoseconds timeout,
-                 CallDone done) {
+                      std::vector<net::Url> urls,
+                      Call call,
+                      std::chrono::nanoseconds timeout,
+                      CallDone done) {
   if (urls.empty() || calls_.size() >= kCallsMax) {
     return done(urls.empty() ? Unavailable("no such member") : Unavailable("too many calls"));
   }
@@ -116,9 +116,9 @@ void Caller::SendCall(MemberId to,
 }
 
 StatusOr<UrlResponse> CallUrl(const std::string& url,
-                            const Call& call,
-                            const net::ClientTlsOptions& tls,
-                            std::chrono::nanoseconds timeout) {
+                              const Call& call,
+                              const net::ClientTlsOptions& tls,
+                              std::chrono::nanoseconds timeout) {
   MS_ASSIGN_OR_RETURN(const net::Url parsed, net::ParseUrl(url));
   std::unique_ptr<net::TlsDialer> dialer;
   if (parsed.tls) {

@@ -70,10 +70,10 @@ class Caller {
   // Unavailable if too many requests or connections are open, or if Host::Refuses() forbids contact
   // with that member.
   void SendCall(MemberId to,
-           std::vector<net::Url> urls,
-           Call call,
-           std::chrono::nanoseconds timeout,
-           CallDone done);
+                std::vector<net::Url> urls,
+                Call call,
+                std::chrono::nanoseconds timeout,
+                CallDone done);
 
  private:
   const LinkContext& context_;

@@ -270,17 +270,20 @@ void NetworkImpl::SendSnapshot(raft::Message message, SnapshotSource snapshot) {
   });
 }
 
-void NetworkImpl::SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) {
+void NetworkImpl::SendCall(MemberId to,
+                           Call call,
+                           std::chrono::nanoseconds timeout,
+                           CallDone done) {
   {
     MutexLock lock(mu_);
     if (gate_ != nullptr) {
-      return gate_->Post([this, to, call = std::move(call), timeout,
-                          done = std::move(done)]() mutable {
-        Link* const link = running_->links.Find(to);
-        running_->caller.SendCall(to,
-                             link != nullptr ? link->picker().InOrder() : std::vector<net::Url>(),
-                             std::move(call), timeout, std::move(done));
-      });
+      return gate_->Post(
+          [this, to, call = std::move(call), timeout, done = std::move(done)]() mutable {
+            Link* const link = running_->links.Find(to);
+            running_->caller.SendCall(
+                to, link != nullptr ? link->picker().InOrder() : std::vector<net::Url>(),
+                std::move(call), timeout, std::move(done));
+          });
     }
   }
   const auto shared = std::make_shared<CallDone>(std::move(done));

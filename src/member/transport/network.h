@@ -33,7 +33,7 @@
 namespace mainstay::transport {
 
 struct NetworkOptions {
-  std::vector<std::string> listen_urls{};  // --listen-peer-urls: http(s) or unix(s) URLs.
+  std::vector<std::string> listen_urls{};     // --listen-peer-urls: http(s) or unix(s) URLs.
   std::vector<std::string> advertise_urls{};  // --initial-advertise-peer-urls, sent to peers.
   // The value of the X-Server-Version header. It must be a valid semantic version.
   std::string version = kEtcdVersion;
@@ -90,8 +90,8 @@ struct UrlResponse {
 // Any HTTP status counts as a successful response. The errors are Unavailable if the server cannot
 // be reached, DeadlineExceeded, and InvalidArgument for a malformed URL or unusable TLS files.
 StatusOr<UrlResponse> CallUrl(const std::string& url,
-                            const Call& call,
-                            const net::ClientTlsOptions& tls,
-                            std::chrono::nanoseconds timeout);
+                              const Call& call,
+                              const net::ClientTlsOptions& tls,
+                              std::chrono::nanoseconds timeout);
 
 }  // namespace mainstay::transport

@@ -129,7 +129,7 @@ class Host {
   // Called when a snapshot starts to arrive. `message` has the type kSnap. Returns the object that
   // will receive the snapshot's data, or an error to reject the snapshot.
   virtual StatusOr<std::unique_ptr<SnapshotSink>> OnSnapshot(raft::Message message,
-                                                          SnapshotFormat format) = 0;
+                                                             SnapshotFormat format) = 0;
   // Reports the result of Peers::SendSnapshot(). `ok` is true if the member `to` accepted the
   // snapshot.
   virtual void OnSnapshotSent(MemberId to, bool ok) = 0;
@@ -191,7 +191,10 @@ class Peers {
   //
   // `done` must not block. It normally runs on the event loop for peer traffic. While the network
   // is stopped, `done` may run on any thread, even before this method returns.
-  virtual void SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) = 0;
+  virtual void SendCall(MemberId to,
+                        Call call,
+                        std::chrono::nanoseconds timeout,
+                        CallDone done) = 0;
   // Returns the time at which `peer` became active. A peer is active while a Raft stream from that
   // peer is up. Returns kNever for an inactive peer and for this member.
   //

@@ -82,7 +82,8 @@ void Prober::OnHead(int status, const net::Headers&) {
 }
 
 void Prober::OnBody(std::string_view bytes) {
-  body_.append(bytes.substr(0, kProbeResponseBytesMax - std::min(kProbeResponseBytesMax, body_.size())));
+  body_.append(
+      bytes.substr(0, kProbeResponseBytesMax - std::min(kProbeResponseBytesMax, body_.size())));
 }
 
 void Prober::OnEnd(const net::Ended& ended) {

@@ -89,7 +89,8 @@ void SnapshotSender::OnDrained() {
   if (offset_ < source_->size && !disk_.busy()) {
     ReadNext();
   } else if (offset_ == source_->size && !response_deadline_.armed()) {
-    response_deadline_.Set(kSnapshotResponseTimeout, [this] { Finish("the peer did not respond"); });
+    response_deadline_.Set(kSnapshotResponseTimeout,
+                           [this] { Finish("the peer did not respond"); });
   }
 }
 
@@ -131,7 +132,8 @@ void SnapshotSender::OnEnd(const net::Ended& ended) {
   //   between may change the status.
   const bool unknown = status_ >= kHttpBadRequest && status_ < kHttpInternalError;
   if (ended.ok() && source_->snapshot == nullptr && (status_ == kHttpNoContent || unknown)) {
-    return Begin(status_ == kHttpNoContent ? SnapshotFormat::kEntryStream : SnapshotFormat::kDatabase);
+    return Begin(status_ == kHttpNoContent ? SnapshotFormat::kEntryStream
+                                           : SnapshotFormat::kDatabase);
   }
   if (ended.ok() && status_ == kHttpNoContent) {
     return Finish({});

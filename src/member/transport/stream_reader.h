@@ -70,8 +70,8 @@ class StreamReader : public net::ResponseSink {
 
   net::Url url_;  // The URL of the current request.
   std::unique_ptr<net::Exchange> exchange_;
-  int status_ = 0;  // HTTP status of the response, or 0 before it arrives.
-  std::string refusal_;  // The body of an error response.
+  int status_ = 0;                          // HTTP status of the response, or 0 before it arrives.
+  std::string refusal_;                     // The body of an error response.
   std::unique_ptr<StreamDecoder> decoder_;  // Null while the stream is down.
   std::chrono::nanoseconds silence_max_{};
   MonoTime last_received_{};

@@ -127,7 +127,7 @@ class Exchange::Connection : public Pollable {
   bool dirty_ = false;
   bool readable_ = false;
   bool hung_up_ = false;
-  bool reused_ = false;  // True if an earlier request has used this connection.
+  bool reused_ = false;            // True if an earlier request has used this connection.
   bool response_started_ = false;  // True once any byte of the current response has arrived.
   bool drained_ = true;
 };
@@ -168,8 +168,8 @@ void Exchange::Connection::Lose(Ended::Kind kind, const std::string& reason) {
   // Retry a GET request if a reused connection broke before any response arrived. The server may
   // simply have closed the idle connection at that moment. Other HTTP methods may not be safe to
   // repeat.
-  const bool again = reused_ && !response_started_ && kind == Ended::Kind::kLost && user != nullptr &&
-                     user->request_.method == "GET";
+  const bool again = reused_ && !response_started_ && kind == Ended::Kind::kLost &&
+                     user != nullptr && user->request_.method == "GET";
   if (user != nullptr && !reused_ && (!response_started_ || kind == Ended::Kind::kBadResponse)) {
     client_.backoff_.Failed(target_, reason, client_.loop_.clock().Now());
   }

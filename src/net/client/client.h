@@ -70,11 +70,11 @@ struct ClientRequest {
 struct Ended {
   enum class Kind : uint8_t {
     kComplete,  // The whole response has arrived.
-    kRefused,  // Every address refused the connection.
+    kRefused,   // Every address refused the connection.
     // Connecting failed for a reason other than a refusal, such as a DNS or TLS error.
     kNotReached,
-    kLost,  // The connection broke after it was established.
-    kTimeout,  // ClientRequest::timeout expired.
+    kLost,         // The connection broke after it was established.
+    kTimeout,      // ClientRequest::timeout expired.
     kBadResponse,  // The response was not valid HTTP.
   };
   Kind kind = Kind::kComplete;

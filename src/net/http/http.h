@@ -71,7 +71,7 @@ class Headers {
 // The request line and header fields of a request.
 struct RequestHead {
   std::string method, path, query, authority;  // `query` does not include the '?'.
-  Headers headers;  // Excludes HTTP/2 pseudo-headers.
+  Headers headers;                             // Excludes HTTP/2 pseudo-headers.
   bool http2 = false;
 };
 

@@ -198,7 +198,8 @@ class Http1Parser::Impl {
       capacity_left = std::min(capacity_left, line_max - (lines_.size() - line_at_));
     }
     const size_t end = input->substr(0, capacity_left).find('\n');
-    const size_t size = end == std::string_view::npos ? std::min(capacity_left, input->size()) : end + 1;
+    const size_t size =
+        end == std::string_view::npos ? std::min(capacity_left, input->size()) : end + 1;
     lines_.append(input->substr(0, size));
     input->remove_prefix(size);
     collected_ += size;
@@ -290,7 +291,7 @@ class Http1Parser::Impl {
   Parsed parsed_;
   std::variant<BeastParser<true>, BeastParser<false>> beast_{std::in_place_index<0>, parsed_, 0U};
   Part part_ = Part::kStartLine;
-  std::string lines_;  // Buffered lines that Beast has not consumed yet.
+  std::string lines_;   // Buffered lines that Beast has not consumed yet.
   size_t line_at_ = 0;  // Offset of the incomplete last line in lines_.
   // The number of bytes buffered for the current header section, chunk size line or trailer. It may
   // not exceed limits_.head_bytes_max.

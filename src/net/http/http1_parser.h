@@ -36,10 +36,10 @@ class Http1Parser {
  public:
   enum class Event : uint8_t {
     kNeedMore,  // All input has been consumed, and the message is still incomplete.
-    kHead,  // The start line and all header fields have been parsed.
-    kBody,  // body() returns the next part of the message body.
-    kEnd,  // The message is complete. Call StartRequest() or StartResponse() next.
-    kBad,  // The input is invalid (see error_status()). The connection must be closed.
+    kHead,      // The start line and all header fields have been parsed.
+    kBody,      // body() returns the next part of the message body.
+    kEnd,       // The message is complete. Call StartRequest() or StartResponse() next.
+    kBad,       // The input is invalid (see error_status()). The connection must be closed.
   };
   // The value of error_status() if the input does not look like HTTP at all.
   static constexpr int kNotHttp = -1;

@@ -51,8 +51,8 @@ StatusOr<Url> ParseUrl(std::string_view text) {
   if (!port) {
     return bad("invalid port");
   }
-  if (parts.host.empty() || parts.host.find_first_of(" \t\r\n%\\") != text.npos ||
-      parts.userinfo || (parts.path.empty() && !parts.query_and_fragment.empty())) {
+  if (parts.host.empty() || parts.host.find_first_of(" \t\r\n%\\") != text.npos || parts.userinfo ||
+      (parts.path.empty() && !parts.query_and_fragment.empty())) {
     return bad("invalid host");
   }
   url.host = parts.host;

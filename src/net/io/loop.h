@@ -115,7 +115,7 @@ class Loop : LoopThreads::Body {
     void RunOnOwnThread() override;  // Wakes up the thread that is dedicated to this loop.
 
     int event = -1;
-    std::mutex running;  // Held by the thread that is running the loop.
+    std::mutex running;    // Held by the thread that is running the loop.
     Loop* loop = nullptr;  // Guarded by `running`. Null once the loop has stopped.
   };
   using Work = std::vector<absl::AnyInvocable<void()>>;

@@ -54,12 +54,14 @@ void Resolver::StartLookup(const std::string& host) {
   name.lookup_running = true;
   if (++running_lookups_ > kLookupsMax) {
     return gate_->Post([this, host] {
-      OnLookupDone(host, Unavailable(fmt::format("lookup {}: too many lookups are in progress", host)));
+      OnLookupDone(host,
+                   Unavailable(fmt::format("lookup {}: too many lookups are in progress", host)));
     });
   }
   const Status started = RunDetached("lookup", [this, gate = gate_, host] {
-    gate->Post(
-        [this, host, result = LookUpHost(host, "0")]() mutable { OnLookupDone(host, std::move(result)); });
+    gate->Post([this, host, result = LookUpHost(host, "0")]() mutable {
+      OnLookupDone(host, std::move(result));
+    });
   });
   if (!started.ok()) {
     gate_->Post([this, host, started] { OnLookupDone(host, started); });

@@ -56,7 +56,7 @@ class RejectingSession : public Session {
  private:
   static constexpr char kFrames[] = {0, 0, 0, 4, 0, 0, 0, 0, 0,  // Empty SETTINGS frame
                                      0, 0, 8, 7, 0, 0, 0, 0, 0,  // GOAWAY frame header
-                                     0, 0, 0, 0, 0, 0, 0, 0};  // Last stream ID 0, NO_ERROR
+                                     0, 0, 0, 0, 0, 0, 0, 0};    // Last stream ID 0, NO_ERROR
   static constexpr std::string_view kHttp2{kFrames, sizeof kFrames};
   static constexpr std::string_view kHttp1 =
       "HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
@@ -232,8 +232,8 @@ void Connection::Begin(bool http2) {
     SSL_set_options(io_.ssl(), SSL_OP_IGNORE_UNEXPECTED_EOF);
   }
   session_ = reject_requests_ ? std::make_unique<RejectingSession>(http2)
-             : http2      ? NewHttp2Session(*this, {&options_, &listener_})
-                          : NewHttp1Session(*this, {&options_, &listener_});
+             : http2          ? NewHttp2Session(*this, {&options_, &listener_})
+                              : NewHttp1Session(*this, {&options_, &listener_});
   WantFlush();
 }
 

@@ -119,7 +119,7 @@ class Connection : public Pollable, public SessionHost {
   bool input_ended_ = false;  // True once a read has returned EOF.
   bool dirty_ = false;
   bool readable_ = false;  // The socket may have unread input.
-  bool closing_ = false;  // True if the connection must close once all output is written.
+  bool closing_ = false;   // True if the connection must close once all output is written.
   bool closed_ = false;
   bool reject_requests_ = false;
   bool shutdown_after_first_request_ = false;

@@ -58,10 +58,10 @@ struct Server::Impl {
     int port = 0;
   };
   void AssignToLoop(int fd,
-            const ListenerOptions& listener,
-            std::string address,
-            std::string client,
-            ConnectionLimit::Slot slot);
+                    const ListenerOptions& listener,
+                    std::string address,
+                    std::string client,
+                    ConnectionLimit::Slot slot);
   void StartAcceptors();
   void StartHolding(std::chrono::nanoseconds period, bool trickle) {
     hold_period.store(period);
@@ -231,10 +231,10 @@ class Server::Impl::Acceptor : public Pollable {
 };
 
 void Server::Impl::AssignToLoop(int fd,
-                        const ListenerOptions& listener,
-                        std::string address,
-                        std::string client,
-                        ConnectionLimit::Slot slot) {
+                                const ListenerOptions& listener,
+                                std::string address,
+                                std::string client,
+                                ConnectionLimit::Slot slot) {
   Loop& loop = *loops[next.fetch_add(1) % loops.size()];
   usage->connections.fetch_add(1);
   // Construct the Connection here instead of on the event loop. If the loop stops before it runs

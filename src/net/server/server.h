@@ -38,7 +38,7 @@ struct ServerOptions {
   // Maximum number of connections from one IP address. 0 means no limit.
   size_t connections_per_client_max = 0;
   size_t header_bytes_max = 64 << 10;  // Maximum size of a request's headers.
-  size_t body_bytes_max = 512 << 20;  // Maximum size of an HTTP/1.1 request body.
+  size_t body_bytes_max = 512 << 20;   // Maximum size of an HTTP/1.1 request body.
   // A connection stops reading while this much output is queued for its socket.
   size_t output_bytes_max = 4 << 20;
   // The memory budget of all connections together. One connection may use half of it. See

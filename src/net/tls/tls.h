@@ -82,7 +82,7 @@ struct ClientTlsOptions {
   std::string ca_file = {};
   std::string crl_file = {};
   std::string server_name = {};  // Replaces the URL's host for SNI and certificate verification.
-  bool skip_verify = false;  // Accepts any server certificate. Used for --peer-auto-tls.
+  bool skip_verify = false;      // Accepts any server certificate. Used for --peer-auto-tls.
   // If allowed_names is not empty, the server's certificate must have one of these subject
   // alternative names. allowed_common_names restricts the common name in the same way.
   std::vector<std::string> allowed_names = {};

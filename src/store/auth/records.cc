@@ -33,7 +33,10 @@ std::optional<User> DecodeUser(std::string_view bytes) {
   if (!wire::Parse(bytes, &message)) {
     return std::nullopt;
   }
-  User user{message.name(), message.password(), {message.roles().begin(), message.roles().end()}, std::nullopt};
+  User user{message.name(),
+            message.password(),
+            {message.roles().begin(), message.roles().end()},
+            std::nullopt};
   if (message.has_options()) {
     user.no_password = message.options().no_password();
   }

@@ -148,7 +148,8 @@ void Store::Replace(View next, backend::WriteBatch& batch) {
   std::string revision;
   AppendBE64(&revision, next.revision);
   backend::PutBucketEntry(batch, kSettings, kRevisionKey, revision);
-  backend::PutBucketEntry(batch, kSettings, kEnabledKey, std::string(1, next.enabled ? '\1' : '\0'));
+  backend::PutBucketEntry(batch, kSettings, kEnabledKey,
+                          std::string(1, next.enabled ? '\1' : '\0'));
   Publish(std::move(next));
 }
 
@@ -244,7 +245,9 @@ Error Store::ChangePassword(std::string_view name,
   return Error::kOk;
 }
 
-Error Store::GrantRole(std::string_view user_name, std::string_view role, backend::WriteBatch& batch) {
+Error Store::GrantRole(std::string_view user_name,
+                       std::string_view role,
+                       backend::WriteBatch& batch) {
   const std::shared_ptr<const View> now = view();
   const Account* account = now->Find(user_name);
   if (account == nullptr) {
@@ -262,11 +265,15 @@ Error Store::GrantRole(std::string_view user_name, std::string_view role, backen
   View next = Next(batch);
   WriteUser(std::move(user), &next, batch);
   Publish(std::move(next));
-  MS_LOG(kInfo, "granted a role to a user").Str("user-name", user_name).Str("added-role-name", role);
+  MS_LOG(kInfo, "granted a role to a user")
+      .Str("user-name", user_name)
+      .Str("added-role-name", role);
   return Error::kOk;
 }
 
-Error Store::RevokeRole(std::string_view user_name, std::string_view role, backend::WriteBatch& batch) {
+Error Store::RevokeRole(std::string_view user_name,
+                        std::string_view role,
+                        backend::WriteBatch& batch) {
   const std::shared_ptr<const View> now = view();
   if (now->enabled && user_name == kRoot && role == kRoot) {
     return Error::kInvalidAuthMgmt;
@@ -282,7 +289,9 @@ Error Store::RevokeRole(std::string_view user_name, std::string_view role, backe
   View next = Next(batch);
   WriteUser(std::move(user), &next, batch);
   Publish(std::move(next));
-  MS_LOG(kInfo, "revoked a role from a user").Str("user-name", user_name).Str("revoked-role-name", role);
+  MS_LOG(kInfo, "revoked a role from a user")
+      .Str("user-name", user_name)
+      .Str("revoked-role-name", role);
   return Error::kOk;
 }
 

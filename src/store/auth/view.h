@@ -20,7 +20,7 @@ namespace mainstay::auth {
 // A user, together with the permissions computed from its roles.
 struct Account {
   User user;
-  bool is_root = false;  // True if the user has the root role.
+  bool is_root = false;   // True if the user has the root role.
   Intervals read, write;  // The key ranges that the user's roles allow it to read and write.
 };
 

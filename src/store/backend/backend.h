@@ -156,9 +156,9 @@ class WriteBatch {
 std::string StateKey(std::string_view bucket, std::string_view key);
 // Adds a put of `key` in `bucket` to the batch.
 void PutBucketEntry(WriteBatch& batch,
-            std::string_view bucket,
-            std::string_view key,
-            std::string_view value);
+                    std::string_view bucket,
+                    std::string_view key,
+                    std::string_view value);
 // Adds a delete of `key` in `bucket` to the batch.
 void DeleteBucketEntry(WriteBatch& batch, std::string_view bucket, std::string_view key);
 
@@ -323,9 +323,9 @@ class Backend {
 // Calls `visit(key, value)` for each entry of `bucket`, in key order. Stops at the first error and
 // returns it. If `snapshot` is null, reads the latest state.
 Status ForEachBucketEntry(const Backend& backend,
-                  const Snapshot* snapshot,
-                  std::string_view bucket,
-                  const std::function<Status(std::string_view, std::string_view)>& visit);
+                          const Snapshot* snapshot,
+                          std::string_view bucket,
+                          const std::function<Status(std::string_view, std::string_view)>& visit);
 
 // Options for OpenRocks().
 struct RocksOptions {

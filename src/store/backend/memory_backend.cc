@@ -36,7 +36,9 @@ class MemorySnapshot : public Snapshot {
 
 class MemoryIterator : public Iterator {
  public:
-  MemoryIterator(std::shared_ptr<const Entries> entries, std::string_view lower, std::string_view upper)
+  MemoryIterator(std::shared_ptr<const Entries> entries,
+                 std::string_view lower,
+                 std::string_view upper)
       : entries_(std::move(entries)), upper_(upper), at_(entries_->lower_bound(lower)) {}
   bool Valid() const override { return at_ != entries_->end() && at_->first < upper_; }
   void Seek(std::string_view key) override { at_ = entries_->lower_bound(key); }
@@ -128,8 +130,8 @@ class Memory : public MemoryBackend {
                                         std::string_view lower,
                                         std::string_view upper) const override {
     return std::make_unique<MemoryIterator>(
-        snapshot != nullptr ? static_cast<const MemorySnapshot*>(snapshot)->entries() : Now(), lower,
-        upper);
+        snapshot != nullptr ? static_cast<const MemorySnapshot*>(snapshot)->entries() : Now(),
+        lower, upper);
   }
   uint64_t FilesBytes() const override {
     MutexLock lock(mu_);

@@ -320,7 +320,8 @@ class Table : public rocksdb::MemTableRep {
   void Insert(rocksdb::KeyHandle handle) override {
     const size_t bytes = Bytes();
     const char* const entry = static_cast<const char*>(handle);
-    std::atomic<Partition*>& slot = partitions_[PartitionOf(rocksdb::GetLengthPrefixedSlice(entry))];
+    std::atomic<Partition*>& slot =
+        partitions_[PartitionOf(rocksdb::GetLengthPrefixedSlice(entry))];
     Partition* partition = slot.load(std::memory_order_relaxed);
     if (partition == nullptr) {
       partition = new Partition();
@@ -364,7 +365,8 @@ class Table : public rocksdb::MemTableRep {
   // Returns the entries whose keys start with the byte `partition`, as a few sorted lists. Returns
   // null if there are no such entries.
   std::shared_ptr<const Runs> Sorted(size_t partition) const {
-    Partition* const found = Bytes() > 0 ? partitions_[partition].load(std::memory_order_acquire) : nullptr;
+    Partition* const found =
+        Bytes() > 0 ? partitions_[partition].load(std::memory_order_acquire) : nullptr;
     return found != nullptr ? found->Sorted(compare_) : nullptr;
   }
   const Comparator& compare() const { return compare_; }

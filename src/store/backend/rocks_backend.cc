@@ -299,7 +299,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
     }
     const PositionBytes bytes = EncodePosition({position, end, id_});
     MS_RETURN_IF_ERROR(
-        Convert(out.Put(ToSlice(kAppliedPositionKey), rocksdb::Slice(bytes.data(), bytes.size())), "batch"));
+        Convert(out.Put(ToSlice(kAppliedPositionKey), rocksdb::Slice(bytes.data(), bytes.size())),
+                "batch"));
     // Check that the RocksDB batch holds all changes of `batch`, plus one put for the applied Raft
     // index. Being in one batch makes them atomic (I1 in backend.h).
     MS_CHECK_EQ(out.Count(), batch.count() + 1);
@@ -435,8 +436,9 @@ class Rocks : public Backend, public rocksdb::EventListener {
     const auto* const pinned = static_cast<const RocksSnapshot*>(snapshot);
     size_t visited = 0;
     const auto read_the_rest = [&] {
-      return value_log_->Read(pinned != nullptr ? pinned->segments() : nullptr, refs.subspan(visited),
-                            [&](size_t, std::string_view record) { visit(visited++, record); });
+      return value_log_->Read(pinned != nullptr ? pinned->segments() : nullptr,
+                              refs.subspan(visited),
+                              [&](size_t, std::string_view record) { visit(visited++, record); });
     };
     Status status = read_the_rest();
     if (absl::IsDataLoss(status) && !absl::IsDataLoss(faults_.first())) {
@@ -509,7 +511,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
   Index AdvanceFlushed(rocksdb::SequenceNumber sequence) {
     MutexLock lock(mu_);
     uint64_t bytes = 0;
-    for (; !unflushed_batches_.empty() && unflushed_batches_.front().sequence <= sequence; unflushed_batches_.pop_front()) {
+    for (; !unflushed_batches_.empty() && unflushed_batches_.front().sequence <= sequence;
+         unflushed_batches_.pop_front()) {
       flushed_ = std::max(flushed_, unflushed_batches_.front().index);
       bytes = unflushed_batches_.front().bytes;
     }
@@ -616,7 +619,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
       bytes += ref->end() - ref->address;
     }
     MS_RETURN_IF_ERROR(entries.status());
-    const Status read = value_log_->Read(snapshot.segments(), refs, [](size_t, std::string_view) {});
+    const Status read =
+        value_log_->Read(snapshot.segments(), refs, [](size_t, std::string_view) {});
     if (absl::IsNotFound(read)) {
       return DataLoss(fmt::format("{} in {}", Message(read), db_->GetName()));
     }
@@ -705,9 +709,10 @@ class Rocks : public Backend, public rocksdb::EventListener {
   mutable Faults faults_;
   mutable Scrubber scrubber_{Scrubber::Params{
       .check_tables = [this](const WorkControl& control) { return CheckTables(control); },
-      .check_values = [this](const CheckJob& job,
-                             ValueScan* scan,
-                             const WorkControl& control) { return CheckValues(job, scan, control); },
+      .check_values =
+          [this](const CheckJob& job, ValueScan* scan, const WorkControl& control) {
+            return CheckValues(job, scan, control);
+          },
       .read_values =
           [this](std::span<const RecordRef> refs) {
             return value_log_->Read(nullptr, refs, [](size_t, std::string_view) {});

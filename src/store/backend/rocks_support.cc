@@ -86,13 +86,14 @@ PositionBytes EncodePosition(const StoredPosition& position) {
 
 StatusOr<StoredPosition> DecodePosition(std::string_view found) {
   PositionBytes bytes{};
-  if (found.size() != kMetadataOffset && found.size() != kRecordsEndOffset && found.size() != bytes.size()) {
+  if (found.size() != kMetadataOffset && found.size() != kRecordsEndOffset &&
+      found.size() != bytes.size()) {
     return DataLoss("store: the stored applied position is malformed");
   }
   std::copy(found.begin(), found.end(), bytes.begin());
   StoredPosition out{{Index(LoadBE64(bytes.data())), Term(LoadBE64(bytes.data() + 8))},
-                 LoadBE64(bytes.data() + kRecordsEndOffset),
-                 LoadBE64(bytes.data() + kRecordsEndOffset + 8)};
+                     LoadBE64(bytes.data() + kRecordsEndOffset),
+                     LoadBE64(bytes.data() + kRecordsEndOffset + 8)};
   for (size_t i = 0; i < out.applied.metadata.size(); ++i) {
     out.applied.metadata[i] = LoadBE64(bytes.data() + kMetadataOffset + 8 * i);
   }
@@ -136,7 +137,8 @@ Status CheckNoFlushIsLost(const rocksdb::Options& options, const std::string& di
   const std::unique_ptr<rocksdb::DB> db(opened);
   StoredPosition position;
   std::string bytes;
-  if (const rocksdb::Status read = db->Get({}, ToSlice(kAppliedPositionKey), &bytes); !read.IsNotFound()) {
+  if (const rocksdb::Status read = db->Get({}, ToSlice(kAppliedPositionKey), &bytes);
+      !read.IsNotFound()) {
     MS_RETURN_IF_ERROR(Convert(read, "read " + dir));
     MS_ASSIGN_OR_RETURN(position, DecodePosition(bytes));
   }

@@ -49,14 +49,15 @@ inline constexpr std::string_view kAppliedPositionKey = "s";
 struct StoredPosition {
   AppliedPosition applied;
   uint64_t records_end = 0;  // End address of the value log after this batch.
-  uint64_t store_id = 0;  // The random ID that the store received at its creation.
+  uint64_t store_id = 0;     // The random ID that the store received at its creation.
 };
 
 // Byte offsets in an encoded StoredPosition. The encoding is a sequence of big-endian 64-bit
 // values: the Raft index, the term, the AppliedMetadata, records_end and store_id. The obsolete
 // data formats 1 and 2 ended the sequence after the term or after the metadata.
 inline constexpr size_t kMetadataOffset = 16;
-inline constexpr size_t kRecordsEndOffset = kMetadataOffset + 8 * std::tuple_size_v<AppliedMetadata>;
+inline constexpr size_t kRecordsEndOffset =
+    kMetadataOffset + 8 * std::tuple_size_v<AppliedMetadata>;
 using PositionBytes = std::array<char, kRecordsEndOffset + 16>;
 
 // Returns the on-disk encoding of `position`.

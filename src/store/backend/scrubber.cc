@@ -135,7 +135,9 @@ Scrubber::Outcome Scrubber::Step() {
   return {checked};
 }
 
-Scrubber::Outcome Scrubber::ScanValues(const CheckJob& job, ValueScan scan, const WorkControl& control) {
+Scrubber::Outcome Scrubber::ScanValues(const CheckJob& job,
+                                       ValueScan scan,
+                                       const WorkControl& control) {
   // Note whether an MVCC compaction is pending. If so, a corrupt record does not count as damage,
   // because the compaction may delete that record anyway. Ask before reading the records, because
   // the compaction could finish during the read.

@@ -50,8 +50,8 @@ class BatchRead {
       if (!offset) {
         return NoRecord(ref);
       }
-      if (runs_.empty() || runs_.back().segment != segment || *offset - runs_.back().end > kReadGapMax ||
-          runs_.back().bytes() >= kReadBytesMax) {
+      if (runs_.empty() || runs_.back().segment != segment ||
+          *offset - runs_.back().end > kReadGapMax || runs_.back().bytes() >= kReadBytesMax) {
         runs_.push_back({segment, *offset, 0, 0});
       }
       runs_.back().end = *offset + kRecordHeaderBytes + ref.bytes;
@@ -152,7 +152,8 @@ Status AddLiveExtents(const GarbageCollectionJob& job,
     entries.Seek(segment.first_key);
   }
   for (uint64_t found = 0; found < segment.live_bytes; entries.Next()) {
-    const std::optional<RecordRef> ref = entries.Valid() ? job.decode(entries.value()) : std::nullopt;
+    const std::optional<RecordRef> ref =
+        entries.Valid() ? job.decode(entries.value()) : std::nullopt;
     if (!ref) {
       MS_RETURN_IF_ERROR(entries.status());
       return DataLoss("store: an entry disappeared between two scans of garbage collection");
@@ -260,7 +261,9 @@ Status ValueLog::Open(uint64_t end, Index applied) {
   if (covered < end) {
     return DataLoss(fmt::format(
         "store: {} has lost the records from address {:016x} on{}", dir_.path, covered,
-        segments.empty() ? "" : ": " + segments.back()->path() + " is truncated, or the next segment is missing"));
+        segments.empty()
+            ? ""
+            : ": " + segments.back()->path() + " is truncated, or the next segment is missing"));
   }
   if (covered > end) {
     MS_RETURN_IF_ERROR(segments.back()->CutAt(end));
@@ -383,8 +386,8 @@ Buffer ValueLog::FindPending(RecordRef ref) const {
 }
 
 Status ValueLog::Read(const Segments* pinned,
-                       std::span<const RecordRef> refs,
-                       RecordVisitor visit) const {
+                      std::span<const RecordRef> refs,
+                      RecordVisitor visit) const {
   std::shared_ptr<const Segments> newest;
   // Collect the requested records that are still buffered in memory (pending_). They are at the end
   // of `refs`, and the loop below adds them to `unwritten` last to first.
@@ -458,9 +461,9 @@ void ValueLog::Seal(uint64_t bytes_min) {
 }
 
 Status ValueLog::Replace(Extent addresses,
-                          std::span<const Extent> live,
-                          Index flushed,
-                          const WorkControl& control) {
+                         std::span<const Extent> live,
+                         Index flushed,
+                         const WorkControl& control) {
   Segments old;
   {
     MutexLock lock(mu_);

@@ -74,8 +74,11 @@ class ValueLog {
   // REQUIRES: `entries` covers the key range [job.lower, job.upper).
   // REQUIRES: the store is durable up to the Raft index `flushed`, and `entries` still includes
   // every entry that was deleted after that index.
-  Status CollectGarbage(
-      const GarbageCollectionJob& job, Iterator& entries, uint64_t end, Index flushed, const WorkControl& control);
+  Status CollectGarbage(const GarbageCollectionJob& job,
+                        Iterator& entries,
+                        uint64_t end,
+                        Index flushed,
+                        const WorkControl& control);
 
  private:
   uint64_t BytesLocked() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
@@ -84,7 +87,10 @@ class ValueLog {
   Status WritePending() ABSL_EXCLUSIVE_LOCKS_REQUIRED(write_mu_);
   // Replaces the segments that cover `addresses` by one compacted segment, which holds only the
   // records in the address ranges `live`.
-  Status Replace(Extent addresses, std::span<const Extent> live, Index flushed, const WorkControl& control);
+  Status Replace(Extent addresses,
+                 std::span<const Extent> live,
+                 Index flushed,
+                 const WorkControl& control);
 
   const ValueLogDir dir_;
   const uint64_t segment_bytes_min_;

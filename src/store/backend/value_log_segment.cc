@@ -159,9 +159,9 @@ Status ValueLogSegment::Append(std::span<const NewRecord* const> records, std::s
 // offsets_. The record headers are copied unchanged, so that WriteCompacted() can verify the copy
 // against their checksums.
 Status ValueLogSegment::Copy(std::span<const std::shared_ptr<ValueLogSegment>> sources,
-                        std::span<const Extent> live,
-                        File& to,
-                        const WorkControl& control) {
+                             std::span<const Extent> live,
+                             File& to,
+                             const WorkControl& control) {
   std::string chunk;
   uint64_t written = 0;
   std::optional<ReadWindow> window(*sources.front());
@@ -199,9 +199,9 @@ Status ValueLogSegment::Copy(std::span<const std::shared_ptr<ValueLogSegment>> s
 }
 
 Status ValueLogSegment::WriteCompacted(std::span<const std::shared_ptr<ValueLogSegment>> sources,
-                        std::span<const Extent> live,
-                        Index flushed,
-                        const WorkControl& control) {
+                                       std::span<const Extent> live,
+                                       Index flushed,
+                                       const WorkControl& control) {
   MS_CHECK(compacted() && file_ == nullptr);
   addresses_.reserve(live.size());
   offsets_.reserve(live.size() + 1);

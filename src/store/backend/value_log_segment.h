@@ -74,9 +74,9 @@ class ValueLogSegment {
   // REQUIRES: each range in `live` lies within one segment of `sources`.
   // REQUIRES: as of index `flushed`, all other records in `sources` are garbage.
   Status WriteCompacted(std::span<const std::shared_ptr<ValueLogSegment>> sources,
-              std::span<const Extent> live,
-              Index flushed,
-              const WorkControl& control);
+                        std::span<const Extent> live,
+                        Index flushed,
+                        const WorkControl& control);
 
   uint64_t begin() const { return named_.begin; }
   bool compacted() const { return named_.end != 0; }

@@ -40,9 +40,9 @@ std::string StateKey(std::string_view bucket, std::string_view key) {
 }
 
 void PutBucketEntry(WriteBatch& batch,
-            std::string_view bucket,
-            std::string_view key,
-            std::string_view value) {
+                    std::string_view bucket,
+                    std::string_view key,
+                    std::string_view value) {
   batch.Put(StateKey(bucket, key), value);
 }
 
@@ -51,9 +51,9 @@ void DeleteBucketEntry(WriteBatch& batch, std::string_view bucket, std::string_v
 }
 
 Status ForEachBucketEntry(const Backend& backend,
-                  const Snapshot* snapshot,
-                  std::string_view bucket,
-                  const std::function<Status(std::string_view, std::string_view)>& visit) {
+                          const Snapshot* snapshot,
+                          std::string_view bucket,
+                          const std::function<Status(std::string_view, std::string_view)>& visit) {
   const std::string lower = StateKey(bucket, "");
   std::string upper = lower;
   upper.back() = '\1';

@@ -40,8 +40,7 @@ class Deadlines {
 
  private:
   // The timers, grouped by due time. The map key is the due time in units of kSlot.
-  absl::btree_map<int64_t, std::vector<Entry>>
-      slots_;
+  absl::btree_map<int64_t, std::vector<Entry>> slots_;
 };
 
 }  // namespace mainstay::lease

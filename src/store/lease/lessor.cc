@@ -78,7 +78,8 @@ void Lessor::Adopt(Lessor& loaded) {
 
 Status Lessor::LoadEntry(std::string_view key, std::string_view value) {
   leasepb::Lease message;
-  if (!wire::Parse(value, &message) || key != EntryKey(LeaseId(message.id())) || message.id() == 0) {
+  if (!wire::Parse(value, &message) || key != EntryKey(LeaseId(message.id())) ||
+      message.id() == 0) {
     return DataLoss("lease: malformed backend entry " + Hex(key));
   }
   Lease lease;

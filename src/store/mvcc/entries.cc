@@ -98,9 +98,9 @@ std::string_view CommonPartOfRevisionEntry(std::string_view value) {
 StatusOr<RevisionEntry> DecodeRevisionEntry(std::string_view entry_key, std::string_view value) {
   if (const std::optional<RevisionEntryId> id = ParseRevisionEntryKey(entry_key)) {
     RevisionEntry out{{},
-                    {.mod = id->revision.main,
-                     .sub = static_cast<uint32_t>(id->revision.sub),
-                     .tombstone = id->tombstone}};
+                      {.mod = id->revision.main,
+                       .sub = static_cast<uint32_t>(id->revision.sub),
+                       .tombstone = id->tombstone}};
     if (DecodeRevisionValue(value, &out)) {
       return out;
     }
@@ -113,7 +113,8 @@ std::optional<backend::RecordRef> RecordOfRevisionEntry(std::string_view value) 
   if (!DecodeRevisionValue(value, &entry)) {
     return std::nullopt;
   }
-  return backend::RecordRef{entry.version.address, entry.version.bytes, entry.record_crc, UINT32_MAX};
+  return backend::RecordRef{entry.version.address, entry.version.bytes, entry.record_crc,
+                            UINT32_MAX};
 }
 
 uint32_t AddRecord(backend::WriteBatch& batch,

@@ -49,7 +49,8 @@ Status ForEachKept(backend::Iterator& entries,
     if (count % kEntriesPerStep == 0) {
       pace.EndStep();
     }
-    MS_ASSIGN_OR_RETURN(const RevisionEntry entry, DecodeRevisionEntry(entries.key(), entries.value()));
+    MS_ASSIGN_OR_RETURN(const RevisionEntry entry,
+                        DecodeRevisionEntry(entries.key(), entries.value()));
     if (!std::binary_search(excluded.begin(), excluded.end(), entry.version.address)) {
       MS_RETURN_IF_ERROR(visit(entries.key().substr(1), entry));
     }
@@ -58,9 +59,9 @@ Status ForEachKept(backend::Iterator& entries,
 }
 
 Status HashEntries(backend::Iterator& entries,
-                const std::vector<uint64_t>& excluded,
-                const WorkControl& control,
-                uint32_t* crc) {
+                   const std::vector<uint64_t>& excluded,
+                   const WorkControl& control,
+                   uint32_t* crc) {
   return ForEachKept(entries, excluded, [&](std::string_view key, const RevisionEntry& entry) {
     *crc = Crc32cCombine(Crc32cExtend(*crc, key), entry.record_crc, entry.version.bytes);
     return control.Check();
@@ -69,8 +70,7 @@ Status HashEntries(backend::Iterator& entries,
 
 }  // namespace
 
-StatusOr<ErrorOr<ReadView::KvHash>> ReadView::HashKv(int64_t at,
-                                                     const WorkControl& control) && {
+StatusOr<ErrorOr<ReadView::KvHash>> ReadView::HashKv(int64_t at, const WorkControl& control) && {
   const int64_t compacted = published_->compact_revision;
   if (at > published_->revision) {
     return ErrorOr<KvHash>(Error::kFutureRev);
@@ -107,12 +107,12 @@ StatusOr<ReadView::KvHash> ReadView::HashKvWith(int64_t at,
   // List the versions that etcd leaves out of its hash. Of a key's versions at or below revision
   // `compacted`, etcd hashes at most one. Normally that is the version that a read at `at` sees. If
   // no key exists at `at`, it is the version that a read at `compacted` sees.
-  const std::vector<uint64_t> excluded =
-      ExcludedAddresses(published_->root, compacted,
-              [&](const KeyRecord& key) { return key.LiveAt(any_alive ? at : compacted); });
+  const std::vector<uint64_t> excluded = ExcludedAddresses(
+      published_->root, compacted,
+      [&](const KeyRecord& key) { return key.LiveAt(any_alive ? at : compacted); });
   const std::shared_ptr<const void> worker = published_->shared->workers;
-  const auto entries =
-      published_->shared->backend.NewIterator(nullptr, kRevisionEntries, RevisionEntryLowerBound(at + 1));
+  const auto entries = published_->shared->backend.NewIterator(nullptr, kRevisionEntries,
+                                                               RevisionEntryLowerBound(at + 1));
   published_ = nullptr;
   out.hash = Crc32c("key");
   MS_RETURN_IF_ERROR(HashEntries(*entries, excluded, control, &out.hash));
@@ -142,14 +142,15 @@ StatusOr<RevisionSnapshot> RevisionSnapshot::Open(
   RevisionSnapshot out(*view.published_);
   view = {};
   uint64_t end = 0;
-  MS_RETURN_IF_ERROR(ForEachKept(
-      *out.Scan(kRevisionEntries), out.excluded_, [&](std::string_view key, const RevisionEntry& kept) {
-        if (kept.version.address - end >= kJumpBytesMin) {
-          out.jumps_[end] = RevisionEntryKey(kept.version.revision(), kept.version.tombstone);
-        }
-        end = kept.version.ref().end();
-        return visit(key, kept.version.bytes);
-      }));
+  MS_RETURN_IF_ERROR(ForEachKept(*out.Scan(kRevisionEntries), out.excluded_,
+                                 [&](std::string_view key, const RevisionEntry& kept) {
+                                   if (kept.version.address - end >= kJumpBytesMin) {
+                                     out.jumps_[end] = RevisionEntryKey(kept.version.revision(),
+                                                                        kept.version.tombstone);
+                                   }
+                                   end = kept.version.ref().end();
+                                   return visit(key, kept.version.bytes);
+                                 }));
   return out;
 }
 
@@ -162,7 +163,8 @@ StatusOr<bool> RevisionSnapshot::Read(
   std::vector<std::string> keys;
   for (size_t bytes = 0; bytes < bytes_min && entries_->Valid(); refs.clear()) {
     while (bytes < bytes_min && refs.size() < kEntriesPerStep && entries_->Valid()) {
-      MS_ASSIGN_OR_RETURN(const RevisionEntry next, DecodeRevisionEntry(entries_->key(), entries_->value()));
+      MS_ASSIGN_OR_RETURN(const RevisionEntry next,
+                          DecodeRevisionEntry(entries_->key(), entries_->value()));
       if (!std::binary_search(excluded_.begin(), excluded_.end(), next.version.address)) {
         refs.push_back(next.version.ref());
         keys.emplace_back(entries_->key().substr(1));
@@ -218,7 +220,8 @@ StatusOr<uint32_t> ReadView::HashAll(const WorkControl& control) && {
     MS_RETURN_IF_ERROR(bucket(name));
   }
   crc = Crc32cExtend(crc, "key");
-  MS_RETURN_IF_ERROR(HashEntries(*snapshot.Scan(kRevisionEntries), snapshot.excluded_, control, &crc));
+  MS_RETURN_IF_ERROR(
+      HashEntries(*snapshot.Scan(kRevisionEntries), snapshot.excluded_, control, &crc));
   for (const std::string_view name : kAfter) {
     MS_RETURN_IF_ERROR(bucket(name));
   }

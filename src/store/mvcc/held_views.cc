@@ -81,8 +81,8 @@ StatusOr<std::shared_ptr<const PublishedState>> HeldViews::Resume(
     hold->resumed = out;
     out->hold = hold;
     out->index_is_newer = hold->state == nullptr;
-    out->next = out->index_is_newer ? newest_.lock()
-                                    : std::const_pointer_cast<PublishedState>(hold->state);
+    out->next =
+        out->index_is_newer ? newest_.lock() : std::const_pointer_cast<PublishedState>(hold->state);
   }
   MS_CHECK_MSG(out->next != nullptr, "a held view was used after its store was closed");
   out->shared = hold->shared;
@@ -137,7 +137,8 @@ size_t HeldViews::RevokeBelow(int64_t revision) {
 }
 
 HeldView ReadView::Hold(int64_t oldest_needed) const {
-  return HeldView(published_->shared->held_views.Add(published_, oldest_needed, /*keep_state=*/true));
+  return HeldView(
+      published_->shared->held_views.Add(published_, oldest_needed, /*keep_state=*/true));
 }
 
 StatusOr<ReadView> HeldView::Resume() const {

@@ -17,8 +17,8 @@
 
 #include "base/common/status.h"
 #include "base/env/file_system.h"
-#include "store/mvcc/tree.h"
 #include "store/mvcc/published_state.h"
+#include "store/mvcc/tree.h"
 
 namespace mainstay::mvcc {
 

@@ -26,8 +26,8 @@ struct KeyVersion {
   int64_t version = 0;
   int64_t lease = 0;
   uint64_t address = 0;  // Value log address of the encoded key-value. It is below 2^56.
-  uint32_t sub = 0;  // Sub-revision within the transaction.
-  uint32_t bytes = 0;  // Size of the encoded key-value.
+  uint32_t sub = 0;      // Sub-revision within the transaction.
+  uint32_t bytes = 0;    // Size of the encoded key-value.
   bool tombstone = false;
   // The low 16 bits of the encoded key-value's CRC-32C, for verifying reads from the value log. To
   // save memory, the index does not keep the full checksum, which is in the backend.

@@ -115,7 +115,8 @@ struct RevisionEntryBatch {
   Status Read(backend::Iterator& from) {
     entries.clear();
     keys.clear();
-    for (; from.Valid() && entries.size() < kEntriesMax && keys.size() < kKeyBytesMax; from.Next()) {
+    for (; from.Valid() && entries.size() < kEntriesMax && keys.size() < kKeyBytesMax;
+         from.Next()) {
       MS_ASSIGN_OR_RETURN(const RevisionEntry entry, DecodeRevisionEntry(from.key(), from.value()));
       entries.emplace_back(entry.version, entry.user_key.size());
       keys += entry.user_key;
@@ -165,7 +166,8 @@ Status Store::WriteIndexCheckpoint(const WorkControl& control) const {
 }
 
 Status Store::Impl::UseIndexCheckpoint(CheckpointPosition* from) {
-  MS_ASSIGN_OR_RETURN(const LoadedIndex loaded, ReadOwnCheckpoint(backend, options.index_checkpoint));
+  MS_ASSIGN_OR_RETURN(const LoadedIndex loaded,
+                      ReadOwnCheckpoint(backend, options.index_checkpoint));
   const CheckpointPosition& position = loaded.position;
   if (position.records_end > totals.next_address || position.removals_from < first_removal ||
       position.removals_to > totals.next_removal) {
@@ -205,7 +207,8 @@ Status Store::Impl::ReplayRemovals(uint64_t from) {
 // versions from the backend takes about as long as inserting them. So a second thread reads the
 // next batch while this thread inserts the current one.
 Status Store::Impl::ReplayRevisions(const CheckpointPosition& from) {
-  const auto entries = backend.NewIterator(nullptr, RevisionEntryLowerBound(from.revision), kRevisionEntriesEnd);
+  const auto entries =
+      backend.NewIterator(nullptr, RevisionEntryLowerBound(from.revision), kRevisionEntriesEnd);
   RevisionEntryBatch batch, next;
   MS_RETURN_IF_ERROR(batch.Read(*entries));
   for (; !batch.entries.empty(); std::swap(batch, next)) {
@@ -269,14 +272,16 @@ Status CheckStoreFormat(const backend::Backend& backend) {
 Status UnreleasedFormatError() {
   return FailedPrecondition(
       "the data directory has format 1 or 2, which was never released and is not supported; start "
-      "the development build that wrote the directory, run `mainstayctl snapshot save`, and restore "
+      "the development build that wrote the directory, run `mainstayctl snapshot save`, and "
+      "restore "
       "that snapshot into a new --data-dir with `mainstayutl snapshot restore`");
 }
 
 StatusOr<std::unique_ptr<Store>> Store::Open(backend::Backend& backend, Options options) {
   MS_RETURN_IF_ERROR(CheckStoreFormat(backend));
   auto impl = std::make_unique<Impl>(backend, options);
-  MS_ASSIGN_OR_RETURN(impl->compact_revision, ReadCompactionRevision(backend, "scheduledCompactRev"));
+  MS_ASSIGN_OR_RETURN(impl->compact_revision,
+                      ReadCompactionRevision(backend, "scheduledCompactRev"));
   MS_ASSIGN_OR_RETURN(impl->finished, ReadCompactionRevision(backend, "finishedCompactRev"));
   impl->compact_revision = std::max(impl->compact_revision, impl->finished);
   // Initialize the store's revision to the compaction revision. LoadIndex() raises it if the
@@ -290,8 +295,8 @@ StatusOr<std::unique_ptr<Store>> Store::Open(backend::Backend& backend, Options 
       return CompactionPending(backend, entry);
     };
     checks = std::thread([&, pending] {
-      checked = backend.CheckFiles({kRevisionEntries, kRevisionEntriesEnd, RecordOfRevisionEntry, pending,
-                                    options.check_files_synchronously});
+      checked = backend.CheckFiles({kRevisionEntries, kRevisionEntriesEnd, RecordOfRevisionEntry,
+                                    pending, options.check_files_synchronously});
     });
   }
   const Status loaded = impl->LoadIndex();

@@ -208,9 +208,7 @@ class ReadView {
   // REQUIRES: CheckRevision(at) == kOk.
   // REQUIRES: no compaction beyond `compacted` has started to delete entries. To ensure this,
   // obtain a DelayRemoval() token before any such compaction.
-  StatusOr<KvHash> HashKvWith(int64_t at,
-                              int64_t compacted,
-                              const WorkControl& control = {}) &&;
+  StatusOr<KvHash> HashKvWith(int64_t at, int64_t compacted, const WorkControl& control = {}) &&;
   // Computes the hash of the Maintenance.Hash RPC, which covers all ten of etcd's buckets.
   // Threading and cancellation are the same as for HashKv(). Fails if the scan is canceled or the
   // backend cannot be read.
@@ -233,7 +231,8 @@ class ReadView {
   friend class HeldView;
   friend class RangeCursor;
   friend class RevisionSnapshot;
-  explicit ReadView(std::shared_ptr<const PublishedState> version) : published_(std::move(version)) {}
+  explicit ReadView(std::shared_ptr<const PublishedState> version)
+      : published_(std::move(version)) {}
   std::shared_ptr<const PublishedState> published_;
 };
 
@@ -249,8 +248,8 @@ class RevisionSnapshot {
   // visit(key, size) for each version, without reading any value. `key` is the version's key in
   // etcd's "key" bucket, and `size` is the size of its encoded key-value. Fails with the first
   // error from `visit` or the backend.
-  static StatusOr<RevisionSnapshot> Open(ReadView view,
-                                         const std::function<Status(std::string_view, size_t)>& visit);
+  static StatusOr<RevisionSnapshot> Open(
+      ReadView view, const std::function<Status(std::string_view, size_t)>& visit);
   // Reads the next chunk of versions, and calls visit(key, value) for each. The key and value are
   // as in etcd's "key" bucket. A chunk ends once its values total at least `bytes_min` bytes.
   // Returns true if more versions may follow, and false at the end. Fails with the first error from

@@ -7,10 +7,10 @@
 #include <utility>
 #include <vector>
 
-#include "store/mvcc/index_checkpoint.h"
 #include "store/mvcc/entries.h"
-#include "store/mvcc/store.h"
+#include "store/mvcc/index_checkpoint.h"
 #include "store/mvcc/published_state.h"
+#include "store/mvcc/store.h"
 
 namespace mainstay::mvcc {
 

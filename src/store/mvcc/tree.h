@@ -70,7 +70,7 @@ constexpr int kTreeDepthMax = 16;
 // The result of searching the tree for a key: the key's KeyRecord, and the path from the root to
 // the key's slot in a leaf.
 struct Position {
-  const KeyRecord* record = nullptr;  // Null if the key is not in the tree.
+  const KeyRecord* record = nullptr;          // Null if the key is not in the tree.
   std::array<uint8_t, kTreeDepthMax> path{};  // The child or slot index at each level.
   // The tree's edit counter at the time of the search. The Position becomes stale when the tree is
   // edited again.

@@ -164,8 +164,8 @@ StatusOr<ErrorOr<ReadView::History>> ReadView::ReadHistory(
   History out;
   const Shared& shared = *published_->shared;
   to = std::min(to, published_->revision);
-  const auto scan =
-      shared.backend.NewIterator(nullptr, RevisionEntryLowerBound(from), RevisionEntryLowerBound(to + 1));
+  const auto scan = shared.backend.NewIterator(nullptr, RevisionEntryLowerBound(from),
+                                               RevisionEntryLowerBound(to + 1));
   size_t bytes = 0;
   for (; scan->Valid(); scan->Next()) {
     MS_ASSIGN_OR_RETURN(const RevisionEntry entry, DecodeRevisionEntry(scan->key(), scan->value()));

@@ -88,7 +88,7 @@ class BoltWriter {
   std::string data_;
   size_t leaf_bytes_ = 16;
   std::string first_key_, last_key_;
-  std::vector<Level> levels_;  // The current bucket's branch levels, lowest first.
+  std::vector<Level> levels_;    // The current bucket's branch levels, lowest first.
   std::vector<Bucket> buckets_;  // The finished buckets, which Finish() lists in the root bucket.
 };
 

@@ -44,7 +44,10 @@ class SnapshotStream : public ByteStream {
   // Creates a stream that returns the bytes of `head`, followed by the encoded `content`.
   // `measured` is the layout or size that Measure() has computed in advance. The stream fails if
   // the encoded output does not match `measured`.
-  SnapshotStream(std::shared_ptr<SnapshotContent> content, Measured measured, uint64_t size, std::string head)
+  SnapshotStream(std::shared_ptr<SnapshotContent> content,
+                 Measured measured,
+                 uint64_t size,
+                 std::string head)
       : content_(std::move(content)),
         measured_(measured),
         size_(size),
@@ -86,12 +89,12 @@ class SnapshotStream : public ByteStream {
     if (!std::exchange(in_keys_, true)) {
       writer_.BeginBucket(name);
     }
-    MS_ASSIGN_OR_RETURN(const bool more,
-                        content_->revisions->Read(
-                            kExportChunkBytes, [this](std::string_view key, std::string_view record) {
-                              writer_.Add(key, record);
-                              return absl::OkStatus();
-                            }));
+    MS_ASSIGN_OR_RETURN(const bool more, content_->revisions->Read(
+                                             kExportChunkBytes,
+                                             [this](std::string_view key, std::string_view record) {
+                                               writer_.Add(key, record);
+                                               return absl::OkStatus();
+                                             }));
     if (!more) {
       writer_.EndBucket();
       ++bucket_;
@@ -106,7 +109,7 @@ class SnapshotStream : public ByteStream {
   std::string ready_;
   size_t taken_ = 0;
   Writer writer_;
-  size_t bucket_ = 0;  // Index in kBuckets of the bucket to encode next.
+  size_t bucket_ = 0;     // Index in kBuckets of the bucket to encode next.
   bool in_keys_ = false;  // True once encoding has reached the bucket named "key".
   bool complete_ = false;
 };
@@ -116,9 +119,10 @@ class SnapshotStream : public ByteStream {
 // layout. This function computes these values by encoding the snapshot once without producing
 // output.
 StatusOr<SnapshotStreams> Measure(mvcc::ReadView view,
-                             BucketEntries side,
-                             const WorkControl& control) {
-  const auto content = std::make_shared<SnapshotContent>(SnapshotContent{std::move(side), std::nullopt});
+                                  BucketEntries side,
+                                  const WorkControl& control) {
+  const auto content =
+      std::make_shared<SnapshotContent>(SnapshotContent{std::move(side), std::nullopt});
   BoltWriter pages;
   EntryStreamWriter entries;
   const auto add = [&](std::string_view key, size_t bytes) {
@@ -141,16 +145,17 @@ StatusOr<SnapshotStreams> Measure(mvcc::ReadView view,
   }
   const BoltWriter::Layout layout = pages.Finish();
   const uint64_t bytes = entries.Finish();
-  return SnapshotStreams{std::make_unique<SnapshotStream<BoltWriter>>(content, layout, layout.bytes(),
-                                                        BoltWriter::MetaPages(layout)),
-                    std::make_unique<SnapshotStream<EntryStreamWriter>>(content, bytes, bytes, "")};
+  return SnapshotStreams{
+      std::make_unique<SnapshotStream<BoltWriter>>(content, layout, layout.bytes(),
+                                                   BoltWriter::MetaPages(layout)),
+      std::make_unique<SnapshotStream<EntryStreamWriter>>(content, bytes, bytes, "")};
 }
 
 }  // namespace
 
 StatusOr<SnapshotStreams> OpenSnapshotStreams(mvcc::ReadView view,
-                                    BucketEntries entries,
-                                    const WorkControl& control) {
+                                              BucketEntries entries,
+                                              const WorkControl& control) {
   std::map<std::string, std::string>& meta = entries["meta"];
   // Record the last compaction as finished, even if this store is still deleting the compacted
   // revisions. The snapshot contains none of those revisions, so its reader has nothing left to
@@ -167,17 +172,19 @@ StatusOr<SnapshotStreams> OpenSnapshotStreams(mvcc::ReadView view,
 }
 
 StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(mvcc::ReadView view,
-                                                BucketEntries entries,
-                                                const WorkControl& control) {
-  MS_ASSIGN_OR_RETURN(SnapshotStreams forms, OpenSnapshotStreams(std::move(view), std::move(entries), control));
+                                                   BucketEntries entries,
+                                                   const WorkControl& control) {
+  MS_ASSIGN_OR_RETURN(SnapshotStreams forms,
+                      OpenSnapshotStreams(std::move(view), std::move(entries), control));
   return std::move(forms.database);
 }
 
 Status ExportSnapshotFile(const mvcc::ReadView& view,
-                   BucketEntries entries,
-                   FileSystem& files,
-                   const std::string& path) {
-  MS_ASSIGN_OR_RETURN(const std::unique_ptr<ByteStream> snapshot, OpenSnapshot(view, std::move(entries)));
+                          BucketEntries entries,
+                          FileSystem& files,
+                          const std::string& path) {
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<ByteStream> snapshot,
+                      OpenSnapshot(view, std::move(entries)));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kCreate));
   std::string chunk;
   for (uint64_t at = 0; at < snapshot->size(); at += chunk.size()) {

@@ -31,26 +31,27 @@ using BucketEntries = std::map<std::string, std::map<std::string, std::string>, 
 // A bbolt file states its size and root page at the very beginning. To compute them, this function
 // scans all revisions before it returns, without reading their values. `control` can cancel the
 // scan.
-StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(
-    mvcc::ReadView view, BucketEntries entries, const WorkControl& control = {});
+StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(mvcc::ReadView view,
+                                                   BucketEntries entries,
+                                                   const WorkControl& control = {});
 
 // The same snapshot in two formats: bbolt and Mainstay's own streaming format. This is for a sender
 // that does not know yet which format the receiver wants. The two streams share state, so only one
 // of them may be read.
 struct SnapshotStreams {
   std::unique_ptr<ByteStream> database;  // The bbolt database.
-  std::unique_ptr<ByteStream> entries;  // Mainstay's member-to-member format (entry_stream.h).
+  std::unique_ptr<ByteStream> entries;   // Mainstay's member-to-member format (entry_stream.h).
 };
 // Like OpenSnapshot(), but offers the snapshot both in bbolt format and in Mainstay's own streaming
 // format (entry_stream.h).
 StatusOr<SnapshotStreams> OpenSnapshotStreams(mvcc::ReadView view,
-                                    BucketEntries entries,
-                                    const WorkControl& control);
+                                              BucketEntries entries,
+                                              const WorkControl& control);
 
 // Writes the snapshot's bbolt database to a new file at `path`. Does not sync the file.
 Status ExportSnapshotFile(const mvcc::ReadView& view,
-                   BucketEntries entries,
-                   FileSystem& files,
-                   const std::string& path);
+                          BucketEntries entries,
+                          FileSystem& files,
+                          const std::string& path);
 
 }  // namespace mainstay::snapshot

@@ -11,8 +11,8 @@
 #include "base/common/crc32c.h"
 #include "base/common/semver.h"
 #include "base/env/spooled_file.h"
-#include "store/mvcc/request.h"
 #include "store/mvcc/entries.h"
+#include "store/mvcc/request.h"
 #include "store/snapshot/bolt_reader.h"
 #include "store/snapshot/buckets.h"
 #include "store/snapshot/entry_stream.h"
@@ -54,8 +54,7 @@ class Importer {
       MS_RETURN_IF_ERROR(ImportRecord(key, value));
     } else if (!IsBucket(bucket)) {
       return FailedPrecondition(fmt::format(
-          "snapshot: bucket \"{}\" is unknown to this version, so its data would be lost",
-          bucket));
+          "snapshot: bucket \"{}\" is unknown to this version, so its data would be lost", bucket));
     } else if (bucket == "meta") {
       MS_RETURN_IF_ERROR(ImportMeta(key, value));
     } else if (bucket == "cluster" && key == "clusterVersion" && IsNewer(value)) {
@@ -246,23 +245,23 @@ class SpooledImport : public StreamingImport {
 }  // namespace
 
 StatusOr<std::unique_ptr<StreamingImport>> BeginEntryStreamImport(backend::Backend& to,
-                                                        ImportOptions options) {
+                                                                  ImportOptions options) {
   MS_RETURN_IF_ERROR(RequireEmpty(to));
   return std::make_unique<EntryStreamImport>(to, std::move(options));
 }
 
 StatusOr<std::unique_ptr<StreamingImport>> BeginSpooledImport(FileSystem& files,
-                                                            const std::string& spool,
-                                                            backend::Backend& to,
-                                                            ImportOptions options) {
+                                                              const std::string& spool,
+                                                              backend::Backend& to,
+                                                              ImportOptions options) {
   MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, files.Open(spool, OpenMode::kCreate));
   return std::make_unique<SpooledImport>(files, std::move(file), to, std::move(options));
 }
 
 StatusOr<Imported> ImportSnapshotFile(FileSystem& files,
-                               const std::string& path,
-                               backend::Backend& to,
-                               const ImportOptions& options) {
+                                      const std::string& path,
+                                      backend::Backend& to,
+                                      const ImportOptions& options) {
   MS_RETURN_IF_ERROR(RequireEmpty(to));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kRead));
   MS_RETURN_IF_ERROR(CheckDigest(*file, options.digest));

@@ -79,9 +79,9 @@ struct Imported {
 
 // Imports the snapshot file at `path` into the empty backend `to`.
 StatusOr<Imported> ImportSnapshotFile(FileSystem& files,
-                               const std::string& path,
-                               backend::Backend& to,
-                               const ImportOptions& options);
+                                      const std::string& path,
+                                      backend::Backend& to,
+                                      const ImportOptions& options);
 
 // Imports a snapshot that arrives in chunks. The object must not be used after an error.
 class StreamingImport {
@@ -97,13 +97,13 @@ class StreamingImport {
 // is written last, after the checksum has been verified. No member starts from a store without that
 // index, so a partial import is never used.
 StatusOr<std::unique_ptr<StreamingImport>> BeginEntryStreamImport(backend::Backend& to,
-                                                        ImportOptions options);
+                                                                  ImportOptions options);
 // Starts importing a snapshot in bbolt format. A bbolt database cannot be read sequentially, so the
 // chunks are first collected in a new temporary file at `spool`. Finish() then imports that file.
 // Destroying the returned object deletes the file.
 StatusOr<std::unique_ptr<StreamingImport>> BeginSpooledImport(FileSystem& files,
-                                                            const std::string& spool,
-                                                            backend::Backend& to,
-                                                            ImportOptions options);
+                                                              const std::string& spool,
+                                                              backend::Backend& to,
+                                                              ImportOptions options);
 
 }  // namespace mainstay::snapshot

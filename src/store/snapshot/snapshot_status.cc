@@ -49,7 +49,7 @@ StatusOr<std::string_view> UserKey(std::string_view record) {
 struct Newest {
   // The newest version of each key at or below the requested revision.
   std::map<std::string, RevisionKey, std::less<>> entries;
-  int64_t revision = 0;  // The snapshot's current revision.
+  int64_t revision = 0;    // The snapshot's current revision.
   int64_t compacted = -1;  // The snapshot's compacted revision, or -1 if there is none.
 };
 
@@ -111,7 +111,9 @@ StatusOr<SnapshotFileStatus> ReadSnapshotFileStatus(FileSystem& files, const std
   return out;
 }
 
-StatusOr<SnapshotFileHash> ReadSnapshotFileHash(FileSystem& files, const std::string& path, int64_t revision) {
+StatusOr<SnapshotFileHash> ReadSnapshotFileHash(FileSystem& files,
+                                                const std::string& path,
+                                                int64_t revision) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kRead));
   MS_ASSIGN_OR_RETURN(BoltReader reader, BoltReader::Open(*file));
   MS_ASSIGN_OR_RETURN(const Newest newest, FindNewest(reader, revision));
@@ -142,8 +144,8 @@ StatusOr<SnapshotFileHash> ReadSnapshotFileHash(FileSystem& files, const std::st
           // This entry is at or below the compacted revision. Like etcd's HashKV, include it only
           // if it is still the live version of its key at the requested revision.
           const auto entry = newest.entries.find(user_key);
-          if (entry == newest.entries.end() || entry->second.tombstone || entry->second.main != id.main ||
-              entry->second.sub != id.sub) {
+          if (entry == newest.entries.end() || entry->second.tombstone ||
+              entry->second.main != id.main || entry->second.sub != id.sub) {
             return absl::OkStatus();
           }
         }

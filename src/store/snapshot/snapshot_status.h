@@ -16,8 +16,8 @@
 namespace mainstay::snapshot {
 
 struct SnapshotFileStatus {
-  uint32_t hash = 0;  // CRC-32C of all bucket names, keys and values.
-  int64_t revision = 0;  // Revision of the newest key-value.
+  uint32_t hash = 0;       // CRC-32C of all bucket names, keys and values.
+  int64_t revision = 0;    // Revision of the newest key-value.
   int64_t total_keys = 0;  // Number of keys that exist at `revision`.
   int64_t total_bytes = 0;
   std::string version;  // The storage version. Empty for a snapshot from etcd before 3.6.
@@ -33,6 +33,8 @@ struct SnapshotFileHash {
 };
 // Computes the same hash as etcd's HashKV at `revision`, or at the newest revision if `revision` is
 // 0. Returns InvalidArgument with etcd's error text if the revision is compacted or in the future.
-StatusOr<SnapshotFileHash> ReadSnapshotFileHash(FileSystem& files, const std::string& path, int64_t revision);
+StatusOr<SnapshotFileHash> ReadSnapshotFileHash(FileSystem& files,
+                                                const std::string& path,
+                                                int64_t revision);
 
 }  // namespace mainstay::snapshot

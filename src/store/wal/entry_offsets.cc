@@ -22,8 +22,9 @@ void EntryOffsets::Record(Index index, uint64_t offset, uint32_t crc) {
   }
   last_ = index;
   const uint64_t sequence = segments_.back().sequence;
-  const bool continues_run = follows && !run_starts_.empty() && run_starts_.back().sequence == sequence &&
-                       offset - run_starts_.back().offset < kRunBytes;
+  const bool continues_run = follows && !run_starts_.empty() &&
+                             run_starts_.back().sequence == sequence &&
+                             offset - run_starts_.back().offset < kRunBytes;
   if (!continues_run) {
     // run_starts_ must stay sorted by Raft index, because Find() uses binary search.
     MS_CHECK(run_starts_.empty() || run_starts_.back().first < index);
@@ -53,15 +54,16 @@ std::optional<EntryOffsets::Run> EntryOffsets::Find(Index index) const {
   if (index > last_) {
     return std::nullopt;
   }
-  const auto after = std::upper_bound(run_starts_.begin(), run_starts_.end(), index,
-                                      [](Index i, const RunStart& start) { return i < start.first; });
+  const auto after =
+      std::upper_bound(run_starts_.begin(), run_starts_.end(), index,
+                       [](Index i, const RunStart& start) { return i < start.first; });
   if (after == run_starts_.begin()) {
     return std::nullopt;
   }
   const RunStart& start = *std::prev(after);
-  const auto segment = std::find_if(segments_.begin(), segments_.end(), [&](const Segment& candidate) {
-    return candidate.sequence == start.sequence;
-  });
+  const auto segment =
+      std::find_if(segments_.begin(), segments_.end(),
+                   [&](const Segment& candidate) { return candidate.sequence == start.sequence; });
   if (segment == segments_.end()) {
     return std::nullopt;
   }

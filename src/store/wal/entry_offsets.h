@@ -28,8 +28,8 @@ class EntryOffsets {
   // The entries [first, end), which can be read sequentially from one position in a segment.
   struct Run {
     std::string segment;  // File name of the segment.
-    uint64_t offset;  // File offset of the WAL record that holds the entry `first`.
-    uint32_t crc;  // The WAL's running checksum at `offset`.
+    uint64_t offset;      // File offset of the WAL record that holds the entry `first`.
+    uint32_t crc;         // The WAL's running checksum at `offset`.
     Index first;
     Index end;
   };

@@ -33,7 +33,7 @@ class FrameReader {
   const File& file_;
   uint32_t* const crc_;
   uint64_t base_;  // File offset at which bytes_ starts. It is a multiple of the sector size.
-  uint64_t at_;  // Position of the next frame within bytes_.
+  uint64_t at_;    // Position of the next frame within bytes_.
   std::string bytes_;
   bool at_end_ = false;
 };

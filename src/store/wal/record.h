@@ -32,7 +32,7 @@ struct FrameView {
 
 enum class FrameResult {
   kFrame,  // A valid frame.
-  kEnd,  // The frame's 8-byte length field is zero, so the written data ends here.
+  kEnd,    // The frame's 8-byte length field is zero, so the written data ends here.
   // The frame was only partly written: the file ends inside it, or one of its sectors is all zeros.
   kTorn,
   kBad,  // The frame was written completely, but is corrupt.

@@ -380,7 +380,7 @@ class Recovery {
       return absl::OkStatus();
     }
     return Corruption(end_ > 0 ? "walpb: crc mismatch"
-                         : "the checksum does not continue from the end of " + previous_end_);
+                               : "the checksum does not continue from the end of " + previous_end_);
   }
 
   // Decides whether `end_` is the legitimate end of the segment's records. `result` tells why
@@ -393,7 +393,8 @@ class Recovery {
       return Corruption("walpb: crc mismatch");
     }
     if (end_ < synced) {
-      return Corruption(fmt::format("records are missing; the file was synced up to offset {}", synced));
+      return Corruption(
+          fmt::format("records are missing; the file was synced up to offset {}", synced));
     }
     if (end_ == 0 || !replay_.has_metadata()) {
       return Corruption("the head of the segment is missing");

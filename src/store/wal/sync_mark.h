@@ -39,8 +39,8 @@ struct Metadata {
 struct SyncMark {
   Metadata metadata;
   uint64_t sequence = 0;  // Sequence number of the segment.
-  Index first;  // The Raft index in the segment's file name.
-  uint64_t offset = 0;  // Offset in the segment. Everything before it is durable.
+  Index first;            // The Raft index in the segment's file name.
+  uint64_t offset = 0;    // Offset in the segment. Everything before it is durable.
   // The expected state of the WAL at `offset`: the running checksum, the last entry index, and the
   // hard state's term. Recovery reports corruption if replaying the WAL up to `offset` gives
   // different values.

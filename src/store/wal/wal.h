@@ -182,12 +182,12 @@ class Writer {
   // The open file log.synced, which records how far the WAL has been synced. Null if
   // LogOptions::marks_dir is empty.
   std::unique_ptr<File> mark_file_;
-  bool zeroed_ = false;  // True if the current segment was filled with zeros in advance.
-  uint64_t offset_ = 0;  // End of the data written to the current segment.
-  uint64_t synced_to_ = 0;  // End of the durable data in the current segment.
+  bool zeroed_ = false;        // True if the current segment was filled with zeros in advance.
+  uint64_t offset_ = 0;        // End of the data written to the current segment.
+  uint64_t synced_to_ = 0;     // End of the durable data in the current segment.
   uint64_t synced_bytes_ = 0;  // Total bytes that this Writer has synced.
-  uint64_t sync_bytes_ = 0;  // Moving average of the bytes per sync.
-  std::string pending_;  // Encoded frames that are not written yet.
+  uint64_t sync_bytes_ = 0;    // Moving average of the bytes per sync.
+  std::string pending_;        // Encoded frames that are not written yet.
   std::string scratch_;
   std::string cold_segment_;
   uint32_t crc_ = 0;

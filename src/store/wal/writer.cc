@@ -157,8 +157,8 @@ Status Writer::Start(uint64_t sequence, Index first) {
   MS_RETURN_IF_ERROR(file->DataSync());
   const std::string name = SegmentName(sequence, first);
   if (fs_.Exists(dir_ + "/" + name)) {
-    return FailedPrecondition(
-        fmt::format("wal: {}/{} exists already; does another member use this directory?", dir_, name));
+    return FailedPrecondition(fmt::format(
+        "wal: {}/{} exists already; does another member use this directory?", dir_, name));
   }
   MS_RETURN_IF_ERROR(fs_.Rename(file->path(), dir_ + "/" + name));
   if (!MS_FAULT(kSkipDirSync)) {

@@ -42,7 +42,7 @@ Buffer EncodeHead(const ResponseHead& head, BufferArena* arena);
 // reference.
 struct EventRef {
   const LoggedBatch* batch = nullptr;
-  uint32_t event = 0;  // Index into batch->events().
+  uint32_t event = 0;         // Index into batch->events().
   bool omit_prev_kv = false;  // If true, prev_kv is left out even if the watcher requested it.
   const mvcc::Event& operator*() const { return batch->events()[event]; }
   friend bool operator==(const EventRef&, const EventRef&) = default;

@@ -26,7 +26,7 @@ struct Watcher {
   enum class State : uint8_t {
     // The watcher receives new events as they are published. It skips revisions below `cursor`.
     kSynced,
-    kUnsynced,  // The watcher has fallen behind, and must catch up starting at revision `cursor`.
+    kUnsynced,   // The watcher has fallen behind, and must catch up starting at revision `cursor`.
     kCompacted,  // The watcher was canceled because of a compaction. Its watch ID remains in use.
   };
   Stream* stream = nullptr;

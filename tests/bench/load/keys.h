@@ -34,8 +34,7 @@ class KeyOrder {
 
  private:
   // This is YCSB's skew. With 10,000 keys, the most popular key gets a tenth of the requests.
-  static constexpr double kSkew =
-      0.99;
+  static constexpr double kSkew = 0.99;
 
   // Returns a Zipf-distributed rank, where 0 is the most popular. The method is from Gray et al.,
   // "Quickly Generating Billion-Record Synthetic Databases".

@@ -156,8 +156,7 @@ Request Requests::Range(const std::string& from, int64_t limit, bool count_only)
 
 std::vector<Request> Requests::ListRevisions() const {
   // List in pages, because one large response would inflate the server's measured memory.
-  constexpr int64_t kPage =
-      10000;
+  constexpr int64_t kPage = 10000;
   std::vector<Request> pages;
   for (int64_t from = 0; from < static_cast<int64_t>(revisions_.size()); from += kPage) {
     std::string out;

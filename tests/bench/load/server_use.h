@@ -11,7 +11,7 @@
 namespace mainstay::bench {
 
 struct ServerUse {
-  double cpu_us = 0;  // User plus system CPU time of the server that the clients use.
+  double cpu_us = 0;          // User plus system CPU time of the server that the clients use.
   double cluster_cpu_us = 0;  // CPU time of all measured server processes together.
   uint64_t disk_bytes = 0;
   uint64_t rss_kb = 0;
@@ -36,8 +36,8 @@ class ServerProbe {
   ServerUse before_;
   pid_t perf_ = 0;
   int control_ = -1;  // The pipe that carries commands to perf.
-  int acks_ = -1;  // The pipe that carries perf's acknowledgments.
-  int output_ = -1;  // The pipe that carries perf's output.
+  int acks_ = -1;     // The pipe that carries perf's acknowledgments.
+  int output_ = -1;   // The pipe that carries perf's output.
 };
 
 }  // namespace mainstay::bench

@@ -76,7 +76,7 @@ void Watchers::TimeEvent(std::string_view event) {
       if (kv.field() == kKvValue && kv.bytes().size() >= sizeof(uint64_t)) {
         const Clock::duration put(LoadLE<uint64_t>(kv.bytes().data()));
         event_latency_.Record(static_cast<uint64_t>((Clock::now().time_since_epoch() - put) /
-                                               std::chrono::microseconds(1)));
+                                                    std::chrono::microseconds(1)));
       }
     }
   }

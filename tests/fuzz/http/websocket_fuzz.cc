@@ -24,7 +24,8 @@ std::string Read(std::string_view bytes, size_t chunk) {
            },
        .on_ping = [&](std::string_view p) { transcript += "p" + std::string(p); },
        .on_close = [&](std::string_view c) { transcript += "c" + std::string(c); },
-       .on_error = [&](CloseCode why) { transcript += "e" + std::to_string(static_cast<int>(why)); }});
+       .on_error =
+           [&](CloseCode why) { transcript += "e" + std::to_string(static_cast<int>(why)); }});
   while (!bytes.empty()) {
     reader.Add(bytes.substr(0, chunk));
     bytes.remove_prefix(std::min(chunk, bytes.size()));

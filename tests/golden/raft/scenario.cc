@@ -345,7 +345,7 @@ void Scenario::Propose(const Command& command) {
   const ProposeResult result = At(command).member->core().Propose(std::move(proposals));
   if (result.outcome != ProposeOutcome::kAccepted) {
     Print(fmt::format("{} proposal: {}", command.words[0],
-                    kOutcomes[static_cast<size_t>(result.outcome)]));
+                      kOutcomes[static_cast<size_t>(result.outcome)]));
   }
 }
 
@@ -473,19 +473,19 @@ void Scenario::ApplyOne(uint64_t id, Node* node) {
   node->member->ApplyOne();
   for (const Entry& entry : std::exchange(node->member->applied, {})) {
     Print(fmt::format("{} applies {}{}", id, Describe(entry),
-                    entry.is_conf_change() ? ": " + Describe(node->member->store().conf) : ""));
+                      entry.is_conf_change() ? ": " + Describe(node->member->store().conf) : ""));
   }
 }
 
 void Scenario::ShowStatus(TestMember* member) {
   const CoreStatus s = member->core().GetStatus();
   Print(fmt::format("{} {} term={} leader={} last={} commit={} applied={} persisted={} {}",
-                  s.id.value(), RoleName(s.role), s.term.value(), s.leader.value(),
-                  Describe(s.last), s.commit.value(), s.applied.value(), s.persisted.value(),
-                  Describe(s.conf_state)));
+                    s.id.value(), RoleName(s.role), s.term.value(), s.leader.value(),
+                    Describe(s.last), s.commit.value(), s.applied.value(), s.persisted.value(),
+                    Describe(s.conf_state)));
   for (const PeerStatus& peer : s.peers) {
     Print(fmt::format("  {} {} match={} next={} inflight={}", peer.id.value(), peer.state,
-                    peer.match.value(), peer.next.value(), peer.inflight_count));
+                      peer.match.value(), peer.next.value(), peer.inflight_count));
   }
 }
 

@@ -183,7 +183,8 @@ TEST_F(ClientTest, ARetriedGetKeepsItsBody) {
 
 TEST_F(ClientTest, StreamsLargeBodiesInBothDirections) {
   Serve({.loops = 1});
-  EXPECT_EQ(RoundTrip(url(), {.method = "POST", .path = "/p", .body_bytes = 5000000}, 50), "200 /p");
+  EXPECT_EQ(RoundTrip(url(), {.method = "POST", .path = "/p", .body_bytes = 5000000}, 50),
+            "200 /p");
   EXPECT_EQ(pages.body_bytes, 5000000u);
   const std::string big = RoundTrip(url(), {.path = "/big?3000000"});
   EXPECT_EQ(big.size(), 3000004u);

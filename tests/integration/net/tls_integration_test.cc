@@ -81,9 +81,9 @@ class TlsTest : public NetTest {
   // Performs a TLS handshake and, unless ALPN selects HTTP/2, one request. If `own` is not empty,
   // the client presents the certificate `own`.cert from the test directory.
   Result RoundTrip(const std::string& alpn,
-             int version_max = 0,
-             const std::string& own = "",
-             SSL_SESSION* resume = nullptr) {
+                   int version_max = 0,
+                   const std::string& own = "",
+                   SSL_SESSION* resume = nullptr) {
     Result out;
     Socket socket(port);
     SSL_CTX* ctx = SSL_CTX_new(TLS_client_method());

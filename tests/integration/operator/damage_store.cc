@@ -12,8 +12,8 @@
 #include "base/common/go_text.h"
 #include "member/datadir/data_dir.h"
 #include "store/backend/backend.h"
-#include "store/mvcc/request.h"
 #include "store/mvcc/entries.h"
+#include "store/mvcc/request.h"
 
 namespace mainstay {
 namespace {
@@ -29,7 +29,8 @@ Stop the member with SIGTERM: after SIGKILL its newest writes are in the WAL, no
 // Returns the revision of the newest put of `key`.
 StatusOr<Revision> NewestPut(const backend::Backend& store, const std::string& key) {
   Revision newest;
-  const auto entries = store.NewIterator(nullptr, mvcc::kRevisionEntries, mvcc::kRevisionEntriesEnd);
+  const auto entries =
+      store.NewIterator(nullptr, mvcc::kRevisionEntries, mvcc::kRevisionEntriesEnd);
   for (; entries->Valid(); entries->Next()) {
     MS_ASSIGN_OR_RETURN(const mvcc::RevisionEntry entry,
                         mvcc::DecodeRevisionEntry(entries->key(), entries->value()));
@@ -54,7 +55,8 @@ Status Rewrite(backend::Backend& store, mvcc::RevisionEntry entry, bool changes)
   }
   std::string value(record.value.empty() ? " " : record.value);
   if (changes) {
-    std::printf("changing %s at revision %ld\n", GoQuote(entry.user_key).c_str(), entry.version.mod);
+    std::printf("changing %s at revision %ld\n", GoQuote(entry.user_key).c_str(),
+                entry.version.mod);
     ++value[0];
     record.value = value;
   }
@@ -62,7 +64,8 @@ Status Rewrite(backend::Backend& store, mvcc::RevisionEntry entry, bool changes)
   mvcc::EncodeRecord(record, after.data());
   backend::WriteBatch batch;
   uint64_t address = store.records_end();
-  mvcc::AddRecord(batch, &address, entry.version.revision(), entry.version.tombstone, record, after);
+  mvcc::AddRecord(batch, &address, entry.version.revision(), entry.version.tombstone, record,
+                  after);
   return store.Write(batch, store.applied());
 }
 
@@ -73,12 +76,14 @@ Status ChangeValues(const std::string& dir, const std::string& key, int64_t revi
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, backend::OpenRocks(dir, {}));
   MS_ASSIGN_OR_RETURN(const Revision newest, NewestPut(*store, key));
   bool changed = false;
-  const auto entries = store->NewIterator(nullptr, mvcc::kRevisionEntries, mvcc::kRevisionEntriesEnd);
+  const auto entries =
+      store->NewIterator(nullptr, mvcc::kRevisionEntries, mvcc::kRevisionEntriesEnd);
   for (; entries->Valid(); entries->Next()) {
     MS_ASSIGN_OR_RETURN(const mvcc::RevisionEntry entry,
                         mvcc::DecodeRevisionEntry(entries->key(), entries->value()));
-    const bool changes = !entry.version.tombstone && (key.empty() ? entry.version.mod == revision
-                                                                : entry.version.revision() == newest);
+    const bool changes =
+        !entry.version.tombstone &&
+        (key.empty() ? entry.version.mod == revision : entry.version.revision() == newest);
     changed = changed || changes;
     if (changed) {
       MS_RETURN_IF_ERROR(Rewrite(*store, entry, changes));

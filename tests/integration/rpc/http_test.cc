@@ -59,9 +59,9 @@ class Http {
           "Content-Length: " + std::to_string(body.size()) + "\r\n\r\n" + body);
   }
   Response RoundTrip(const std::string& method,
-             const std::string& target,
-             const std::string& body = "",
-             const std::string& fields = "") {
+                     const std::string& target,
+                     const std::string& body = "",
+                     const std::string& fields = "") {
     SendRequest(method, target, body, fields);
     Response reply = ReadHead();
     const size_t at = Lower(reply.head).find("content-length: ");
@@ -171,7 +171,8 @@ TEST_F(HttpTest, VersionMetricsDebugVarsAndUnknownPaths) {
   reply = http_.RoundTrip("GET", "/metrics");
   EXPECT_EQ(reply.status, 200);
   EXPECT_NE(reply.body.find("grpc_server_started_total"), std::string::npos);
-  EXPECT_NE(http_.RoundTrip("GET", "/debug/vars").body.find("\"raft.status\":{"), std::string::npos);
+  EXPECT_NE(http_.RoundTrip("GET", "/debug/vars").body.find("\"raft.status\":{"),
+            std::string::npos);
   reply = http_.RoundTrip("GET", "/nope");
   EXPECT_EQ(reply.status, 404);
   EXPECT_EQ(reply.body, "404 page not found\n");
@@ -185,7 +186,7 @@ TEST_F(HttpTest, TheGatewayServesUnaryCalls) {
   for (const char* path : {"/v3/kv/range", "/v3beta/kv/range"}) {
     reply = http_.RoundTrip("POST", path, R"({"key":"Zm9v"})");
     EXPECT_NE(reply.body.find(R"("kvs":[{"key":"Zm9v","create_revision":"2","mod_revision":"2",)"
-                               R"("version":"1","value":"YmFy"}],"count":"1"})"),
+                              R"("version":"1","value":"YmFy"}],"count":"1"})"),
               std::string::npos)
         << reply.body;
   }
@@ -325,8 +326,8 @@ TEST_F(SocketTest, WatchSendsOneJsonDocumentPerFrame) {
   EXPECT_NE(ReadText().find(R"("watch_id":"9","canceled":true)"), std::string::npos);
   // The server must echo the client's close code and then close the connection.
   SendFrame(kClose,
-      "\x03\xe8"
-      "bye");
+            "\x03\xe8"
+            "bye");
   const Frame close = ReadFrame();
   EXPECT_EQ(close.first, kClose);
   EXPECT_EQ(close.payload, "\x03\xe8");
@@ -379,8 +380,9 @@ TEST_F(SocketTest, InvalidHandshakesAreRejectedAsInEtcd) {
       http_.RoundTrip("POST", "/v3/watch", "", "Connection: Upgrade\r\nUpgrade: websocket\r\n");
   EXPECT_EQ(reply.status, 405);
   EXPECT_EQ(reply.body, "Method Not Allowed\n");
-  reply = http_.RoundTrip("GET", "/v3/watch", "",
-                     "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 12\r\n");
+  reply =
+      http_.RoundTrip("GET", "/v3/watch", "",
+                      "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 12\r\n");
   EXPECT_EQ(reply.status, 400);
   EXPECT_EQ(reply.body, "Bad Request\n");
   EXPECT_TRUE(reply.Has("Sec-Websocket-Version: 13")) << reply.head;
@@ -621,7 +623,8 @@ TEST_F(BigRequestTest, LargeResponsesWorkOverGrpcAndTheGateway) {
     Put("k" + std::to_string(i), value);
   }
   EXPECT_EQ(Get("k", "l").kvs_size(), 5);
-  const Response reply = http_.RoundTrip("POST", "/v3/kv/range", R"({"key":"aw==","range_end":"bA=="})");
+  const Response reply =
+      http_.RoundTrip("POST", "/v3/kv/range", R"({"key":"aw==","range_end":"bA=="})");
   EXPECT_EQ(reply.status, 200);
   EXPECT_GT(reply.body.size(), size_t{6} << 20);
   EXPECT_NE(reply.body.find("\"count\":\"5\"}"), std::string::npos);
@@ -655,7 +658,7 @@ TEST_F(HttpTest, TimersEndWithTheirCalls) {
   for (int i = 0; i < 3; ++i) {
     EXPECT_EQ(http_
                   .RoundTrip("POST", "/v3/kv/range", R"({"key":"YQ==","range_end":"eg=="})",
-                       "Grpc-Timeout: 99999999H\r\n")
+                             "Grpc-Timeout: 99999999H\r\n")
                   .status,
               200);
   }
@@ -664,7 +667,8 @@ TEST_F(HttpTest, TimersEndWithTheirCalls) {
 
 TEST_F(HttpTest, MetricsAreCompressedOnRequest) {
   const Response plain = http_.RoundTrip("GET", "/metrics", "", "Accept-Encoding: gzip;q=0\r\n");
-  const Response packed = http_.RoundTrip("GET", "/metrics", "", "Accept-Encoding: br, GZIP;q=0.5\r\n");
+  const Response packed =
+      http_.RoundTrip("GET", "/metrics", "", "Accept-Encoding: br, GZIP;q=0.5\r\n");
   EXPECT_TRUE(plain.body.starts_with("# HELP"));
   EXPECT_TRUE(packed.Has("Content-Encoding: gzip"));
   EXPECT_TRUE(packed.body.starts_with("\x1f\x8b"));

@@ -128,7 +128,9 @@ class MaintenancePoolTest : public RpcTest {
  private:
   TestMember::Config WithOpener() {
     TestMember::Config config = TestMember::DefaultConfig();
-    config.open_snapshot = [this](const auto&, const WorkControl& control) { return open_(control); };
+    config.open_snapshot = [this](const auto&, const WorkControl& control) {
+      return open_(control);
+    };
     return config;
   }
 };
@@ -194,7 +196,8 @@ TEST_F(MaintenanceTest, ServesDefragmentHashMoveLeaderAndDowngrade) {
             kOkOutcome);
   EXPECT_FALSE(defragmented.has_header());
   pb::HashResponse hash;
-  EXPECT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Hash, pb::HashRequest(), &hash), kOkOutcome);
+  EXPECT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Hash, pb::HashRequest(), &hash),
+            kOkOutcome);
   pb::MoveLeaderRequest move;
   pb::MoveLeaderResponse moved;
   move.set_targetid(hash.header().member_id());
@@ -290,7 +293,8 @@ TEST_F(MaintenanceTest, UnusualAlarmRequestsAreRefusedOrHarmless) {
   EXPECT_EQ(CallWithBytes(channel_, "Maintenance/Alarm", "088180808010188180808010"), kOkOutcome);
 
   pb::AlarmResponse alarms;
-  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Alarm, pb::AlarmRequest(), &alarms), kOkOutcome);
+  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Alarm, pb::AlarmRequest(), &alarms),
+            kOkOutcome);
   EXPECT_EQ(alarms.alarms_size(), 1);
 }
 
@@ -309,7 +313,8 @@ TEST_F(MaintenanceTest, MemberListHasNoRevision) {
 
 TEST_F(MaintenanceTest, AuthIsReportedAsDisabled) {
   pb::AuthStatusResponse status;
-  ASSERT_EQ(Call(*auth_, &pb::Auth::Stub::AuthStatus, pb::AuthStatusRequest(), &status), kOkOutcome);
+  ASSERT_EQ(Call(*auth_, &pb::Auth::Stub::AuthStatus, pb::AuthStatusRequest(), &status),
+            kOkOutcome);
   EXPECT_FALSE(status.enabled());
   EXPECT_EQ(status.authrevision(), 1u);
   pb::AuthenticateResponse token;

@@ -237,7 +237,8 @@ TEST_F(LeaseTest, GrantAttachTimeToLiveRevoke) {
   ASSERT_EQ(ttl.keys_size(), 1);
   EXPECT_EQ(ttl.keys(0), "k");
   pb::LeaseLeasesResponse leases;
-  ASSERT_EQ(Call(*lease_, &pb::Lease::Stub::LeaseLeases, pb::LeaseLeasesRequest(), &leases), kOkOutcome);
+  ASSERT_EQ(Call(*lease_, &pb::Lease::Stub::LeaseLeases, pb::LeaseLeasesRequest(), &leases),
+            kOkOutcome);
   ASSERT_EQ(leases.leases_size(), 1);
   EXPECT_EQ(leases.leases(0).id(), granted.id());
   EXPECT_EQ(Revoke(granted.id()), kOkOutcome);

@@ -197,11 +197,11 @@ class EtcdTest : public ::testing::Test {
   // Writes through the etcd member, which needs the fake follower's acknowledgment to commit.
   bool Put() {
     const auto response = CallUrl(client_url_,
-                                {.method = "POST",
-                                 .path = "/v3/kv/put",
-                                 .content_type = "application/json",
-                                 .body = R"({"key":"YQ==","value":"Yg=="})"},
-                                {}, seconds(20));
+                                  {.method = "POST",
+                                   .path = "/v3/kv/put",
+                                   .content_type = "application/json",
+                                   .body = R"({"key":"YQ==","value":"Yg=="})"},
+                                  {}, seconds(20));
     return response.ok() && response->response.status == 200;
   }
 
@@ -229,8 +229,9 @@ TEST_F(EtcdTest, ExchangesMessagesCallsAndSnapshotsWithEtcd) {
   EXPECT_EQ(members->cluster, cluster_);
   EXPECT_NE(members->response.body.find(our_url_), std::string::npos);
   std::promise<StatusOr<CallResponse>> version;
-  network_->SendCall(etcds_, {.path = "/version"}, seconds(10),
-                [&](StatusOr<CallResponse> response) { version.set_value(std::move(response)); });
+  network_->SendCall(
+      etcds_, {.path = "/version"}, seconds(10),
+      [&](StatusOr<CallResponse> response) { version.set_value(std::move(response)); });
   const StatusOr<CallResponse> said = version.get_future().get();
   ASSERT_TRUE(said.ok()) << said.status();
   EXPECT_NE(said->body.find("\"etcdserver\":\"3.7."), std::string::npos) << said->body;

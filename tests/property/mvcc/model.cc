@@ -161,11 +161,11 @@ std::string Model::PutIn(const PutRequest& request, Writing* w) {
   entry.main = w->main;
   entry.sub = w->sub++;
   entry.kv = {key,
-            // `old` can be empty even with ignore_value, if an earlier operation of the same
-            // transaction deleted the key.
-            request.ignore_value ? (old ? old->value : "") : std::string(request.value),
-            old ? old->create : entry.main, entry.main, old ? old->version + 1 : 1,
-            request.ignore_lease ? (old ? old->lease : 0) : request.lease.value()};
+              // `old` can be empty even with ignore_value, if an earlier operation of the same
+              // transaction deleted the key.
+              request.ignore_value ? (old ? old->value : "") : std::string(request.value),
+              old ? old->create : entry.main, entry.main, old ? old->version + 1 : 1,
+              request.ignore_lease ? (old ? old->lease : 0) : request.lease.value()};
   keys_[key].push_back(entry);
   return "put " + (request.prev_kv && old ? Describe(*old) : "");
 }
@@ -273,9 +273,9 @@ bool Model::Allowed(const TxnRequest& request, const std::vector<bool>& path, si
 }
 
 std::string Model::Run(const TxnRequest& request,
-                      const std::vector<bool>& path,
-                      size_t* at,
-                      Writing* w) {
+                       const std::vector<bool>& path,
+                       size_t* at,
+                       Writing* w) {
   const bool yes = path[(*at)++];
   std::string out = yes ? "yes\n" : "no\n";
   for (const Op& op : yes ? request.success : request.failure) {

@@ -24,7 +24,7 @@ std::string DescribeBuffer(const Buffer& kv) {
   Record r;
   EXPECT_TRUE(DecodeRecord(kv.view(), &r));
   return Describe(ModelKv{std::string(r.key), std::string(r.value), r.create_revision,
-                         r.mod_revision, r.version, r.lease.value()});
+                          r.mod_revision, r.version, r.lease.value()});
 }
 
 std::string DescribeRange(const RangeResult& range) {
@@ -411,8 +411,8 @@ class Pair {
       backend_ = left != nullptr ? std::move(left) : backend::NewMemoryBackend();
       return;
     }
-    auto opened = backend::OpenRocks(dir_ + "/store",
-                                     {.memtable_bytes = 1 << 20, .segment_bytes_min = 600});
+    auto opened =
+        backend::OpenRocks(dir_ + "/store", {.memtable_bytes = 1 << 20, .segment_bytes_min = 600});
     ASSERT_TRUE(opened.ok()) << opened.status().ToString();
     backend_ = *std::move(opened);
   }
@@ -428,7 +428,8 @@ class Pair {
                                           .index_checkpoint = index_checkpoint_});
     ASSERT_TRUE(opened.ok()) << opened.status().ToString();
     store_ = *std::move(opened);
-    ASSERT_EQ(std::filesystem::exists(index_checkpoint_.path), had_index) << "the checkpoint was rejected";
+    ASSERT_EQ(std::filesystem::exists(index_checkpoint_.path), had_index)
+        << "the checkpoint was rejected";
     store_->CheckInvariants();
   }
 

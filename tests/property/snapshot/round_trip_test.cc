@@ -196,10 +196,10 @@ class RoundTrip {
       }
       std::map<std::string, std::string> found;
       ASSERT_TRUE(backend::ForEachBucketEntry(*backend_, nullptr, bucket,
-                                      [&](std::string_view key, std::string_view value) {
-                                        found.emplace(key, value);
-                                        return absl::OkStatus();
-                                      })
+                                              [&](std::string_view key, std::string_view value) {
+                                                found.emplace(key, value);
+                                                return absl::OkStatus();
+                                              })
                       .ok());
       EXPECT_EQ(found, wanted) << bucket;
     }
@@ -222,7 +222,7 @@ class RoundTrip {
       mvcc::Record r;
       EXPECT_TRUE(mvcc::DecodeRecord(kv.view(), &r));
       out += Describe(mvcc::ModelKv{std::string(r.key), std::string(r.value), r.create_revision,
-                                   r.mod_revision, r.version, r.lease.value()});
+                                    r.mod_revision, r.version, r.lease.value()});
     }
     return out;
   }
@@ -236,7 +236,8 @@ class RoundTrip {
 
   void Import() {
     auto to = backend::NewMemoryBackend();
-    const auto imported = ImportSnapshotFile(*disk_, kPath, *to, {.batch_bytes = 1 + random_.Below(500)});
+    const auto imported =
+        ImportSnapshotFile(*disk_, kPath, *to, {.batch_bytes = 1 + random_.Below(500)});
     ASSERT_TRUE(imported.ok()) << imported.status().ToString();
     imported_ = *imported;
     ASSERT_EQ(to->applied(), imported_.position);

@@ -41,7 +41,8 @@ class HubProperty : public HubFixture {
     // The watch IDs that will be in use once the hub has handled all requests so far.
     std::set<int64_t> ids;
     int64_t next_id = 0;
-    std::deque<ExpectedResponse> expected_responses;  // The create and cancel responses still expected, in order.
+    std::deque<ExpectedResponse>
+        expected_responses;  // The create and cancel responses still expected, in order.
     // The watches that are active according to the responses so far.
     std::map<int64_t, ModelWatch> watches;
   };

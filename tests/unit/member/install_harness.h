@@ -60,13 +60,13 @@ class TestNet {
     }
     void SendSnapshot(raft::Message message, transport::SnapshotSource source) override {
       const bool entry_stream = net_.snapshot_format == transport::SnapshotFormat::kEntryStream;
-      net_.transfers_.push_back(
-          {self_, std::move(message), std::move(entry_stream ? source.entry_stream : source.database)});
+      net_.transfers_.push_back({self_, std::move(message),
+                                 std::move(entry_stream ? source.entry_stream : source.database)});
     }
     void SendCall(MemberId to,
-             transport::Call call,
-             std::chrono::nanoseconds,
-             transport::CallDone done) override {
+                  transport::Call call,
+                  std::chrono::nanoseconds,
+                  transport::CallDone done) override {
       net_.calls_[net_.next_call_++] = {self_, to, std::move(call), std::move(done)};
     }
     MonoTime ActiveSince(MemberId peer) const override {
@@ -210,8 +210,8 @@ class TestNet {
       if (on_snapshot) {
         on_snapshot(transfer.message.to);
       }
-      MS_ASSIGN_OR_RETURN(transfer.sink,
-                          links_[transfer.message.to]->host_->OnSnapshot(transfer.message, snapshot_format));
+      MS_ASSIGN_OR_RETURN(transfer.sink, links_[transfer.message.to]->host_->OnSnapshot(
+                                             transfer.message, snapshot_format));
     }
     std::string chunk;
     MS_RETURN_IF_ERROR(transfer.source->Read(kChunkBytes, &chunk));

@@ -116,8 +116,8 @@ class Http2AbuseTest : public ::testing::Test {
     std::string payload;
   };
   size_t Count(Http2Type type) const {
-    return static_cast<size_t>(std::count_if(frames.begin(), frames.end(),
-                                             [type](const ReceivedFrame& f) { return f.type == type; }));
+    return static_cast<size_t>(std::count_if(
+        frames.begin(), frames.end(), [type](const ReceivedFrame& f) { return f.type == type; }));
   }
   // Returns the error code of the last GOAWAY frame, or -1 if none was sent.
   int64_t GoawayCode() const {

@@ -94,7 +94,8 @@ TEST(LoopTest, ShortWorkRunsInlineInsideAnInlineRunner) {
     done.count_down();
   });
   done.wait();
-  EXPECT_NE(ran_on.load(), std::this_thread::get_id()) << "without an InlineRunner, the work runs on the event loop's thread";
+  EXPECT_NE(ran_on.load(), std::this_thread::get_id())
+      << "without an InlineRunner, the work runs on the event loop's thread";
 }
 
 // A task that simulates a blocking disk write. It blocks until the test counts down `released`.
@@ -137,7 +138,8 @@ TEST(LoopTest, StandbyThreadRunsTheLoopWhileThePrimaryBlocks) {
     for (int i = 0; i < 10; ++i) {
       RunOn(loop, [&] {
         EXPECT_NE(std::this_thread::get_id(), first);
-        EXPECT_FALSE(InlineRunner::Offer(task, Cost::kMayBlock)) << "the standby thread must not block too";
+        EXPECT_FALSE(InlineRunner::Offer(task, Cost::kMayBlock))
+            << "the standby thread must not block too";
       });
     }
     task->released.count_down();

@@ -141,7 +141,7 @@ TEST(MessageCodecTest, RoundTripsEveryField) {
             "28ac02"                                // logTerm
             "3005"                                  // index
             "3a0710031806220178"                    // entries
-            "3a06080110031807"  // entries
+            "3a06080110031807"                      // entries
             "4004"                                  // commit
             "4a100a04736e617012080a02080110091802"  // snapshot
             "5001"                                  // reject

@@ -110,8 +110,8 @@ TEST(JsonTest, InvalidFieldsGetGoErrorTexts) {
         "proto: (line 1:30): error parsing \"requestRange\", oneof "
         "etcdserverpb.RequestOp.request is already set"}});
   ExpectRejected("etcdserverpb.MemberAddRequest",
-                {{R"({"peerURLs":["http://a:1",null]})",
-                  "proto: (line 1:27): invalid value for string field peerURLs: null"}});
+                 {{R"({"peerURLs":["http://a:1",null]})",
+                   "proto: (line 1:27): invalid value for string field peerURLs: null"}});
   ExpectRejected(
       "etcdserverpb.AlarmRequest",
       {{R"({"memberID":-1})", "proto: (line 1:13): invalid value for uint64 field memberID: -1"}});
@@ -176,7 +176,7 @@ TEST(JsonTest, HandlesTheDeepestTxnThatTheServerAccepts) {
   // Rejecting a transaction with too many levels is left to the server's later checks.
   EXPECT_TRUE(JsonToBytes("etcdserverpb.TxnRequest", NestedTxn(3332)).ok());
   ExpectRejected("etcdserverpb.TxnRequest",
-                {{NestedTxn(3333), "invalid character '[' exceeded max depth"}});
+                 {{NestedTxn(3333), "invalid character '[' exceeded max depth"}});
 }
 
 TEST(JsonTest, PrintsProtoNamesWithoutDefaults) {

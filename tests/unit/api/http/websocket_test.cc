@@ -60,8 +60,8 @@ TEST(FrameReaderTest, ReassemblesMessagesSplitAtAnyByte) {
   for (size_t cut = 0; cut <= bytes.size(); ++cut) {
     ASSERT_EQ(Read(bytes, cut),
               (Events{"message one", "ping p", "message two", "message " + big, "message ",
-                    "close \x03\xe8"
-                    "bye"}))
+                      "close \x03\xe8"
+                      "bye"}))
         << "cut at " << cut;
   }
 }
@@ -73,15 +73,15 @@ TEST(FrameReaderTest, NothingIsReadAfterACloseOrAnError) {
 
 TEST(FrameReaderTest, RejectsProtocolViolations) {
   const std::string bad[] = {
-      Frame(kText, "x", false),  // The frame is not masked.
-      Frame(0xC1, "x"),  // A reserved bit is set.
-      Frame(0x83, "x"),  // The data opcode is undefined.
-      Frame(0x8B, ""),  // The control opcode is undefined.
-      Frame(kLast, "x"),  // A continuation frame has no first frame.
+      Frame(kText, "x", false),                    // The frame is not masked.
+      Frame(0xC1, "x"),                            // A reserved bit is set.
+      Frame(0x83, "x"),                            // The data opcode is undefined.
+      Frame(0x8B, ""),                             // The control opcode is undefined.
+      Frame(kLast, "x"),                           // A continuation frame has no first frame.
       Frame(kTextBegin, "x") + Frame(kText, "y"),  // A message starts inside another message.
-      Frame(0x09, ""),  // A ping is fragmented.
-      Frame(kPing, std::string(126, 'p')),  // A ping is longer than 125 bytes.
-      Frame(kClose, "x"),  // The close code has only one byte.
+      Frame(0x09, ""),                             // A ping is fragmented.
+      Frame(kPing, std::string(126, 'p')),         // A ping is longer than 125 bytes.
+      Frame(kClose, "x"),                          // The close code has only one byte.
   };
   for (const std::string& bytes : bad) {
     for (size_t cut = 0; cut <= bytes.size(); ++cut) {

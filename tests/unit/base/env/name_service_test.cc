@@ -64,9 +64,10 @@ class DnsServer {
       // The response repeats the question section: the name, followed by the type and the class.
       const std::string whole(query.data(), static_cast<size_t>(n));
       const std::string question = whole.substr(12, whole.find('\0', 12) + 5 - 12);
-      const std::string response = whole.substr(0, 2) + U16(flags_) + U16(1) + U16(count_) + U16(0) +
-                                 U16(0) + question + records_;
-      ::sendto(fd_, response.data(), response.size(), 0, reinterpret_cast<sockaddr*>(&from), length);
+      const std::string response = whole.substr(0, 2) + U16(flags_) + U16(1) + U16(count_) +
+                                   U16(0) + U16(0) + question + records_;
+      ::sendto(fd_, response.data(), response.size(), 0, reinterpret_cast<sockaddr*>(&from),
+               length);
     }
   }
 

@@ -171,16 +171,12 @@ TEST(BackupRedactionTest, RemovesSecretsAndKeepsFingerprints) {
 TEST(BackupRedactionTest, RemovesAnonymousWritesOnlyWhileAuthIsKnownToBeEnabled) {
   const raft::Entry put = RequestEntry(RequestKind::kPut, Field(1, "key"));
   const std::vector<raft::Entry> originals = {
-      put,
-      RequestEntry(RequestKind::kAuthDisable, ""),
-      put,
+      put, RequestEntry(RequestKind::kAuthDisable, ""), put,
       RequestEntry(RequestKind::kPut, Field(1, "key"), "root"),
       // This revocation has no user name, but it must not be redacted. An etcd 3.5 leader revokes
       // expired leases in this way.
-      RequestEntry(RequestKind::kLeaseRevoke,
-                   "\x08\x01"),
-      RequestEntry(RequestKind::kAuthDisable, "", "root"),
-      put};
+      RequestEntry(RequestKind::kLeaseRevoke, "\x08\x01"),
+      RequestEntry(RequestKind::kAuthDisable, "", "root"), put};
   std::vector<raft::Entry> entries = originals;
   EXPECT_FALSE(RedactEntries(entries, true));
   for (size_t i = 0; i < entries.size(); ++i) {
@@ -349,9 +345,9 @@ TEST_F(BackupArchiveTest, KeyedCodecRejectsModifiedTruncatedMovedOrPlaintextObje
   EXPECT_EQ((*codec_.Verify("n", document))["a"].Signed(), 1);
   EXPECT_NE(frame, codec_.Encode("n", 1, "content"));
   std::vector<std::string> forged = {
-      FrameCodec().Encode("n", 1, "content"),  FrameCodec().Sign("n", "{}"),
-      codec_.Encode("m", 1, "content"),   codec_.Encode("n", 2, "content"),
-      codec_.Encode("n", 1, "too large"), codec_.Sign("m", "{}")};
+      FrameCodec().Encode("n", 1, "content"), FrameCodec().Sign("n", "{}"),
+      codec_.Encode("m", 1, "content"),       codec_.Encode("n", 2, "content"),
+      codec_.Encode("n", 1, "too large"),     codec_.Sign("m", "{}")};
   for (const std::string& whole : {frame, document}) {
     for (size_t i = 0; i < whole.size(); ++i) {
       forged.emplace_back(whole)[i] ^= 1;
@@ -399,7 +395,9 @@ class ForgetfulTarget : public Target {
     return real_.Get(name, offset, length);
   }
   Status Remove(const std::string& name) override { return real_.Remove(name); }
-  Status AbortUploads(const std::string& directory) override { return real_.AbortUploads(directory); }
+  Status AbortUploads(const std::string& directory) override {
+    return real_.AbortUploads(directory);
+  }
 
  private:
   Target& real_;
@@ -444,7 +442,7 @@ TEST_F(BackupArchiveTest, RestoreWarnsIfTheLeaseOrLaterSegmentsShowNewerWrites) 
     BackupLease backup_lease(archive_, *this, 1s);
     EXPECT_EQ(backup_lease.Read(), Status());
     EXPECT_EQ(backup_lease.Write({.point = {index}, .revision = revision, .log_every = log_every},
-                         [](const LogPoint&) { return true; }),
+                                 [](const LogPoint&) { return true; }),
               Status());
     return Rebuild(archive_, {}, dir_ + "/" + std::to_string(++files))->doubt;
   };

@@ -34,14 +34,14 @@ class FirstBootTest : public ::testing::Test {
     config_.initial_advertise_peer_urls = {"http://10.0.0.2:2380"};
     config_.initial_cluster = "a=http://10.0.0.1:2380,b=http://10.0.0.2:2380";
     SetResponse("http://10.0.0.1:2380/version",
-           R"({"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"})");
+                R"({"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"})");
     SetResponse("http://10.0.0.1:2380/downgrade/enabled", "false");
   }
   void SetResponse(const std::string& url, std::string body) { responses_[url] = std::move(body); }
   Status Boot() {
     options_ = {};
     const UrlCaller ask = [this](const std::string& url, const transport::Call& call,
-                           std::chrono::nanoseconds) -> StatusOr<transport::UrlResponse> {
+                                 std::chrono::nanoseconds) -> StatusOr<transport::UrlResponse> {
       const auto at = responses_.find(url + call.path);
       if (at == responses_.end()) {
         return Unavailable("dial tcp: connect: connection refused");
@@ -49,7 +49,7 @@ class FirstBootTest : public ::testing::Test {
       return transport::UrlResponse{{200, "application/json", at->second}, cluster_};
     };
     const UrlCaller discovery = [this](const std::string& url, const transport::Call& call,
-                                 std::chrono::nanoseconds) { return Registry(url, call); };
+                                       std::chrono::nanoseconds) { return Registry(url, call); };
     return SetFirstBoot(config_,
                         {names_, ask, discovery,
                          [this](std::chrono::nanoseconds pause) {
@@ -138,7 +138,7 @@ TEST_F(FirstBootTest, BootstrappedMemberCannotBootstrapAgain) {
       "[{\"id\":" + std::to_string(id) +
           R"(,"peerURLs":["http://10.0.0.2:2380"],"name":"b","clientURLs":["http://10.0.0.2:2379"]}])");
   EXPECT_EQ(BootError(), "member " + HexId(id).substr(HexId(id).find_first_not_of('0')) +
-                           " has already been bootstrapped");
+                             " has already been bootstrapped");
 }
 
 TEST_F(FirstBootTest, AnAddedMemberDoesNotCreateAClusterOfItsOwn) {
@@ -171,7 +171,7 @@ TEST_F(FirstBootTest, JoinFailsInTheSameCasesAsInEtcd) {
   config_.initial_cluster = "a=http://10.0.0.1:2380,b=http://10.0.0.2:2380";
   for (const char* version : {"3.8.0", "2.3.0", "not_decided"}) {
     SetResponse("http://10.0.0.1:2380/version",
-           std::string(R"({"etcdserver":"3.8.0","etcdcluster":")") + version + "\"}");
+                std::string(R"({"etcdserver":"3.8.0","etcdcluster":")") + version + "\"}");
     EXPECT_EQ(BootError(), "incompatible with current running cluster") << version;
   }
   // While the cluster is being downgraded from 3.8 to 3.7, a 3.7 member may join.

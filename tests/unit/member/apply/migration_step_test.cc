@@ -29,8 +29,8 @@ class MigrationStepTest : public MemberTest {
     ASSERT_EQ(RejectionOf("action: AWAIT"), "");
     ASSERT_EQ(RejectionOf("action: BEGIN"), "");
     ASSERT_EQ(RejectionOf("action: CHANGES session: 1 whole: true compact_revision: 9 "
-                      "changes { revision: 4 } changes { revision: 5 sub: 3 kv { key: 'a' "
-                      "value: 'v' create_revision: 2 mod_revision: 5 version: 3 lease: 7 } }"),
+                          "changes { revision: 4 } changes { revision: 5 sub: 3 kv { key: 'a' "
+                          "value: 'v' create_revision: 2 mod_revision: 5 version: 3 lease: 7 } }"),
               "");
     ASSERT_EQ(RejectionOf("action: LEASES session: 1 leases { ID: 7 TTL: 10 }"), "");
   }
@@ -118,8 +118,8 @@ TEST_F(MigrationStepTest, StepsRequireRootAfterUsersAreCopied) {
   Fill();
   ASSERT_EQ(
       RejectionOf("action: USERS session: 1 "
-              "auth_rows { bucket: 'auth' name: 'authEnabled' value: '\\1' } "
-              "auth_rows { bucket: 'authUsers' name: 'root' value: '\\n\\4root\\32\\4root' }"),
+                  "auth_rows { bucket: 'auth' name: 'authEnabled' value: '\\1' } "
+                  "auth_rows { bucket: 'authUsers' name: 'root' value: '\\n\\4root\\32\\4root' }"),
       "");
   EXPECT_EQ(Send("action: USERS session: 1").error, Error::kUserEmpty);
 }

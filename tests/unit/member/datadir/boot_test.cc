@@ -75,7 +75,8 @@ TEST_F(BootTest, JoiningMemberStartsEmptyAndKnowsItsPeers) {
   EXPECT_EQ(server_->Header().member_id, MemberId(3));
   EXPECT_EQ(links_.known.members.size(), 3u);
   Pass(seconds(10));
-  EXPECT_EQ(links_.sent, 0u) << "the member's log does not make it a voter yet, so it must not campaign";
+  EXPECT_EQ(links_.sent, 0u)
+      << "the member's log does not make it a voter yet, so it must not campaign";
   EXPECT_TRUE(disk_.written.entries.empty());
 
   // Restart the member while its WAL is still empty, now with the flags that would create a new
@@ -114,7 +115,8 @@ TEST_F(BootTest, StoreWithAuthEnabledRequiresALogin) {
   backend::WriteBatch batch;
   backend::PutBucketEntry(batch, "auth", "authEnabled", "\1");
   backend::PutBucketEntry(batch, "auth", "authRevision", std::string_view("\0\0\0\0\0\0\0\7", 8));
-  backend::PutBucketEntry(batch, "authUsers", "root", auth::Encode(auth::User{"root", "", {"root"}, {}}));
+  backend::PutBucketEntry(batch, "authUsers", "root",
+                          auth::Encode(auth::User{"root", "", {"root"}, {}}));
   ASSERT_TRUE(next_backend_->Write(batch, next_backend_->applied()).ok());
   Start();
   ASSERT_TRUE(server_->authorizer().enabled());

@@ -49,7 +49,8 @@ TEST(AlarmsTest, KeysAreEncodedAlarmMembers) {
   Alarms alarms(metrics);
   backend::WriteBatch batch;
   EXPECT_TRUE(alarms.Activate({MemberId(5), AlarmType::kNoSpace}, batch));
-  EXPECT_FALSE(alarms.Activate({MemberId(5), AlarmType::kNoSpace}, batch)) << "the alarm is already active";
+  EXPECT_FALSE(alarms.Activate({MemberId(5), AlarmType::kNoSpace}, batch))
+      << "the alarm is already active";
   ASSERT_EQ(batch.count(), 1u);
   etcdserverpb::AlarmMember alarm_member;
   alarm_member.set_memberid(5);
@@ -83,7 +84,8 @@ TEST(LoadAlarmKeysTest, RejectsADamagedKey) {
   backend::WriteBatch batch;
   backend::PutBucketEntry(batch, kAlarmBucket, "\xff", "");
   ASSERT_TRUE(store->Write(batch, {Index(1), Term(1)}).ok());
-  EXPECT_EQ(Message(LoadAlarmKeys(*store).status()), "a key in the alarm bucket is not a valid AlarmMember");
+  EXPECT_EQ(Message(LoadAlarmKeys(*store).status()),
+            "a key in the alarm bucket is not a valid AlarmMember");
 }
 
 }  // namespace

@@ -153,7 +153,8 @@ TEST_F(DataDirTest, OnlyAFaultyStoreIsShrunkAndOnlyAsFarAsRequested) {
   EXPECT_EQ(ReadWholeFile(files_, newer, 10).value(), "");
   EXPECT_EQ(ReadWholeFile(files_, store + "/000007.sst", 10).value(), "x");
   ASSERT_TRUE(RemoveStore(files_, store).ok());
-  EXPECT_TRUE(ShrinkFaultyStore(files_, member, "", {.kept_bytes_max = 0}).ok()) << "the store no longer exists";
+  EXPECT_TRUE(ShrinkFaultyStore(files_, member, "", {.kept_bytes_max = 0}).ok())
+      << "the store no longer exists";
 }
 
 TEST_F(DataDirTest, NewerFormatIsRejected) {

@@ -22,7 +22,7 @@ class InitialClusterTest : public ::testing::Test {
 
 TEST_F(InitialClusterTest, MatchingUrlsPassWithoutALookup) {
   EXPECT_EQ(CheckError({"http://b.example:1", "http://a.example:1"},
-                    "a=http://a.example:1,b=http://c.example:1,a=http://b.example:1"),
+                       "a=http://a.example:1,b=http://c.example:1,a=http://b.example:1"),
             "");
   EXPECT_EQ(names_.lookups, 0);
 }

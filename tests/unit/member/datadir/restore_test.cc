@@ -104,7 +104,8 @@ class RestoreTest : public ::testing::Test {
 
 TEST_F(RestoreTest, NoMemberStartsWhileTheSnapshotIsStillFetched) {
   options_.make_snapshot = [this] { return OpenDataDir(files_, options_.member).status(); };
-  EXPECT_THAT(RestoreError(), HasSubstr("is a snapshot restore that was interrupted or still runs"));
+  EXPECT_THAT(RestoreError(),
+              HasSubstr("is a snapshot restore that was interrupted or still runs"));
   EXPECT_FALSE(files_.Exists(options_.member.data_dir));
 }
 
@@ -133,7 +134,8 @@ TEST_F(RestoreTest, ThreeMembersKnowEachOther) {
   EXPECT_EQ(server_->Header().member_id, MemberId(0x9e737febb6b99eee));
   EXPECT_EQ(server_->Header().cluster_id, ClusterId(0x73841b4a9097c907));
   EXPECT_EQ(server_->Members()->members.size(), 3u);
-  EXPECT_EQ(server_->GetStatus().raft_applied_index, 3u) << "one entry per member, as etcdutl writes";
+  EXPECT_EQ(server_->GetStatus().raft_applied_index, 3u)
+      << "one entry per member, as etcdutl writes";
   EXPECT_FALSE(server_->has_leader()) << "two of three are missing";
   Stop();
 }

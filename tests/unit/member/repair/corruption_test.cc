@@ -35,9 +35,9 @@ class FakePeers : public transport::Peers {
   void SendSnapshot(raft::Message, transport::SnapshotSource) override {}
   MonoTime ActiveSince(MemberId) const override { return MonoTime{0}; }
   void SendCall(MemberId to,
-           transport::Call call,
-           std::chrono::nanoseconds timeout,
-           transport::CallDone done) override {
+                transport::Call call,
+                std::chrono::nanoseconds timeout,
+                transport::CallDone done) override {
     EXPECT_EQ(call.path, "/members/hashkv");
     requests.push_back(call.body);
     const Peer& peer = peers.at(to);
@@ -48,10 +48,10 @@ class FakePeers : public transport::Peers {
     transport::CallResponse response{peer.status, "application/json", peer.body};
     if (peer.body.empty()) {
       response.body = "{\"header\":{\"cluster_id\":9,\"member_id\":2,\"revision\":" +
-                    std::to_string(peer.revision) +
-                    ",\"raft_term\":2},\"hash\":" + std::to_string(peer.hash.hash) +
-                    ",\"compact_revision\":" + std::to_string(peer.hash.compact_revision) +
-                    ",\"hash_revision\":" + std::to_string(peer.hash.hash_revision) + "}\n";
+                      std::to_string(peer.revision) +
+                      ",\"raft_term\":2},\"hash\":" + std::to_string(peer.hash.hash) +
+                      ",\"compact_revision\":" + std::to_string(peer.hash.compact_revision) +
+                      ",\"hash_revision\":" + std::to_string(peer.hash.hash_revision) + "}\n";
     }
     done(std::move(response));
   }
@@ -283,9 +283,9 @@ TEST(ParseHashResponseTest, AcceptsOnlyEtcdsResponses) {
   EXPECT_EQ(ParseHashResponse({200, "", "{}"}), std::nullopt);
   EXPECT_EQ(ParseHashResponse({200, "", "{\"header\":{\"revision\":3}"}), std::nullopt);
   EXPECT_EQ(ParseHashResponse({500, "", "boom"}), std::nullopt);
-  EXPECT_EQ(
-      ParseHashResponse({400, "", "etcdserver: mvcc: required revision has been compacted\n"})->error,
-      Error::kCompacted);
+  EXPECT_EQ(ParseHashResponse({400, "", "etcdserver: mvcc: required revision has been compacted\n"})
+                ->error,
+            Error::kCompacted);
   const auto response = ParseHashResponse(
       {200, "", R"({"header":{"revision":3},"hash":4294967295,"compact_revision":-1})"});
   ASSERT_TRUE(response);

@@ -201,7 +201,8 @@ TEST_F(StoreRepairTest, WatchesOnADivergedMemberAreCanceled) {
   Run();
   Put(*Leader(), "a", "2");
   Pass(kStep);
-  EXPECT_EQ(sink->revisions, std::vector<int64_t>{4}) << "the event wrongly reports that the key was created";
+  EXPECT_EQ(sink->revisions, std::vector<int64_t>{4})
+      << "the event wrongly reports that the key was created";
   EXPECT_FALSE(sink->canceled);
   net_.pause_snapshots = true;
   Pass(seconds(5));
@@ -227,9 +228,9 @@ TEST_F(StoreRepairTest, SnapshotFromADivergedStoreIsAborted) {
   call.body = EncodeStoreRequest({Id(requester), Index(0)});
   int status = 0;
   nodes_[requester]->links->SendCall(Id(bad), call, seconds(1),
-                            [&](const StatusOr<transport::CallResponse>& response) {
-                              status = response.ok() ? response->status : -1;
-                            });
+                                     [&](const StatusOr<transport::CallResponse>& response) {
+                                       status = response.ok() ? response->status : -1;
+                                     });
   Pass(seconds(1));
   ASSERT_EQ(status, 202);
   Put(*Leader(), "a", "2");
@@ -470,10 +471,10 @@ TEST_F(StoreRepairTest, SingleMemberFailsWithRecoveryAdvice) {
   }
   const Status status = TryStart(0);
   EXPECT_TRUE(absl::IsDataLoss(status));
-  EXPECT_EQ(
-      Message(status),
-      "store: a revision entry is malformed; no other member has the data: make "
-      "/data/member/store complete and readable again, or restore a snapshot into a new --data-dir");
+  EXPECT_EQ(Message(status),
+            "store: a revision entry is malformed; no other member has the data: make "
+            "/data/member/store complete and readable again, or restore a snapshot into a new "
+            "--data-dir");
   EXPECT_TRUE(nodes_[0]->disk.Exists("/data/member/store"));
 }
 

@@ -361,12 +361,14 @@ TEST_F(InstallTest, InterruptedTransferLeavesNoFiles) {
   const size_t lagging = Follower();
   LeaveBehind(lagging);
   net_.on_chunk = [&](std::string*) { net_.pause_snapshots = true; };
-  for (const auto snapshot_format : {transport::SnapshotFormat::kEntryStream, transport::SnapshotFormat::kDatabase}) {
+  for (const auto snapshot_format :
+       {transport::SnapshotFormat::kEntryStream, transport::SnapshotFormat::kDatabase}) {
     net_.snapshot_format = snapshot_format;
     net_.Heal();
     Pass(seconds(5));
     EXPECT_EQ(Stores(lagging), 2);
-    EXPECT_EQ(Spooled(lagging), snapshot_format == transport::SnapshotFormat::kEntryStream ? 0u : 1u);
+    EXPECT_EQ(Spooled(lagging),
+              snapshot_format == transport::SnapshotFormat::kEntryStream ? 0u : 1u);
     net_.Cut(Id(lagging));
     net_.pause_snapshots = false;
     Run();
@@ -404,7 +406,8 @@ TEST_F(InstallTest, SnapshotThatWouldFillTheDiskIsRejected) {
 TEST_F(InstallTest, CorruptSnapshotIsRejectedAndTheNextOneInstalled) {
   StartAll();
   const size_t lagging = Follower();
-  for (const auto snapshot_format : {transport::SnapshotFormat::kEntryStream, transport::SnapshotFormat::kDatabase}) {
+  for (const auto snapshot_format :
+       {transport::SnapshotFormat::kEntryStream, transport::SnapshotFormat::kDatabase}) {
     LeaveBehind(lagging);
     int transfers = 0;
     int chunks = 0;

@@ -22,13 +22,10 @@ class ClusterMembersTest : public ClusterTest {
     Pass(seconds(6));  // A peer counts as healthy after it has been connected for 5 seconds.
   }
   Reply Add(int via, int url, bool is_learner = false) {
-    return Change(via,
-                  {.kind = Kind::kAdd, .peer_urls = {PeerUrl(url)}, .is_learner = is_learner});
+    return Change(via, {.kind = Kind::kAdd, .peer_urls = {PeerUrl(url)}, .is_learner = is_learner});
   }
   Reply Remove(int via, MemberId id) { return Change(via, {.kind = Kind::kRemove, .id = id}); }
-  Reply Promote(int via, MemberId id) {
-    return Change(via, {.kind = Kind::kPromote, .id = id});
-  }
+  Reply Promote(int via, MemberId id) { return Change(via, {.kind = Kind::kPromote, .id = id}); }
   static const membership::View& ViewOf(const Reply& reply) {
     return *std::get<MembersResult>(reply.body).members;
   }
@@ -445,7 +442,8 @@ TEST_F(PeerCallsTest, ResponsesMatchEtcd) {
       {{"GET", "/members/hashkv", "", ""}, 400, text, "error unmarshalling request\n"},
   };
   for (const Case& test_case : cases) {
-    SCOPED_TRACE(test_case.call.method + " " + test_case.call.path + " " + test_case.call.body.substr(0, 20));
+    SCOPED_TRACE(test_case.call.method + " " + test_case.call.path + " " +
+                 test_case.call.body.substr(0, 20));
     const transport::CallResponse response = Call(1, test_case.call);
     EXPECT_EQ(response.status, test_case.status);
     EXPECT_EQ(response.content_type, test_case.type);

@@ -260,10 +260,10 @@ TEST_F(MemberComponentsTest, LargeStoreKeepsALogOfASixteenthOfItsSize) {
   Index released;
   uint64_t applied = 0;
   FlushScheduler scheduler({options_, shared_, stores_,
-                      [](Index index) { return raft::SnapshotMeta{{}, index, Term(2)}; },
-                      [] { return std::nullopt; }, [&](Index index) { released = index; },
-                      [&] { return applied * kEntryBytes; }, [&] { return Index(applied); }},
-                     {}, clock_.Now());
+                            [](Index index) { return raft::SnapshotMeta{{}, index, Term(2)}; },
+                            [] { return std::nullopt; }, [&](Index index) { released = index; },
+                            [&] { return applied * kEntryBytes; }, [&] { return Index(applied); }},
+                           {}, clock_.Now());
   const auto kept_after = [&](uint64_t entries) {
     for (const uint64_t end = applied + entries; applied < end;) {
       applied += 100;

@@ -15,7 +15,8 @@ TEST_F(MemberTest, FirstBootElectsPublishesAndSetsTheClusterVersion) {
   EXPECT_EQ(status.leader, server_->Header().member_id);
   EXPECT_EQ(status.cluster_version, "3.7.0");
   EXPECT_EQ(status.storage_version, "3.7.0");
-  EXPECT_EQ(status.raft_index, 4u) << "as in etcd: the member, an empty entry, the version and the attributes";
+  EXPECT_EQ(status.raft_index, 4u)
+      << "as in etcd: the member, an empty entry, the version and the attributes";
   EXPECT_EQ(status.raft_term, 2u);
   EXPECT_EQ(status.revision, 1);
   const std::string page = metrics_->RenderText();

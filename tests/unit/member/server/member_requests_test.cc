@@ -414,7 +414,8 @@ TEST_F(QuotaMemberTest, CompactionAndDisarmRecoverFromNoSpace) {
   EXPECT_EQ(Delete("fill", "film").error, Error::kOk);
   EXPECT_EQ(Compact(Revision(), true).error, Error::kOk);
 
-  EXPECT_EQ(Put("new", "v").error, Error::kNoSpace) << "the alarm stays active until it is disarmed";
+  EXPECT_EQ(Put("new", "v").error, Error::kNoSpace)
+      << "the alarm stays active until it is disarmed";
   EXPECT_EQ(Alarmed(AlarmCall(AlarmRequest::DEACTIVATE, self, etcdserverpb::NOSPACE)).size(), 1u);
   EXPECT_EQ(Put("new", "v").error, Error::kOk);
 }
@@ -427,7 +428,8 @@ TEST_F(QuotaMemberTest, AlarmClearsAfterAMinuteBelowTheQuota) {
   EXPECT_FALSE(server_->GetStatus().alarms.empty()) << "it is still full";
   Delete("fill", "film");
   Compact(Revision(), true);
-  EXPECT_FALSE(server_->GetStatus().alarms.empty()) << "the alarm is still there for an operator to disarm";
+  EXPECT_FALSE(server_->GetStatus().alarms.empty())
+      << "the alarm is still there for an operator to disarm";
   Pass(seconds(70));
   EXPECT_TRUE(server_->GetStatus().alarms.empty());
   EXPECT_EQ(Put("new", "v").error, Error::kOk);

@@ -19,7 +19,8 @@ TEST(RepairStateTest, AStoreIsReplacedWhileTheLogIsMissing) {
     EXPECT_FALSE(state.may_lead_and_apply());
   }
   EXPECT_TRUE(state.Advance(kStoreInstalled));
-  EXPECT_FALSE(state.Advance(kLeadershipEnded)) << "a leadership transfer that finishes late is ignored";
+  EXPECT_FALSE(state.Advance(kLeadershipEnded))
+      << "a leadership transfer that finishes late is ignored";
   EXPECT_TRUE(state.store_ok());
   EXPECT_EQ(state.log(), LogPhase::kMissing);
 }

@@ -55,7 +55,8 @@ TEST(VersionTest, ClusterVersionFollowsTheOldestMember) {
       {Minor(7), Version{4, 0}, kNone, kNone},
   };
   for (const Case& test_case : cases) {
-    EXPECT_EQ(DecideClusterVersion(test_case.current, test_case.lowest, test_case.downgrade), test_case.next)
+    EXPECT_EQ(DecideClusterVersion(test_case.current, test_case.lowest, test_case.downgrade),
+              test_case.next)
         << &test_case - cases;
   }
 }

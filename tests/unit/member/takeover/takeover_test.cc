@@ -124,7 +124,8 @@ class TakeoverTest : public ::testing::Test {
   void EditDatabase(const std::function<void(snapshot::BucketEntries&)>& edit) {
     snapshot::BucketEntries buckets;
     const auto file = disk_->Open(kDatabase, OpenMode::kRead).value();
-    const auto add_entry = [&](std::string_view bucket, std::string_view key, std::string_view value) {
+    const auto add_entry = [&](std::string_view bucket, std::string_view key,
+                               std::string_view value) {
       buckets[std::string(bucket)].emplace(key, value);
       return Status();
     };

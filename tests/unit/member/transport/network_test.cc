@@ -199,9 +199,9 @@ TEST(NetworkTest, CallsGetAResponseOrAnError) {
   StartAll({&a, &b});
   const auto send_call = [](Node& from, MemberId to, Call call, std::chrono::nanoseconds timeout) {
     auto promise = std::make_shared<std::promise<StatusOr<CallResponse>>>();
-    from.network->SendCall(to, std::move(call), timeout, [promise](StatusOr<CallResponse> response) {
-      promise->set_value(std::move(response));
-    });
+    from.network->SendCall(
+        to, std::move(call), timeout,
+        [promise](StatusOr<CallResponse> response) { promise->set_value(std::move(response)); });
     return promise->get_future();
   };
   const StatusOr<CallResponse> echo =
@@ -210,15 +210,15 @@ TEST(NetworkTest, CallsGetAResponseOrAnError) {
   EXPECT_EQ(echo->body, "/leasesxyz");
   EXPECT_EQ(echo->content_type, "text/x");
   EXPECT_EQ(a.host->CountOf(b.id, "POST /leases xyz"), 1u);
-  EXPECT_EQ(
-      send_call(b, a.id, {.method = "POST", .path = "/x", .body = std::string(70000, 'x')}, seconds(20))
-          .get()
-          ->status,
-      413);
+  EXPECT_EQ(send_call(b, a.id, {.method = "POST", .path = "/x", .body = std::string(70000, 'x')},
+                      seconds(20))
+                .get()
+                ->status,
+            413);
   EXPECT_TRUE(absl::IsUnavailable(send_call(b, MemberId(9), {}, seconds(20)).get().status()));
   // Member b has no `response` function, so calls to it never get a response and must time out.
-  EXPECT_TRUE(
-      absl::IsDeadlineExceeded(send_call(a, b.id, {.path = "/slow"}, milliseconds(50)).get().status()));
+  EXPECT_TRUE(absl::IsDeadlineExceeded(
+      send_call(a, b.id, {.path = "/slow"}, milliseconds(50)).get().status()));
   auto open = send_call(a, b.id, {.path = "/slow"}, seconds(600));
   ASSERT_TRUE(b.host->WaitForEvent(a.id, "GET /slow ", 2));
   a.network->Stop();
@@ -242,7 +242,7 @@ TEST(NetworkTest, ErrorResponsesMatchEtcd) {
   const std::string good =
       "X-Server-Version: 3.6.0\r\nX-Min-Cluster-Version: 3.0.0\r\nX-Etcd-Cluster-ID: abc\r\n";
   const auto request = [&](const std::string& line, const std::string& headers,
-                       const std::string& body = "") {
+                           const std::string& body = "") {
     const std::string out = RawExchange(
         a.port(), fmt::format("{} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{}Content-Length: "
                               "{}\r\n\r\n{}",
@@ -258,8 +258,8 @@ TEST(NetworkTest, ErrorResponsesMatchEtcd) {
   EXPECT_EQ(request(stream, "X-Server-Version: 4.0.0\r\nX-Min-Cluster-Version: 3.9.0\r\n"),
             "412 incompatible version\n");
   EXPECT_EQ(request(stream,
-                "X-Server-Version: 3.7.4\r\nX-Min-Cluster-Version: 3.0.0\r\n"
-                "X-Etcd-Cluster-ID: abd\r\n"),
+                    "X-Server-Version: 3.7.4\r\nX-Min-Cluster-Version: 3.0.0\r\n"
+                    "X-Etcd-Cluster-ID: abd\r\n"),
             "412 cluster ID mismatch\n");
   EXPECT_EQ(request(stream, good + "X-Raft-To: 7\r\n"), "412 to field mismatch\n");
   EXPECT_EQ(request("GET /raft/stream/message/33", good), "410 removed member\n");

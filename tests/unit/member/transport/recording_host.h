@@ -51,7 +51,8 @@ class RecordingHost : public Host {
       return true;
     });
   }
-  StatusOr<std::unique_ptr<SnapshotSink>> OnSnapshot(raft::Message message, SnapshotFormat format) override {
+  StatusOr<std::unique_ptr<SnapshotSink>> OnSnapshot(raft::Message message,
+                                                     SnapshotFormat format) override {
     Event(message.from, format == SnapshotFormat::kEntryStream ? "rows" : "database");
     return std::make_unique<RecordingSink>(*this, std::move(message));
   }

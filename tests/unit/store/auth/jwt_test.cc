@@ -186,7 +186,8 @@ TEST(JwtMethodTest, ReportsInvalidOptions) {
   EXPECT_EQ(text({"ES256", "", ""}), "auth: missing key data");
   EXPECT_EQ(text({"ES256", others.public_key, keys.private_key}),
             "auth: public and private keys don't match");
-  EXPECT_EQ(text({"RS256", "", keys.private_key}), "auth: the key type does not match sign-method RS256");
+  EXPECT_EQ(text({"RS256", "", keys.private_key}),
+            "auth: the key type does not match sign-method RS256");
   EXPECT_EQ(text({"ES256", "", "x"}), "auth: cannot parse a JWT key; it must be in PEM format");
 }
 

@@ -45,9 +45,9 @@ class StoreTest : public ::testing::Test {
     View out;
     for (const std::string_view bucket : kBuckets) {
       EXPECT_TRUE(backend::ForEachBucketEntry(*backend_, nullptr, bucket,
-                                      [&](std::string_view key, std::string_view value) {
-                                        return LoadEntry(bucket, key, value, &out);
-                                      })
+                                              [&](std::string_view key, std::string_view value) {
+                                                return LoadEntry(bucket, key, value, &out);
+                                              })
                       .ok());
     }
     return out;

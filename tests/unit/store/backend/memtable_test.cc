@@ -141,7 +141,8 @@ TEST(MemtableTest, ReadsAsTheSkipListDoes) {
         ASSERT_EQ(Describe(*newer), Describe(*newer_reference)) << round << " " << moves;
         std::string value;
         std::string reference_value;
-        ASSERT_EQ(ours->Get({}, to, &value).code(), reference->Get({}, to, &reference_value).code());
+        ASSERT_EQ(ours->Get({}, to, &value).code(),
+                  reference->Get({}, to, &reference_value).code());
         ASSERT_EQ(value, reference_value);
       }
     }
@@ -152,7 +153,8 @@ TEST(MemtableTest, ReadsAsTheSkipListDoes) {
       const IteratorPtr all(ours->NewIterator({}));
       const IteratorPtr all_reference(reference->NewIterator({}));
       all->SeekToFirst();
-      for (all_reference->SeekToFirst(); all_reference->Valid(); all_reference->Next(), all->Next()) {
+      for (all_reference->SeekToFirst(); all_reference->Valid();
+           all_reference->Next(), all->Next()) {
         ASSERT_EQ(Describe(*all), Describe(*all_reference));
       }
       EXPECT_FALSE(all->Valid());

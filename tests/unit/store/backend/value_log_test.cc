@@ -60,8 +60,9 @@ class ModeledLog {
       return std::optional(
           RecordRef{LoadBE64(entry.data() + 1), static_cast<uint32_t>(entry.size() - 9)});
     };
-    return log->CollectGarbage({"r", "s", decode, everything}, *entries->NewIterator(nullptr, "r", "s"),
-                        model.end, model.index, {});
+    return log->CollectGarbage({"r", "s", decode, everything},
+                               *entries->NewIterator(nullptr, "r", "s"), model.end, model.index,
+                               {});
   }
   Status Step() {
     for (uint64_t n = random.Below(8); n > 0; --n) {

@@ -245,12 +245,13 @@ TEST_F(ManyKeysTest, CheckpointIsNotUsedOnceItsRemovalEntriesAreGone) {
 TEST_F(ManyKeysTest, SnapshotOutlivesCompactionAndDefragmentation) {
   Fill(3'000);
   size_t left = 0;
-  RevisionSnapshot snapshot = RevisionSnapshot::Open(store_->View(), [&](std::string_view, size_t bytes) {
-                          if (std::exchange(left, left + bytes) == 0) {
-                            Churn();
-                          }
-                          return absl::OkStatus();
-                        }).value();
+  RevisionSnapshot snapshot =
+      RevisionSnapshot::Open(store_->View(), [&](std::string_view, size_t bytes) {
+        if (std::exchange(left, left + bytes) == 0) {
+          Churn();
+        }
+        return absl::OkStatus();
+      }).value();
   const uint64_t before = backend_->ValueLogBytes();
   ASSERT_TRUE(CollectGarbage(*backend_, true).ok());
   EXPECT_LT(backend_->ValueLogBytes(), before);
@@ -272,8 +273,8 @@ TEST_F(ManyKeysTest, SnapshotLosesNoEntryNextToLargeCompactedRanges) {
   ASSERT_EQ(store_->Compact(store_->revision(), batch_), Error::kOk);
   EndBatch();
   RevisionSnapshot snapshot = RevisionSnapshot::Open(store_->View(), [](std::string_view, size_t) {
-                          return absl::OkStatus();
-                        }).value();
+                                return absl::OkStatus();
+                              }).value();
   std::string keys;
   EXPECT_FALSE(snapshot
                    .Read(SIZE_MAX,
@@ -310,7 +311,8 @@ TEST_F(ManyKeysTest, DamageIsFoundAtStartupEvenWithACheckpoint) {
     Fill(3'000);
     CloseAndDamage(extension);
     backend_ = backend::OpenRocks(dir_, {}).value();
-    EXPECT_TRUE(absl::IsDataLoss(Store::Open(*backend_, {.index_checkpoint = checkpoint_file_}).status()));
+    EXPECT_TRUE(
+        absl::IsDataLoss(Store::Open(*backend_, {.index_checkpoint = checkpoint_file_}).status()));
     EXPECT_TRUE(absl::IsDataLoss(Store::Open(*backend_, {}).status()));
     backend_ = nullptr;
     std::filesystem::remove_all(dir_);
@@ -355,7 +357,8 @@ TEST_F(ManyKeysTest, DefragmentationEndsWhenCanceled) {
   while (compacted.ok()) {
     Fill(3'000);
     std::atomic<bool> canceled = false;
-    std::thread compacts([&] { compacted = CollectGarbage(*backend_, true, WorkControl(canceled)); });
+    std::thread compacts(
+        [&] { compacted = CollectGarbage(*backend_, true, WorkControl(canceled)); });
     canceled = true;
     compacts.join();
   }

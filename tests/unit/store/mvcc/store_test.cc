@@ -278,7 +278,8 @@ TEST_F(StoreTest, ExchangeShowsTheNewContentAndKeepsOldViews) {
   std::optional<ReadView> before = store_->View();
   std::unique_ptr<Store> old = store_->Exchange(std::move(other), [&](int64_t revision) {
     EXPECT_EQ(revision, 4);
-    EXPECT_EQ(store_->View().revision(), 2) << "the callback runs before the new content is visible";
+    EXPECT_EQ(store_->View().revision(), 2)
+        << "the callback runs before the new content is visible";
   });
   EXPECT_EQ(store_->revision(), 4);
   EXPECT_EQ(store_->View().revision(), 4);
@@ -287,7 +288,8 @@ TEST_F(StoreTest, ExchangeShowsTheNewContentAndKeepsOldViews) {
   EXPECT_EQ(record.value, "old");
   EXPECT_EQ(old->open_views(), 2);
   before.reset();
-  EXPECT_EQ(old->open_views(), 1) << "only the old store's own view is left, so it may be destroyed";
+  EXPECT_EQ(old->open_views(), 1)
+      << "only the old store's own view is left, so it may be destroyed";
   old.reset();
   // Exchange() has switched the store to the new backend, which is at revision 4. The next write
   // must go to that backend and get revision 5.

@@ -11,8 +11,8 @@
 #include "store/mvcc/entries.h"
 #include "store/mvcc/store.h"
 #include "store/snapshot/bolt_writer.h"
-#include "store/snapshot/export.h"
 #include "store/snapshot/entry_stream.h"
+#include "store/snapshot/export.h"
 #include "store/snapshot/snapshot_status.h"
 #include "tests/sim/disk.h"
 
@@ -173,7 +173,8 @@ TEST_F(ImportTest, GivenPositionOverridesTheSnapshots) {
   EXPECT_EQ(to_->applied(), *options.position);
   buckets_["meta"].erase("consistent_index");
   EXPECT_TRUE(Import(options).ok());
-  EXPECT_EQ(ImportError(), "snapshot: the snapshot does not record its Raft index (consistent_index)");
+  EXPECT_EQ(ImportError(),
+            "snapshot: the snapshot does not record its Raft index (consistent_index)");
 }
 
 TEST_F(ImportTest, MembershipCanBeReplaced) {
@@ -212,8 +213,10 @@ TEST_F(ImportTest, MalformedKeyValuesAreRejected) {
     buckets_["key"][key] = record;
     return ImportError({.batch_bytes = 1});
   };
-  EXPECT_EQ(error_for("no revision", "x"), "snapshot: a key of the bucket \"key\" is not a valid revision");
-  EXPECT_EQ(error_for(Rev(-1), ""), "snapshot: a key of the bucket \"key\" is not a valid revision");
+  EXPECT_EQ(error_for("no revision", "x"),
+            "snapshot: a key of the bucket \"key\" is not a valid revision");
+  EXPECT_EQ(error_for(Rev(-1), ""),
+            "snapshot: a key of the bucket \"key\" is not a valid revision");
   EXPECT_EQ(error_for(Rev(5), "\xff"), "snapshot: the key-value at revision 5/0 does not decode");
   EXPECT_EQ(error_for(Rev(5), *Unhex("0a016b1003180320012a0176")),
             "snapshot: the key-value at revision 5/0 has the wrong mod_revision");
@@ -232,8 +235,8 @@ TEST_F(ImportTest, InterruptedImportIsNotAValidStore) {
   // fail, even with a valid snapshot.
   buckets_["meta"].erase("scheduledCompactRev");
   WriteSnapshotFile();
-  EXPECT_TRUE(
-      absl::IsFailedPrecondition(ImportSnapshotFile(*disk_, kImportPath, *to_, ImportOptions{}).status()));
+  EXPECT_TRUE(absl::IsFailedPrecondition(
+      ImportSnapshotFile(*disk_, kImportPath, *to_, ImportOptions{}).status()));
 }
 
 TEST_F(ImportTest, DigestIsCheckedAsConfigured) {
@@ -299,7 +302,8 @@ TEST_F(ImportTest, LargestRevisionIsRejected) {
   EXPECT_EQ(ImportError(), "snapshot: a key of the bucket \"key\" is not a valid revision");
   buckets_["key"].erase(Rev(INT64_MAX, 0, true));
   buckets_["meta"]["scheduledCompactRev"] = Rev(INT64_MAX);
-  EXPECT_EQ(ImportError(), "snapshot: entry scheduledCompactRev of bucket \"meta\" is not a valid revision");
+  EXPECT_EQ(ImportError(),
+            "snapshot: entry scheduledCompactRev of bucket \"meta\" is not a valid revision");
 }
 
 TEST_F(ImportTest, BumpOutOfRangeIsRejected) {

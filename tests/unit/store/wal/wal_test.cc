@@ -410,8 +410,8 @@ TEST_F(WalTest, HoleIsDamageBeforeTheSyncedPositionAndATornTailAfterIt) {
   std::string bytes = ReadWholeFile(fs_, FirstSegmentPath(), 1 << 20).value();
   std::fill_n(bytes.begin() + 4096, 4096, '\0');
   ASSERT_TRUE(WriteFileAtomically(fs_, FirstSegmentPath(), bytes).ok());
-  EXPECT_THAT(Reopen().status().ToString(),
-              AllOf(HasSubstr(FirstSegmentPath() + " at offset 3"), HasSubstr("entries 4 to 21 may be lost")));
+  EXPECT_THAT(Reopen().status().ToString(), AllOf(HasSubstr(FirstSegmentPath() + " at offset 3"),
+                                                  HasSubstr("entries 4 to 21 may be lost")));
   EXPECT_EQ(ReadWholeFile(fs_, FirstSegmentPath(), 1 << 20).value(), bytes);
   EXPECT_EQ(Salvage(fs_, dir_, Index(0), options_)->entries.size(), 3u);
   EXPECT_EQ(Salvage(fs_, dir_, Index(12), options_)->entries.size(), 9u)

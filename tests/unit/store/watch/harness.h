@@ -74,7 +74,7 @@ class FakeStore : public HistorySource {
   const std::vector<mvcc::EventBatch>& history() const { return history_; }
   // Hides the revisions after `revision` from Read(), as if the store had not published them yet.
   void set_visible(int64_t revision) { visible_ = revision; }
-  int reads = 0;  // Number of calls to Read().
+  int reads = 0;            // Number of calls to Read().
   Error fail = Error::kOk;  // If this is not kOk, Read() returns it.
 
   ErrorOr<HistoryChunk> Read(const Request& request) override {

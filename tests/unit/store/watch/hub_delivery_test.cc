@@ -172,7 +172,7 @@ TEST_F(HubDeliveryTest, CompactionExactlyAtTheStartRevision) {
     Put("k");
     Put("k");
     Delete("k");  // Revision 5.
-    Put("k");  // Revision 6.
+    Put("k");     // Revision 6.
     store_.Compact(5);
     CreateOk(s, {.key = "k", .start_revision = 5});
     EXPECT_THAT(Events(Next(s)), ElementsAre("DEL k@5", "PUT k@6"));
@@ -234,7 +234,7 @@ TEST_F(HubDeliveryTest, PredecessorIsKeptForUndeliveredEvents) {
     Put("x", std::string(2000, 'f'));  // This event fills the stream's send buffer.
     Run();
     Put("x", "second");  // Revision 3.
-    Delete("x");  // Revision 4.
+    Delete("x");         // Revision 4.
     Run();
     Put("y");
     store_.Compact(4);

@@ -154,7 +154,7 @@ TEST_F(StoreHistoryTest, CompactionExactlyAtTheStartRevision) {
   Put("k", "1");
   Put("k", "2");
   Put("k", "3");
-  Delete("k");  // Revision 5.
+  Delete("k");    // Revision 5.
   Put("k", "4");  // Revision 6.
   Compact(5, false);
   for (const bool removed : {false, true}) {
