@@ -17,6 +17,7 @@
 #include "net/server/http2_fields.h"
 #include "net/server/http2_memory.h"
 #include "net/server/http2_pings.h"
+#include "net/server/http2_stream.h"
 #include "net/server/http2_stream_ids.h"
 #include "net/server/session.h"
 
@@ -33,9 +34,6 @@ constexpr int32_t kConnectionWindow = 8 << 20;
 constexpr uint64_t kResetBurst = 20000;
 constexpr uint64_t kResetsPerSecond = 1000;
 
-// An estimate of the memory that each open stream uses, not counting its headers. It covers the
-// Http2Stream object, nghttp2's state and the request handler's state.
-constexpr size_t kStreamOverheadBytes = 2560;
 // An estimate of the memory that a request handler holds while it is paused in the middle of a
 // large response.
 constexpr size_t kProducerOverheadBytes = 64 << 10;
@@ -53,76 +51,7 @@ constexpr size_t kSettingsWorkMax = 1'000'000;
 // server then resets the streams with unread output to free their memory.
 constexpr std::chrono::nanoseconds kUnreadResponseTimeout = std::chrono::seconds(10);
 
-class Http2Session;
-
-class Http2Stream final : public Stream, public InCachedBlock {
- public:
-  Http2Stream(Http2Session& session, int32_t id, SessionHost& host)
-      : session_(session), id_(id), charge_(host.memory()) {
-    peer_ = &host.peer();
-    loop_ = &host.loop();
-    head_.http2 = true;
-  }
-  void SendHead(int status, const FieldList& fields) override;
-  void SendBody(BufferChain body) override;
-  void End(const FieldList& trailers) override;
-  void RespondHeadOnly(int status, const FieldList& fields) override;
-  void Reset(uint32_t http2_error) override;
-  size_t unsent_bytes() const override { return body_.bytes(); }
-  void SetInputPaused(bool paused) override;
-  bool HasCapacity(Source source) const override;
-  void WhenCapacityAvailable(absl::AnyInvocable<void()> resume) override;
-  void Expect(size_t bytes) override;
-  bool Reserve(size_t bytes) override;
-  void Exempt() override { exempt_ = true; }
-
- private:
-  friend class Http2Session;
-  void SubmitHead(int status, const FieldList& fields, const nghttp2_data_provider* body);
-  void Resume();
-  // Recomputes how much memory this stream holds. Updates the connection's MemoryAccount and the
-  // session's response_bytes_.
-  void Recount();
-  void ResetIfOverBudget();
-  // Ends the stream because memory is short, and frees the stream's buffers. This method destroys
-  // sink_, so do not call it from a method of sink_.
-  void Refuse();
-  void FreeHead();
-  // Returns the memory that this stream uses apart from its request and response bodies. Header
-  // bytes count twice, because a string's capacity can be twice its size.
-  size_t fixed_bytes() const { return kStreamOverheadBytes + 2 * header_bytes_; }
-  size_t buffered_bytes() const {
-    return charge_.bytes() - std::min(charge_.bytes(), fixed_bytes());
-  }
-
-  Http2Session& session_;
-  const int32_t id_;
-  MemoryCharge charge_;
-  std::unique_ptr<StreamSink> sink_;
-  size_t header_bytes_ = 0;
-  bool head_received_ = false;
-  bool peer_done_ = false;  // The client has ended or reset the stream.
-  bool head_sent_ = false;
-  bool ended_ = false;
-  bool reset_ = false;
-  bool deferred_ = false;
-  bool input_paused_ = false;
-  // Request bytes that the server has received on this stream but not yet added back to the
-  // stream's flow-control window.
-  size_t owed_ = 0;
-  bool grpc_ = false;
-  bool exempt_ = false;
-  size_t expected_ = 0;
-  size_t reserved_ = 0;
-  // The amount that this stream contributes to Http2Session::response_bytes_.
-  size_t response_bytes_ = 0;
-  absl::AnyInvocable<void()> on_capacity_;
-  BodyQueue body_;
-  // True if the only trailer is "grpc-status: 0". This common case is not stored in trailers_,
-  // which saves an allocation.
-  bool ok_trailer_ = false;
-  std::vector<std::pair<std::string, std::string>> trailers_;
-};
+}  // namespace
 
 class Http2Session : public Session {
  public:
@@ -850,8 +779,6 @@ void Http2Stream::Reset(uint32_t http2_error) {
   nghttp2_submit_rst_stream(session_.session_, NGHTTP2_FLAG_NONE, id_, http2_error);
   session_.host_.WantFlush();
 }
-
-}  // namespace
 
 std::unique_ptr<Session> NewHttp2Session(SessionHost& host, SessionConfig config) {
   return std::make_unique<Http2Session>(host, config);
