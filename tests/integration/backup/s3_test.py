@@ -80,7 +80,7 @@ class S3Test(TestCase):
         self.m.put({'while': 'full'})
         during = state(self.m)
         self.assertTrue(self.m.wait_for_log('failed to make a backup'))
-        self.assertRegex(self.m.log(), 'failed to make a backup.*"advice":.*(room|quota)')
+        self.assertRegex(self.m.log(), 'failed to make a backup.*"advice":.*(free up space|quota)')
         self.assertEqual(self.c.restored_state(), before)
         self.m.put({'still': 'full'})
         self.s3.set_full(False)
