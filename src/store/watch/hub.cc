@@ -129,9 +129,9 @@ void Hub::Publish(std::vector<mvcc::EventBatch> batches, int64_t revision) {
   if (!batches.empty() && impl_->AnyStreamOpen()) {
     impl_->log.Append(std::move(batches), revision);
   } else {
-    // Do not keep these events in memory, because no stream is open or the caller passed no events.
-    // Empty the EventLog and advance it to `revision`. A watcher that later needs the events reads
-    // them from the MVCC store.
+    // Do not keep these events in memory, because no stream is open. (`batches` is empty if no
+    // stream was open when the revisions were applied.) Empty the EventLog and advance it to
+    // `revision`. A watcher that later needs the events reads them from the MVCC store.
     impl_->log.Reset(revision);
   }
   impl_->WakeBusyShards();
@@ -157,8 +157,9 @@ void Hub::EndAllStreams(Error error) {
 std::optional<StreamId> Hub::OpenStream(std::shared_ptr<StreamSink> sink, StreamOptions options) {
   const uint64_t number = impl_->next_stream.fetch_add(1);
   const StreamId id{static_cast<uint32_t>(number % impl_->shards.size()), number};
-  // Increment open_streams() now, instead of on the thread that will serve the stream. Publish()
-  // wakes that thread only if the count is positive, so a later increment could miss a wakeup.
+  // Count the stream now, instead of later on the thread that will serve it. Publish() wakes only
+  // threads that have open streams. If the count were still 0, the thread could miss the wakeup for
+  // a new event.
   Shard& shard = *impl_->shards[id.shard];
   ++shard.open_streams();
   if (!shard.inbox()->TryPush(message::Open{number, std::move(sink), options})) {

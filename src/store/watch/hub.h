@@ -131,17 +131,18 @@ struct HubOptions {
   // client.
   size_t stream_bytes_max = 1 << 20;
   // Maximum number of response bytes that all streams together may buffer. Each stream may use an
-  // equal share, but at least 64 KiB. An event counts once for each stream that buffers it, even if
-  // the streams share the memory.
+  // equal share, but at least 64 KiB. An event that several streams buffer is counted once per
+  // stream.
   //
-  // While the streams are at this limit, unsynced watchers stop catching up, and each stream may
-  // buffer only 64 KiB. Streams that hold a message older than `stalled_max` may also be failed
-  // with kTooManyRequests.
+  // When the limit is reached, unsynced watchers stop catching up, and each stream may buffer only
+  // 64 KiB. To free memory, the hub may also fail a stream with kTooManyRequests if its client has
+  // left a message unread for `stalled_max`.
   size_t all_streams_bytes_max = 256 << 20;
   // A stream counts as stalled if its client leaves a message unread for this long. Stalled streams
   // are failed only when the total of all buffers has reached `all_streams_bytes_max`.
   std::chrono::nanoseconds stalled_max = std::chrono::seconds(10);
-  // Maximum number of requests that may wait while their stream is blocked by flow control.
+  // Maximum number of client requests that may wait on one stream while its send buffer is full. A
+  // stream that exceeds the limit fails with kTooManyRequests.
   size_t stream_requests_max = 1000;
   // Memory budget for all watchers, including their keys. One stream may use half of the budget.
   // Create requests that would exceed either limit are rejected.
@@ -195,8 +196,8 @@ class Hub {
 
   // ---- Methods for the apply thread
   // Publishes the events of the next revisions, up to and including `revision`. Call this before
-  // any client can see `revision`. Otherwise a client's new watch could report changes that the
-  // client has already read.
+  // any client can read `revision`. Otherwise a client could read `revision`, start a watch for
+  // future changes, and still receive the events of `revision`.
   //
   // If has_open_streams() returned false, `batches` may be empty. A watcher that later needs the
   // omitted events reads them from the MVCC store.
@@ -209,18 +210,20 @@ class Hub {
   // `revision` or later. Call this if this member's data has diverged from the rest of the cluster,
   // because clients may have received wrong events.
   void CancelAllAsCompacted(int64_t revision);
-  // Ends every open stream, so that its client reconnects to another member. Used when this member
-  // will not publish events for a while. Each stream stops sending immediately, and fails with
-  // `error` once its buffered messages have been written.
+  // Ends every open stream, so that its client reconnects to another member. Used when this
+  // member's store is faulty, because no events are published until the store is replaced. Each
+  // stream queues no further responses, and fails with `error` once its buffered responses have
+  // been written.
   void EndAllStreams(Error error);
-  // Tells the hub that a snapshot from the leader has replaced the store, which is now at
-  // `revision`. Params::history must already read from the new store. Each watcher continues at the
-  // next revision that it needs.
+  // Tells the hub that a Raft snapshot has replaced the store, which is now at `revision`. Watchers
+  // stay open, and read the revisions that they missed from the new store.
+  // REQUIRES: Params::history already reads from the new store.
   void Reset(int64_t revision);
 
   // ---- Methods for the RPC layer
-  // Opens a stream that sends its responses to `sink`. Returns nullopt if too many requests are
-  // already queued. The caller should then end the gRPC call with kTooManyRequests.
+  // Opens a watch stream. The hub passes the stream's responses to `sink`, which writes them to the
+  // client. Returns nullopt if the hub's request queue is full. The caller should then end the gRPC
+  // call with kTooManyRequests.
   std::optional<StreamId> OpenStream(std::shared_ptr<StreamSink> sink, StreamOptions options = {});
   // Queues a client's request to create a watcher. The hub later sends a response with `created`
   // set. If the hub rejects the request, the response also has `canceled` set. The possible reasons

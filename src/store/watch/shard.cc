@@ -121,8 +121,8 @@ bool Shard::RunOnce() {
   bool did = CollectDrained();
   did |= inbox_->PopAll(&messages_);
   // Process new events after popping the requests, but before handling them. A client may have read
-  // some revision before it sent its request. This order ensures that the response never reports an
-  // older revision than the client has already seen.
+  // revision R before it sent its watch request. This order ensures that R has been processed by
+  // then, so the response never reports a revision older than R.
   did |= DrainLog();
   for (ShardMessage& message : messages_) {
     Handle(std::move(message));
@@ -397,9 +397,10 @@ void Shard::CancelAllAsCompacted(int64_t revision) {
     stream->sent_revision = std::min(stream->sent_revision, revision);
     stream->progress_from = std::min(stream->progress_from, revision);
   }
-  // This member's data had diverged from the cluster, so discard all state that is based on that
-  // data. Lower `seen_`, which may be ahead of the correct `revision`. Also drop any past events
-  // that were read, or are still being read, for unsynced watchers.
+  // CancelAllAsCompacted() is called when this member's data has diverged from the cluster, so
+  // discard all state that came from the wrong data. Lower `seen_` (the newest processed revision)
+  // to `revision`, if it is higher. Also drop the past events that were read, or are still being
+  // read, for unsynced watchers.
   seen_ = std::min(seen_, revision);
   chunk_.reset();
   if (history_read_ == HistoryRead::kRunning) {
@@ -488,22 +489,23 @@ bool Shard::EndStalled() {
     return false;
   }
   stalled_check_at_ = now_ + kStalledCheckInterval;
-  // `over` is the number of bytes that must be freed to bring the buffers of all streams down to
-  // three quarters of the limit.
+  // Aim to bring the total of all send buffers down to three quarters of its limit. `over` is the
+  // number of bytes that must be freed to get there.
   auto over =
       p_.stats->unwritten_bytes.load() -
       static_cast<int64_t>(p_.options.all_streams_bytes_max - p_.options.all_streams_bytes_max / 4);
   std::vector<Stream*> stalled;
   for (const auto& [number, stream] : streams_) {
     if (stream->stopped && stream->ending == Error::kOk) {
-      // This stream has already failed, so its buffer will be freed soon. Count the buffer as
-      // already freed.
+      // This stream has already failed, so its buffer will be freed soon. Subtract the buffer from
+      // `over`, the number of bytes that still have to be freed.
       over -= static_cast<int64_t>(stream->credit.bytes());
     } else if (stream->credit.oldest() <= now_ - p_.options.stalled_max) {
       stalled.push_back(stream.get());
     }
   }
-  // Fail the streams with the most buffered bytes first, and stop as soon as enough is freed.
+  // Fail the stalled streams (those whose clients have stopped reading) to free their send buffers.
+  // Start with the largest buffer, and stop once `over` bytes have been freed.
   std::sort(stalled.begin(), stalled.end(), [](const Stream* a, const Stream* b) {
     return std::pair(b->credit.bytes(), a->number) < std::pair(a->credit.bytes(), b->number);
   });
@@ -578,9 +580,9 @@ bool Shard::DrainLog() {
       continue;
     }
     if (batches_.empty()) {
-      // There are no events to deliver after all. This happens when a Raft snapshot has just moved
-      // the store back to a revision at or below `seen_`. The apply thread then always sends a
-      // CancelAllAsCompacted message, which lowers `seen_`.
+      // There are no new events after all, because a Raft snapshot has just moved the store back to
+      // an older revision. That happens if this member's data had diverged from the cluster. The
+      // apply thread then sends a CancelAllAsCompacted message, which also moves `seen_` back.
       break;
     }
     // Synced watchers must not skip a revision (invariant I1 in hub.h).
@@ -634,9 +636,10 @@ void Shard::Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event) {
   const bool omit_prev_kv =
       watcher.starts_at_compaction && batch.revision() == watcher.start_revision;
   if (watcher.prev_kv && !omit_prev_kv && !e.is_create && e.prev_kv.empty()) {
-    // The watcher wants prev_kv, but this event lacks it. Stop before this revision, so that the
-    // watcher can reread the revision from the MVCC store. Also drop this revision's events from
-    // `pending`, because a revision is never sent partially.
+    // The watcher wants prev_kv, but this event lacks it. (A new event has prev_kv only if the
+    // previous value was cached.) Stop before this revision, so that the watcher rereads the
+    // revision from the MVCC store. Also drop this revision's events from `pending`, because a
+    // revision is never sent partially.
     while (!watcher.pending.empty() && watcher.pending.back().batch == &batch) {
       watcher.pending.pop_back();
     }
@@ -657,7 +660,8 @@ void Shard::Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event) {
   watcher.pending_bytes += e.kv.size() + (watcher.prev_kv ? e.prev_kv.size() : 0);
 }
 
-// REQUIRES: the batches that hold the watchers' pending events are still alive.
+// Sends the pending events of each watcher that has just matched an event (`touched_`).
+// REQUIRES: the LoggedBatch objects that the pending events point into are still alive.
 void Shard::FlushTouched() {
   // Sort the watchers so that the header revisions on a stream never decrease from one response to
   // the next. A response's header carries the revision of its last event, so that revision is the

@@ -109,12 +109,13 @@ class Inbox {
   void Push(ShardMessage message);
   // Moves all queued messages to `*out`. Returns false if there were none.
   bool PopAll(std::vector<ShardMessage>* out) { return queue_.PopAll(out); }
-  // Queues a report that some of a stream's buffered bytes have been written to the client. Wakes
-  // the consuming thread only if that thread asked for a wakeup in its last CollectDrained() call.
+  // Queues a report that some of a stream's buffered bytes have been written to the client. These
+  // reports are frequent, so the thread that reads this inbox is woken only if it asked for that in
+  // CollectDrained().
   void Push(Drained drained);
-  // Moves all queued reports of bytes written to clients into `*out`. If `next_wakes` is true, the
-  // next report wakes the calling thread. Otherwise, reports accumulate until the thread wakes for
-  // another reason.
+  // Moves the reports that Push(Drained) has queued into `*out`. Each report says how many of a
+  // stream's buffered bytes were written to the client. If `next_wakes` is true, the next report
+  // wakes the calling thread. Otherwise reports accumulate without a wakeup.
   void CollectDrained(bool next_wakes, std::vector<Drained>* out);
   // Wakes the thread that reads this inbox. Does nothing unless SetHandle() has set that thread.
   void Wake();
@@ -139,15 +140,16 @@ struct Stream {
   // The watchers by watch ID. A watcher in state kCompacted stays here until the client cancels it.
   absl::btree_map<int64_t, std::unique_ptr<Watcher>> watchers;
   absl::btree_set<int64_t> unsynced;  // IDs of the unsynced watchers.
-  // The start revisions that were still in the future when their watchers were created. The
-  // response to a progress request waits until the store has reached all of these revisions.
+  // The start revisions of the watchers that were created with a revision in the future. A progress
+  // request gets no response until the store has reached all of these revisions. Otherwise a client
+  // could resume such a watcher before its start revision.
   std::multiset<int64_t> future_starts;
   size_t live_watchers = 0;  // Number of watchers that are not in state kCompacted.
   size_t watcher_bytes = 0;
   StreamCredit credit;
   bool stopped = false;  // If true, no more messages are sent on the stream.
-  // If this is not kOk, the stream is shutting down. It accepts no new messages, and fails with
-  // this error once its buffered messages have been written.
+  // If this is not kOk, the stream is shutting down. No further responses are queued. Once the
+  // buffered responses have been written to the client, the stream fails with this error.
   Error ending = Error::kOk;
   // The highest revision that the client has been sent so far, in an event, a progress notification
   // or a create response.
@@ -155,8 +157,8 @@ struct Stream {
   // The revision that was current when the client requested a progress notification. The
   // notification must report at least this revision.
   int64_t progress_from = 0;
-  // Client requests that arrived while the stream's send buffer was full. They are handled once the
-  // buffer has space again.
+  // Client requests that arrived while the stream's send buffer was full. They wait until the
+  // buffer has space again, because their responses would make the buffer grow further.
   std::deque<ShardMessage> deferred;
   MonoTime next_tick = kNever;  // When periodic progress notifications are next due.
   std::chrono::nanoseconds tick_interval{};
@@ -202,8 +204,8 @@ class Shard : public Task {
   void HandleClose(uint64_t number);
   void HandleDrained(const Drained& drained);
   void CancelAllAsCompacted(int64_t revision);
-  // Runs a create, cancel or progress request. If the stream's send buffer is full, the request is
-  // queued in Stream::deferred instead.
+  // Runs a create, cancel or progress request. If the stream's send buffer has no space for the
+  // response, the request waits in Stream::deferred instead.
   void HandleRequest(uint64_t number, ShardMessage message);
   void RunRequest(Stream& stream, ShardMessage message);
   void RefuseCreate(Stream& stream, std::string_view reason);
@@ -223,13 +225,13 @@ class Shard : public Task {
   // the client or discarded.
   void ReturnCredit(Stream& stream, size_t bytes);
   // Applies flow control: blocks the stream if its send buffer is full, and unblocks the stream
-  // once the buffer is half empty. The unsynced watchers of a blocked stream are taken out of the
-  // `catch_up_` queue.
+  // once the buffer is half empty. A blocked stream cannot send, so its unsynced watchers leave the
+  // `catch_up_` queue until then.
   void UpdateBlocked(Stream& stream);
-  // Returns true if this thread should be woken whenever buffered bytes have been written to a
-  // client. That is the case if a stream is blocked, the total buffer limit is reached, or the
-  // thread is idle. Otherwise the thread runs again soon anyway, and updates its flow control
-  // counters then.
+  // Returns true if this thread needs a wakeup each time buffered bytes are written to a client.
+  // The wakeup is needed while the thread waits for buffer space, either for one stream or for all
+  // streams together. It is also needed while the thread is idle. A busy thread runs again soon
+  // anyway, and updates its flow control counters then.
   bool WantsDrained() const;
   bool CollectDrained();
   size_t StreamBytesMax() const;
@@ -247,9 +249,9 @@ class Shard : public Task {
   // Adds one event of `batch` to the events that will be sent to `watcher`, unless the watcher's
   // filters exclude the event. `event` is an index into batch.events().
   void Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event);
-  // Sends the pending events of each watcher in `touched_`. If flow control blocks a watcher's
-  // stream, the pending events are dropped instead. Watcher::resume_at then records the revision
-  // from which the watcher must catch up.
+  // Sends the pending events of each watcher that has just matched an event (`touched_`). If a
+  // stream's send buffer is full, its watchers drop their pending events and read them again later,
+  // starting at Watcher::resume_at.
   void FlushTouched();
   void FlushWatcher(Watcher& watcher);
   void Touch(Watcher& watcher);
@@ -295,16 +297,18 @@ class Shard : public Task {
 
   SeededRandom random_;
   EventEncoder encoder_;
-  // Memory for encoding all fields of a WatchResponse except the events. The arena's blocks are
-  // small, because one unsent response keeps its whole block allocated.
+  // Memory for encoding all fields of a WatchResponse except the events. Many responses share one
+  // block of the arena. The blocks are small, because a single unsent response keeps its whole
+  // block from being freed.
   BufferArena arena_{4096};
   std::vector<ShardMessage> messages_;
   std::vector<Drained> drained_;
-  // True if this thread is currently woken whenever buffered bytes have been written to a client.
-  // CollectDrained() sets this field to the result of WantsDrained().
+  // True if this thread has asked its Inbox for a wakeup when buffered responses are next written
+  // to a client. WantsDrained() decides whether the wakeup is needed.
   bool drained_wakes_ = true;
   // The time at which this thread will count as idle, which is kIdleDelay after it last sent a
-  // response. An idle thread asks to be woken when buffered bytes are written (see WantsDrained()).
+  // response. An idle thread asks to be woken when buffered responses are written to a client.
+  // Otherwise its counters of buffered bytes would stay too high.
   MonoTime idle_at_ = MonoTime::zero();
   size_t blocked_streams_ = 0;
   // The open streams, keyed by Stream::number. The map is ordered so that simulator runs are
@@ -318,9 +322,9 @@ class Shard : public Task {
   int64_t seen_;
   // The watchers that have new matching events, which FlushTouched() will send.
   std::vector<Watcher*> touched_;
-  // Overrides the revision in the header of responses that carry events. Normally this field is
-  // unset, and a header has the revision of the response's last event. While unsynced watchers
-  // receive past events, the field is `seen_`, the newest processed revision.
+  // If set, the revision to put in the header of a response with events. It is set to the newest
+  // processed revision while unsynced watchers receive past events. If unset, a header has the
+  // revision of the response's last event.
   std::optional<int64_t> flush_revision_;
   BatchList batches_;
 
@@ -348,7 +352,7 @@ class Shard : public Task {
   // The past events that are being delivered to unsynced watchers, if any.
   std::optional<Chunk> chunk_;
 
-  // The streams whose clients are waiting for the response to a progress request, by
+  // The streams whose clients are waiting for the response to a progress request. Each element is a
   // Stream::number.
   std::set<uint64_t> progress_wanted_;
   // The timers for periodic progress notifications, earliest first. Each stream has one entry,

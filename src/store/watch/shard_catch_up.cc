@@ -21,8 +21,8 @@ constexpr size_t kGroupMax = 1024;
 // For up to this many watchers, DeliverTo() matches events by comparing each event with each
 // watcher's key range. For more watchers, building a temporary KeyIndex is cheaper.
 constexpr size_t kPlainMatchMax = 8;
-// A progress request waits while its stream has more than this many unsynced watchers. The limit
-// bounds the cost of ProgressRevision(), which visits each unsynced watcher.
+// While a stream has more than this many unsynced watchers, the response to its progress request is
+// postponed. Computing the response visits each unsynced watcher, so the limit bounds that cost.
 constexpr size_t kProgressScanMax = 64;
 constexpr auto kRetry = std::chrono::milliseconds(10);
 constexpr auto kRetryUnreadable = std::chrono::milliseconds(500);
@@ -92,9 +92,9 @@ bool Shard::CatchUp() {
     return false;
   }
   if (OverByteLimit()) {
-    // The streams have reached their total buffer limit, so pause catching up until clients have
-    // read some data. Past events are especially costly to buffer: unlike new events, they are
-    // rarely shared between streams.
+    // The send buffers of all streams together have reached their limit, so pause catching up until
+    // clients have read some data. Past events take the most memory, because they are usually
+    // encoded for a single stream. New events are encoded once and shared by many streams.
     retry_at_ = p_.clock.Now() + kRetryOverByteLimit;
     return false;
   }
@@ -121,15 +121,17 @@ bool Shard::ReadLog(const Watcher& chosen) {
                         p_.options.chunk_bytes_max, &chunk.batches, &base)) {
     return false;
   }
-  // Drop the revisions after `seen_`, which DrainLog() has not processed yet. A watcher that is
-  // catching up must not get ahead of the synced watchers.
+  // Drop the revisions after `seen_`, the newest revision that was delivered to the synced
+  // watchers. This watcher will receive those revisions together with the synced watchers, once it
+  // has caught up.
   while (!chunk.batches.empty() && chunk.batches.back()->revision() > seen_) {
     chunk.batches.pop_back();
   }
   if (chunk.batches.empty()) {
-    // No events were found, so try again later. This happens when a Raft snapshot has just moved
-    // the store back to an older revision. The apply thread then always sends a
-    // CancelAllAsCompacted message, which cancels this watcher.
+    // No events were found, because a Raft snapshot has just moved the store back to an older
+    // revision. That happens if this member's data had diverged from the cluster. Pause catching
+    // up, because the apply thread is about to cancel all watchers with a CancelAllAsCompacted
+    // message.
     retry_at_ = p_.clock.Now() + kRetry;
     return true;
   }
@@ -179,7 +181,8 @@ void Shard::HandleHistory(message::History message) {
     return;
   }
   if (message.chunk.last_revision < message.request.from) {
-    // The store cannot read the first requested revision yet, so try again later.
+    // The read returned nothing, because the first requested revision is not visible to readers of
+    // the MVCC store yet. Try again later.
     retry_at_ = p_.clock.Now() + kRetry;
     return;
   }
@@ -209,7 +212,8 @@ void Shard::HandleHistoryError(const message::History& message) {
   }
   if (message.error == Error::kInternal) {
     // Keep the streams open and try again later, because an I/O error may be temporary. If the disk
-    // has failed for good, the member detects the failure elsewhere and calls EndAllStreams().
+    // has failed for good, the member marks its store as faulty, and the apply thread ends all
+    // streams with EndAllStreams().
     retry_at_ = p_.clock.Now() + kRetryUnreadable;
     return;
   }
@@ -314,8 +318,9 @@ std::optional<int64_t> Shard::ProgressRevision(const Stream& stream) const {
 }
 
 void Shard::PostProgress(Stream& stream, int64_t watch_id, int64_t revision) {
-  // The reported revision must not be lower than a revision already sent, nor higher than the
-  // newest processed revision, `seen_` (invariant I4 in hub.h).
+  // A progress notification promises that the client has all events up to `revision`, and none
+  // after it. So `revision` must lie between the last revision sent and the newest processed
+  // revision, `seen_` (invariant I4 in hub.h).
   MS_CHECK(stream.sent_revision <= revision && revision <= seen_);
   stream.sent_revision = revision;
   PostHead(stream, {.header = MakeHeader(revision), .watch_id = watch_id});

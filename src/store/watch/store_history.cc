@@ -17,8 +17,8 @@ ErrorOr<History> ReadView(const mvcc::ReadView& view,
   const auto revisions_max = static_cast<size_t>(to - request.from + 1);
   StatusOr<ErrorOr<History>> read =
       view.ReadHistory(request.from, to, request.bytes_max, revisions_max, prev_kv);
-  // If the read reports corruption, repeat it once. The data on disk may be intact, and only the
-  // copy that was read into memory may be damaged.
+  // If the read reports corruption, repeat it once. The damage may have happened in memory, after
+  // intact data was read from disk, and then the second read succeeds.
   if (absl::IsDataLoss(read.status())) {
     read = view.ReadHistory(request.from, to, request.bytes_max, revisions_max, prev_kv);
   }

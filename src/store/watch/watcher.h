@@ -41,12 +41,13 @@ struct Watcher {
   bool prev_kv = false;
   bool fragment = false;
   State state = State::kSynced;
-  // True if events were sent since the progress notification timer last fired.
+  // True if events were sent since the progress notification timer last fired. If so, the next
+  // periodic notification is skipped, because only idle watchers receive one.
   bool sent_since_tick = false;
   int64_t start_revision = 0;  // The start revision from the request. 0 means the next revision.
-  // True if start_revision was the compacted revision when the watcher was created. As in etcd, the
-  // events of that revision are sent without prev_kv, even if the previous values are still in
-  // memory.
+  // True if the watcher starts exactly at the revision of the last compaction. The events of that
+  // revision are sent without prev_kv, because compaction discards their previous values. To match
+  // etcd, this holds even if the values are still in memory.
   bool starts_at_compaction = false;
   // The next revision that the watcher needs. Events of earlier revisions are not sent.
   int64_t cursor = 0;
@@ -62,14 +63,15 @@ struct Watcher {
   // True while the watcher is in Shard::touched_, the list of watchers that have just matched an
   // event.
   bool touched = false;
-  // True if sending stopped because an event of revision `resume_at` lacked the prev_kv that the
-  // watcher wants.
+  // True if sending stopped at an event that has no prev_kv, although the watcher asked for
+  // prev_kv. `resume_at` is then the revision of that event.
   bool lacks_prev = false;
   // If some events could not be sent, this is the revision from which the watcher must catch up.
   // Otherwise it is 0.
   int64_t resume_at = 0;
-  // A revision for which the in-memory EventLog lacks a prev_kv that the watcher needs, or 0 if
-  // there is none. The watcher must read that revision from the MVCC store instead.
+  // A revision that this watcher must read from the MVCC store instead of the in-memory EventLog,
+  // or 0 if there is none. The EventLog's copy of that revision lacks a prev_kv, which the watcher
+  // asked for.
   int64_t log_lacks_prev_at = 0;
 };
 
@@ -78,9 +80,9 @@ class CatchUpQueue {
   // Adds the watcher to the queue if `queued` is true, and removes it otherwise. Does nothing if
   // the watcher is already in that state.
   //
-  // A watcher that is removed by this method keeps its place in line (`turn`). Flow control may
-  // remove a stream's watchers often. If the watchers went to the back each time, some might never
-  // catch up.
+  // A removed watcher gets its old place in line (`turn`) back when it is added again. A slow
+  // client's watchers are removed each time its send buffer fills up. If they always went to the
+  // back, they might never catch up.
   void SetQueued(Watcher& watcher, bool queued) {
     if (std::exchange(watcher.queued, queued) == queued) {
       return;
@@ -107,11 +109,12 @@ class CatchUpQueue {
   }
   size_t size() const { return by_turn_.size(); }
   bool empty() const { return by_turn_.empty(); }
-  // Returns the watcher with the lowest cursor. REQUIRES: !empty().
+  // Returns the queued watcher that needs the oldest revision. REQUIRES: !empty().
   Watcher& furthest_behind() const { return *by_cursor_.begin()->second; }
-  // Picks the watcher whose past events are read next. Successive calls alternate between:
-  // - The watcher that has waited longest, so that nearly synced watchers do not starve.
-  // - The watcher that is furthest behind, so that it reaches the others and can share their reads.
+  // Picks the unsynced watcher for which past events are read next. Successive calls alternate:
+  // - The watcher that has waited longest, so that no watcher starves.
+  // - The watcher that needs the oldest revision. Once it has caught up with other watchers, one
+  //   read serves them all.
   // REQUIRES: !empty().
   Watcher& TakeTurn() {
     furthest_behind_is_next_ = !furthest_behind_is_next_;
