@@ -158,8 +158,8 @@ ErrorOr<std::vector<std::string>> Lessor::Revoke(LeaseId id, backend::WriteBatch
     state_->leases.erase(id.value());
     if (const auto at = state_->waiters.find(id); at != state_->waiters.end()) {
       waiters = std::move(at->second);
-      // `waiter_count` is the number of WaitSettled() callbacks of all leases, so this one lease
-      // cannot have more (invariant I4 in lessor.h).
+      // `waiters` holds this lease's WaitSettled() callbacks. `waiter_count` counts the callbacks
+      // of all leases, so it cannot be smaller (invariant I4 in lessor.h).
       MS_CHECK_LE(waiters.size(), state_->waiter_count);
       state_->waiter_count -= waiters.size();
       state_->waiters.erase(at);

@@ -72,7 +72,8 @@ struct RenewResult {
     kRenewed,
     kNotFound,
     kNotPrimary,  // This member is not the leader. Forward the request to the leader.
-    // The lease has expired but is not revoked yet. Call WaitSettled(), and then Renew() again.
+    // The lease has expired but is not revoked yet. Wait for the revocation with WaitSettled(), and
+    // then call Renew() again.
     kExpiredWaiting,
     // The lease has a checkpoint (a remaining TTL in the Raft log) from before this renewal. A new
     // leader would use that outdated TTL and expire the lease too early. To complete the renewal,
@@ -82,10 +83,9 @@ struct RenewResult {
   };
   Outcome outcome = Outcome::kNotFound;
   int64_t granted_ttl_seconds = 0;
-  // The number of OnCheckpointsProposed() calls so far. Set only if the outcome is
-  // kClearCheckpoint. After clearing the lease's checkpoint, pass this value to Renew() as
-  // `cleared_round`. Renew() uses it to detect whether another checkpoint was proposed in the
-  // meantime.
+  // Set only if the outcome is kClearCheckpoint. It counts the batches of lease checkpoints that
+  // have been proposed so far. After clearing the lease's checkpoint, pass this value to Renew() as
+  // `cleared_round`. Renew() can then detect a newer checkpoint, which must be cleared too.
   uint64_t checkpoint_round = 0;
 };
 
@@ -98,7 +98,8 @@ struct TimeToLive {
 // The leases of one member. The top of this file describes threading and errors.
 class Lessor {
  public:
-  // Creates a lessor that has no leases and is not the primary, and registers the lease metrics.
+  // Creates a lessor without leases, and registers the lease metrics. The lessor expires no leases
+  // until Promote() is called on the leader.
   Lessor(LessorOptions options, MetricRegistry& metrics);
   Lessor(const Lessor&) = delete;
   Lessor& operator=(const Lessor&) = delete;
@@ -111,21 +112,21 @@ class Lessor {
   // leases. If the lease does not exist, a warning is logged and the key never expires.
   void LoadAttachment(std::string_view key, LeaseId id);
   // Swaps this lessor's leases with those of `loaded`, after a Raft snapshot has been installed.
-  // This lessor stops being the primary, as with Demote(). Freeing the old leases can be slow, so
-  // the caller may destroy `loaded` on another thread.
+  // Calls Demote() first, so no lease keeps a deadline. `loaded` ends up with the old leases.
+  // Freeing them can be slow, so the caller may destroy `loaded` on another thread.
   void Adopt(Lessor& loaded);
 
   // ---- Changing the replicated state (apply thread)
   // Returns the TTL that Grant() would give: `ttl_seconds`, raised to the minimum TTL if necessary.
   int64_t EffectiveTtl(int64_t ttl_seconds) const;
   // Creates a lease and returns its granted TTL in seconds. Fails with kLeaseTtlTooLarge if
-  // `ttl_seconds` exceeds kTtlMaxSeconds, and with kLeaseExist if `id` is in use. `now` is only
-  // used to set the deadline on the primary.
+  // `ttl_seconds` exceeds kTtlMaxSeconds, and with kLeaseExist if `id` is in use. Only the leader
+  // uses `now`, to set the lease's deadline.
   // REQUIRES: `id` is not 0.
   ErrorOr<int64_t> Grant(LeaseId id, int64_t ttl_seconds, Time now, backend::WriteBatch& batch);
   // Removes the lease and returns its keys in ascending order, or fails with kLeaseNotFound. The
-  // caller must delete the keys in one revision, in the same batch. Calling Detach() for those keys
-  // afterward has no effect.
+  // caller must delete the keys from the MVCC store, all in one revision, and add those writes to
+  // `batch`.
   ErrorOr<std::vector<std::string>> Revoke(LeaseId id, backend::WriteBatch& batch);
   // Moves `key` from lease `from` to lease `to` after a put. An ID of 0 means no lease. A lease
   // that does not exist is skipped.
@@ -141,12 +142,16 @@ class Lessor {
                         backend::WriteBatch& batch);
 
   // ---- Expiring and renewing leases on the leader
-  // Makes this lessor the primary when the member becomes leader in `term`. Each lease gets the
-  // deadline `now` + `extend` + its TTL, or its remaining TTL if it has a checkpoint. Deadlines
-  // that fall close together are spread out, so that leases expire at no more than 3/4 of
+  // Makes this lessor the primary (the one that expires leases) when the member becomes leader in
+  // `term`. Each lease gets the deadline `now` + `extend` + its TTL. A lease with a checkpoint uses
+  // the checkpoint's remaining TTL instead. `extend` is a grace period, because the previous leader
+  // may still be renewing leases.
+  //
+  // Deadlines that fall close together are spread out, so that revocations stay within
   // `revokes_per_second_max`.
   void Promote(Term term, Time extend, Time now);
-  // Stops being the primary. Clears all deadlines and runs the WaitSettled() callbacks.
+  // Stops expiring leases, because the member is no longer the leader. Clears all deadlines and
+  // runs the WaitSettled() callbacks.
   void Demote();
   // Returns the term that was passed to Promote(), or nullopt if this lessor is not the primary.
   std::optional<Term> primary_term() const;
@@ -161,21 +166,22 @@ class Lessor {
   // none unless this lessor is the primary and LessorOptions::checkpoints is set.
   std::vector<Checkpoint> DueCheckpoints(Time now, size_t max);
   // Call this after the checkpoints from the last DueCheckpoints() call have been proposed to Raft
-  // or dropped. From then on, a proposal that clears a checkpoint is certain to come after those
-  // checkpoints in the Raft log. Renew() relies on that order.
+  // or dropped. A renewal clears a lease's checkpoint with a proposal of its own, which must come
+  // later in the Raft log than the checkpoint. Renew() uses this call to tell whether that order is
+  // certain.
   void OnCheckpointsProposed();
   // Extends the lease's deadline to `now` plus its granted TTL, unless the deadline is already
   // later. On success, returns kRenewed and the granted TTL. RenewResult::Outcome describes the
   // other results.
   //
-  // If the result is kClearCheckpoint, commit a checkpoint with a remaining TTL of 0 and wait until
-  // it is applied. Then call Renew() again, passing the result's `checkpoint_round` as
-  // `cleared_round`.
+  // kClearCheckpoint means that the lease has a checkpoint, whose remaining TTL is now outdated.
+  // Clear it by committing a checkpoint with a remaining TTL of 0, and wait until that is applied.
+  // Then call Renew() again, passing the result's `checkpoint_round` as `cleared_round`.
   RenewResult Renew(LeaseId id, Time now, uint64_t cleared_round = 0);
-  // Calls `done` once the lease is revoked or this lessor is demoted, on the thread that calls
-  // Revoke() or Demote(). If the lease is already gone or this lessor is not the primary, `done`
-  // runs immediately. Returns false, without calling `done`, if too many callbacks are already
-  // waiting.
+  // Lets the renewal of an expired lease wait for the outcome. Calls `done` once the lease is
+  // revoked or this member stops being the leader, from within Revoke() or Demote(). If either has
+  // already happened, `done` runs immediately. Returns false, without calling `done`, if too many
+  // callbacks are already waiting.
   [[nodiscard]] bool WaitSettled(LeaseId id, absl::AnyInvocable<void()> done);
 
   // ---- Reading leases

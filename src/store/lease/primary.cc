@@ -78,9 +78,9 @@ void Lessor::Promote(Term term, Time extend, Time now) {
         LeaseId(id));
   }
   std::sort(deadlines.begin(), deadlines.end());
-  // Spread out the deadlines, because all leases restart their TTLs now and many could expire
-  // together. The existing leases may use 3/4 of the revocation rate limit. The remainder is left
-  // for leases that are granted later.
+  // Spread out the deadlines, because a new leader restarts all TTLs at once and many leases could
+  // expire together. Let these leases expire at no more than 3/4 of the revocation rate limit. The
+  // remaining quarter is left for leases that are granted later.
   Spread(&deadlines,
          static_cast<size_t>(std::max(1, state_->options.revokes_per_second_max * 3 / 4)));
   for (const auto& [deadline, id] : deadlines) {
@@ -198,12 +198,14 @@ RenewResult Lessor::Renew(LeaseId id, Time now, uint64_t cleared_round) {
   if (lease->deadline <= now && !MS_FAULT(kRenewExpired)) {
     return {Outcome::kExpiredWaiting, 0};
   }
-  // A renewal never shortens the deadline, which Promote() may have extended beyond the TTL.
+  // A renewal never moves the deadline earlier. The deadline can be more than one TTL away, because
+  // a new leader adds a grace period in Promote().
   lease->deadline = std::max(lease->deadline, After(now, lease->ttl_seconds));
   state_->ScheduleCheckpoint(id, *lease, now);
-  // Ask the caller to clear the lease's checkpoint, if one was applied or proposed. Otherwise the
-  // next leader would use the remaining TTL from before this renewal. Check even if checkpoints are
-  // disabled on this member, because an earlier leader may have written one.
+  // If a checkpoint (a remaining TTL replicated through Raft) was proposed or applied for this
+  // lease, ask the caller to clear it. Otherwise the next leader would use that outdated TTL and
+  // expire the lease too early. Check even if checkpoints are disabled on this member, because an
+  // earlier leader may have written one.
   if (lease->remaining_seconds > 0 || lease->checkpoint_round > cleared_round) {
     return {Outcome::kClearCheckpoint, 0, state_->checkpoint_rounds_proposed};
   }

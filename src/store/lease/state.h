@@ -34,8 +34,9 @@ struct Lease {
   // The time at which the lease expires. Only the leader tracks it. Other members keep kForever.
   Time deadline = kForever;
   Time checkpoint_at = kForever;  // When the next checkpoint is due, or kForever if none is needed.
-  // Identifies the DueCheckpoints() call that last returned a checkpoint for this lease. The calls
-  // are numbered from 1. The value is 0 if there was no checkpoint since the last renewal.
+  // The number of the DueCheckpoints() call that last returned a checkpoint for this lease,
+  // counting from 1. It is 0 if there was no checkpoint since the last renewal. Renew() uses it to
+  // detect a checkpoint that may be in the Raft log but is not applied yet.
   uint64_t checkpoint_round = 0;
   bool checkpoint_queued = false;  // True if State::checkpoints has a timer for this lease.
   absl::btree_set<std::string> keys;
@@ -50,13 +51,14 @@ struct Lessor::State {
     const auto at = leases.find(id.value());
     return at == leases.end() ? nullptr : &at->second;
   }
-  // Sets the lease's deadline and starts its expiry timer. Only called on the primary.
+  // Sets the lease's deadline and starts its expiry timer. Only called on the leader.
   void Arm(LeaseId id, Lease& lease, Time deadline) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu);
-  // Schedules the lease's next checkpoint. No checkpoint is scheduled if the feature is disabled or
-  // the lease would expire first.
+  // Schedules the lease's next checkpoint, which replicates its remaining TTL through Raft.
+  // Schedules none if lease checkpoints are disabled or the lease would expire first.
   void ScheduleCheckpoint(LeaseId id, Lease& lease, Time now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu);
-  // Handles an expiry timer that has fired. Returns the lease if it has expired. Returns null if
-  // the lease was revoked or renewed, and restarts the timer of a renewed lease.
+  // Handles an expiry timer that has fired. Returns the lease if it has expired, and null if it was
+  // revoked or renewed. A renewal does not move the timer, so this method restarts the timer of a
+  // renewed lease.
   Lease* Expired(const Deadlines::Entry& entry, Time now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu);
 
   const LessorOptions options;
