@@ -71,9 +71,9 @@ class Store {
   // Deletes a user. Fails with kUserNotFound, or with kInvalidAuthMgmt for the root user while
   // authentication is enabled.
   Error DeleteUser(std::string_view name, backend::WriteBatch& batch);
-  // Sets a user's password hash. `password` has the same meaning as in AddUser(). Fails with
-  // kUserNotFound or kNoPasswordUser. For a user that was added with `no_password`, the call
-  // succeeds and ignores `password`.
+  // Sets a user's password to the bcrypt hash `password`. Fails with kUserNotFound, or with
+  // kNoPasswordUser if `password` is nullopt. For a user that was added with `no_password`, the
+  // call succeeds and ignores `password`.
   Error ChangePassword(std::string_view name,
                        std::optional<std::string> password,
                        backend::WriteBatch& batch);
@@ -88,10 +88,9 @@ class Store {
   // Deletes a role and revokes it from all users. Fails with kRoleNotFound. While authentication is
   // enabled, deleting the root role fails with kInvalidAuthMgmt.
   Error DeleteRole(std::string_view name, backend::WriteBatch& batch);
-  // Adds a permission to a role, or changes the type (read, write or both) of an existing
-  // permission for the same range. As in etcd, only the first existing permission with the same
-  // start key is checked for a match. Fails with kPermissionNotGiven, kRoleNotFound or, for an
-  // invalid range, kInvalidAuthMgmt.
+  // Adds a permission to a role. If the role's first permission with the same start key also has
+  // the same range end, only its type (read, write or both) is changed, as in etcd. Fails with
+  // kPermissionNotGiven, kRoleNotFound or, for an invalid range, kInvalidAuthMgmt.
   Error GrantPermission(std::string_view role_name,
                         const std::optional<Permission>& permission,
                         backend::WriteBatch& batch);
