@@ -79,8 +79,8 @@ void BoltWriter::Append(std::string_view key, size_t value_bytes) {
 }
 
 // Appends the encoded entries of the current leaf page to `*out`, and empties the leaf. If `out` is
-// null, the leaf is only emptied. Entries from AddSizeOnly() have no data, so their keys and values
-// are written as zeros.
+// null, the leaf is only emptied. In a dry run that only computes sizes, AddSizeOnly() stores no
+// data, so zeros stand in for the keys and values.
 void BoltWriter::TakeLeaf(uint32_t element_flags, std::string* out) {
   if (out != nullptr) {
     size_t data = 0;

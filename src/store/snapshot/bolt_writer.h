@@ -27,7 +27,8 @@ class BoltWriter {
   // Creates a writer that appends finished pages to `*pages`, starting with the first page after
   // the two meta pages. The caller may remove data from `*pages` between calls.
   explicit BoltWriter(std::string* pages) : pages_(pages) {}
-  // Creates a measuring writer, which produces no output and only computes the Layout.
+  // Creates a writer for a dry run. It produces no output, and only computes the database's size
+  // and root page (the Layout).
   BoltWriter() = default;
 
   // Starts a bucket. REQUIRES: bucket names are in strictly ascending byte order.

@@ -32,7 +32,7 @@ class EntryStreamWriter {
  public:
   // Creates a writer that appends to `*out`. The caller may remove data from `*out` between calls.
   explicit EntryStreamWriter(std::string* out) : out_(out) {}
-  // Creates a measuring writer, which produces no output and only computes the stream's size.
+  // Creates a writer for a dry run. It produces no output, and only computes the stream's size.
   EntryStreamWriter() = default;
 
   void BeginBucket(std::string_view name) { Add({}, name); }

@@ -26,8 +26,8 @@ void AddBucket(Writer& writer,
   writer.EndBucket();
 }
 
-// The data that goes into a snapshot. When a snapshot is offered in two formats (see
-// SnapshotStreams), both streams share this data.
+// The data that goes into a snapshot. OpenSnapshotStreams() creates one stream per snapshot format,
+// and both streams read from the same SnapshotContent.
 struct SnapshotContent {
   BucketEntries entries;
   // The source of the key-values in etcd's "key" bucket. It is released when the snapshot has been
@@ -42,8 +42,8 @@ class SnapshotStream : public ByteStream {
  public:
   using Measured = decltype(Writer().Finish());
   // Creates a stream that returns the bytes of `head`, followed by the encoded `content`.
-  // `measured` is the layout or size that Measure() has computed in advance. The stream fails if
-  // the encoded output does not match `measured`.
+  // `measured` is the page layout or size that Measure() has computed in a dry run. `size` and
+  // `head` were derived from `measured`, so the stream fails if its real output does not match.
   SnapshotStream(std::shared_ptr<SnapshotContent> content,
                  Measured measured,
                  uint64_t size,
@@ -114,10 +114,10 @@ class SnapshotStream : public ByteStream {
   bool complete_ = false;
 };
 
-// Creates two streams of the same snapshot: one in bbolt format, and one in the format of
-// entry_stream.h. Each stream must know its size in advance, and the bbolt stream also its page
-// layout. This function computes these values by encoding the snapshot once without producing
-// output.
+// Creates two streams of the same snapshot: one in bbolt format, and one in the format that
+// Mainstay members send to each other. Each stream must know its size in advance, and the bbolt
+// stream also its page layout. To compute them, this function does a dry run that encodes the
+// snapshot without producing output.
 StatusOr<SnapshotStreams> Measure(mvcc::ReadView view,
                                   BucketEntries side,
                                   const WorkControl& control) {

@@ -115,8 +115,9 @@ class Importer {
     if (!mvcc::DecodeRecord(record, &fields) || fields.version > kCounterMax) {
       return damaged("does not decode");
     }
-    // Check that mod_revision matches the revision in the entry's key. Skip the check for an empty
-    // key-value, which is the placeholder that a restore with --bump-revision writes.
+    // Check that mod_revision matches the revision in the entry's key. etcd stores a tombstone with
+    // mod_revision 0. Skip the check for an empty key-value, which is the placeholder that a
+    // restore with --bump-revision writes.
     if (!record.empty() && fields.mod_revision != (id->tombstone ? 0 : id->revision.main)) {
       return damaged("has the wrong mod_revision");
     }
@@ -130,8 +131,8 @@ class Importer {
     if (key == "consistent_index") {
       MS_ASSIGN_OR_RETURN(const uint64_t index, Number(key, value));
       out_.position.index = Index(index);
-      // Do not copy consistent_index into the new store as an ordinary entry. Finish() writes the
-      // applied index separately.
+      // Do not copy consistent_index (etcd's applied Raft index) into the new store yet. Finish()
+      // writes the applied index last, which marks the import as complete.
       return absl::OkStatus();
     }
     if (key == "term") {

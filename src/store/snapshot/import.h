@@ -51,8 +51,9 @@ struct ImportOptions {
   // revision.
   uint64_t bump_revision = 0;
   size_t batch_bytes = 1 << 20;
-  // Maximum size of one entry (key plus value) for BeginEntryStreamImport(). The limit bounds
-  // memory use, because an entry is buffered until it has arrived completely.
+  // Maximum size of one bucket entry (key plus value) in a snapshot that BeginEntryStreamImport()
+  // receives. The limit bounds memory use, because an entry is buffered until it has arrived
+  // completely.
   uint64_t entry_bytes_max = 32 << 20;
   // Called after each batch with the total number of key and value bytes read so far.
   std::function<void(uint64_t bytes)> progress = nullptr;
@@ -69,9 +70,9 @@ struct Imported {
   int64_t revision = 0;
   int64_t compact_revision = -1;
   uint64_t records = 0;  // Number of key-values written, including tombstones.
-  // A CRC-32C of the state that determines how later Raft entries are applied: the key-values, the
-  // compacted revision, leases, alarms, users, roles and the cluster version. The member list is
-  // not included.
+  // A CRC-32C that identifies the snapshot's content. It covers the key-values, the compacted
+  // revision, leases, alarms, users, roles and the cluster version, but not the member list. A
+  // restore records it, to identify the snapshot that the cluster was restored from.
   uint32_t content_crc = 0;
   // The snapshot's etcd storage version. Empty for a snapshot from etcd before 3.6.
   std::string storage_version;
@@ -93,9 +94,9 @@ class StreamingImport {
   virtual StatusOr<Imported> Finish() = 0;
 };
 // Starts importing a snapshot in the format that Mainstay members send to each other
-// (entry_stream.h). Entries are written to the backend `to` as they arrive. The applied Raft index
-// is written last, after the checksum has been verified. No member starts from a store without that
-// index, so a partial import is never used.
+// (entry_stream.h). The data is written to the backend `to` as it arrives. The applied Raft index
+// is written last, after the checksum has been verified. A member refuses to start from a store
+// without an applied index, so a partial import is never used.
 StatusOr<std::unique_ptr<StreamingImport>> BeginEntryStreamImport(backend::Backend& to,
                                                                   ImportOptions options);
 // Starts importing a snapshot in bbolt format. A bbolt database cannot be read sequentially, so the

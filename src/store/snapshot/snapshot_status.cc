@@ -71,8 +71,9 @@ StatusOr<Newest> FindNewest(BoltReader& reader, int64_t at) {
         }
         return absl::OkStatus();
       }));
-  // Raise the revision to at least the compacted revision. The newest entry in the "key" bucket can
-  // be older than the last compaction, because compaction removes tombstones.
+  // Report at least the compacted revision as the snapshot's revision. The revision found so far is
+  // that of the newest entry in the "key" bucket. That can be too low, because compaction may have
+  // removed a newer tombstone.
   out.revision = std::max({out.revision, out.compacted, int64_t{1}});
   return out;
 }
