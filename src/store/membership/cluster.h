@@ -65,11 +65,12 @@ struct View {
   std::vector<MemberId> Voters() const;
   // Returns the IDs of the learners, in ascending order.
   std::vector<MemberId> Learners() const;
-  // Returns true if `id` is the only voting member. The last voter must never be removed, because
-  // etcd panics when it applies such a removal.
+  // Returns true if `id` is the only voting member. Callers use this to reject the removal of the
+  // last voter, which would leave the cluster unable to elect a leader.
   bool IsOnlyVoter(MemberId id) const { return Voters() == std::vector{id}; }
-  // Returns true if the started voters (see Member::IsStarted()) would still form a quorum after
-  // one more voter is added. This is one of the checks of --strict-reconfig-check.
+  // Returns true if the voters that have started would still form a quorum after one more voter is
+  // added. A member has started once it has published its name. This is one of the checks of
+  // --strict-reconfig-check.
   bool ReadyToAddVoter() const;
   // Like ReadyToAddVoter(), but for removing the voter `id`.
   bool ReadyToRemoveVoter(MemberId id) const;
