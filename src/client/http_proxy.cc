@@ -125,8 +125,9 @@ std::optional<HttpProxy> ChooseProxy(const ProxySettings& settings,
   const std::string name = absl::AsciiStrToLower(std::string(host));
   const std::vector<std::string> entries =
       Split(absl::AsciiStrToLower("localhost,127.0.0.0/8,::1," + settings.no_proxy), ',');
-  // The first entry, "localhost", needs an exact comparison instead of Excludes(). Excludes() would
-  // also match subdomains such as "a.localhost", and Go sends those through the proxy.
+  // Connect directly if the host is loopback or matches NO_PROXY. Compare "localhost" (the first
+  // list entry) exactly, instead of with Excludes(). Excludes() would also match subdomains such as
+  // "a.localhost", which etcd's Go client sends through the proxy.
   const bool direct =
       name == entries.front() ||
       std::any_of(entries.begin() + 1, entries.end(),

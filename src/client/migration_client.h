@@ -22,8 +22,8 @@ class MigrationClient {
 
   // Logs in and stores the token for later calls. Does nothing if Options::user is empty.
   Status Login(CallOptions call);
-  // Asks the member to perform one step of the migration, and returns the resulting migration
-  // state.
+  // Asks a member of the new cluster to perform one step of `mainstayctl migrate`, such as
+  // importing a batch of changes. Returns the state of the migration after the step.
   StatusOr<migrationpb::State> Step(const migrationpb::StepRequest& request, CallOptions call);
   // Reads keys from the new cluster, into which `mainstayctl migrate` copies the data.
   StatusOr<pb::RangeResponse> Range(const pb::RangeRequest& request, CallOptions call);

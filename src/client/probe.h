@@ -21,11 +21,11 @@ struct EndpointRoute {
 // Returns how a client with `options` connects to `endpoint`.
 EndpointRoute RouteTo(const Options& options, const std::string& endpoint);
 
-// Sends one Status request to `endpoint` over a new connection, without a token and without
+// Sends one Status request to `endpoint` over a new connection, without an auth token and without
 // retries. If the connection fails, returns Unavailable with gRPC's description of the failure.
 //
-// The request has etcd's require-leader metadata. A member without a leader therefore responds with
-// "etcdserver: no leader", even if it would otherwise reject the missing token.
+// The request has etcd's require-leader metadata, which a member checks before authentication. So
+// the probe detects a missing leader ("etcdserver: no leader") even if authentication is on.
 StatusOr<pb::StatusResponse> ProbeEndpoint(const Options& options,
                                            const std::string& endpoint,
                                            std::chrono::nanoseconds timeout);

@@ -53,7 +53,8 @@ class ResponseQueue {
     return stopped_ && responses_.empty();
   }
   // Stops the queue: cancels the gRPC call registered with SetCall(), and wakes up all waiting
-  // threads. The reader thread also calls Stop() when it exits.
+  // threads. The application calls Stop() to cancel the stream. The background thread that fills
+  // the queue calls Stop() when it exits.
   void Stop() {
     MutexLock lock(mu_);
     stopped_ = true;
@@ -67,8 +68,9 @@ class ResponseQueue {
     MutexLock lock(mu_);
     return stopped_;
   }
-  // Appends a response, which counts as `counts_as` responses toward the queue's limit. If the
-  // queue is full, first waits or drops the oldest responses, as selected by WhenFull.
+  // Appends a response. If the queue is full, first waits or drops the oldest responses, as
+  // selected by WhenFull. `counts_as` is the number of queue slots that the response takes, so that
+  // large responses can count more than small ones.
   void Push(Response response, size_t counts_as = 1) {
     MutexLock lock(mu_);
     while (count_ >= count_max_ && !stopped_) {

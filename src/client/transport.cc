@@ -112,9 +112,9 @@ void OfferWhatGoOffers(void* connection, void*, CRYPTO_EX_DATA*, int, long, void
   if (!IsInGrpcLibrary(reinterpret_cast<const void*>(SSL_get_verify_callback(ssl)))) {
     return;
   }
-  // Set the curves and cipher suites, ignoring errors. If OpenSSL's configuration rejects a list,
-  // gRPC's default stays in effect. ERR_set_mark() and ERR_pop_to_mark() remove the error from
-  // OpenSSL's error queue.
+  // Set the curves and cipher suites, ignoring errors. If OpenSSL rejects a list, gRPC's default
+  // stays in effect. ERR_set_mark() and ERR_pop_to_mark() discard such an error, so that a later
+  // TLS call does not report it as its own.
   ERR_set_mark();
   SSL_set1_groups_list(ssl, "P-256:X25519:P-384:P-521");
   SSL_set_cipher_list(ssl, "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES+SHA1");
@@ -410,11 +410,11 @@ absl::Status Transport::Login(TimePoint deadline) {
 }
 
 bool Transport::NeedsLogin(std::string_view text) const {
-  // Return false if the application supplied its own token, because the client cannot renew that
-  // token.
+  // Logging in cannot help if the application supplied its own token, because the client then never
+  // logs in.
   //
-  // The result can also be true for a client that authenticates with a TLS certificate instead of a
-  // password. That is harmless: Login() then does nothing, and the request is retried.
+  // A client that authenticates with a TLS certificate can also get an outdated auth revision.
+  // Returning true is right for it too: Login() does nothing, and the request is retried.
   return options_.token.empty() &&
          (text.ends_with("etcdserver: invalid auth token") ||
           text.ends_with("etcdserver: revision of auth store is old") ||
@@ -475,9 +475,9 @@ absl::Status Transport::RetryWithoutReport(const Attempts& how, const Send& send
     if (status.ok() || attempt == kAttemptsMax || Clock::now() >= how.deadline) {
       return status;
     }
-    // Log in again if the error indicates a missing or outdated token. The exception is "user name
-    // is empty" when this call has already logged in. The token is then fine, and the request
-    // itself has an empty name, as in UserAdd("").
+    // Log in again if the error indicates a missing or outdated token. The error "user name is
+    // empty" has two causes: a missing token, or an empty name in the request, as in UserAdd("").
+    // If this call has already logged in, the request is the cause, so do not log in again.
     const bool login =
         how.with_token && NeedsLogin(text) && !(logged_in && text.ends_with("is empty"));
     // Treat a timeout or cancellation as temporary, like Unavailable. The client's own deadline has

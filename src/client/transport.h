@@ -99,9 +99,9 @@ class Transport {
 
   Options options_;
   std::vector<std::shared_ptr<grpc::Channel>> channels_;
-  // True if a member rejected the most recent request because the member was not ready to serve.
-  // This flag suppresses the Options::on_unreachable callback. Such a member closes every
-  // connection, so it would look unreachable although it is running.
+  // True if the most recent request was rejected by a member that was still starting. Such a member
+  // closes its connections, so it looks unreachable although it is running. While this flag is set,
+  // the client therefore does not call Options::on_unreachable.
   std::atomic<bool> refused_as_not_ready_{false};
   // A counter that rotates the calls over `channels_`. Relaxed memory ordering is sufficient.
   std::atomic<size_t> next_{0};
