@@ -426,7 +426,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
   // holds:
   // - The service has called SetInputPaused(true).
   // - Too many response bytes are unsent.
-  // - A compressed message is waiting for a later event loop iteration.
+  // - The event loop has reached its decompression limit for this iteration (WaitForNextTurn()).
   void Throttle() {
     const bool pause = sink_full_ || output_full_ || (next_turn_ && next_turn_->armed());
     if (pause == paused_) {
@@ -546,9 +546,9 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
       sink_->OnMessage(std::move(bytes));
     }
   }
-  // Pauses this call briefly, because the event loop may not decompress any more bytes in this
-  // iteration (see InflateBudget). If the call has just delivered a message (`had_turn`), the pause
-  // is longer so that other calls go first.
+  // Pauses this call briefly, because the event loop has reached its limit on decompressed bytes
+  // for this iteration (see InflateBudget). `had_turn` is true if this call has just delivered a
+  // message. The pause is then longer, so that other waiting calls go first.
   void WaitForNextTurn(bool had_turn) {
     if (!next_turn_) {
       next_turn_ = std::make_unique<LoopTimer>(loop());

@@ -43,8 +43,9 @@ class GrpcCall {
   virtual const Headers& metadata() const = 0;
   virtual const Peer& peer() const = 0;
   virtual Loop& loop() const = 0;
-  // Returns this call's ResponseMemory. A service uses it to keep a large response within the
-  // connection's memory budget.
+  // Returns the object through which a service reserves memory for a large response, or waits until
+  // the client has read earlier responses. Each connection has a memory limit, and a call that
+  // exceeds the limit is reset.
   virtual ResponseMemory& memory() const = 0;
   // Returns the deadline from the client's grpc-timeout header, if it sent one.
   virtual std::optional<MonoTime> deadline() const = 0;
@@ -109,8 +110,9 @@ class GrpcRouter {
   virtual bool HasService(std::string_view service) const = 0;
 };
 
-// When a call's unsent responses exceed this many bytes, the server stops delivering that call's
-// requests. Delivery resumes when the unsent responses have shrunk to half of this size.
+// When a call's unsent responses exceed this many bytes, the server stops passing that call's
+// requests to the service. This keeps responses from piling up for a client that does not read
+// them. Delivery resumes at half of this size.
 inline constexpr size_t kUnsentPauseBytes = 1 << 20;
 
 struct GrpcOptions {

@@ -128,8 +128,9 @@ class StreamSink {
   // Returns how many bytes of the request this object holds in memory. They count toward the
   // connection's memory budget.
   virtual size_t held_bytes() const { return 0; }
-  // Returns true while the request's handler is waiting for more of the request body. Only in this
-  // state does the server time out a client that stops sending.
+  // Returns true while the handler needs more input to complete a request message. Only then does
+  // the server time out a client that stops sending. On an established watch stream, for example,
+  // the client may stay silent.
   virtual bool mid_message() const { return true; }
   // Returns true if the response may take unlimited time, as for a watch or a lock request. An
   // open-ended request is canceled as soon as the client closes its side of the connection. Other

@@ -15,11 +15,13 @@ namespace mainstay::net {
 
 extern const size_t kCachedBlocksMax;
 
-// Allocates `bytes` with the same alignment as operator new. Never returns null.
+// Allocates `bytes` with the same alignment as operator new, reusing a block from this thread's
+// cache of freed memory if possible. Never returns null.
 void* TakeBlock(size_t bytes);
-// Puts `block` into this thread's cache, or frees it. REQUIRES: `block` came from TakeBlock(bytes).
+// Releases the memory `block`. This thread caches the block for reuse, unless the block is too
+// large or the cache is full. REQUIRES: `block` came from TakeBlock(bytes).
 void ReturnBlock(void* block, size_t bytes);
-// Returns the number of blocks in this thread's cache.
+// Returns the number of freed memory blocks that this thread has cached for reuse.
 size_t CachedBlockCount();
 
 // Base class for objects that are allocated from the per-thread cache of memory blocks (see

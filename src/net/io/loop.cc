@@ -15,9 +15,9 @@ namespace mainstay::net {
 namespace {
 constexpr std::chrono::nanoseconds kTick = std::chrono::seconds(1);
 
-// How long LockLoop() spins on the loop's mutex before it blocks. Spinning pays off because the
-// mutex is usually released within this time. Typically, the thread that holds the mutex has just
-// sent a response to a local client, and that client has briefly preempted the thread.
+// How long LockLoop() spins on the loop's mutex before it blocks. The mutex lets several threads
+// take turns at running the loop. It is usually released within this time, so spinning is cheaper
+// than going to sleep.
 constexpr std::chrono::nanoseconds kTurnSpin = std::chrono::microseconds(30);
 
 // Each epoll event carries a 64-bit tag that identifies its Pollable. The low 48 bits are the
@@ -109,8 +109,9 @@ void Loop::Turn::RunOnOwnThread() {
 void Loop::Turn::RunInline() {
   const std::unique_lock lock(running, std::try_to_lock);
   if (!lock.owns_lock()) {
-    // Another thread is running the loop, but may miss the newly posted work in its current
-    // iteration. Wake the loop's dedicated thread to run one more iteration.
+    // The calling thread cannot run its posted work itself, because another thread is running the
+    // loop. That thread may already be past the step that runs posted work, so wake the loop for
+    // one more iteration.
     RunOnOwnThread();
   } else if (loop != nullptr) {
     loop->RunInline();
@@ -119,8 +120,8 @@ void Loop::Turn::RunInline() {
 
 void Loop::RunInline() {
   if (!dirty_.empty()) {
-    // Some connections still have output to flush, which may take long. Wake the loop's dedicated
-    // thread instead of running the loop on the calling thread.
+    // The calling thread has only posted a short job, and must not be held up by flushing the
+    // pending output of connections. Wake the loop's own thread to do both instead.
     return turn_->RunOnOwnThread();
   }
   now_ = clock_.Now();
@@ -243,9 +244,8 @@ void Loop::FinishTurn() {
     }
   }
   removed_.clear();
-  // Run the end-of-iteration hook again, because the steps above can queue more work for the hook.
-  // For example, OnFlush() may have read new requests, and a destroyed connection may have left
-  // requests to clean up.
+  // Run the hook from set_batch_end() a second time, because OnFlush() may have read new requests.
+  // The hook submits those requests, which would otherwise wait for the next iteration.
   if (batch_end_) {
     batch_end_();
   }

@@ -61,10 +61,11 @@ class Loop : LoopThreads::Body {
   Loop& operator=(const Loop&) = delete;
   ~Loop() override;
 
-  // Creates the epoll instance and starts the loop's threads.
+  // Creates the epoll instance and starts two threads. One runs the loop. The other is a standby
+  // that takes over while the first waits for the disk.
   Status Start();
-  // Stops the threads and destroys all Pollables, timers and posted work. Must not be called from
-  // the loop's thread.
+  // Stops the loop's threads, and destroys all monitored objects (Pollables), timers and posted
+  // work. Must not be called from code that runs on this loop.
   void Stop();
 
   // Queues `work` to run on the loop's thread.
@@ -83,7 +84,7 @@ class Loop : LoopThreads::Body {
   MonoTime now() const { return now_; }
   Clock& clock() const { return clock_; }
   // Sets a hook that runs twice per iteration: after input has been handled, and after output has
-  // been flushed.
+  // been flushed. The RPC layer uses the hook to pass the iteration's writes to Raft in one batch.
   void set_batch_end(absl::AnyInvocable<void()> hook) { batch_end_ = std::move(hook); }
   // Attaches an arbitrary pointer to this loop. Request handlers store their per-loop state here,
   // and retrieve it with Stream::loop().context().
@@ -112,10 +113,12 @@ class Loop : LoopThreads::Body {
   struct Turn : InlineTask {
     ~Turn() override;
     void RunInline() override;
-    void RunOnOwnThread() override;  // Wakes up the thread that is dedicated to this loop.
+    // Wakes the loop's own thread, so that the caller need not run the loop.
+    void RunOnOwnThread() override;
 
     int event = -1;
-    std::mutex running;    // Held by the thread that is running the loop.
+    // Held by the thread that is currently running the loop. Several threads take turns at that.
+    std::mutex running;
     Loop* loop = nullptr;  // Guarded by `running`. Null once the loop has stopped.
   };
   using Work = std::vector<absl::AnyInvocable<void()>>;

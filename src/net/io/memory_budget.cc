@@ -7,8 +7,8 @@
 
 namespace mainstay::net {
 namespace {
-// A connection must exceed its share of the memory budget for this many seconds before its requests
-// are canceled. The delay lets an ordinary burst of requests finish undisturbed.
+// When the server is short of memory, it cancels requests on connections that use more than an
+// equal share. It first waits this many seconds, so that an ordinary burst of requests can finish.
 constexpr int kTicksBeforeShedding = 3;
 }  // namespace
 

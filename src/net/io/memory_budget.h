@@ -67,8 +67,9 @@ class MemoryAccount {
            (used_ + headroom <= bytes_max() && budget_.used() + headroom <= budget_.bytes_max());
   }
   bool budget_half_used() const { return budget_.used() > budget_.bytes_max() / 2; }
-  // Updates the number of consecutive seconds in which this connection has exceeded its share of
-  // the memory budget. Call this method once a second. MustShed() uses the result.
+  // Counts for how many consecutive seconds this connection has used more than an equal share of
+  // memory while the server was short of it. MustShed() uses the count. Call this method once a
+  // second.
   void Tick();
   // Returns true while this connection must cancel requests to free memory for other connections.
   bool MustShed() const;

@@ -161,8 +161,9 @@ class BodyQueue {
     first_ = bytes_ = copied_ = seen_ = 0;
   }
   // Replaces small buffers with copies, to free memory when a client reads slowly. A small buffer
-  // is often a slice of a shared 64 KiB block, and keeps the whole block alive. Only buffers that
-  // have been waiting since the previous call are copied.
+  // is often a slice of a shared 64 KiB block, and keeps the whole block alive. This method is
+  // called once a second. It copies only buffers that were already queued at the previous call, so
+  // fast clients cause no copying.
   void CopyWaitingSlices() {
     for (size_t i = std::max(first_, copied_); i < seen_; ++i) {
       if (chunks_[i].size() < kSliceBytesMax) {
@@ -176,8 +177,9 @@ class BodyQueue {
   static constexpr size_t kSliceBytesMax = 32 << 10;
   absl::InlinedVector<Buffer, 2> chunks_;
   size_t first_ = 0;
-  // The progress of CopyWaitingSlices(), as indexes into chunks_. `copied_` is the first chunk that
-  // the method has not processed yet. `seen_` is the size of chunks_ at the method's previous call.
+  // Indexes into chunks_ for CopyWaitingSlices(). Its next call processes the chunks from `copied_`
+  // up to `seen_`. Chunks before `copied_` are done, and chunks from `seen_` on arrived after its
+  // last call.
   size_t copied_ = 0, seen_ = 0;
   size_t bytes_ = 0;
 };

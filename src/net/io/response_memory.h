@@ -17,8 +17,8 @@ namespace mainstay::net {
 
 class ResponseMemory {
  public:
-  // Where the data of a response comes from. HasCapacity() gives priority to responses from memory,
-  // because they are usually small.
+  // Whether a response is built from data in memory or must be read from disk. HasCapacity() allows
+  // more unsent output for responses from memory, because they are usually small.
   enum class Source : uint8_t { kMemory, kDisk };
 
   virtual ~ResponseMemory() = default;
@@ -29,7 +29,8 @@ class ResponseMemory {
   // `resume` never runs. A stream may have only one such callback at a time.
   virtual void WhenCapacityAvailable(absl::AnyInvocable<void()> resume) { resume(); }
   // Tells the connection that the caller is about to read roughly this many response bytes from the
-  // store. HasCapacity() counts these bytes as unsent output until the stream sends data or calls
+  // store. HasCapacity() counts these bytes in advance, so that one client cannot start too many
+  // large reads at once. The bytes count until the stream sends data or calls
   // WhenCapacityAvailable().
   virtual void Expect(size_t) {}
   // Reserves this many bytes of the connection's memory budget for a response that the caller is

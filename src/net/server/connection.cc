@@ -36,8 +36,9 @@ constexpr size_t kBytesPerWrite = 256 << 10;
 // many new connections.
 constexpr size_t kFewSlots = 4;
 
-// A session that ignores all requests. It only sends GOAWAY (HTTP/2) or status 503 (HTTP/1.1),
-// which makes the client reconnect.
+// The session for connections that arrive while the server is not serving clients yet (see
+// Server::Hold()). It ignores all requests, and only sends GOAWAY (HTTP/2) or status 503 (HTTP/1.1)
+// to make the client reconnect.
 class RejectingSession : public Session {
  public:
   explicit RejectingSession(bool http2) : response_(http2 ? kHttp2 : kHttp1) {}
@@ -352,9 +353,9 @@ void Connection::OnHangup() {
 
 void Connection::StartHangupTimer() {
   hangup_timer_.Set(kHangupGrace, [this] {
-    // Close the connection only if no output is queued. Queued output means that the client is
-    // still there and reads slowly. If the client were gone, earlier output would already have
-    // caused a TCP reset.
+    // The client has closed its sending side, but may still be reading the response. Close the
+    // connection only if no output is queued. Queued output means a slow reader, because a client
+    // that had exited would have caused a TCP reset by now.
     if (out_.empty()) {
       Close();
     }

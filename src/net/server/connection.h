@@ -54,19 +54,21 @@ class Connection : public Pollable, public SessionHost {
   void Shutdown();
   // Like Shutdown(), but does nothing if the client has not sent any HTTP data yet.
   void ShutdownIfServing();
-  // Makes the connection respond with GOAWAY or status 503 without reading any request. Call it
-  // before adding the connection to its loop.
+  // Makes the connection respond with GOAWAY or status 503 without reading any request, so that the
+  // client reconnects later (see Server::Hold()). Call it before adding the connection to its loop.
   void RejectRequests() { reject_requests_ = true; }
-  // Makes the connection serve its first request and then shut down gracefully. Call it before
-  // adding the connection to its loop.
+  // Makes the connection serve one request and then shut down gracefully, so that the client does
+  // not stay with this member (see Server::Trickle()). Call it before adding the connection to its
+  // loop.
   void ShutdownAfterFirstRequest() { shutdown_after_first_request_ = true; }
 
  private:
   enum class Phase { kSniff, kHandshake, kAddressCheck, kPreface, kServing, kLinger };
   bool InputWaits() const;
   void Read();
-  // Calls Feed() to process `bytes`, and returns how long the call took. Returns zero for small
-  // inputs, which are not timed.
+  // Processes the input `bytes` with Feed(), and returns how long that took. Read() uses the time
+  // to keep one connection from monopolizing the event loop. Small inputs are not timed, and count
+  // as zero.
   std::chrono::nanoseconds TimedFeed(std::string_view bytes);
   // Moves finished responses into the output queue (out_) now, instead of at the end of the loop
   // iteration. This frees the memory of finished requests early. The next requests can then reuse

@@ -19,15 +19,16 @@
 namespace mainstay::net {
 namespace {
 
-// The maximum size of the pipelined requests that are buffered behind an endless request, such as a
-// watch. Beyond this size, the pipelined requests are discarded, and the connection closes after
-// the current response.
+// During an endless response, such as a watch, the server keeps reading to notice a disconnect, and
+// must buffer any pipelined requests. Beyond this size, it discards those requests and closes the
+// connection after the current response.
 constexpr size_t kPipelinedBytesMax = 64 << 10;
-// The maximum number of request body bytes that the server reads and discards after an early error
-// response. If more bytes remain, the server closes the connection instead of reusing it.
+// If the server responds with an error before the request body has arrived, it must read and
+// discard the rest to reuse the connection. If more than this many bytes remain, it closes the
+// connection instead.
 constexpr uint64_t kDiscardBytesMax = 4 << 20;
 // Request body chunks smaller than this are concatenated before they are passed to the request's
-// handler.
+// handler. This saves one buffer and one call per chunk.
 constexpr size_t kSmallChunkBytes = 1024;
 
 class Http1Session;
@@ -179,8 +180,8 @@ class Http1Session : public Session {
   void RefuseForMemory() {
     const std::string_view text = host_.RecordRefusal();
     if (!mid_message()) {
-      // The request may already have been executed, so drop the connection. A 429 response would
-      // wrongly tell the client that the request had no effect.
+      // The whole request has reached its handler and may have been executed, so drop the
+      // connection. A 429 response would wrongly tell the client that the request had no effect.
       Abort();
     }
     Fail(kHttpTooManyRequests, text);

@@ -41,14 +41,14 @@ constexpr size_t kProducerOverheadBytes = 64 << 10;
 // requests are rejected first.
 constexpr size_t kSmallRequestBytes = 4 << 10;
 // The server stops reading from a client while more than this many outgoing frames are queued for
-// that client.
+// it. Otherwise a client that sends requests but never reads could grow the queue without limit.
 constexpr size_t kQueuedFramesMax = 16384;
 // Protects against floods of SETTINGS frames. Each such frame can make nghttp2 visit every open
 // stream. The connection is closed if (SETTINGS frames per second) * (open streams) exceeds this
 // limit.
 constexpr size_t kSettingsWorkMax = 1'000'000;
-// How long a client may read nothing while new responses for that client wait for memory. The
-// server then resets the streams with unread output to free their memory.
+// A client that stops reading ties up its connection's memory, so further responses must wait.
+// After this long without progress, the server resets the streams with unread output.
 constexpr std::chrono::nanoseconds kUnreadResponseTimeout = std::chrono::seconds(10);
 
 }  // namespace
@@ -103,10 +103,9 @@ class Http2Session : public Session {
     // RFC 9113 requires a connection error if a client sends DATA on a stream that it has already
     // ended. nghttp2 ignores such frames, so scan the frame headers here to detect them.
     //
-    // nghttp2's stream states are current only for the input that it has processed. At each
-    // suspicious DATA frame, first feed nghttp2 the input so far, and then check the stream.
-    // `reset` is true if the unprocessed input contains a RST_STREAM frame, which may close a
-    // stream.
+    // A DATA frame needs checking if its stream is no longer open, or if an earlier RST_STREAM in
+    // `bytes` may have closed the stream (`reset`). Before each check, pass the input so far to
+    // nghttp2, so that the recorded stream states are up to date.
     bool reset = false;
     std::string_view rest = bytes;
     while (const auto head = heads_.Next(&rest)) {
@@ -236,9 +235,9 @@ class Http2Session : public Session {
       return 0;
     }
     const int32_t id = frame->hd.stream_id;
-    // Free the previous request's headers if they are incomplete. A client sends one header block
-    // at a time, so an incomplete block means that the previous request was rejected. Its headers
-    // would otherwise stay in memory until its RST_STREAM is sent.
+    // Free the previous request's headers if they are incomplete. Header blocks never interleave,
+    // so that request must have been rejected midway, for example for oversized headers. Its
+    // headers would otherwise stay in memory until the server has sent RST_STREAM.
     const int32_t before = std::exchange(me.last_head_id_, id);
     if (Http2Stream* refused = me.open_heads_ > 0 ? me.Find(before) : nullptr;
         refused != nullptr && !refused->head_received_) {
@@ -338,9 +337,9 @@ class Http2Session : public Session {
       return stream.Reset(NGHTTP2_REFUSED_STREAM);
     }
     stream.Recount();
-    // Refuse the new stream if too little memory would remain for the open streams. Normally, 1/64
-    // of the connection's memory limit must remain free. If the new stream has large headers, 3/4
-    // must remain free.
+    // Refuse the new stream unless 1/64 of the connection's memory limit stays free for the streams
+    // that are already open. For a request with large headers, require 3/4, so that such requests
+    // cannot crowd out ordinary ones.
     const MemoryAccount& memory = host_.memory();
     const bool large = stream.header_bytes_ > kSmallRequestBytes;
     if (!memory.Fits(large ? memory.bytes_max() / 4 * 3 : memory.bytes_max() / 64)) {
@@ -386,8 +385,8 @@ class Http2Session : public Session {
   }
 
   // Cancels streams to free memory, starting with the largest. Streams are canceled in two cases:
-  // - The client has stopped reading, so new responses cannot get memory.
-  // - This connection uses more than its share of the server's memory budget.
+  // - The client has stopped reading, and its unread responses hold memory that others wait for.
+  // - The server is short of memory, and this connection uses more than an equal share.
   void ShedStreams(MonoTime now) {
     if (std::exchange(output_progressed_, false) || waiting_.empty()) {
       last_progress_at_ = now;
@@ -413,9 +412,9 @@ class Http2Session : public Session {
     std::sort(by_size.begin(), by_size.end(), std::greater<>());
     for (const auto& [bytes, id] : by_size) {
       Http2Stream& stream = *Find(id);
-      // Decide whether canceling this stream would free enough memory to be worthwhile. Canceling a
-      // large stream always is. Canceling a small stream, such as an idle watch, is worthwhile only
-      // if the connection uses over an eighth of its memory limit.
+      // Spare a small stream, such as an idle watch, because canceling it frees little memory. Many
+      // small streams add up, however, so do not spare them if the connection uses over an eighth
+      // of its memory limit.
       const bool costly = bytes > 2 * kSmallRequestBytes || memory.used() > memory.bytes_max() / 8;
       if ((stuck && stream.body_.bytes() > 0 && !stream.exempt_) || (costly && memory.MustShed())) {
         stream.Refuse();
@@ -581,12 +580,12 @@ class Http2Session : public Session {
   Streams streams_;
   Http2Stream* last_found_ = nullptr;  // Cache for Find(): null or an entry of streams_.
   // The unsent response bytes of all streams, plus the bytes that handlers are about to read from
-  // the store (see Expect()). Output that is exempt from the memory budget does not count.
+  // the store (see Expect()). Output with its own limit, such as watch events, does not count.
   size_t response_bytes_ = 0;
   // IDs of the streams whose responses are paused for lack of memory, oldest first.
   std::deque<int32_t> waiting_;
-  // The paused stream that ResumeProducers() is resuming right now, or null. HasCapacity() returns
-  // true for this stream, so that the stream is not sent to the back of the queue again.
+  // The stream whose response ResumeProducers() is resuming right now, or null. Only this stream
+  // may go ahead of the streams in waiting_. Otherwise HasCapacity() would make it wait again.
   const Http2Stream* resumed_ = nullptr;
   bool output_progressed_ = false;  // True if response data was sent since the last OnTick().
   MonoTime last_progress_at_{};
@@ -662,8 +661,9 @@ void Http2Stream::ResetIfOverBudget() {
 void Http2Stream::FreeHead() {
   const RequestHead freed = std::exchange(head_, {});
   header_bytes_ = 0;
-  // Stop counting this rejected stream toward the memory budget. The stream now only waits for its
-  // final frame to be sent, and kQueuedFramesMax already limits the number of such frames.
+  // Stop counting this rejected stream toward the memory budget. This is safe because the stream
+  // only waits for its last frame to be sent, and kQueuedFramesMax limits the number of such
+  // frames.
   charge_.Set(0);
 }
 
@@ -677,8 +677,8 @@ void Http2Stream::Refuse() {
   if (head_sent_ || reset_) {
     Reset(kHttp2EnhanceYourCalm);
   } else if (!not_begun) {
-    // The request may already have been executed, so cancel the stream. A "resource exhausted"
-    // response would wrongly suggest that the request had no effect.
+    // The handler has received a request and may have executed it, so cancel the stream. A
+    // "resource exhausted" response would wrongly suggest that the request had no effect.
     Reset(kHttp2Cancel);
   } else {
     // Send the error in headers only, because flow control could delay a response body. The

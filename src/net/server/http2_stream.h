@@ -48,12 +48,12 @@ class Http2Stream final : public Stream, public InCachedBlock {
   friend class Http2Session;
   void SubmitHead(int status, const FieldList& fields, const nghttp2_data_provider* body);
   void Resume();
-  // Recomputes how much memory this stream holds. Updates the connection's MemoryAccount and the
-  // session's response_bytes_.
+  // Recomputes how much memory this stream holds, and updates the connection's totals: its memory
+  // usage (MemoryAccount) and its unsent response bytes.
   void Recount();
   void ResetIfOverBudget();
-  // Ends the stream because memory is short, and frees the stream's buffers. This method destroys
-  // sink_, so do not call it from a method of sink_.
+  // Ends the stream because memory is short, and frees the stream's buffers. This destroys the
+  // request's handler (sink_), so the handler itself must not call this method.
   void Refuse();
   void FreeHead();
   // Returns the memory that this stream uses apart from its request and response bodies. Header

@@ -105,8 +105,9 @@ struct Server::Impl {
   std::atomic<size_t> next{0};
   std::atomic<bool> stopping{false};
   std::atomic<bool> holding{false};
-  // Distinguishes the two modes in which `holding` is true. True after Trickle(): each new
-  // connection may make one request. False after Hold(): all new connections are rejected.
+  // While `holding` is true, the server is not serving clients normally, and this flag says how it
+  // treats new connections. If true (Trickle()), each may make one request. If false (Hold()), all
+  // are rejected.
   std::atomic<bool> trickling{false};
   std::atomic<std::chrono::nanoseconds> hold_period{};
   // This field is declared last so that it is destroyed first. Destroying a loop destroys its

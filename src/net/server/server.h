@@ -107,9 +107,10 @@ class Server {
   // it is served as soon as Accept() is called. After a failed connection attempt, in contrast, the
   // client would back off for up to two minutes.
   void Hold(std::chrono::nanoseconds period);
-  // Serves clients slowly until Accept() is called, so that they prefer other members. A client
-  // that knows only this member still gets responses. Each new connection waits in the kernel's
-  // backlog for up to `period`, and is closed after its first request.
+  // Serves clients slowly until Accept() is called. A starting member that cannot reach a quorum
+  // uses this mode, so that operators can query its status while ordinary clients prefer other
+  // members. Each new connection waits in the kernel's backlog for up to `period`, and is closed
+  // after its first request.
   void Trickle(std::chrono::nanoseconds period);
   // Starts accepting connections normally on all listeners, and ends Hold() or Trickle().
   void Accept();

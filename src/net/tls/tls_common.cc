@@ -196,9 +196,10 @@ std::vector<x509::Certificate> PresentedChain(const SSL* ssl) {
 // The OpenSSL callback that verifies the remote end's certificate. It replaces OpenSSL's built-in
 // verification.
 //
-// OpenSSL stores only the leaf certificate in a session ticket, which is not enough to check a
-// resumed session. This callback therefore adds the chain's validity period and intermediate
-// certificates to the ticket.
+// The callback also saves the chain's validity period and intermediate certificates in the TLS
+// session ticket. A client that resumes the session sends no certificates, and OpenSSL itself saves
+// only the leaf. The server needs the saved data to notice that the chain has expired or is no
+// longer trusted.
 int VerifyOtherEnd(X509_STORE_CTX* store, void*) {
   auto* const ssl =
       static_cast<SSL*>(X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx()));
@@ -270,8 +271,9 @@ int SelectAlpn(SSL*,
 void RequireCertificate(SSL_CTX* ctx, const x509::Policy& policy) {
   SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nullptr);
   SSL_CTX_set_cert_verify_callback(ctx, VerifyOtherEnd, nullptr);
-  // Install the check for session tickets, and set the CAs that are listed in a request for a
-  // client certificate. Both settings affect only servers.
+  // Make CheckTicket() decide whether a client may resume a TLS session. Then list the trusted CAs,
+  // which the server names when it asks for a client certificate. Neither setting affects the
+  // client side.
   SSL_CTX_set_session_ticket_cb(ctx, nullptr, CheckTicket, nullptr);
   for (const x509::Certificate& authority : policy.authorities) {
     MS_CHECK(SSL_CTX_add_client_CA(ctx, authority.get()) == 1);
