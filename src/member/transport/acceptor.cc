@@ -206,9 +206,9 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
     RespondError(stream, kHttpPreconditionFailed, kClusterMismatch, cluster_);
     return discard();
   }
-  // Reject a sender whose data has a different history, for example because it was left out of a
-  // restore from backup. Skip this check if the request lacks kHistoryHeader, as requests from etcd
-  // members and from joining members do.
+  // Reject a sender whose data comes from another cluster bootstrap or backup restore than this
+  // member's data. The sender names that origin in kHistoryHeader. Skip the check if the header is
+  // missing, because etcd members and joining members do not send it.
   if (!head.headers.Get(kHistoryHeader).empty() && !IsServedToAnyHistory(head.path) &&
       !AdmitHistory(stream)) {
     return discard();

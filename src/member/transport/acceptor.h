@@ -53,9 +53,9 @@ class Acceptor : public net::Handler {
   // AdmitHistory(). Otherwise responds with an error and returns false. If the sender is not a
   // known member yet, also records its URLs (Links::AddRemote()) so that Raft can reply.
   bool Admit(net::Stream& stream);
-  // Returns true if the sender's data has the same history as this member's data. Otherwise
-  // responds with an error and returns false. Histories differ if, for example, only one of the two
-  // members was restored from a backup.
+  // Returns true if the data of the request's sender and of this member come from the same cluster
+  // bootstrap or backup restore. Otherwise responds with an error and returns false. This check
+  // keeps an old member from rejoining a cluster that was restored without it.
   bool AdmitHistory(net::Stream& stream);
 
   Links* links_ = nullptr;

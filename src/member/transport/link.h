@@ -50,9 +50,9 @@ class Link : private StreamEvents, private ReaderEvents {
   // Sends a keepalive frame on each idle outgoing stream, so that the peer's read timeout does not
   // expire. Call this method at the interval LinkTimes::heartbeat.
   void SendHeartbeat();
-  // Accepts the peer's HTTP request to open a Raft stream. This member then sends its Raft messages
-  // in the response body. Returns the handler for the request's events. REQUIRES: kind() ==
-  // kMember.
+  // Accepts the HTTP request with which the peer opens a Raft stream. In rafthttp the receiver
+  // opens the stream, so this member then sends its Raft messages in the response body. Returns the
+  // handler for the request's events. REQUIRES: kind() == kMember.
   std::unique_ptr<net::StreamSink> Attach(StreamType type, net::Stream& stream);
   UrlPicker& picker() { return picker_; }
 
@@ -89,7 +89,8 @@ class Link : private StreamEvents, private ReaderEvents {
   std::map<uint64_t, std::unique_ptr<SnapshotSender>> snapshots_;
   Pipeline pipeline_;
   StreamWriter message_writer_, app_writer_;
-  // The readers and the prober exist only if the peer is a known cluster member (Kind::kMember).
+  // The readers of the peer's two Raft streams, and the prober that measures the round-trip time.
+  // They exist only if the peer is in the member list (Kind::kMember).
   std::optional<StreamReader> message_reader_, app_reader_;
   std::optional<Prober> prober_;
 };

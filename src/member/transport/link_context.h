@@ -21,7 +21,8 @@ namespace mainstay::transport {
 
 // Maximum number of Raft messages queued for one outgoing stream.
 inline constexpr size_t kStreamQueueMax = 4096;
-// Maximum number of Raft messages that wait to be sent to one peer as POST requests.
+// Maximum number of Raft messages that wait to be sent to one peer as POST requests. POST requests
+// are the fallback while no stream to the peer is open.
 inline constexpr size_t kPipelineQueueMax = 64;
 // Maximum number of concurrent POST requests that carry Raft messages to one peer.
 inline constexpr size_t kPipelinePostsMax = 4;
@@ -43,8 +44,8 @@ inline constexpr std::chrono::nanoseconds kProbeInterval = std::chrono::seconds(
 struct LinkTimes {
   // An idle outgoing Raft stream sends a keepalive frame at this interval.
   std::chrono::nanoseconds heartbeat;
-  // The read timeout for a Raft stream from a Mainstay member. Mainstay members announce their
-  // keepalive interval in a header, which makes a short timeout safe.
+  // The read timeout for a Raft stream from a Mainstay member. It can be shorter than the election
+  // timeout, because Mainstay members send frequent keepalive frames on an idle stream.
   std::chrono::nanoseconds silence;
   // The read timeout for a Raft stream from an etcd member, or from any other peer that does not
   // announce its keepalive interval.
@@ -57,8 +58,8 @@ struct LinkTimes {
 // This class is thread-safe.
 class ActiveTable {
  public:
-  // Records that `peer` became active at the time `since`. Pass kNever to mark the peer as
-  // inactive.
+  // Records that `peer` has been active (has had a Raft stream to this member) since the given
+  // time. Pass kNever to mark the peer as inactive.
   void Set(MemberId peer, MonoTime since) {
     MutexLock lock(mu_);
     if (since == kNever) {
@@ -80,8 +81,9 @@ class ActiveTable {
 };
 
 struct LinkContext {
-  // Returns the headers for a request to `peer`. They identify this member, its cluster, and the
-  // history of its data. Each bootstrap or restore of a cluster starts a new history.
+  // Returns the headers for a request to `peer`. They identify this member and its cluster. One
+  // header also names the cluster bootstrap or backup restore that this member's data comes from,
+  // so that the peer can reject a mismatch.
   RequestHeaders HeadersFor(MemberId peer) const {
     RequestHeaders headers = HeadersOf(identity);
     headers.emplace_back(kHistoryHeader, host.HistoryClaimFor(peer));

@@ -38,17 +38,19 @@
 
 namespace mainstay::transport {
 
-// The HTTP path that returns the hash of a member's key-value store. Unlike other requests between
-// members, this request takes longer as the store grows.
+// The HTTP path that returns the hash of a member's key-value store. Hashing reads the whole store,
+// so this request has a longer timeout than other requests between members.
 inline constexpr char kHashKvPath[] = "/members/hashkv";
-// The HTTP path at which a member describes the history of its data. Each bootstrap or restore of a
-// cluster starts a new history.
+// The HTTP path at which a member reports which cluster bootstrap or backup restore its data comes
+// from. This origin of the data is called its "history".
 inline constexpr char kHistoryPath[] = "/mainstay/history";
-// The start of the error text for a peer whose data has a different history than this member's
-// data. This happens, for example, if the peer was left out of a restore from backup.
+// The start of the error text with which a member rejects a peer whose data comes from another
+// cluster bootstrap or backup restore. An example is an old member that restarts after the rest of
+// its cluster was restored.
 inline constexpr char kHistoryMismatch[] = "history mismatch";
-// Returns true if any peer may request `path`, even a peer whose data has a different history (for
-// example, from before a restore). Members need these paths to compare their histories.
+// Returns true if any peer may request `path`. Other paths are closed to a peer whose data comes
+// from another cluster bootstrap or backup restore (another "history"). These two stay open because
+// members need them to compare their histories.
 inline bool IsServedToAnyHistory(std::string_view path) {
   return path == kHistoryPath || path == "/members";
 }
@@ -78,9 +80,9 @@ using CallDone = absl::AnyInvocable<void(StatusOr<CallResponse>)>;
 // receiver can import as it arrives.
 enum class SnapshotFormat : uint8_t { kDatabase, kEntryStream };
 
-// A snapshot to send, as one byte stream per SnapshotFormat. The network reads only the format that
-// the peer supports, and keeps that byte stream open until the peer has responded. Reads may block
-// on the disk.
+// A snapshot to send, offered both as etcd's bbolt file and in Mainstay's own format. The network
+// reads only the format that the peer accepts, and keeps that byte stream open until the peer has
+// responded. Reads may block on the disk.
 struct SnapshotSource {
   std::unique_ptr<ByteStream> database;
   std::unique_ptr<ByteStream> entry_stream;
@@ -108,20 +110,22 @@ class SnapshotSink {
 class Host {
  public:
   virtual ~Host() = default;
-  // Returns one line of text that identifies the history of this member's data. Each bootstrap or
-  // restore of a cluster starts a new history. The network sends the text to `peer`, which checks
-  // it with AdmitHistory().
+  // Returns one line of text that identifies the cluster bootstrap or backup restore that this
+  // member's data comes from (its "history"). The network sends the text to `peer`, which compares
+  // it with its own history in AdmitHistory().
   virtual std::string HistoryClaimFor(MemberId peer) const = 0;
-  // Checks that the peer's data has the same history as this member's data. Each bootstrap or
-  // restore of a cluster starts a new history.
+  // Checks that the data of `peer` and of this member come from the same cluster bootstrap or
+  // backup restore (the same "history"). A restore usually keeps the cluster ID, so without this
+  // check an old member could rejoin and undo the restore.
   //
   // `claim` is the text from the peer's HistoryClaimFor(), or empty if the peer sent none. Returns
   // FailedPrecondition if the histories differ, and Unavailable if they cannot be compared yet. On
   // either error, the network rejects the peer's stream or request.
   virtual Status AdmitHistory(MemberId peer, std::string_view claim) = 0;
-  // Returns true if `peer` failed its latest AdmitHistory() check, for example because its data
-  // predates a restore from backup. The network then sends the peer no Raft messages or snapshots,
-  // even on open streams. This method is cheap enough to call for each message.
+  // Returns true if the network must send `peer` no Raft messages or snapshots, even on open
+  // streams. This is the case if the peer failed its latest AdmitHistory() check, for example
+  // because the cluster was restored from a backup without it. This method is cheap enough to call
+  // for each message.
   virtual bool Refuses(MemberId peer) const = 0;
   // Delivers a Raft message from another member of this cluster. Returns false if the message was
   // dropped because this member's receive queue is full.
@@ -159,7 +163,8 @@ struct Members {
   std::vector<MemberId> removed;
 };
 
-// The member's interface to the network. The owner calls Start() and Stop(). All other methods are
+// The interface through which a member sends Raft messages, snapshots and HTTP requests to the
+// other members. Only the owner of this object calls Start() and Stop(). All other methods are
 // thread-safe and do not block.
 class Peers {
  public:

@@ -27,8 +27,8 @@ class Pipeline {
   Pipeline& operator=(const Pipeline&) = delete;
   ~Pipeline();
   // Moves `message` into the send queue. Returns false and leaves `message` unchanged if the queue
-  // is full or the peer has no URL. Also returns false during the backoff after the peer has
-  // rejected a message with HTTP status 412.
+  // is full or the peer has no URL. Also returns false for a while after the peer has responded
+  // with HTTP status 412. That status reports a lasting problem, such as a cluster ID mismatch.
   bool Offer(raft::Message& message);
 
  private:

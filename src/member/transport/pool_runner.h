@@ -28,7 +28,8 @@ class PoolRunner {
   ~PoolRunner() { gate_->Close(); }
 
   bool busy() const { return busy_; }
-  // Runs `work` on the pool, then `done` on the loop. REQUIRES: !busy().
+  // Runs the blocking job `work` on the thread pool, and then `done` on the event loop. REQUIRES:
+  // No earlier job is unfinished (!busy()).
   void Run(absl::AnyInvocable<void()> work, absl::AnyInvocable<void()> done) {
     MS_CHECK(!busy_);
     busy_ = true;

@@ -13,8 +13,9 @@
 
 namespace mainstay::transport {
 
-// The snapshot being sent, and the result of the last read from it. This struct needs no lock. A
-// pool thread uses it only while disk_.busy() is true, and the event loop only at other times.
+// The snapshot being sent, and the result of the last read from it. Two threads use this struct,
+// but never at the same time, so it needs no lock. A worker thread uses it during a disk read
+// (while disk_.busy() is true), and the event loop at all other times.
 struct SnapshotSender::Source {
   std::unique_ptr<ByteStream> snapshot;
   uint64_t size = 0;

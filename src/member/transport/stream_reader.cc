@@ -92,8 +92,9 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
     return;
   }
   if (!context_.host.AdmitHistory(remote_, headers.Get(kHistoryHeader)).ok()) {
-    // The peer's data may have a different history, for example from before a restore. Cancel the
-    // request and retry later. AdmitHistory() has already logged the details.
+    // The peer's data is not known to come from the same cluster bootstrap or backup restore as
+    // this member's data, so its Raft messages are unsafe to accept. Cancel the request and retry
+    // later. AdmitHistory() has already logged the details.
     exchange_ = nullptr;
     return DialAfter(kAfterRefusal);
   }

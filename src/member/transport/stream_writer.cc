@@ -9,8 +9,9 @@
 namespace mainstay::transport {
 namespace {
 
-// Flush() stops moving messages from the queue to the connection while the connection has this many
-// unsent bytes.
+// Flush() stops passing Raft messages to the connection while the connection has this many unsent
+// bytes. Further messages for a slow peer then stay in the StreamWriter's queue, whose size is
+// limited.
 constexpr size_t kWindowBytes = 1 << 20;
 
 }  // namespace
@@ -85,8 +86,9 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(MemberId reader, net::Stre
   encoder_ = NewStreamEncoder(type_);
   events_.OnStreamUp(NameOf(type_));
   if (replaced) {
-    // Report that messages already written to the old stream may have been lost. The number of
-    // dropped messages is 0, because the queued messages will be sent on the new stream.
+    // Report a possible loss, because messages already written to the old stream may not have
+    // arrived. The argument counts only messages dropped from the queue. It is 0, because the
+    // queued messages will be sent on the new stream.
     events_.OnDropped(0);
     events_.OnStreamDown(NameOf(type_), "the peer has opened a new stream");
   }
