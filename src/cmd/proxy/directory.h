@@ -28,8 +28,9 @@ struct DirectoryOptions {
 class ProxyDirectory : public ProxyService {
  public:
   ProxyDirectory(const ProxyContext& context, DirectoryOptions options);
-  // Starts refreshing the endpoints periodically if `sync_interval` is set. Also registers this
-  // proxy in the cluster if `resolver_prefix` is set.
+  // Starts the proxy's background work. If `sync_interval` is set, periodically updates the proxy's
+  // endpoints from the cluster's member list. If `resolver_prefix` is set, stores this proxy's
+  // address in a key under that prefix, so that clients can discover the proxy.
   void Start();
   std::unique_ptr<ServedCall> Serve(const IncomingCall& incoming) override;
 

@@ -27,8 +27,9 @@ namespace {
 
 class ProxyRouter : public net::GrpcRouter {
  public:
-  // Creates the router. If `directory` is set, it handles MemberList calls and lists the proxies
-  // instead of the members. If `directory` is null, MemberList calls are forwarded to a member.
+  // Creates the router, which passes each gRPC call to the service for its method. MemberList calls
+  // go to `directory`, which lists the proxies instead of the members so that clients keep using a
+  // proxy. If `directory` is null, MemberList calls are forwarded to a member.
   ProxyRouter(const ProxyContext& context, ProxyService* directory, bool ordered)
       : context_(context),
         directory_(directory),

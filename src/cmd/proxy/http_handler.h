@@ -1,5 +1,6 @@
-// ProxyHttpHandler serves the gRPC proxy's HTTP endpoints. /health and /proxy/health check that a member
-// can read a key. /metrics returns a member's metrics, and /proxy/metrics returns the proxy's own.
+// ProxyHttpHandler serves the gRPC proxy's HTTP endpoints. /health and /proxy/health check that a
+// member can read a key. /metrics returns a member's metrics, and /proxy/metrics returns the
+// proxy's own.
 //
 // Threads     All methods run on the proxy's event loop.
 // Limits      At most 16 /metrics requests are forwarded at once, each with a timeout of ten

@@ -103,7 +103,10 @@ void RenewalStream::OnResponse(const Buffer& bytes) {
 
 // Called when the shared LeaseKeepAlive stream to the member has ended. Fails each client stream
 // that still awaits a response. Other client streams stay open, and their next request opens a new
-// shared stream. Exception: if the error is "no leader", this method fails all client streams.
+// shared stream.
+//
+// A "no leader" error fails all client streams, because those clients have asked for this error
+// with the require-leader flag.
 void RenewalStream::OnEnd(const Status& status) {
   upstream.reset();
   waiting.clear();

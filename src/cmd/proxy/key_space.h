@@ -26,11 +26,12 @@ struct KeyInterval {
 void ForEachMessage(google::protobuf::Message& message,
                     const std::function<void(google::protobuf::Message&)>& visit);
 
-// Adds `prefix` to every key and range in `request`, and returns the resulting ranges.
+// Adds the --namespace `prefix` to every key and range end in `request`. Returns the key ranges
+// that the modified request accesses.
 std::vector<KeyInterval> EnterNamespace(const std::string& prefix,
                                         google::protobuf::Message& request);
-// Removes `prefix` from every key in `response`. Keys outside the namespace are dropped from a
-// LeaseTimeToLive response.
+// Removes the --namespace `prefix` from every key in `response`. A LeaseTimeToLive response can
+// also list keys outside the namespace, and those keys are dropped.
 void LeaveNamespace(const std::string& prefix, google::protobuf::Message& response);
 
 }  // namespace mainstay::proxy

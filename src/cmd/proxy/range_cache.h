@@ -26,18 +26,20 @@ class RangeCache {
   explicit RangeCache(MetricRegistry& metrics);
 
   // Returns the cached response for `cache_key` if it has not expired and its revision is at least
-  // `revision_min`. A cache key consists of the request and the caller's metadata.
+  // `revision_min`. A cache key consists of the Range request and the client's auth token and
+  // require-leader flag, so different users never share a response.
   std::optional<Buffer> Find(std::string_view cache_key, int64_t revision_min, MonoTime now);
   bool Has(std::string_view cache_key) const { return tickets_.contains(cache_key); }
   // Creates an empty cache entry for a read that is about to be sent to a member, and discards any
-  // cached response for `cache_key`. Returns a ticket, which identifies the entry in the later
-  // Fill() call.
+  // cached response for `cache_key`. A concurrent write invalidates the empty entry, which keeps a
+  // stale response out of the cache. Returns a ticket that identifies the entry for Fill().
   uint64_t Reserve(std::string cache_key, KeyInterval keys, MonoTime now);
   // Stores `response` in the entry that Reserve() created. Does nothing if that entry has been
   // invalidated or evicted in the meantime.
   void Fill(uint64_t ticket, Buffer response, int64_t revision);
-  // Removes all entries whose keys overlap any of the `changed` ranges. This includes entries that
-  // are still waiting for Fill().
+  // Removes the cached responses that overlap any of the `changed` key ranges. Also removes the
+  // empty entries of overlapping reads in progress, so that their possibly stale responses are not
+  // cached.
   void Invalidate(const std::vector<KeyInterval>& changed);
 
  private:
@@ -57,8 +59,8 @@ class RangeCache {
   Gauge& size_;
   Gauge& hits_;
   Gauge& misses_;
-  // The entries, keyed by the ticket that Reserve() returned. Tickets increase, so the oldest entry
-  // comes first.
+  // The cache entries, keyed by a sequence number (the ticket that Reserve() returned). The oldest
+  // entry therefore comes first.
   std::map<uint64_t, CachedRange> ranges_;
   // An index into `ranges_`, for finding an entry by its CachedRange::cache_key.
   std::map<std::string_view, uint64_t> tickets_;

@@ -46,8 +46,8 @@ std::unique_ptr<google::protobuf::Message> ParseAs(const google::protobuf::Descr
 
 class RelayedCall;
 
-// Limits the RangeStream calls of one client connection. It counts the open calls, and queues those
-// that exceed kStreamsOfConnectionMax.
+// Limits how many RangeStream calls one client connection has open at a time. Calls beyond
+// kStreamsOfConnectionMax wait in this queue.
 struct StreamQueue {
   size_t open = 0;
   std::list<RelayedCall*> waiting;
@@ -231,8 +231,9 @@ class RelayedCall : public SingleRequestCall {
   }
 
   void OnUnaryResponse(const StatusOr<Buffer>& response) {
-    // Move the copy of the request that was kept for a retry into a local variable, which is freed
-    // on return. Otherwise the copy would stay in memory until the client has read the response.
+    // `linearizable_request_` is a copy of the Range request, kept in case a stale read must be
+    // repeated (see below). Move the copy into a local variable so that it is freed on return.
+    // Otherwise it would stay in memory until the client has read the response.
     Buffer linearizable = std::exchange(linearizable_request_, {});
     // Only the response's header is needed. The header has the same field number in every response
     // type, so parse the response as a CompactionResponse, which has no other fields.
@@ -249,8 +250,9 @@ class RelayedCall : public SingleRequestCall {
       // must have been restored from a snapshot, so forget the higher revision.
       reads_.revision_seen = revision;
     } else if (reads_.ordered) {
-      // This member returned an older revision than the proxy has already served. Repeat the read
-      // as a linearizable read.
+      // With --experimental-serializable-ordering, revisions must never go backward, but this
+      // member lags behind a revision that the proxy has already returned. Repeat the read as a
+      // linearizable read, which cannot be stale.
       serializable_ = false;
       return CallMember(std::move(linearizable));
     }

@@ -2,10 +2,11 @@
 // lease keep-alives each have a subclass.
 //
 // Invariants  I1 The methods of ServedCall do nothing once the client's call has ended, so
-//                subclasses need not check for that. A subclass detaches from shared state in its
-//                destructor.
-// Threads     All methods run on the proxy's single event loop, so calls share streams and the
-//             cache without locks.
+//                subclasses need not check for that.
+// Ownership   Several calls may share a stream to a member. A subclass must unregister from such a
+//             stream in its destructor.
+// Threads     All methods run on the proxy's single event loop, so shared streams and the cache of
+//             Range responses need no locks.
 #pragma once
 
 #include <memory>
@@ -90,8 +91,9 @@ class ProxyService {
   virtual std::unique_ptr<ServedCall> Serve(const IncomingCall& incoming) = 0;
 };
 
-// Returns the service that forwards all methods whose client sends a single request. If `ordered`
-// is true, a read never returns a lower revision than an earlier response did.
+// Returns the service that forwards all methods with a single request message, such as Range and
+// Put. If `ordered` is true (--experimental-serializable-ordering), a read never returns a lower
+// revision than an earlier response did.
 std::unique_ptr<ProxyService> NewRelayService(const ProxyContext& context, bool ordered);
 // Returns the service for Watch. Clients that watch the same keys share one watcher on a member.
 std::unique_ptr<ProxyService> NewWatchService(const ProxyContext& context);

@@ -76,7 +76,8 @@ class Upstream {
   // Replaces all connections with new ones that use the current TLS files. If `end_streams` is
   // true, streams on the old connections fail with Unavailable. On error, nothing changes.
   virtual Status Reconnect(bool end_streams) = 0;
-  // Returns the first connected endpoint, or the first endpoint if none is connected.
+  // Returns the member from which to fetch /metrics: the first connected endpoint, or the first
+  // endpoint if none is connected.
   virtual std::string PreferredEndpoint() = 0;
 };
 

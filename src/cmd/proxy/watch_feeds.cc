@@ -29,8 +29,8 @@ using etcdserverpb::WatchResponse;
 
 constexpr int64_t kNoWatchId = -1;
 constexpr size_t kWatcherBytesMax = 256 << 20;
-// Maximum number of watch streams from the proxy to the members. The proxy makes at most 65,536
-// calls at once, so this limit leaves capacity for other methods.
+// Maximum number of watch streams from the proxy to the members. The proxy allows itself 65,536
+// concurrent gRPC calls in total. This lower limit keeps watches from using all of them.
 constexpr size_t kFeedsMax = 48000;
 constexpr std::chrono::milliseconds kFeedReopenPause{100};
 
@@ -40,9 +40,10 @@ class ProxiedWatchCall;
 struct FeedRegistry {
   Gauge& shared_watchers;
   Counter& shared_events;
-  // The proxy's own watches on the members, limited to those that have caught up with the store's
-  // current revision. Client watchers can join and share these watches. The map key consists of the
-  // client's gRPC metadata and its WatchCreateRequest.
+  // The proxy's own watches on the members that a client's watcher can share. A watch is listed
+  // once it has caught up with the store's current revision. The map key is the client's auth
+  // token, require-leader flag and WatchCreateRequest, because only identical watches can be
+  // shared.
   std::multimap<std::string, WatchFeed*> caught_up{};
   size_t watcher_bytes = 0;
   size_t feeds = 0;
@@ -79,7 +80,8 @@ struct FeedRegistry {
 struct ProxiedWatcher {
   ProxiedWatchCall* client = nullptr;
   int64_t id = 0;
-  // The client's WatchCreateRequest, with the watch ID and the start revision cleared.
+  // The client's WatchCreateRequest without the watch ID and the start revision. Watchers that
+  // differ only in these two fields can share one watch on a member.
   etcdserverpb::WatchCreateRequest request;
   // The source of this watcher's events: a watch that the proxy has opened on a member. Null while
   // the watcher is paused because the client reads too slowly.
@@ -91,8 +93,9 @@ struct ProxiedWatcher {
   int64_t reported = 0;
   // The revision in the member's last progress response for this watcher, or 0 if there was none.
   int64_t confirmed = 0;
-  // Estimated memory usage of this watcher. The estimate always includes a whole stream to a member
-  // (WatchFeed), even if that stream is shared.
+  // Estimated memory usage of this watcher. The estimate includes a whole stream to a member
+  // (WatchFeed) even while that stream is shared, because the watcher may need its own stream
+  // later.
   size_t bytes = 0;
 };
 
@@ -108,7 +111,8 @@ class WatchFeed : public std::enable_shared_from_this<WatchFeed> {
   }
   void Add(ProxiedWatcher& watcher);
   static void Remove(ProxiedWatcher& watcher);
-  // Opens the stream to a member, starting at the lowest revision that any watcher needs.
+  // Opens this watch on a member. Several client watchers may share the watch, so it starts at the
+  // lowest revision that any of them still needs.
   void Open();
   void RequestProgress();
 
@@ -166,8 +170,8 @@ class ProxiedWatchCall : public ServedCall {
 
   void OnCreated(ProxiedWatcher& watcher, WatchResponse response) {
     if (std::exchange(watcher.created, true)) {
-      // This watcher already exists, and the proxy has only reopened its watch on the member. Do
-      // not send the client a second create response.
+      // The client already has a create response for this watcher, so do not send a second one. The
+      // proxy has only reopened its own watch on the member, for example after a lost connection.
       //
       // The member may reject the reopened watch, typically because the client's auth token has
       // expired. Fail with Unavailable in that case, so that the client reconnects with a new
@@ -188,9 +192,9 @@ class ProxiedWatchCall : public ServedCall {
     Reply(response);
   }
 
-  // Sends the client those events in `response` that `watcher` has not received yet. `encoded` is
-  // `response` in serialized form. `encoded` has no watch ID, so that several watchers can share
-  // the buffer.
+  // Sends the client the events in `response`, skipping any that `watcher` has already received.
+  // `encoded` is the serialized `response` without a watch ID, so that all watchers of the same
+  // keys can share one buffer.
   void OnEvents(ProxiedWatcher& watcher, const WatchResponse& response, Buffer encoded) {
     const auto& events = response.events();
     const int64_t last =
@@ -200,9 +204,9 @@ class ProxiedWatchCall : public ServedCall {
     }
     if (congested() || (!events.empty() && !in().call.memory().Reserve(encoded.size()))) {
       waiting_.insert(watcher.id);
-      // The client cannot take more data, so detach the watcher from its stream to the member.
-      // ResumeSoon() opens a new stream for the watcher after a pause. A timer is needed because
-      // the memory budget does not signal when space becomes free.
+      // The client cannot take more data, so drop these events and detach the watcher from the
+      // member. After a pause, ResumeSoon() opens a new watch that starts with the dropped events.
+      // A timer is needed because the memory budget does not signal when space becomes free.
       ResumeSoon(kFeedReopenPause);
       return WatchFeed::Remove(watcher);
     }
@@ -231,10 +235,13 @@ class ProxiedWatchCall : public ServedCall {
     Send(std::move(message));
   }
 
-  // Handles the member's response to a progress request for `watcher`. Once the member has
-  // responded for all of this client's watchers, sends the client one progress notification with
-  // the lowest revision. As in etcd, the notification is skipped if the client has already seen a
-  // higher revision.
+  // Records that a member has sent all events up to `revision` for `watcher`, in response to a
+  // progress request.
+  //
+  // A progress notification must be true for all of the client's watchers, but each watcher may use
+  // a different stream to a member. This method therefore waits for all responses, and then
+  // notifies the client of the lowest revision. As in etcd, the notification is skipped if the
+  // client has already seen a higher revision.
   void OnProgress(ProxiedWatcher& watcher, int64_t revision) {
     if (unconfirmed_.erase(watcher.id) == 0) {
       return;
@@ -355,7 +362,8 @@ class ProxiedWatchCall : public ServedCall {
   // IDs of the watchers that are paused because the client could not take more events. They have no
   // stream to a member until ResumeSoon() opens one.
   std::set<int64_t> waiting_;
-  // IDs of the watchers for which the member has not responded to a progress request yet.
+  // After the client has sent a progress request, the IDs of the watchers that still await a
+  // member's response to it. The client gets its progress notification when this set becomes empty.
   std::set<int64_t> unconfirmed_;
   etcdserverpb::ResponseHeader header_;  // The last header that was sent to the client.
   int64_t next_id_ = 0;
@@ -397,9 +405,9 @@ void WatchFeed::Open() {
   etcdserverpb::WatchCreateRequest& create = *request.mutable_create_request();
   create = (*watchers_.begin())->request;
   create.set_start_revision(next_);
-  // Always ask for progress notifications, so that `next_` advances even while the watched keys do
-  // not change. Otherwise revision `next_` could be compacted, and reopening the stream at that
-  // revision would fail.
+  // Always ask for progress notifications, even if no client wants them. If this stream breaks, the
+  // proxy reopens it at revision `next_`. Without notifications, `next_` would not advance while
+  // the watched keys are idle, and that revision could be compacted in the meantime.
   create.set_progress_notify(true);
   // Use shared_from_this() to keep this WatchFeed alive during OnResponse(). The watchers own the
   // WatchFeed, and OnResponse() may remove the last watcher.
@@ -410,9 +418,8 @@ void WatchFeed::Open() {
 }
 
 void WatchFeed::RequestProgress() {
-  // Do not send a progress request if one is already queued. This stream sends one create request
-  // and after that only progress requests. If two writes are queued, at least one is therefore a
-  // progress request.
+  // Send a progress request, unless an unsent one is already queued. Only the first message on this
+  // stream is a create request, so two queued messages must include a progress request.
   if (upstream_ != nullptr && upstream_->queued_writes() < 2) {
     etcdserverpb::WatchRequest request;
     request.mutable_progress_request();
@@ -429,8 +436,9 @@ void WatchFeed::OnResponse(const Buffer& bytes) {
   if (response.canceled()) {
     // The member has canceled the watch, so end this stream. There are two possible causes:
     // - The member rejected the create request. Distribute() has already told every client.
-    // - A compaction. Distribute() has canceled the watchers that needed a compacted revision. The
-    //   OK status makes OnEnd() reopen the stream for the remaining watchers.
+    // - A compaction. Distribute() has canceled the client watchers that needed a compacted
+    //   revision. Others that share this stream may be further ahead, so pass an OK status, which
+    //   makes OnEnd() reopen the stream for them.
     return OnEnd(response.created() ? Internal(response.cancel_reason()) : absl::OkStatus());
   }
   if (!response.events().empty()) {
