@@ -49,8 +49,8 @@ class Exchange {
   void Text(int status, std::string_view body);
   // Returns true for a GET request. Otherwise responds with status 405 and returns false.
   bool RequireGet();
-  // Makes the Exchange drop any later response. This method must be called when the client's stream
-  // closes.
+  // Must be called when the client's stream closes. A handler that responds later then has its
+  // response dropped, instead of writing to the closed stream.
   void Detach() { stream_ = nullptr; }
 
  private:

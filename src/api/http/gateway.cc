@@ -88,8 +88,8 @@ class GatewayCall : public rpc::Call {
   void DoSendPart(BufferChain part) override {
     const size_t bytes = part.size();
     response_.Append(std::move(part));
-    // Report the part as written, so that the handler sends the next one. The parts are only
-    // buffered here until the whole message can be converted to JSON. Use Post() to avoid
+    // Only buffer this part, because a message can be converted to JSON only as a whole. Still
+    // report the part as written, or the handler would never send the next one. Use Post() to avoid
     // reentering the handler.
     loop().Post([self = shared_from_this(), bytes] { self->Written(bytes); });
   }

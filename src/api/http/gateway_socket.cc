@@ -84,7 +84,7 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
     Cancel();
   }
 
-  // ---- net::Stream methods, which the gateway calls.
+  // ---- net::Stream methods, through which the JSON gateway writes its HTTP response.
   // SendHead() does nothing, because a WebSocket cannot carry an HTTP status or header fields.
   void SendHead(int, const net::FieldList&) override {}
   void SendBody(BufferChain body) override {
@@ -167,9 +167,9 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
     outer_->End();
     Cancel();
   }
-  // Cancels the RPC by telling the gateway (`inner_`) that the stream has closed. Repeated calls
-  // have no effect. `inner_` is still null if this method runs from inside StartGateway(), which
-  // happens when StartGateway() rejects the request.
+  // Cancels the RPC by telling the JSON gateway (`inner_`) that the stream has closed. Repeated
+  // calls have no effect. If the gateway rejects the request at once, this method runs before
+  // `inner_` is set, and there is nothing to cancel.
   void Cancel() {
     closed_ = true;
     if (inner_ != nullptr && !std::exchange(cancelled_, true)) {
@@ -180,7 +180,9 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
   net::Stream* outer_;
   FrameReader reader_;
   std::unique_ptr<net::StreamSink> inner_;
-  std::string line_;  // The incomplete last line of the response.
+  // The gateway's response is newline-delimited JSON, and each line becomes one WebSocket message.
+  // This buffer holds a partial line until its newline arrives.
+  std::string line_;
   bool inner_paused_ = false, output_full_ = false, paused_ = false;
   bool closed_ = false;  // True after the close frame was sent or the connection was lost.
   bool cancelled_ = false;

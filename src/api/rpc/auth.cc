@@ -83,8 +83,9 @@ void Read(const CallPtr& call, const Buffer& bytes, Own own, Fill fill) {
 
 constexpr auto kRootOnly = [](const auth::View&, const std::string&, const auto&) { return false; };
 
-// Verifies the password and proposes the login to Raft. If users or roles have changed by the time
-// the login is applied, ProposeLogin() calls this function again.
+// Handles an Authenticate request: verifies the password, and then proposes the login to Raft. The
+// password could change before the login is applied. ProposeLogin() detects that, and calls this
+// function again.
 void LogIn(const CallPtr& call,
            const std::shared_ptr<const etcdserverpb::AuthenticateRequest>& request);
 

@@ -35,8 +35,8 @@ struct Method;
 class StreamHandler {
  public:
   virtual ~StreamHandler() = default;
-  // Receives one request message in canonical protobuf encoding. A server-streaming call receives
-  // exactly one message.
+  // Receives one request message. It has been validated, and is encoded exactly as protobuf's C++
+  // library would encode it. A server-streaming call receives exactly one message.
   virtual void OnMessage(Buffer message) = 0;
   // Reports a malformed request message. The call then ends with `status`, unless this method ends
   // it first.
@@ -53,12 +53,12 @@ class StreamHandler {
 
 class Call : public std::enable_shared_from_this<Call> {
  public:
-  // A scoped timer that measures how long the event loop works on a call, and adds that time to the
-  // call's trace. Create a timer wherever the event loop works on a call. If timers are nested,
-  // only the outermost one measures. The call must outlive the timer.
+  // A scoped timer that measures how long the event loop works on a call, for the server log's
+  // reports on slow requests and expensive clients. Create a timer wherever the event loop works on
+  // a call. If timers are nested, only the outermost one measures. The call must outlive the timer.
   //
-  // If the call has ended, the outermost timer's destructor also adds the call to the per-client
-  // totals (CostTable), and passes it to the RequestLog.
+  // If the call has ended, the outermost timer's destructor also reports the finished call to the
+  // CostTable and the RequestLog.
   class Work {
    public:
     explicit Work(Call& call);
@@ -68,7 +68,8 @@ class Call : public std::enable_shared_from_this<Call> {
 
    private:
     Call& call_;
-    // When the measurement began. It stays kNever in a nested timer, which measures nothing.
+    // When the measurement began. It stays kNever if an enclosing Work timer already measures the
+    // call, so that the time is not counted twice.
     MonoTime began_ = kNever;
   };
 
@@ -109,8 +110,9 @@ class Call : public std::enable_shared_from_this<Call> {
   // half-close, and the client gets no more flow-control credit. Resuming may invoke the handler
   // before this method returns.
   virtual void SetInputPaused(bool paused) = 0;
-  // Returns the memory budget of the client's connection, which handlers use to pace large
-  // responses. The default implementation has no limit.
+  // Returns the object that limits the memory used by unsent responses on the client's connection.
+  // A handler checks it before producing more of a large response. The default implementation has
+  // no limit.
   virtual net::ResponseMemory& memory();
   // Ends the call with DeadlineExceeded after `timeout`. This method is for transports that do not
   // enforce deadlines themselves, such as the JSON gateway.

@@ -98,8 +98,8 @@ enum class CallPhase : uint8_t {
 struct CallTrace {
   explicit CallTrace(MonoTime start) : began(start), counted_until(start) {}
 
-  // Adds the time from `counted_until` to `until` to the duration of `phase`, and advances
-  // `counted_until`.
+  // Attributes the time since the previous Lap() to `phase`, like the lap button of a stopwatch.
+  // `until` is the end of this lap.
   void Lap(CallPhase phase, MonoTime until) {
     if (until > counted_until) {
       spent[static_cast<size_t>(phase)] += until - counted_until;
@@ -114,17 +114,18 @@ struct CallTrace {
   }
 
   CallSubject subject;
-  // CPU time and traffic that have not been added to the per-client totals (CostTable) yet.
+  // CPU time and traffic of this call that Loop::Charge() has not yet added to the client's totals.
+  // The server log uses those totals to name the most expensive clients.
   CallUsage uncharged;
 
   const MonoTime began;
   MonoTime counted_until;
   std::array<std::chrono::nanoseconds, static_cast<size_t>(CallPhase::kCount)> spent{};
-  // What the call is currently waiting for. When work on the call resumes (see Call::Work), the
-  // time spent waiting is added to this phase.
+  // What the call is currently waiting for. When work on the call resumes, the waiting time is
+  // added to this phase, for the log line about slow requests.
   CallPhase waits_for = CallPhase::kQueue;
-  // The phase that the call is in whenever a thread works on it. The working time of both the event
-  // loop and the worker pools is added to this phase.
+  // The phase to which the call's working time is added, as opposed to its waiting time. For
+  // example, it is kRead for a Range. Work on both the event loop and the worker pools counts.
   CallPhase works_on = CallPhase::kOther;
   std::atomic<MonoTime> pool_began{};
   std::atomic<std::chrono::nanoseconds> pool_took{};

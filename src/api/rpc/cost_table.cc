@@ -142,10 +142,10 @@ std::vector<ClientCost> CostTable::Drain() {
 
 std::vector<ClientCost> RankCosts(const std::vector<ClientCost>& entries) {
   std::vector<ClientCost> groups = JoinAndSort(entries);
-  // Merge the entries that have the same connection and method, and differ only in their key
-  // prefix. To merge them, give them all the ID of the most expensive one. Leave out entries that
-  // cost less than a quarter of the most expensive one. A merged entry reports the common prefix of
-  // all its keys, and such minor entries would make that prefix too short to be useful.
+  // Report each connection and method once, by merging entries that differ only in their key
+  // prefix. JoinAndSort() merges entries with equal IDs, so give them the ID of the most expensive
+  // one. Entries that cost less than a quarter of that one stay separate. A merged entry shows the
+  // common prefix of its keys, and a few stray keys would make that prefix uselessly short.
   std::unordered_map<uint64_t, const ClientCost*> heaviest;
   for (ClientCost& entry : groups) {
     const uint64_t connection =

@@ -27,19 +27,19 @@
 
 namespace mainstay::rpc {
 
-// Returns the CPU time of `usage`: the measured time plus an estimate for socket I/O, which cannot
-// be measured per call.
+// Returns the CPU time that the calls in `usage` have cost. It is the measured time plus an
+// estimate for socket I/O, which cannot be measured per call.
 std::chrono::nanoseconds ProcessorTime(const CallUsage& usage);
 
 // One entry of a CostTable: the resources that one client has used with one RPC method and one
 // group of keys.
 struct ClientCost {
-  // Adds CPU time and traffic to this entry. `other` identifies the connection and the keys that
-  // caused them.
+  // Adds the CPU time and traffic in `used` to this entry. `other` names the client connection and
+  // the keys that caused this usage.
   //
-  // An entry can cover several connections, but stores the address of only one. To find the
-  // dominant connection, this method runs a Boyer-Moore majority vote. `votes` is the CPU time that
-  // counts in favor of `other.address`.
+  // A client can have several connections, but the entry has space for only one address. A
+  // Boyer-Moore majority vote keeps the address that causes most of the CPU time. `votes` is the
+  // CPU time to count for `other.address`.
   void Add(const CallSubject& other, const CallUsage& used, std::chrono::nanoseconds votes);
 
   uint64_t id = 0;
@@ -47,8 +47,9 @@ struct ClientCost {
   // Identifies the client and the keys that it accessed. If one connection caused more than half of
   // this entry's CPU time, `subject.address` is the address of that connection.
   CallSubject subject{};
-  // The counter of the Boyer-Moore majority vote that chooses `subject.address`. CPU time from that
-  // address raises the counter, and CPU time from any other address lowers it.
+  // An entry stores the address of only one of the client's connections, chosen by a Boyer-Moore
+  // majority vote. This is the vote's counter. CPU time from `subject.address` raises it, and CPU
+  // time from any other address lowers it.
   std::chrono::nanoseconds address_lead{0};
   bool several_connections = false;
   CallUsage usage{};

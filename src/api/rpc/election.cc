@@ -14,9 +14,9 @@
 namespace mainstay::rpc::election {
 namespace {
 
-// Proposes `txn` on behalf of the election's leader, and sends a response that contains only a
-// header. `txn` must have a comparison that checks that the leader's key still exists. `lost` is
-// the error to report if the comparison fails. Pass kOk to report success in that case too.
+// Proposes the transaction of a Proclaim or Resign request, and sends a response that contains only
+// a header. `txn` must check in a comparison that the election leader's key still exists. If the
+// key is gone, the call fails with `lost`, or succeeds if `lost` is kOk.
 template <class Response>
 void RunAsLeader(const CallPtr& call, const etcdserverpb::TxnRequest& txn, Error lost) {
   const std::optional<server::RequestInfo> who = InnerClient(call);
@@ -156,9 +156,9 @@ class ObserveHandler : public StreamHandler, public HubListener {
   }
   void OnHubFailed(Error error) override { call_.FinishUnread(InnerStatus(error)); }
 
-  // Acknowledges all received watch events, but only if every response has been written to the
-  // connection. watch::Hub limits the unacknowledged events of a stream, so events cannot arrive
-  // faster than the client reads them.
+  // Acknowledges the received watch events once all responses have been written to the client.
+  // watch::Hub stops sending when too many events are unacknowledged. Delaying the acknowledgment
+  // thus keeps responses from piling up for a slow client.
   void AcknowledgeIfWritten() {
     if (unwritten_ == 0 && stream_.has_value()) {
       stream_->DrainedAll();
@@ -189,8 +189,8 @@ void Campaign(const CallPtr& call, Buffer request) {
          .lease = lease,
          .value = campaign.value(),
          .renew_value = true,
-         // If the candidate's key is deleted while the candidate waits, the campaign fails with
-         // this error. In etcd, the candidate could still win the election.
+         // If the candidate's key is deleted while it waits, for example by lease expiry, the
+         // campaign fails with this error. etcd does not check for this, and could report a win.
          .lost = Error::kElectionNotLeader},
         [name = campaign.name(), lease](const CallPtr& c, const QueueEntry& position,
                                         const Header&) {

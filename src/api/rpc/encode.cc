@@ -76,8 +76,9 @@ class FieldWriter {
       Record(field, record);
     }
   }
-  // Ends the current part of a TxnResponse. The key-values of the cursor `rest` will later be sent
-  // between this part and the next.
+  // Ends the current part of a TxnResponse at a large range whose key-values have not been read
+  // yet. The sender will read them from the cursor `rest`, and send them between this part and the
+  // next.
   void Rest(const std::shared_ptr<mvcc::RangeCursor>& rest) {
     Cut();
     parts_.push_back({std::exchange(chain_, {}), rest});

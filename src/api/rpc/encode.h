@@ -44,8 +44,9 @@ BufferChain EncodeDelete(const Header& header,
 // contains just the revision, and the header of a nested transaction is empty.
 // REQUIRES: all ranges in `result` have been read completely.
 BufferChain EncodeTxn(const Header& header, const mvcc::TxnResult& result, BufferArena* arena);
-// One part of an encoded TxnResponse. The part consists of `bytes`, followed by the key-values that
-// the cursor `rest` has yet to read.
+// One part of a TxnResponse that is too large to encode at once. The part consists of the encoded
+// `bytes`, followed by the key-values of one large range. The sender reads those key-values from
+// the cursor `rest`.
 struct TxnPart {
   BufferChain bytes;
   std::shared_ptr<mvcc::RangeCursor> rest;  // Null in the last part.

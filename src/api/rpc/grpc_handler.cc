@@ -10,7 +10,8 @@
 namespace mainstay::rpc {
 namespace {
 
-// Implements Call on top of a net::GrpcCall. `wire_` is null after the call has ended.
+// The Call implementation for requests that arrive over gRPC instead of through the JSON gateway.
+// `wire_` is the underlying gRPC stream, and is null after the call has ended.
 class WireCall : public Call {
  public:
   WireCall(Loop& loop, const Method& method, net::GrpcCall& wire)

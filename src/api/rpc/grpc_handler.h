@@ -19,8 +19,8 @@
 
 namespace mainstay::rpc {
 
-// Implements LoopHost on top of a net::Loop. It owns the rpc::Loop and stores it as the context()
-// of the net::Loop.
+// Attaches the RPC layer's per-thread state (rpc::Loop) to one network event loop (net::Loop). A
+// NetLoop owns the rpc::Loop, and runs its tasks and timers on the net::Loop.
 class NetLoop : public LoopHost {
  public:
   NetLoop(Services& services, net::Loop& loop);

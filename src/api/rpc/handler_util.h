@@ -43,13 +43,13 @@ void FinishMalformed(const CallPtr& call);
 // sends the client a generic error. A ResourceExhausted status is instead sent to the client
 // unchanged, and is not logged.
 void FinishInternalError(const CallPtr& call, const Status& status);
-// Ends the call with `error` because its client reads the response so slowly that old data cannot
-// be freed. Logs `reason` and increments mainstay_readers_ended_total.
+// Ends the call with `error` because its client reads the response too slowly. An unfinished
+// response keeps the store from freeing the revision that it reads. Logs `reason` and increments
+// mainstay_readers_ended_total.
 void FinishSlowReader(Call& call, Error error, std::string_view reason);
-// Ends a call whose read from the store has failed with `status`. If `status` is Aborted, the
-// client receives the error `if_revoked`. Aborted means that the store has revoked the call's read
-// view (mvcc::HeldView) in order to free old data. Any other status is passed to
-// FinishInternalError().
+// Ends a call whose read from the store has failed with `status`. Aborted means that the store
+// canceled the read, for example because it delayed a compaction for too long. The client then
+// receives the error `if_revoked`. Any other status is passed to FinishInternalError().
 void FinishFailedRead(const CallPtr& call, const Status& status, Error if_revoked);
 
 // Returns the auth token from the "token" or "authorization" metadata, or nullopt if the client
@@ -96,7 +96,8 @@ Loop::ReplyFn OnSuccess(const CallPtr& call, Then then) {
     }
   };
 }
-// Like OnSuccess(), but returns a Responder that can be passed to the server.
+// Like OnSuccess(), but wraps the callback in a Responder, the object through which a method of
+// server::Server sends its reply to this event loop.
 template <class Then>
 server::Responder RespondTo(const CallPtr& call, Then then) {
   return call->loop().Await(OnSuccess(call, std::move(then)));

@@ -21,8 +21,9 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
   void Fail(Error error) override { Offer({.error = error}); }
   void OnRequestHandled() override { Offer({.took = true}); }
 
-  // Stops forwarding messages to the HubStream. Later messages are dropped, but watch::Hub is still
-  // told that they were consumed. This method must run on the event loop.
+  // Stops forwarding watch responses to the HubStream. Later responses are dropped, but are still
+  // acknowledged to watch::Hub, which limits the unacknowledged bytes. This method must run on the
+  // event loop.
   void Close() { stream_ = nullptr; }
 
  private:
@@ -114,9 +115,9 @@ HubStream::HubStream(Call& call, HubListener& listener)
   const size_t request_max = call.loop().services().options().request_bytes_max;
   id_ = hub_.OpenStream(sink_, {.fragment_bytes = request_max + kGrpcOverheadBytes});
   sink_->id_ = id_;
-  // Fail the new stream if the store was found to be damaged after Services::Begin() admitted the
-  // call. watch::Hub would miss this stream, because it fails only the streams that were open when
-  // the damage was detected.
+  // Fail the new watch stream if this member's store is damaged. The damage may have been found
+  // just after the call passed its admission check. watch::Hub would miss this stream, because it
+  // fails only the streams that were open at that moment.
   if (!ServerOf(call).store_ok()) {
     sink_->Fail(Error::kStoreFault);
   }

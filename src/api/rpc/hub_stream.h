@@ -18,7 +18,8 @@
 
 namespace mainstay::rpc {
 
-// Receives the watch responses and errors of one HubStream.
+// The callbacks through which a call's handler receives the responses and errors of its watch
+// stream (HubStream).
 class HubListener {
  public:
   virtual ~HubListener() = default;

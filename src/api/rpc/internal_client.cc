@@ -61,7 +61,8 @@ void ProposeTxn(Loop& loop,
   Buffer bytes = Buffer::Copy(txn.SerializeAsString());
   mvcc::TxnRequest request;
   MS_CHECK(mvcc::DecodeTxn(bytes.view(), &request));
-  // Validate the transaction, because its keys may come from the client.
+  // Validate the transaction although the server built it, because its keys may come from a
+  // client's Lock or Election request.
   const Error error = mvcc::CheckTxn(request, loop.services().options().txn_ops_max);
   if (error != Error::kOk) {
     server::Reply refused;

@@ -22,7 +22,8 @@
 
 namespace mainstay::rpc {
 
-// Returns the status that the Lock and Election services report for `error`.
+// Returns the gRPC status that the Lock and Election services report for `error`. As in etcd, they
+// keep the error's message, but report most errors with the code Unknown.
 GrpcStatus InnerStatus(Error error);
 inline void FinishInner(const CallPtr& call, Error error) {
   call->Finish(InnerStatus(error));

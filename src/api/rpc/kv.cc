@@ -106,8 +106,9 @@ std::optional<mvcc::TxnResult> ResultOfEmptyTxn(const mvcc::TxnRequest& txn) {
   return result;
 }
 
-// Responds to a transaction that names no key and was therefore not proposed to Raft. Like a
-// proposed transaction, it fails if the client's token is invalid or the CORRUPT alarm is active.
+// Responds to an empty write transaction, which has no comparisons and touches no key. Such a
+// transaction skips Raft. It still fails like a normal write if the client's token is invalid or
+// the CORRUPT alarm is active.
 void RespondToEmptyTxn(const CallPtr& call, mvcc::TxnResult& result) {
   if (const ErrorOr<server::RequestInfo> who = IdentifyCaller(*call); !who.ok()) {
     return FinishError(call, who.error());

@@ -17,10 +17,11 @@ namespace {
 constexpr uint64_t kOwnLeaseTtlSeconds = 60;
 constexpr std::chrono::milliseconds kStorePollInterval(200);
 
-// Deletes the key of a call that ended before it acquired the lock.
+// Deletes the key with which a call was queuing for a lock or election. It is used when the call
+// ends early, because the abandoned key would block later waiters until its lease expires.
 void Leave(Loop& loop, server::RequestInfo who, const QueueEntry& position) {
-  // The client's auth revision may have become stale while it waited for the lock, and the deletion
-  // would then be rejected. Use the current auth revision instead.
+  // Users or roles may have changed while the client waited for the lock. A write with the client's
+  // old auth revision would then be rejected, so use the current auth revision for the deletion.
   if (who.auth_revision != 0) {
     who.auth_revision = loop.services().server().authorizer().revision();
   }
@@ -36,8 +37,8 @@ void Leave(Loop& loop, server::RequestInfo who, const QueueEntry& position) {
   });
 }
 
-// Waits until the call acquires a lock or wins an election. That happens when the call's key is the
-// oldest key under the name of the lock or election.
+// Waits until the call acquires a lock or wins an election. Each contender has created a key under
+// the name of the lock or election, and the contender with the oldest key wins.
 class TurnHandler : public StreamHandler, public HubListener {
  public:
   TurnHandler(Call& call,
@@ -77,7 +78,8 @@ class TurnHandler : public StreamHandler, public HubListener {
     // Run() sets the following fields.
     Status status;
     bool key_exists = false;  // True if the call's own key still exists.
-    // The key that precedes the call's key in the queue, or empty if there is none.
+    // The key of the contender just ahead of this call in the lock's queue. It is empty if this
+    // call is first, and therefore holds the lock.
     std::string key_before;
 
     void Run(const std::string& prefix, const QueueEntry& position) {
@@ -144,8 +146,8 @@ class TurnHandler : public StreamHandler, public HubListener {
     if (response.events().empty() && !response.canceled()) {
       return;
     }
-    // Check the queue again after a deletion. Also do so if a compaction canceled the watch,
-    // because a deletion may have been missed.
+    // A key in the lock's queue was deleted, so check whether this call is now first. Also check if
+    // a compaction canceled the watch, because a deletion may have been missed.
     const int64_t revision =
         response.events().empty() ? 0 : response.events().rbegin()->kv().mod_revision();
     Recheck(revision);
@@ -176,14 +178,14 @@ class TurnHandler : public StreamHandler, public HubListener {
   const server::RequestInfo who_;
   AcquiredFn first_;
   std::optional<HubStream> stream_;
-  // True once the call has acquired the lock or its key has been deleted. While it is false,
-  // OnEnd() deletes the key to remove the call from the queue.
+  // True once the call has acquired the lock, or its key in the lock's queue is gone. If the call
+  // ends before that, OnEnd() deletes the key so that it does not block other waiters.
   bool settled_ = false;
 };
 
 // Builds the transaction with which a client joins the queue for a lock or election. The
-// transaction creates `key`, or reads it if it already exists. If `candidate.renew_value` is set,
-// it also updates the value of an existing key.
+// transaction creates the client's `key`. If an earlier request with the same lease has created the
+// key, the transaction reads it instead, and updates its value if `candidate.renew_value` is set.
 etcdserverpb::TxnRequest Entry(const LockRequest& candidate, const std::string& key) {
   etcdserverpb::TxnRequest txn;
   RequireCreatedAt(key, 0, &txn);
@@ -207,8 +209,9 @@ etcdserverpb::TxnRequest Entry(const LockRequest& candidate, const std::string& 
   return txn;
 }
 
-// Returns the create revision of the existing key that the transaction from Entry() has read, or
-// nullopt if the result cannot be decoded.
+// Returns the create revision of the client's lock key, which determines its place in the queue.
+// `result` comes from an Entry() transaction that found the key already present. Returns nullopt if
+// the result cannot be decoded.
 std::optional<int64_t> FoundCreated(const mvcc::TxnResult& result) {
   const auto* range = std::get_if<mvcc::RangeResult>(&result.responses.at(0).result);
   mvcc::Record record;

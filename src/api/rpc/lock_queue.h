@@ -39,7 +39,8 @@ struct LockRequest {
   std::string value = {};
   // If true and the client's key is already in the queue, the key's value is updated to `value`.
   bool renew_value = false;
-  // The error to report if the key is deleted while the call waits.
+  // The error to report if the client's key in the queue is deleted while the call waits, for
+  // example because its lease has expired.
   Error lost = Error::kSessionExpired;
 };
 

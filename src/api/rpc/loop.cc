@@ -136,8 +136,9 @@ bool Loop::RunInPool(WorkPool& pool, absl::AnyInvocable<void()> work, WorkFn the
     // timer does that. Without it, the trace would count the earlier wait as time in the worker
     // pool's queue.
     const Call::Work submitting(*call);
-    // If the call ends before the pool has finished, count the time from now until then as working
-    // time. If the pool finishes first, ContinueAfterPool() records the exact times instead.
+    // Set a fallback for the slow request log. If the call ends while the pool is still busy, the
+    // time since now counts as working time. Otherwise ContinueAfterPool() records the exact
+    // queuing and working times.
     trace->waits_for = trace->works_on;
   }
   const uint64_t slot = works_.Add({std::move(then), std::move(call)});

@@ -24,15 +24,15 @@ struct RangeJob {
   // Open() sets the following fields.
   Error error = Error::kOk;
   Status status;
-  // The cursor over the range. The cursor stays valid after its read view has been released (see
-  // RangeCursor::Detach()), so it can be kept while the client reads the response.
+  // The cursor over the range. It is suspended with RangeCursor::Detach(), so it keeps little
+  // memory alive while a slow client reads the response.
   std::optional<mvcc::RangeCursor> cursor;
   // The encoded key-values of the range. If they are larger than `whole_bytes_max`, this chain
   // stays empty, and they are read from `cursor` while the response is sent.
   BufferChain records;
 
-  // Opens the cursor, and then frees the request and the read view. They are no longer needed, and
-  // this job stays in memory for as long as the client reads the response.
+  // Opens the cursor over the range, and then frees the request and the read view. The cursor does
+  // not need them, and a slow client can keep this job in memory for a long time.
   void Open() {
     status = OpenCursor();
     held = {};

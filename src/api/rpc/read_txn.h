@@ -18,8 +18,8 @@ struct ReadTxn {
   Buffer bytes;  // The encoded request, which `request` points into.
   mvcc::TxnRequest request;
   mvcc::ReadView view;
-  // Replaces `view` while the transaction waits for the worker pool. A HeldView keeps the same
-  // revision readable, but pins less memory than a ReadView.
+  // A suspended form of `view`, used while the transaction waits for the worker pool. It keeps the
+  // same revision readable, but does not keep outdated parts of the key index in memory.
   mvcc::HeldView held;
   // Run() reads key-values into `result` only until the response reaches this size in bytes. The
   // remaining ranges are left as cursors, and are read while the response is sent.

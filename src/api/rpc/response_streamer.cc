@@ -81,7 +81,8 @@ void ResponseStreamer::CheckProgress() {
   pressure_periods_ = limit_.under_pressure() ? pressure_periods_ + 1 : 0;
   if (pressure_periods_ > 0 && (slow || pressure_periods_ == limit_.pressure_periods_max)) {
     done_ = true;
-    // End the call. Doing so destroys this streamer and frees the old data that the response pins.
+    // End the call, which destroys this streamer and releases the revision that the response was
+    // reading. The store can then reclaim memory and disk space, for example by compacting.
     return FinishSlowReader(
         call_, limit_.error,
         slow ? "the client read too little of a response that keeps old data alive"

@@ -6,7 +6,8 @@
 // Ownership   The call's StreamHandler owns the streamer. A running step can outlive the streamer,
 //             so `produce` must own the state that it uses.
 // Limits      At most ServicesOptions::read_ahead_bytes_max bytes plus one step are buffered.
-//             EndIfSlow() keeps a slow client from pinning the data of `produce` indefinitely.
+//             An unfinished response can delay a compaction, so EndIfSlow() can end the call of a
+//             slow client.
 #pragma once
 
 #include <chrono>
@@ -52,19 +53,21 @@ class ResponseStreamer {
   // holds at the start. This memory counts toward the connection's memory budget, and each step
   // updates the amount through Step::held_bytes. The call ends if the budget is exceeded.
   void Start(size_t held_bytes = 0);
-  // Keeps a slow client from pinning old data indefinitely. Once per `period`, the streamer ends
-  // the call with `error` if both of these conditions hold:
-  //   - under_pressure() returns true, meaning that the response's data needs to be freed.
+  // Ends the call of a client that reads too slowly. An unfinished response keeps the revision that
+  // it reads in the store, which ties up memory and disk space. Once per `period`, the call ends
+  // with `error` if both of these conditions hold:
+  //   - under_pressure() returns true, meaning that the store needs that memory or space back.
   //   - The client has read less than ServicesOptions::slow_progress_bytes_min in that period.
   void EndIfSlow(std::chrono::nanoseconds period, UnderPressure under_pressure, Error error);
-  // Like EndIfSlow(), for a response that is read from range cursors. `read_revision` is the oldest
-  // revision that the cursors read. The cursors need to be freed in any of these cases:
-  //   - The cursors block a compaction past `read_revision`.
-  //   - The member has installed a Raft snapshot, and the cursors still read the old store.
-  //   - The cursors hold memory for sorting (`uses_sort_budget`), and half of the store's memory
-  //     budget for sorting is in use.
-  // If the cursors need to be freed in ServicesOptions::slow_range_periods_max consecutive periods,
-  // the call ends even if the client reads quickly.
+  // Like EndIfSlow(), but with a built-in `under_pressure` check for responses that read key ranges
+  // through cursors. `read_revision` is the oldest revision that the cursors read. The cursors
+  // count as harmful in any of these cases:
+  //   - They keep a compaction from deleting `read_revision`.
+  //   - A Raft snapshot has replaced the store, and they keep the old store from being deleted.
+  //   - They hold sorted keys in memory (`uses_sort_budget`), and half of the store's memory budget
+  //     for sorting is in use.
+  // If the cursors are harmful for ServicesOptions::slow_range_periods_max periods in a row, the
+  // call ends even if the client reads quickly.
   void EndIfSlowWithCursors(int64_t read_revision, bool uses_sort_budget, Error error);
   // Reports that `bytes` bytes of the response have been written to the connection. The
   // StreamHandler that owns this streamer must call it from its own OnWritten().
@@ -81,17 +84,17 @@ class ResponseStreamer {
     std::chrono::nanoseconds period{0};
     UnderPressure under_pressure;
     Error error = Error::kOk;
-    // The call ends when `under_pressure` has returned true this many times in a row. 0 means no
-    // limit.
+    // The call ends after the response has held up the store (`under_pressure`) for this many
+    // periods in a row, even if the client reads quickly. 0 means no limit.
     int pressure_periods_max = 0;
   };
   // Reserves `bytes` in the connection's memory budget. If they do not fit, ends the call and
   // returns false.
   bool CountHeld(size_t bytes);
-  // Returns the error to report when the server lacks the resources to send the response. Normally
-  // the result is `error`. For a write transaction that has already been applied (`limit_.error` is
-  // kTimeout), the result is kTimeout. Any other error would tell the client that the write did not
-  // happen.
+  // Returns the error to report when the server is too overloaded to send the response. Normally
+  // the result is `error`. But the response may belong to a write that has already been applied
+  // (`limit_.error` is kTimeout). The result is then kTimeout, because any other error would tell
+  // the client that the write did not happen.
   Error Rejection(Error error) const;
   void ScheduleProgressCheck();
   void CheckProgress();
@@ -107,10 +110,11 @@ class ResponseStreamer {
   Limit limit_;
   size_t unwritten_ = 0;
   size_t written_ = 0;  // Bytes written to the connection since the last CheckProgress().
-  // Number of consecutive CheckProgress() calls in which `limit_.under_pressure()` returned true.
+  // Number of consecutive periods in which this response has held up the store, for example by
+  // delaying a compaction (see EndIfSlow()).
   int pressure_periods_ = 0;
   bool running_ = false;
-  // True while waiting for capacity in the connection's memory budget.
+  // True while the streamer is paused because the client's connection has too much unsent output.
   bool awaits_capacity_ = false;
   bool done_ = false;
 };

@@ -184,8 +184,8 @@ void Services::Begin(const CallPtr& call) {
 }
 
 bool Services::MustCatchUp(const Call& call) {
-  // Normally a call waits if its token may come from a login that this member has not applied yet.
-  // Skip that wait in three cases:
+  // Logins go through the Raft log, so a call with an unknown auth token normally waits for this
+  // member to catch up. Skip that wait in three cases:
   //   - Authentication is disabled, so there are no logins.
   //   - This member is known to be up to date, for example because it is the only voter.
   //   - This member is still starting, and has no quorum to catch up with.

@@ -55,22 +55,24 @@ struct ServicesOptions {
   // The maximum size of a response message. A larger response ends the call with ResourceExhausted.
   // etcd has the same limit.
   size_t response_bytes_max = INT32_MAX;
-  // How often the server checks whether the client of a streamed range response reads too slowly. A
-  // slow client's call is ended if the unread response blocks a compaction.
+  // How often the server checks whether the client of a streamed range response reads too slowly.
+  // An unfinished response keeps its revision from being compacted away. The server ends a slow
+  // client's call if a compaction is waiting for it.
   std::chrono::nanoseconds slow_range_period = std::chrono::seconds(30);
   // If a streamed range response blocks a compaction for this many slow_range_periods in a row, the
   // call is ended even if its client reads quickly.
   int slow_range_periods_max = 10;
-  // How often the server checks whether the client of a snapshot download reads too slowly. The
-  // server ends a slow download, because an open download keeps the disk space of deleted files
-  // from being freed.
+  // How often the server checks whether the client of a snapshot download reads too slowly, and
+  // ends the download if so. A download reads a frozen view of the store, so the store's obsolete
+  // files cannot be freed until it ends.
   std::chrono::nanoseconds slow_snapshot_period = std::chrono::minutes(5);
   size_t snapshots_max = 8;  // Maximum number of concurrent snapshot downloads.
   // A client counts as slow if it reads fewer bytes than this in one slow_range_period or
   // slow_snapshot_period.
   size_t slow_progress_bytes_min = 8 << 20;
   // Limit on the total size of requests that still wait in a queue after their clients have
-  // disconnected. See Call::Release().
+  // disconnected. Without it, a client could exhaust the memory by sending large requests and
+  // canceling them. See Call::Release().
   size_t abandoned_bytes_max = 128 << 20;
   RequestLogOptions log{};
 };
@@ -86,7 +88,7 @@ struct ServicesMetrics {
   // Time to pass one batch of watch responses to the connection, divided by the number of responses
   // in the batch.
   Histogram* watch_send_per_event = nullptr;
-  // Time for which a snapshot download pins the store's state.
+  // Duration of snapshot downloads, during which the store must keep the downloaded state.
   Histogram* snapshot_seconds = nullptr;
   Counter* keep_alive_receive_failures = nullptr;
   Counter* keep_alive_send_failures = nullptr;
@@ -185,7 +187,8 @@ class Services {
 
  private:
   Error CheckGate(Call& call, bool stream);
-  // Returns true if the client's token may come from a login that this member has not applied yet.
+  // Returns true if the call must wait for this member to apply all committed Raft entries. Logins
+  // go through the Raft log, so a lagging member would wrongly reject a new auth token.
   bool MustCatchUp(const Call& call);
   void Start(const CallPtr& call);
   void MakeMetrics();

@@ -113,9 +113,8 @@ class Sending {
     }
     return now - current_at_ > services_.options().slow_snapshot_period;
   }
-  // Returns true if the store's revision has changed within about the last second, which means that
-  // clients are writing. Next() throttles the download only while this is true. On an idle member,
-  // throttling would have no benefit.
+  // Returns true if clients are writing, judged by a revision change within about the last second.
+  // Next() then slows the snapshot download to leave CPU time for those writes.
   bool OthersWrite() {
     const MonoTime now = services_.clock().Now();
     if (const int64_t revision = services_.server().View().revision(); revision != revision_) {
@@ -124,9 +123,9 @@ class Sending {
     }
     return now < throttle_until_;
   }
-  // Pins the store's current state and opens it as a snapshot. This is done in the first Next()
-  // instead of in the constructor. A client that is not reading can delay the first Next() for
-  // minutes, and no old data should stay pinned during that time.
+  // Freezes a view of the store's current state and opens it as a snapshot. The first Next() calls
+  // this method, and the constructor does not. A client that is not reading can delay the first
+  // Next() for minutes, and the view would keep obsolete files on disk all that time.
   mainstay::Status Open() {
     stores_installed_ = services_.server().stores_installed();
     MS_ASSIGN_OR_RETURN(snapshot_, services_.open_snapshot()(services_.server().PinState(),

@@ -39,8 +39,9 @@ Status ReadDeferred(uint64_t whole_max,
                     uint64_t* response_bytes,
                     mvcc::TxnResult* result);
 
-// Sends `result` as a TxnResponse and ends the call. If the client reads a streamed response so
-// slowly that it blocks a compaction, the call ends with `if_slow`.
+// Sends `result` as a TxnResponse and ends the call. Large ranges are read from the store while
+// they are sent, which delays compactions. If a slow client holds up a compaction, the call ends
+// with the error `if_slow`.
 // REQUIRES: HasDeferred(result) is false, unless the response is too large to send.
 void SendTxnResponse(const CallPtr& call,
                      const Header& header,

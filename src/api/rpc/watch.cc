@@ -44,9 +44,9 @@ std::string RefusalReason(Error error) {
          " desc = " + std::string(ErrorText(error));
 }
 
-// Handles a Watch stream. The handler always ends the call with FinishUnread(), which frees the
-// events that the client has not read. Keeping those events would be unsafe, because no memory
-// limit counts them after the stream is closed.
+// Handles a Watch stream. The handler always ends the call with FinishUnread(), which discards the
+// events that the client has not read. watch::Hub limits the memory of events only for open
+// streams, so the unread events of closed streams could otherwise pile up without limit.
 class WatchHandler : public StreamHandler, public HubListener {
  public:
   explicit WatchHandler(Call& call) : call_(call), stream_(call, *this) {
@@ -104,8 +104,8 @@ class WatchHandler : public StreamHandler, public HubListener {
   void OnHubMessage(BufferChain body) override {
     call_.Send(std::move(body));
     if (pending_bytes_ > 0) {
-      // Send() has released this stream's reservation in the connection's memory budget. The
-      // client's unprocessed requests still use memory, so reserve it again.
+      // Sending data always cancels a stream's reservation in the connection's memory budget. The
+      // client's unprocessed watch requests still use memory, so reserve it again.
       ReservePending();
     }
   }

@@ -138,7 +138,8 @@ std::string UsageLine(const std::string& program, const std::vector<const Comman
   return command.plain_usage_line ? line : line + " [flags]";
 }
 
-// Returns the line that points to the `options` command, or "" if this binary has no such command.
+// Returns the line of the help text that tells the user to run the `options` command for the global
+// flags. Returns "" if this binary has no such command.
 std::string OptionsHint(const std::string& program, const Command& root) {
   if (std::ranges::find(root.subcommands, "options", &Command::name) == root.subcommands.end()) {
     return "";

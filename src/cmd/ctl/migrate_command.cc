@@ -1,11 +1,11 @@
 // Implements `mainstayctl migrate`, which copies a running cluster (the source) into a new Mainstay
 // cluster and then hands over to the new cluster. See docs/migration/live.md.
 //
-// The command changes the new cluster by sending it steps (migrationpb::StepRequest). Each attempt
-// starts a numbered session there, and the new cluster rejects the steps of earlier sessions. The
-// source is "closed" while a CORRUPT alarm blocks its writes. The copy is "sealed" when it is
-// complete and accepts no more changes. The new cluster is "opened" when it starts to serve
-// clients.
+// The command writes to the new cluster with requests called steps (migrationpb::StepRequest). Each
+// attempt is a numbered session, and the new cluster rejects the steps of earlier sessions. To
+// "close" the source, the command raises a CORRUPT alarm on purpose, because that makes etcd reject
+// writes. The copy is "sealed" when it is complete and accepts no more changes. The new cluster is
+// "opened" when it starts to serve clients.
 //
 // The handover is the final switch from the source to the new cluster. It follows these rules, so
 // that the two clusters never accept writes at the same time:
@@ -15,9 +15,9 @@
 // 3. The alarm of session n is cleared only if n certainly has not sealed the copy, or after a
 //    later session has begun. In the second case the new cluster rejects every step of n.
 //
-// Until the users have been copied, any client that can connect may send steps to the new cluster.
-// Each run of the command therefore trusts only the data that it wrote with its own random session
-// key, and verifies or replaces all other data.
+// The new cluster has no authentication until the source's users have been copied, so anyone who
+// can connect may write to it. Each run of the command therefore marks its steps with a random
+// session key, and verifies or replaces all data that it did not write itself.
 #include <openssl/rand.h>
 #include <spawn.h>
 #include <sys/wait.h>
@@ -59,9 +59,9 @@ constexpr int kRehearsalsMax = 20;
 constexpr int kPausesMax = 3;
 constexpr int kSessionBits = 32;
 
-// Returns the fake member ID for the CORRUPT alarm that blocks writes to the source cluster. The ID
-// shows which migration attempt raised the alarm. Its high 32 bits are a random number that
-// identifies the migration (`tag`). Its low 32 bits are the number of the attempt (`session`).
+// The migration blocks writes to the source cluster by raising a CORRUPT alarm on purpose. This
+// function returns the fake member ID for that alarm, which shows who raised it. The high 32 bits
+// identify the migration (`tag`), and the low 32 bits number the attempt (`session`).
 uint64_t AlarmIdOf(const migrationpb::State& state) {
   return uint64_t{state.tag()} << kSessionBits | state.session();
 }
@@ -87,8 +87,9 @@ Status WithContext(std::string_view context, const Status& status) {
   return {status.code(), fmt::format("{}: {}", context, Message(status))};
 }
 
-// Ignores SIGINT, SIGTERM and SIGHUP during its lifetime, so that Ctrl-C or a lost terminal cannot
-// kill the process while writes to the source are blocked.
+// Ignores SIGINT, SIGTERM and SIGHUP during its lifetime. It is used while the migration blocks
+// client writes on the source cluster. If Ctrl-C killed the process then, nobody would lift the
+// block, and neither cluster would accept writes.
 class IgnoredSignals {
  public:
   IgnoredSignals() {
@@ -111,9 +112,9 @@ class IgnoredSignals {
       {SIGINT, nullptr}, {SIGTERM, nullptr}, {SIGHUP, nullptr}};
 };
 
-// Runs the --stop-source shell command and waits for it. Returns FailedPrecondition if the command
-// fails, and ResourceExhausted if it times out. After a timeout the source cluster may still shut
-// down later, because the command may already have triggered the shutdown.
+// Runs the operator's shell command for shutting down the source cluster (--stop-source), and waits
+// for it. Returns FailedPrecondition if the command fails, and ResourceExhausted if it times out.
+// After a timeout, the source cluster may still be shutting down.
 Status RunStopCommand(std::string command) {
   std::string shell = "/bin/sh";
   std::string flag = "-c";
@@ -182,7 +183,8 @@ class LiveMigration {
   }
 
  private:
-  // Makes one attempt at the migration, continuing from the phase that the new cluster is in.
+  // Makes one attempt at the migration. The new cluster stores the migration's progress, so the
+  // attempt continues where the previous one stopped.
   Status Attempt() {
     MS_RETURN_IF_ERROR(ConnectTarget());
     if (own_session_ != 0 && state_.session() > own_session_) {
@@ -293,14 +295,14 @@ class LiveMigration {
     return state.session_key_hash() == Hex(Sha256Of(session_key_));
   }
 
-  // Checks that the new cluster's member at `endpoint` has recorded the secret key that
-  // authenticates our migration requests. A member that has not recorded the key runs an older
-  // Mainstay version. Such a member would accept migration requests from any client.
+  // Checks that the new cluster's member at `endpoint` has recorded our session key, a random
+  // secret that keeps other clients from writing into our migration. Older Mainstay versions ignore
+  // the key, so this check fails for them.
   Status CheckKnowsSessionKey(const std::string& endpoint, const migrationpb::State& state) const {
     if (state.session() != own_session_ || HasOwnKey(state)) {
-      // Either the member has recorded our secret key, or another `migrate` command has taken over
-      // the migration. The second case needs no error here, because our next request will be
-      // rejected.
+      // Either the member has recorded our session key, or another `migrate` command has started a
+      // newer session. The second case needs no error here, because the new cluster will reject our
+      // next request.
       return absl::OkStatus();
     }
     return FailedPrecondition(endpoint +
@@ -312,19 +314,18 @@ class LiveMigration {
     return alarm.alarm() == pb::CORRUPT && alarm.memberid() >> kSessionBits == state_.tag();
   }
 
-  // Starts a new session (a numbered attempt at the migration) on the new cluster. Then unblocks
-  // writes to the source cluster by clearing the CORRUPT alarms of earlier sessions. `action` is
-  // normally BEGIN. Pass UNSEAL to start a session even if the copy has already been marked as
-  // final.
+  // Starts a new session (a numbered attempt at the migration) on the new cluster. An interrupted
+  // session may have left a CORRUPT alarm on the source cluster to block writes, so this method
+  // clears such alarms. `action` is BEGIN, or UNSEAL if the copy may already be marked as final.
   Status BeginSession(StepRequest::Action action) {
     StepRequest step;
     step.set_source_cluster_id(source_->cluster_id());
     own_session_ = state_.session() + 1;
     const std::pair before(state_.session(), state_.phase());
     if (const Status begun = Step(action, step); !begun.ok()) {
-      // The request can fail because a delayed request from an interrupted attempt changed the
-      // migration state first. Read the state again to detect this case. If the state has changed,
-      // return Aborted, which makes Run() retry.
+      // A delayed request from our previous attempt may have changed the new cluster's session
+      // number or phase just before this request arrived. Read both again. If they have changed,
+      // the failure is temporary, so return Aborted to make Run() retry.
       const bool overtaken = absl::IsFailedPrecondition(begun) && Step(StepRequest::GET).ok() &&
                              std::pair(state_.session(), state_.phase()) != before;
       return overtaken ? absl::AbortedError(begun.message()) : begun;
@@ -344,7 +345,7 @@ class LiveMigration {
   }
 
   // Fails if the source cluster has an alarm that this migration did not raise. The migration
-  // blocks writes to the source with its own CORRUPT alarm, and any other alarm makes that unsafe:
+  // raises a CORRUPT alarm on purpose to block writes, and any other alarm makes that unsafe:
   //   - Another CORRUPT alarm may mean that the source is being migrated to a third cluster.
   //   - If someone disarms a NOSPACE alarm, etcd 3.4 and 3.5 accept writes again, even though the
   //     migration's CORRUPT alarm is still active.
@@ -395,9 +396,9 @@ class LiveMigration {
                     found.hash()));
   }
 
-  // Compares the source cluster's hash with the hash of every member of the new cluster. Returns
-  // the revision that was compared. A mismatch is retried a few times, because it can be temporary.
-  // If all keys have been deleted, etcd reports varying hashes while a compaction is in progress.
+  // Compares the source cluster's HashKV with that of every member of the new cluster, and returns
+  // the compared revision. A mismatch is retried a few times, because it can be temporary. For
+  // example, etcd's hash varies during a compaction if all keys have been deleted.
   StatusOr<int64_t> CompareAllMembers(ClusterCopy& copy) {
     for (int attempt = 1;; ++attempt) {
       MS_ASSIGN_OR_RETURN(const pb::HashKVResponse expected, HashSource(copy));
@@ -460,16 +461,16 @@ class LiveMigration {
     }
     MS_ASSIGN_OR_RETURN(const pb::HashKVResponse expected, HashSource(copy));
     const Status compared = CompareMember(*target_, to_.endpoints.front(), expected);
-    // If the two clusters' hashes differ (DataLoss), return Aborted so that Run() retries the
-    // migration. The next attempt compares the hashes before it blocks writes to the source, and
-    // fails if they still differ.
+    // If the hashes differ (DataLoss), return Aborted, so that the source accepts writes again and
+    // Run() retries. A mismatch can be temporary. If it is permanent, the next attempt fails at its
+    // first hash comparison, without blocking writes again.
     return absl::IsDataLoss(compared) ? absl::AbortedError(compared.message()) : compared;
   }
 
-  // Lets the source cluster accept writes again, by clearing the CORRUPT alarm that this attempt
-  // raised. If the alarm cannot be cleared, sets may_be_closed_ to true.
-  // REQUIRES: The new cluster has certainly not marked the copy as final (SEAL). Otherwise both
-  // clusters could end up accepting writes.
+  // Clears the CORRUPT alarm that this attempt raised to block writes on the source cluster. If
+  // that fails, sets may_be_closed_ to true.
+  // REQUIRES: No SEAL request (which marks the copy as final) can have taken effect. A sealed copy
+  // may start to serve clients, and both clusters would then accept writes.
   void DisarmUnsealed() {
     const auto disarm = [this] { return source_->Disarm(AlarmIdOf(state_)).ok(); };
     may_be_closed_ = !disarm() && !(ConnectSource().ok() && disarm());
@@ -516,10 +517,9 @@ class LiveMigration {
     return absl::OkStatus();
   }
 
-  // Runs the --stop-source command, if one was given, and then lets the new cluster serve clients.
-  // If the command fails, the new cluster stays closed to clients and the source accepts writes
-  // again. If the command times out, the method returns an error and writes to the source stay
-  // blocked.
+  // Shuts down the source cluster with the --stop-source command, if given, and then lets the new
+  // cluster serve clients. If the command fails, the source's writes are unblocked instead. After a
+  // timeout they stay blocked, because the source may still be shutting down.
   Status StopSourceAndOpen() {
     if (!ignored_) {
       ignored_.emplace();
@@ -542,8 +542,8 @@ class LiveMigration {
   }
 
   // Returns true if the source cluster still rejects writes and has not changed since it was
-  // copied. This requires that its only alarm is the CORRUPT alarm of the current migration
-  // attempt, and that both clusters are at the same revision.
+  // copied. The migration blocks writes by raising a CORRUPT alarm on purpose. That alarm must be
+  // the source's only one, and both clusters must be at the same revision.
   StatusOr<bool> SourceIsStillClosed() {
     MS_ASSIGN_OR_RETURN(const std::vector<pb::AlarmMember> alarms, source_->Alarms());
     MS_ASSIGN_OR_RETURN(const int64_t head, source_->Head());
@@ -589,8 +589,8 @@ class LiveMigration {
                         source_->HasAuthState(state_.auth_revision(), state_.auth_enabled()));
     MS_ASSIGN_OR_RETURN(const bool equal,
                         closed&& same_users ? SealedCopyEqualsSource() : StatusOr<bool>(false));
-    // Check once more that writes to the source cluster are blocked. The comparison above can take
-    // minutes, and someone may have disarmed the CORRUPT alarm that blocks them.
+    // Check once more that the source cluster rejects writes. The migration raised a CORRUPT alarm
+    // to block them, but an operator may have disarmed it during the slow comparison above.
     MS_ASSIGN_OR_RETURN(const bool still_closed, SourceIsStillClosed());
     if (equal && still_closed) {
       return StopSourceAndOpen();
@@ -599,10 +599,9 @@ class LiveMigration {
     return absl::AbortedError("the sealed copy differs from the source");
   }
 
-  // Handles a rerun of a migration that has already finished. The new cluster is serving clients,
-  // so this method checks that the source cluster, if reachable, still rejects writes. If an
-  // operator has unblocked the source, for example after a trial migration, both clusters accept
-  // writes.
+  // Handles a rerun of a finished migration, whose new cluster already serves clients. The method
+  // fails if the source cluster accepts writes too, because the two clusters would diverge. That
+  // happens if an operator has cleared the alarm that blocked the source's writes.
   Status ResumeDone() {
     may_be_closed_ = false;
     if (flags_.Bool("abort") || flags_.Bool("follow")) {
@@ -666,9 +665,9 @@ class LiveMigration {
   // taken over.
   uint32_t own_session_ = 0;
   const std::string session_key_ = NewSessionKey();
-  // True if this process has written or verified all data in the new cluster. If false, an
-  // unauthorized client may have written some of the data, so the data must be compared with the
-  // source cluster.
+  // True if this process has written or verified all data in the new cluster. Otherwise the data
+  // must be compared with the source cluster. Anyone could have written it, because the new cluster
+  // has no authentication until the source's users have been copied.
   bool copy_is_trusted_ = false;
   uint64_t failures_ = 0;  // Failed attempts since the copy last made progress.
   // Number of times that this process has tried the handover, the final phase that pauses writes to
@@ -677,7 +676,8 @@ class LiveMigration {
   // The time at which this process began to block writes to the source cluster.
   std::optional<MonoTime> closed_at_;
   std::optional<IgnoredSignals> ignored_;
-  // True if an alarm of this migration may be blocking writes to the source.
+  // True if the source cluster may be rejecting writes because of the CORRUPT alarm that the
+  // migration raises on purpose.
   bool may_be_closed_ = false;
   bool source_stopped_ = false;  // True once --stop-source has succeeded.
 };
@@ -703,8 +703,8 @@ int RunLiveMigrate(Invocation& in) {
   client::Options to = session.options();
   from.endpoints = flags.Strings("from");
   to.endpoints = flags.Strings("to");
-  // Turn off connection hints for the new cluster. The hints are based on probe requests, which the
-  // new cluster's --listen-migration-urls do not support.
+  // Do not diagnose connection failures to the new cluster. The diagnosis (diagnosis.h) sends
+  // ordinary etcd requests, which the new cluster's --listen-migration-urls do not serve.
   to.on_no_response = nullptr;
   // Remove the client's limit on the request size. The new cluster enforces its own limit.
   to.send_bytes_max = INT32_MAX;

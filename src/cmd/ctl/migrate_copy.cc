@@ -68,8 +68,9 @@ Status ForEachChange(const File& file, const std::function<Status(migrationpb::C
   return WalkSnapshot(file, on_entry, std::nullopt);
 }
 
-// Reads all buckets of the snapshot except "key". Adds the auth entries and the cluster version to
-// `users`. Returns the compacted revision, or -1 if there was no compaction.
+// Reads the metadata of an etcd snapshot, which is every bbolt bucket except "key". Adds the users,
+// roles and cluster version to the request `users`. Returns the snapshot's compaction revision, or
+// -1 if there was no compaction.
 StatusOr<int64_t> ReadSideBuckets(const File& file, StepRequest* users) {
   int64_t compacted = -1;
   const auto on_entry = [&](std::string_view bucket, std::string_view key, std::string_view value) {
@@ -188,9 +189,9 @@ Status ClusterCopy::Send(StepRequest::Action action, StepRequest step) {
 
 Status ClusterCopy::Append(migrationpb::Change change) {
   if (batch_bytes_ >= kStepBytes) {
-    // The batch is full, so send it. Also tell the new cluster whether it will then have an exact
-    // copy of the source at some revision. That is true if the snapshot has been copied completely
-    // (`following_`) and `change` starts a new revision.
+    // The batch is full, so send it. The argument tells the new cluster whether it will then equal
+    // the source at some revision. That is true if the initial snapshot has been copied
+    // (`following_`), and the batch does not end in the middle of a revision.
     MS_RETURN_IF_ERROR(Flush(following_ && change.sub() == 0));
   }
   batch_bytes_ += change.ByteSizeLong() + kChangeFrameBytes;
@@ -223,13 +224,12 @@ Status ClusterCopy::Start(bool trusted) {
                       p_.source.HasAuthState(state_.auth_revision(), state_.auth_enabled()));
   const bool resumes = trusted && state_.phase() == migrationpb::State::FOLLOWING &&
                        compacted <= state_.revision() && same_users;
-  // Start the watch before downloading the snapshot, so that a compaction during the download
-  // cannot remove the watch's start revision.
+  // Start the watch before downloading the snapshot. Otherwise a compaction during the download
+  // could remove the revision at which the watch must start.
   //
-  // Start the watch at the last revision that was already copied, not at the next one. If the
-  // source is compacted at exactly a watch's start revision, old etcd versions silently drop that
-  // revision's delete events. Starting one revision earlier turns this silent loss into a
-  // compaction error.
+  // The watch starts one revision early, at a revision that we do not need from it. If a compaction
+  // hits exactly a watch's start revision, old etcd versions silently drop that revision's delete
+  // events. With the early start, a compaction of a needed revision causes an error instead.
   watch_ = p_.source.client().StartWatch({.key = std::string(1, '\0'),
                                           .range_end = std::string(1, '\0'),
                                           .start_revision = resumes ? state_.revision() : head,
@@ -269,7 +269,8 @@ Status ClusterCopy::CopySnapshotAndVerify(int64_t head, bool verify) {
 }
 
 Status ClusterCopy::CopySnapshot(const File& file, int64_t head) {
-  // Copy the users first, so that authentication protects the keys as they arrive.
+  // Copy the users and the authentication setting before the keys. Until then, the new cluster has
+  // no authentication, and anyone who can connect could read the copied keys.
   StepRequest users;
   users.set_source_cluster_version(p_.source.version());
   MS_ASSIGN_OR_RETURN(const int64_t compacted, ReadSideBuckets(file, &users));
@@ -287,10 +288,10 @@ Status ClusterCopy::CopySnapshot(const File& file, int64_t head) {
     }
     return Append(std::move(change));
   };
-  // Delete keys from the new cluster if the source has deleted them and compacted their tombstones
-  // away. The snapshot has no trace of these keys, so copying it would leave them in place. The
-  // deletions get the lowest revision that the new cluster can still write to (`open`). The
-  // compaction at the end of this function removes their tombstones.
+  // An earlier attempt may have copied keys that the source has since deleted. If the source has
+  // also compacted their tombstones away, the snapshot does not show these deletions. So delete
+  // those keys explicitly, at the lowest revision that the new cluster can still write (`open`).
+  // The compaction at the end of this function removes the new tombstones.
   const int64_t open = std::max(state_.revision(), state_.compact_revision() + 1);
   if (state_.revision() > 1 && open <= compacted) {
     std::set<std::string> live;
@@ -393,8 +394,8 @@ Status ClusterCopy::CopyEvents(std::chrono::nanoseconds wait) {
 Status ClusterCopy::CatchUpTo(int64_t revision) {
   while (true) {
     const int64_t before = state_.revision();
-    // Print progress only if `budget.end` is not set. That deadline is set while writes to the
-    // source cluster are blocked, and a stalled terminal would then prolong the write pause.
+    // Print no progress during the final phase of the migration (`budget.end` is set). The source
+    // cluster rejects client writes in that phase, and a stalled terminal would prolong the outage.
     if (p_.budget.end == kNever) {
       p_.display.Progress(fmt::format("following: revision {}, lag {} revisions", before,
                                       std::max<int64_t>(revision - before, 0)));
@@ -417,13 +418,15 @@ Status ClusterCopy::CatchUp() {
   return CatchUpTo(head);
 }
 
-// Returns the granted TTL of lease `id` on the source, or 0 if the lease no longer exists. This
-// function also records one of the lease's keys in witnesses_. Revoking the lease deletes that key,
-// so a watch event for the key signals that the TTL must be read again.
+// Returns the granted TTL of lease `id` on the source cluster, or 0 if the lease no longer exists.
+//
+// The lease could later be revoked and granted again with another TTL. To notice that, this
+// function records one of the lease's keys in witnesses_. A revocation deletes the key, and the
+// deletion shows up in our watch.
 StatusOr<int64_t> ClusterCopy::ReadLeaseTtl(int64_t id) {
-  // Request the lease's keys too, because the deletion of a key will reveal if the lease is revoked
-  // later. Skip the keys while writes to the source cluster are blocked (`budget.end` is set). No
-  // lease can be revoked then, and a long key list would prolong the write pause.
+  // Request the lease's keys too, so that we can detect a later revocation by the deletion of a
+  // key. Skip the keys in the final phase of the migration (`budget.end` is set). The source
+  // rejects all writes then, including revocations, and a long key list would prolong that outage.
   const bool with_keys = p_.budget.end == kNever;
   MS_ASSIGN_OR_RETURN(const auto found,
                       p_.source.client().LeaseTimeToLive(id, with_keys, p_.budget.Next()));
@@ -446,10 +449,10 @@ Status ClusterCopy::SyncLeases() {
     leases_.try_emplace(lease.id(), LeaseProof::kNone);
   }
   const MonoTime now = SystemClock().Now();
-  // Set the deadline for reading the TTLs of leases without keys again. Such a lease can be revoked
-  // and granted again with another TTL, and no watch event would show it. These TTLs are read again
-  // only during the final write pause (`budget.end` is set), and may use a third of the time that
-  // remains.
+  // Limit the time for rereading the TTLs of leases without keys. Such a lease can be revoked and
+  // granted again with another TTL, and no watch event would show it. These leases are therefore
+  // reread in the final phase, when the source rejects writes (`budget.end` is set). That may take
+  // a third of the remaining time. In earlier phases they get no time.
   const MonoTime spare_until = p_.budget.end == kNever ? now : now + (p_.budget.end - now) / 3;
   leases_unchecked_ = 0;
   StepRequest step;
@@ -471,9 +474,9 @@ Status ClusterCopy::SyncLeases() {
     }
   }
   std::erase_if(leases_, [&](const auto& lease) { return !listed.contains(lease.first); });
-  // Send the request even if it contains no leases. The new cluster rejects the request if another
-  // `migrate` command has taken over the migration. We thus notice the other command even while the
-  // source is idle.
+  // Send the request even if it contains no leases, to detect a competing `migrate` command. If
+  // such a command has taken over, the new cluster rejects our request. While the source is idle,
+  // we would otherwise send nothing and never notice.
   return Send(StepRequest::LEASES, std::move(step));
 }
 

@@ -46,9 +46,9 @@ class MigrationDisplay {
   bool drawn_ = false;  // True while a progress line is on the terminal.
 };
 
-// A fingerprint of a snapshot's content, used to verify that a copy equals its source. HashKV is
-// too weak for this purpose, because it is a CRC. A malicious client could add keys without
-// changing the CRC.
+// A fingerprint of a snapshot's content, used to verify that the new cluster's data equals the
+// source cluster's. HashKV is too weak for this, because it is a CRC. An attacker who reaches the
+// new cluster before it has authentication could add keys that leave the CRC unchanged.
 struct SnapshotContent {
   // SHA-256 of the compaction revision and of all key versions that the compaction keeps.
   std::string history;
@@ -84,12 +84,12 @@ class ClusterCopy {
 
   // Returns the migration state that the new cluster reported in its latest response.
   const migrationpb::State& state() const { return state_; }
-  // Starts a watch on the source cluster. If the watch cannot supply all changes that the new
-  // cluster lacks, this method also copies a snapshot of the source.
+  // Starts the copy by opening a watch on the source cluster. Also copies a snapshot of the source,
+  // unless the watch can supply all changes that the new cluster lacks.
   //
-  // Pass true for `trusted` if this process has written or verified all data in the new cluster. If
-  // `trusted` is false, the method always copies a snapshot and verifies the keys that the new
-  // cluster already had. It returns DataLoss if those keys differ from the source's.
+  // The new cluster may already contain keys, for example from an interrupted run. Pass true for
+  // `trusted` if this process has written or verified all of them. Otherwise the method always
+  // copies a snapshot, and returns DataLoss if the existing keys did not come from the source.
   Status Start(bool trusted);
   // Copies the watch events that have arrived from the source cluster into the new cluster. If no
   // event has arrived, waits up to `wait` for the first one.
@@ -102,20 +102,22 @@ class ClusterCopy {
   // Compacts the new cluster at `revision`, which the copy must already have reached.
   Status CompactAt(int64_t revision);
   // Brings the new cluster's keys, leases and compaction revision up to date with the source.
-  // Returns Aborted if users or roles have changed on the source.
+  // Returns Aborted if the source's users or roles have changed. They can only be copied from a
+  // snapshot, so the caller must start a new attempt.
   Status SyncAll();
-  // Returns the number of leases without keys whose TTL the last SyncAll() did not check against
-  // the source cluster. SyncAll() checks such leases only during the final write pause, and only
-  // while time remains.
+  // Returns the number of leases whose copied TTL may be outdated after the last SyncAll(). If a
+  // lease without keys is revoked and granted again, no watch event shows it. SyncAll() rereads
+  // such leases at the end of the migration, but may run out of time.
   size_t leases_unchecked() const { return leases_unchecked_; }
 
  private:
   Status Send(migrationpb::StepRequest::Action action, migrationpb::StepRequest step);
-  // Adds `change` to batch_. If batch_ is already full, this method first sends the batch to the
-  // new cluster.
+  // Adds `change`, a put or delete from the source cluster, to the batch for the new cluster. If
+  // the batch is already full, sends it first.
   Status Append(migrationpb::Change change);
-  // Sends batch_ to the new cluster. Pass true for `whole` if the new cluster will then have all
-  // changes up to and including the batch's last revision.
+  // Sends the batched changes to the new cluster. `whole` tells the new cluster that it then equals
+  // the source at the batch's last revision. Only such a copy can be resumed without a snapshot, or
+  // opened to clients.
   Status Flush(bool whole);
   Status CopySnapshot(const File& file, int64_t head);
   Status CopySnapshotAndVerify(int64_t head, bool verify);
@@ -141,8 +143,8 @@ class ClusterCopy {
   //   kHasNoKeys: The lease has no keys, so a change of its TTL cannot be detected.
   enum class LeaseProof : uint8_t { kNone, kWitness, kHasNoKeys };
   std::map<int64_t, LeaseProof> leases_;  // The leases in the new cluster, by ID.
-  // Maps one key of each lease to the lease's ID. A watch event for that key means that the lease
-  // may have been revoked.
+  // Maps one key of each lease to the lease's ID. Revoking a lease deletes its keys. So a watch
+  // event for this key means that the lease may have been revoked, and its TTL must be read again.
   std::map<std::string, int64_t> witnesses_;
   size_t leases_unchecked_ = 0;
 };

@@ -157,8 +157,9 @@ Status MigrationSource::ChangeAlarm(uint64_t id, etcdserverpb::AlarmRequest::Ala
 
 Status MigrationSource::Close(uint64_t id) {
   MS_RETURN_IF_ERROR(ChangeAlarm(id, etcdserverpb::AlarmRequest::ACTIVATE));
-  // Send a test write, which the source cluster must now reject. The test write revokes lease 0. No
-  // lease has that ID, so the request changes nothing even if it is accepted.
+  // The CORRUPT alarm was raised only to block writes, so test that a write is now rejected. The
+  // test revokes lease 0. No lease has that ID, so the request changes nothing even if it is
+  // accepted.
   const Status write = client_->LeaseRevoke(0, budget_->Next()).status();
   if (write.ok() || absl::IsNotFound(write)) {
     return FailedPrecondition("the source takes writes in spite of its CORRUPT alarm");

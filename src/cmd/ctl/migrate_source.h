@@ -26,8 +26,9 @@ namespace mainstay::cli {
 // The time limits for the calls of a migration.
 struct CallBudget {
   std::chrono::nanoseconds each{};  // Timeout of each call.
-  // A deadline that applies to all calls together. It is set only while writes to the source
-  // cluster are blocked at the end of the migration, and limits how long that pause lasts.
+  // A deadline for all calls together. At the end of the migration, client writes on the source
+  // cluster are blocked while the last changes are copied. The deadline is set only then, and
+  // limits that outage to --max-pause.
   MonoTime end = kNever;
 
   // Returns options for the next call. Its timeout is `each` plus `extra`, but does not extend past
@@ -57,8 +58,9 @@ class MigrationSource {
   // revision that the caller knows of. The result is `known` if there is no newer compaction. A
   // compaction at revision 1 is not detected.
   StatusOr<int64_t> CompactRevision(int64_t known);
-  // Returns true if the source cluster's auth revision and its authentication setting (on or off)
-  // both equal the given values.
+  // Returns true if the source cluster has the auth revision `revision`, and has authentication on
+  // or off as `enabled` says. The migration uses this to detect that its copy of the users and
+  // roles is outdated.
   StatusOr<bool> HasAuthState(uint64_t revision, bool enabled);
   // Downloads a snapshot into an unlinked temporary file in `dir`, and verifies its digest. The
   // client `member` may be connected to either the source cluster or the new cluster. The timeout
@@ -67,10 +69,12 @@ class MigrationSource {
 
   // Returns the active alarms of the source cluster.
   StatusOr<std::vector<etcdserverpb::AlarmMember>> Alarms();
-  // Blocks writes to the source by raising a CORRUPT alarm for the member ID `id`, and verifies
-  // that a write is rejected.
+  // Makes the source cluster reject client writes, and verifies that with a test write. etcd has no
+  // read-only mode, so this method raises a CORRUPT alarm on purpose. `id` is the fake member ID
+  // that identifies the alarm.
   Status Close(uint64_t id);
-  // Clears the CORRUPT alarm that Close() raised for `id`.
+  // Clears the CORRUPT alarm with which Close(`id`) blocked writes, so that the source cluster
+  // accepts writes again.
   Status Disarm(uint64_t id);
 
  private:

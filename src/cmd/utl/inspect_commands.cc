@@ -245,8 +245,9 @@ StatusOr<pb::RangeResponse> FindKeys(const Invocation& in) {
   if (in.args.size() != 2) {
     return InvalidArgument("snapshot get requires a source and a key");
   }
-  // With --deleted --prefix, the operator must name a point in time. We cannot choose one, because
-  // only the operator knows which of the deletions under the prefix were mistakes.
+  // Restoring deleted keys by prefix (--deleted --prefix) requires a point in time from the
+  // operator. The keys may have been deleted at different times, and only the operator knows which
+  // deletions were mistakes.
   if (in.flags.Bool("deleted") && in.flags.Bool("prefix") && HoldsBackups(in.args[0]) &&
       !in.flags.Changed("at") && !in.flags.Changed("revision") && !in.flags.Changed("backup")) {
     return InvalidArgument(

@@ -107,8 +107,9 @@ Status RestoreFromBackups(const Invocation& in) {
   RebuiltState rebuilt;
   options.make_snapshot = [&]() -> Status {
     MS_ASSIGN_OR_RETURN(rebuilt, RebuildFrom(in.flags, in.flags.String("from"), options.snapshot));
-    // Set parent_history and bump_revision now, because they depend on the backup that was just
-    // chosen. RestoreMember() reads both options only after this callback has returned.
+    // Set the options that depend on the backup just chosen: the cluster history that it came from,
+    // and a revision bump that exceeds every revision that clients may have seen. It is not too
+    // late, because RestoreMember() reads both options after this callback has returned.
     options.parent_history = rebuilt.history;
     if (options.bump_revision > 0) {
       MS_ASSIGN_OR_RETURN(const int64_t highest, rebuilt.highest_revision);

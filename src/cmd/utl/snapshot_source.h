@@ -39,9 +39,9 @@ struct OpenedBackups {
 };
 // Opens the backup target `source`, which is a URL or a directory path, and reads its catalog.
 StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& source);
-// Reads --history and --cluster-id, which select the cluster whose backups are used. If
-// `flag_prefix` is "to-" and --to-history is set, the function reads --to-history instead.
-// `snapshot diff` uses that flag for the second of its two sources.
+// Reads --history and --cluster-id. A backup location can hold the backups of several clusters, and
+// these flags select one. `snapshot diff` passes "to-" as `flag_prefix` for its second source, so
+// that --to-history takes precedence if it is set.
 StatusOr<backup::HistoryFilter> ReadHistoryFilter(const FlagSet& flags,
                                                   const std::string& flag_prefix = "");
 
@@ -51,8 +51,9 @@ struct RebuiltState : backup::Rebuilt {
   // or restore to the next.
   uint64_t history = 0;
   std::string reason;  // Tells the user why these backups were chosen.
-  // The highest revision that clients may have seen before the restore, according to
-  // backup::HighestRelatedRevision().
+  // The highest revision that clients may have seen before the restore, judging by the backups of
+  // this and related clusters. Restoring to a lower revision would confuse clients that cache or
+  // watch.
   StatusOr<int64_t> highest_revision;
 };
 // Builds the new snapshot file `path` from the backups at `source`. The flags --history, --backup,
@@ -66,17 +67,19 @@ StatusOr<RebuiltState> RebuildQuietly(const FlagSet& flags,
                                       const std::string& source,
                                       const std::string& path,
                                       const std::string& flag_prefix = "");
-// Like RebuildQuietly(), but prints to stderr which cluster's backups were chosen. The function
-// fails if the newest writes may be missing from the backups. If the user gave --at, it prints a
-// warning instead of failing.
+// Like RebuildQuietly(), but prints to stderr which cluster's backups were chosen. Fails if the
+// newest writes may be missing from the backups. The user can accept that loss by giving --at,
+// which turns the failure into a warning.
 StatusOr<RebuiltState> RebuildFrom(const FlagSet& flags,
                                    const std::string& source,
                                    const std::string& path,
                                    const std::string& flag_prefix = "");
-// Returns a one-line description of the state for the user, including its revision, time and hash.
+// Returns a one-line description of the rebuilt snapshot for the user, including its revision, time
+// and hash.
 std::string Describe(const RebuiltState& rebuilt);
 // Prints a warning if clients may already have seen a higher revision than that of the rebuilt
-// snapshot.
+// snapshot. After a restore, the revision would go backward for them, which breaks caches and
+// watches.
 void WarnIfRevisionGoesBack(const RebuiltState& rebuilt);
 
 // Returns true if `source` is a backup target, which means a URL or any directory other than a
