@@ -91,7 +91,9 @@ enum class Error : uint8_t {
   kInternal,     // An unexpected failure, whose details are in the server log.
   kOverloaded,   // A memory or queue limit was reached.
   kUnknownEnum,  // The request has an undefined enum value.
-  kStoreFault,   // This member's key-value store is faulty and is being replaced.
+  // This member's key-value store is damaged or has diverged from the other members' stores. The
+  // member serves no reads or writes until it has received a copy from another member.
+  kStoreFault,
   kLastVoter,    // The membership change would leave the cluster without a voter.
   kNameTooLong,  // The user or role name is longer than etcd can store.
   kCount,

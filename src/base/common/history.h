@@ -46,8 +46,8 @@ struct History {
   // unknown. After a restore, the revision includes the increase from --bump-revision.
   int64_t first_revision = 0;
   // Describes the data that the cluster started from, such as the revision and checksum of a
-  // restored snapshot. Empty if unknown. While `id` is still 0, members compare this text to check
-  // that they all started from the same data.
+  // restored snapshot. Empty if unknown. Until the members have agreed on a history ID (`id`), they
+  // compare this text instead, to check that they all started from the same data.
   std::string origin{};
 
   friend bool operator==(const History&, const History&) = default;

@@ -21,8 +21,8 @@ inline constexpr size_t kReadsPendingMax = 262144;
 inline constexpr std::chrono::nanoseconds kMemberChangeTimeMax = std::chrono::minutes(1);
 // The gRPC server accepts messages of up to --max-request-bytes plus this many bytes, as etcd does.
 inline constexpr size_t kGrpcOverheadBytes = 512 << 10;
-// When a message is assembled for sending, a Buffer of at least this size is shared instead of
-// copied.
+// When an outgoing message is encoded, a payload of at least this size is not copied into the
+// message. The message holds a reference to the payload's Buffer instead.
 inline constexpr size_t kReferenceBytesMin = 4096;
 
 }  // namespace mainstay

@@ -1,4 +1,5 @@
-// Runs startup work on several cores, before the member has started its own threads.
+// Runs one function on several threads at once. A member uses this at startup, to load its key
+// index from disk faster.
 #pragma once
 
 #include <cstddef>
@@ -6,8 +7,8 @@
 
 namespace mainstay {
 
-// Returns how many threads to use for loading data: one per core, but at most 4. More threads would
-// only wait for the disk.
+// Returns how many threads should load the key index from disk: one per core, but at most 4. More
+// threads would only wait for the disk.
 size_t LoadingThreads();
 // Runs `work` on `count` threads concurrently, including the calling thread, and waits for all of
 // them to finish.

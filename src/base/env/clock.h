@@ -10,7 +10,8 @@ namespace mainstay {
 using MonoTime = std::chrono::nanoseconds;
 // A time that is never reached. It stands for "no deadline".
 inline constexpr MonoTime kNever = MonoTime::max();
-// Time since the Unix epoch. Use it for logs, certificates and IDs, but never for deadlines.
+// Time since the Unix epoch. Use it for logs, certificates and IDs. Never use it for deadlines,
+// because it jumps when the system time is set.
 using WallTime = std::chrono::nanoseconds;
 
 // A source of monotonic time and wall-clock time. Implementations must be thread-safe.

@@ -65,7 +65,8 @@ class DiskRetry {
 };
 
 // Returns a wrapper around `files` that retries opens, reads and directory listings after a
-// transient error. The wrapper never retries a write or a sync. Both arguments must outlive the
+// transient error. The wrapper never retries a write or a sync. After a failed sync, the kernel may
+// have dropped the data, so a retry could falsely report success. Both arguments must outlive the
 // wrapper and the files that it opens.
 std::unique_ptr<FileSystem> NewRetryingFileSystem(FileSystem& files, DiskRetry& retry);
 

@@ -18,8 +18,9 @@
 namespace mainstay {
 
 // The work of one long-lived thread, split into calls to RunOnce(). A task's methods are never
-// called concurrently, except for cost(). To save a thread switch, the caller of TaskHandle::Wake()
-// may run a sleeping task on the caller's own thread (see inline_runner.h).
+// called concurrently, except for cost(). If the task's thread is asleep, the caller of
+// TaskHandle::Wake() may call RunOnce() itself, which is faster than waking that thread (see
+// inline_runner.h).
 class Task {
  public:
   virtual ~Task() = default;
@@ -30,11 +31,12 @@ class Task {
   // for newly submitted work, because the submitter calls TaskHandle::Wake(), which causes another
   // run.
   virtual bool HasMore() const { return true; }
-  // Returns the time at which RunOnce() must be called even if nothing wakes the task, or kNever.
+  // Returns the time of the task's next timer, or kNever if it has none. The executor calls
+  // RunOnce() at that time, even if nobody has called TaskHandle::Wake().
   virtual MonoTime NextWake() const { return kNever; }
-  // Returns how expensive the task's pending work is. The caller of TaskHandle::Wake() may do cheap
-  // work itself instead of waking the task's thread. kUnbounded forbids that shortcut.
-  // Implementations must be thread-safe.
+  // Returns how expensive the task's pending work is. If the work is cheap, the caller of
+  // TaskHandle::Wake() may do it directly, which is faster than waking the task's thread. With
+  // kUnbounded, the work always runs on the task's own thread. Implementations must be thread-safe.
   virtual Cost cost() const { return Cost::kUnbounded; }
 };
 
@@ -48,8 +50,8 @@ class TaskHandle {
   virtual void Wake() = 0;
 };
 
-// Gives each Task its own thread. As an optimization, a task with little work may run on the thread
-// that wakes it (see inline_runner.h).
+// Gives each Task its own thread. Waking a thread is slow, so a thread that submits a little work
+// to a task may instead run that task itself (see inline_runner.h).
 class Executor {
  public:
   virtual ~Executor() = default;
@@ -70,8 +72,9 @@ class WorkPool {
   [[nodiscard]] virtual bool TrySubmit(absl::AnyInvocable<void()> work) = 0;
 };
 
-// Returns an Executor that uses real threads. It reads `clock` to wait for Task::NextWake(), so
-// `clock` must outlive the executor and its tasks.
+// Returns an Executor that runs each task on a real thread. An idle thread sleeps until it is
+// woken, or until `clock` reaches the time that Task::NextWake() has returned. `clock` must outlive
+// the executor and its tasks.
 std::unique_ptr<Executor> NewThreadExecutor(Clock& clock);
 // Returns a pool of `threads` threads, named `name`-0, `name`-1 and so on. At most `pending_max`
 // work items can be queued. `nice` lowers the threads' priority (0 to 19, as in nice(1)). The

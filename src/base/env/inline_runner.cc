@@ -69,9 +69,9 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
       const InlineRunner inline_runner;
       wait_ms = body_.RunTurn({events.data(), n});
     }
-    // Shut down this event loop's spare thread, `standby_`. The spare thread ignores all events
-    // while it is inactive, so activate it first. Wake() then wakes the spare thread, which sees
-    // `stop_` and exits.
+    // Shut down `standby_`, the spare thread that runs this event loop while the primary thread is
+    // busy. The spare thread ignores all events while it is inactive, so activate it first. Wake()
+    // then wakes the spare thread, which sees `stop_` and exits.
     SetStandbyActive(true);
     body_.Wake();
     standby_.join();
@@ -92,14 +92,16 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
       disturbed_.store(true);
       wait_ms = body_.RunTurn({events.data(), n});
       if (!standby_active_.load()) {
-        // This spare thread was still in RunTurn() when the primary thread took the event loop
-        // back. The primary thread may therefore be sleeping with an outdated epoll timeout. Wake
-        // it, so that it recomputes the timeout.
+        // The event loop's primary thread has taken the loop back while this spare thread was still
+        // in RunTurn(). That RunTurn() may have set a timer after the primary thread computed its
+        // epoll timeout. Wake the primary thread, so that it recomputes the timeout and does not
+        // miss the timer.
         body_.Wake();
       }
     }
-    // Wake the event loop's other thread so that it sees `stop_` and exits. Stop() has already sent
-    // a wake-up event, but the current thread may have consumed that event.
+    // Wake the event loop's primary thread, so that it sees `stop_` and exits. Stop() has already
+    // sent a wake-up event. However, both threads of the loop read the same epoll instance, so this
+    // thread may have consumed that event.
     body_.Wake();
   }
 
@@ -110,8 +112,9 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
 
   size_t AwaitAfterHandoff(Events& events) {
     const MonoTime idle_from = clock_.Now();
-    // Recompute the epoll timeout. While this thread was busy with a blocking task, the standby
-    // (spare) thread may have run the event loop and changed its timers.
+    // Recompute the epoll timeout, which depends on the event loop's timers. This thread has just
+    // run a blocking task. A spare thread stood in for it meanwhile, and may have changed those
+    // timers.
     const int wait_ms = body_.ReplanSleep();
     for (;;) {
       const bool spins = wait_ms > 0 && spin_.ShouldSpin();
@@ -142,15 +145,16 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
     standby_active_.store(on);
     epoll_event event{};
     event.events = on ? uint32_t{EPOLLIN} : 0;
-    // Turn the delivery of events to the event loop's spare thread on or off. The spare thread
-    // sleeps on `standby_epoll_`, and wakes up only if `standby_epoll_` watches `epoll_`. When
-    // delivery is turned on, any pending event wakes the spare thread at once.
+    // Turn event delivery on or off for the spare thread, which runs the event loop while the
+    // primary thread is busy. The spare thread sleeps on `standby_epoll_`. It sees the loop's
+    // events only while `standby_epoll_` watches the loop's own epoll instance, `epoll_`.
     MS_CHECK(::epoll_ctl(standby_epoll_, EPOLL_CTL_MOD, epoll_, &event) == 0);
   }
 
   const int epoll_;
-  // The epoll instance on which the standby (spare) thread sleeps. This instance watches `epoll_`
-  // only while the standby thread is responsible for running the event loop.
+  // The epoll instance on which the event loop's spare thread sleeps. It watches `epoll_` only
+  // while the spare thread stands in for the busy primary thread. At other times, the loop's events
+  // therefore do not wake the spare thread.
   const int standby_epoll_;
   Clock& clock_;
   Body& body_;
@@ -162,8 +166,9 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
 
   std::atomic<bool> stop_{false};
   std::atomic<bool> standby_active_{false};
-  // True if the spare thread had to wake up while it was standing in for the primary thread.
-  // `budget_` uses this flag to judge whether handing over the event loop was worthwhile.
+  // True if the spare thread had to wake up while it was standing in for the event loop's primary
+  // thread. The primary thread hands the loop over so that it can run a task without waking any
+  // other thread. If this flag is set, the handover has therefore saved nothing.
   std::atomic<bool> disturbed_{false};
   std::thread standby_, primary_;
 };
@@ -176,9 +181,9 @@ InlineRunner::~InlineRunner() {
   if (!outermost_) {
     return;
   }
-  // Run the queued tasks on this thread, starting with the tasks that cannot block. A running task
-  // may queue more tasks, so run at most kRunsMax of them here. Leave each remaining task to its
-  // own thread.
+  // Run the tasks that Offer() has queued, starting with those that cannot block. A running task
+  // may queue more tasks, which could keep this thread from its own work forever. So run at most
+  // kRunsMax tasks here, and wake the own thread of each remaining task.
   for (int runs = 0; !offers.cpu_only.empty() || !offers.may_block.empty(); ++runs) {
     const std::shared_ptr<InlineTask> next =
         PopFront(offers.cpu_only.empty() ? &offers.may_block : &offers.cpu_only);

@@ -37,8 +37,8 @@ enum class Cost : uint8_t {
   kCpuOnly,
 };
 
-// A task that normally runs on its own thread, but that an InlineRunner can also run on another
-// thread.
+// A task that normally runs on its own thread. Waking that thread is slow, so a thread that submits
+// work may instead run the task itself ("inline"), through an InlineRunner.
 class InlineTask {
  public:
   virtual ~InlineTask() = default;
@@ -62,8 +62,9 @@ class InlineRunner {
   InlineRunner& operator=(const InlineRunner&) = delete;
 
   // Tries to queue `task` on the calling thread's InlineRunner, whose destructor will run the task.
-  // Returns false if the thread has no InlineRunner or `cost` is too high. In that case, the caller
-  // must wake the task's own thread.
+  // Returns false if the thread has no InlineRunner, or if `cost` is kUnbounded. Also returns false
+  // for kMayBlock, unless a spare thread agrees to run the caller's event loop meanwhile. After
+  // false, the caller must wake the task's own thread.
   [[nodiscard]] static bool Offer(std::shared_ptr<InlineTask> task, Cost cost);
 
   // Controls a standby thread, which is a spare thread for an event loop. The standby thread keeps
@@ -71,11 +72,13 @@ class InlineRunner {
   class Standby {
    public:
     virtual ~Standby() = default;
-    // Asks the standby (spare) thread to run the calling thread's event loop until GiveBack().
-    // Returns false if the request is declined.
+    // Asks the standby (spare) thread to run the calling thread's event loop until GiveBack(). The
+    // calling thread can then run a blocking task without stalling the loop. Returns false, and
+    // does nothing, if recent requests have saved no time (see HandoffBudget in inline_policy.h).
     virtual bool TakeOver() = 0;
-    // Reverses TakeOver(), so that the calling thread runs its own event loop again. The
-    // InlineRunner calls this method after running its queued tasks.
+    // Takes the event loop back from the standby (spare) thread, which has been responsible for the
+    // loop since TakeOver(). The InlineRunner calls this method once its blocking tasks have
+    // finished.
     virtual void GiveBack() = 0;
   };
   // Registers `standby` as the calling thread's spare thread. The spare thread runs the caller's
@@ -93,8 +96,9 @@ class InlineRunner {
 // the loop in the meantime.
 class LoopThreads {
  public:
-  // The interface to the event loop's logic. The loop's primary thread and its spare thread may
-  // call these methods concurrently, so the implementation must do its own locking.
+  // The interface to the event loop's logic. Each loop has a primary thread, and a spare thread
+  // that stands in while the primary thread runs a blocking task. The two threads may call these
+  // methods concurrently, so the implementation must do its own locking.
   class Body {
    public:
     virtual ~Body() = default;
@@ -106,18 +110,19 @@ class LoopThreads {
     virtual int ReplanSleep() = 0;
     // Triggers an epoll event, so that a thread that is waiting for events calls RunTurn().
     virtual void Wake() = 0;
-    // Called once at shutdown, after the last RunTurn(). Runs on the event loop's primary thread,
-    // after the second (standby) thread has exited.
+    // Called once at shutdown, after the last RunTurn(). Of the event loop's two threads, only the
+    // primary thread is still running then, and it makes this call.
     virtual void Finish() = 0;
   };
-  // Starts the event loop's primary thread and its standby (spare) thread. The threads wait on the
-  // descriptor `epoll` and pass its events to `body`.
+  // Starts the event loop's two threads. The primary thread waits on the descriptor `epoll` and
+  // passes its events to `body`. The standby thread does the same, but only while the primary
+  // thread is busy with a task that may block.
   static StatusOr<std::unique_ptr<LoopThreads>> Start(const std::string& name,
                                                       int epoll,
                                                       Clock& clock,
                                                       Body& body);
   virtual ~LoopThreads() = default;
-  // Stops and joins both threads. Must be called exactly once, before destruction.
+  // Stops and joins the event loop's two threads. Must be called exactly once, before destruction.
   virtual void Stop() = 0;
 };
 

@@ -27,8 +27,8 @@ namespace {
 // disk. Otherwise the kernel could buffer gigabytes of a snapshot and write them all at once, which
 // would stall WAL syncs.
 constexpr uint64_t kUnsyncedBytesMax = 256 << 10;
-// A deleted file of at least this size is slow to free, so the Closer class below frees its disk
-// blocks on a background thread.
+// A deleted file of at least this size has its disk blocks freed gradually, by the Closer class
+// below. Freeing all of its blocks at once could stall WAL syncs on the same disk.
 constexpr off_t kSlowBytes = 1 << 20;
 
 // Frees the disk blocks of deleted files gradually, on a background thread. Freeing a large file at
@@ -66,8 +66,9 @@ class Closer {
   static constexpr size_t kWaitingMax = 200;
   static constexpr off_t kTruncateChunkBytes = 1 << 20;
   static constexpr std::chrono::milliseconds kPause{20};
-  // The time within which all queued deleted files should be freed. FreeNext() normally sleeps for
-  // kPause after freeing each chunk, but sleeps less if needed to meet this target.
+  // The target time for freeing the disk blocks of all queued deleted files. FreeNext() frees one
+  // chunk at a time and sleeps for kPause in between, so that WAL syncs are not stalled. With a
+  // large backlog, it shortens the pauses to meet this target.
   static constexpr std::chrono::seconds kDelay{20};
 
   static void* Run(void* self) {
@@ -236,8 +237,9 @@ class PosixFile : public File {
   Status Fail(std::string_view what) const {
     return ErrnoStatus(std::string(what) + " " + path_, errno);
   }
-  // Starts writing this file's dirty pages to disk, after waiting for the previous write-back to
-  // finish. Unlike a sync, a write-back does not make the data durable.
+  // Tells the kernel to start writing this file's dirty pages to disk, so that they do not pile up
+  // and later stall WAL syncs. First waits for the previous write-back to finish. Unlike a sync, a
+  // write-back does not make the data durable.
   Status WriteBack() {
     unsynced_ = 0;
     return ::sync_file_range(fd_, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) == 0

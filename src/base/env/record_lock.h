@@ -1,5 +1,6 @@
-// Detects fcntl() record locks, which a running etcd holds on its WAL files. FileSystem::Lock()
-// uses flock() and therefore does not notice them.
+// Detects fcntl() locks on a file. A running etcd holds such locks on its WAL files, so they show
+// that etcd is still using a data directory. FileSystem::Lock() cannot detect them, because it uses
+// flock().
 #pragma once
 
 #include <string>

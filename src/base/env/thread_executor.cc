@@ -37,12 +37,13 @@ class Flag {
   static_assert(sizeof(up_) == 4 && std::atomic<uint32_t>::is_always_lock_free);
 };
 
-// Runs one Task, normally on the task's own thread. While that thread sleeps, the caller of Wake()
-// may run the task instead.
+// Runs one Task, normally on the task's own thread. If that thread is asleep, the caller of Wake()
+// may run the task itself, which is faster than waking the thread.
 //
 // The task's thread cannot miss a wake-up. A thread that submits work sets `work_` and then reads
 // `sleeps_`. Before sleeping, the task's thread sets `sleeps_` and then reads `work_`. So either
-// the submitter sees the sleeper and wakes it, or the task's thread sees the work and stays awake.
+// the submitter sees `sleeps_` and wakes the task's thread, or the task's thread sees `work_` and
+// stays awake.
 class Runner : public InlineTask, public std::enable_shared_from_this<Runner> {
  public:
   Runner(Task& task, Clock& clock) : task_(&task), clock_(clock) {}
@@ -55,8 +56,8 @@ class Runner : public InlineTask, public std::enable_shared_from_this<Runner> {
     work_.Raise();
     work_.WakeSleeper();
   }
-  // Clears `task_`, so that the Task can be destroyed safely. A later RunInline() call from another
-  // thread then does nothing.
+  // Clears `task_`, so that the Task can be destroyed safely. Another thread may still have this
+  // Runner queued in its InlineRunner. That thread's RunInline() call then does nothing.
   // REQUIRES: the task's own thread has exited.
   void Forget() {
     std::lock_guard running(running_);
@@ -78,12 +79,12 @@ class Runner : public InlineTask, public std::enable_shared_from_this<Runner> {
 };
 
 void Runner::Wake() {
-  // If the task's own thread is asleep, avoid waking it: ask Offer() to run the task on the calling
-  // thread shortly. If the task's thread is awake or Offer() declines, leave the work to the task's
-  // thread.
+  // Waking a sleeping thread is slow. So if the task's own thread is asleep, call Offer(), which
+  // queues the task to run on the calling thread. If the task's thread is awake or Offer()
+  // declines, leave the work to the task's thread.
   //
-  // Reading `task_` needs no lock, because `task_` is cleared only when the caller's TaskHandle is
-  // destroyed.
+  // Reading `task_` needs no lock. Wake() is called through the TaskHandle, and only that handle's
+  // destructor clears `task_`.
   if (!sleeps_.load() || !InlineRunner::Offer(shared_from_this(), task_->cost())) {
     RunOnOwnThread();
   }

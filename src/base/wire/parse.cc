@@ -81,14 +81,16 @@ void Merge(std::string_view bytes, pb::Message* out) {
   MS_CHECK(r.ok());
 }
 
-// The nesting limit for CanonicalizeLegacy(). Early Mainstay versions accepted transactions nested
-// up to 128 levels deep, and each level takes two messages (RequestOp and TxnRequest).
+// The nesting limit for CanonicalizeLegacy(), which decodes Raft entries that early Mainstay
+// versions wrote. Those versions accepted transactions nested up to 128 levels deep. Each level
+// takes two messages (RequestOp and TxnRequest).
 constexpr int kLegacyDepthMax = 1 + 2 * 128 + 2;
 
 bool MergeLegacy(std::string_view bytes, int depth, pb::Message* out) {
-  // This function must decode exactly as early Mainstay versions did, and they ignored the excess
-  // bits of a varint longer than 64 bits. CodedInputStream ignores those bits too, whereas
-  // WireReader would reject the varint.
+  // Read with protobuf's CodedInputStream instead of WireReader. This function decodes Raft entries
+  // that early Mainstay versions wrote, and must give the same result as those versions did. Like
+  // CodedInputStream, they ignored the excess bits of a varint longer than 64 bits. WireReader
+  // would reject such a varint.
   pb::io::CodedInputStream in(reinterpret_cast<const uint8_t*>(bytes.data()),
                               static_cast<int>(bytes.size()));
   const auto rest = [&] { return bytes.substr(static_cast<size_t>(in.CurrentPosition())); };

@@ -32,13 +32,14 @@ inline constexpr size_t kGoDepthMax = 10'000;
 // The maximum nesting depth of protobuf messages that Mainstay accepts. It is lower than Go's
 // limit, so that the recursive decoders cannot overflow the stack.
 //
-// The value allows 1,024 nested transactions, which take 2 levels each. The Raft entry and its
-// outermost transaction take 2 more levels, and so does the innermost operation.
+// The value allows 1,024 nested transactions, each of which takes 2 messages (RequestOp and
+// TxnRequest). The Raft entry's request and its outermost TxnRequest add 2 messages. The innermost
+// operation adds another 2, such as a RequestOp and its PutRequest.
 inline constexpr size_t kDepthMax = 2 + 2 * 1024 + 2;
 
-// The maximum number of protobuf fields in a client request. The limit keeps one request from
-// blocking an event loop for long. A size limit alone is not enough, because a two-byte field takes
-// about 0.5 microseconds to decode.
+// The maximum number of protobuf fields in a client request. The limit keeps the decoding of one
+// request from blocking an event loop for long. A limit on the request's size is not enough,
+// because a field can be as small as two bytes and still take 0.5 microseconds to decode.
 inline constexpr size_t kRequestFieldsMax = 1 << 17;
 
 // The maximum length of a symbol name that a client may look up through gRPC reflection. The limit

@@ -130,9 +130,10 @@ struct ChainSearch {
                   *(culprit != nullptr ? culprit : links[0].get()));
   }
 
-  // Verifies a leaf certificate that has the same subject as its CA certificate, `anchor`. Without
-  // a key identifier, OpenSSL would mistake such a leaf for self-signed. This function therefore
-  // checks the leaf's signature itself, and then lets OpenSSL verify each certificate on its own.
+  // Verifies a leaf certificate that has the same subject as its CA certificate, `anchor`. If such
+  // a leaf has no key identifier extension, OpenSSL mistakes it for self-signed and rejects the
+  // chain. This function therefore checks the leaf's signature itself. It then lets OpenSSL verify
+  // the leaf and the CA separately.
   //
   // A CA with name constraints is rejected, because OpenSSL enforces them only on a whole chain.
   Verdict TryWithSameSubject(const Certificate& anchor) const {
@@ -259,10 +260,11 @@ Verdict VerifyOwn(const Policy& policy, std::span<const Certificate> chain, std:
     const Verdict serials = CheckSerials(policy, chain);
     out = {serials.error, serials.reason, out.valid};
   } else {
-    // Verification failed, but the result must still report the period in which all certificates of
-    // `chain` are valid, so compute that period. VerifyOwn() also checks the dates of a chain from
-    // an unknown CA. If such a chain is not valid at `now`, report that error instead of the
-    // unknown CA.
+    // Verification has failed. Compute the period in which all certificates of `chain` are valid,
+    // because VerifyOwn() returns that period even on failure.
+    //
+    // An unknown CA can be harmless for this process's own certificate, because the other end may
+    // trust different CAs. Expiry is never harmless, so report it in place of an unknown CA.
     Period valid;
     for (const Certificate& link : chain) {
       valid = Overlap(valid, ValidityOf(*link));
