@@ -11,7 +11,8 @@
 namespace mainstay::raft {
 namespace {
 
-// Appends a varint field even if its value is zero, as etcd 3.7 does for some fields.
+// Appends a varint field even if its value is zero. etcd 3.7 writes some fields this way, and the
+// encoding must match etcd's byte for byte.
 void AppendAlways(std::string* to, uint32_t field, uint64_t v) {
   AppendVarint(to, WireTag(field, WireType::kVarint));
   AppendVarint(to, v);
@@ -302,7 +303,8 @@ bool ReadMessage(const Buffer& bytes, Message* out) {
         break;
     }
   }
-  // Reject the types between kPreVoteResp and kForgetLeader, which etcd uses only internally.
+  // Reject the message types between kPreVoteResp and kForgetLeader. etcd uses them only within one
+  // member, and never sends them to a peer.
   return ok && r.ok() && ToEnum(type, MessageType::kForgetLeader, &out->type) &&
          (out->type <= MessageType::kPreVoteResp || out->type == MessageType::kForgetLeader);
 }

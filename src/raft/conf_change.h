@@ -46,8 +46,8 @@ Status CheckConfig(const Config& config);
 StatusOr<Config> ChangeConfig(const Config& config, const ConfChangeV2& change);
 
 // Like ChangeConfig(), but for a ConfState. The key-value store uses this function to maintain its
-// own copy of the configuration, as of its applied index. It cannot use raft::Core's configuration,
-// which is newer while a snapshot is being installed.
+// own copy of the configuration, as of its applied index. It cannot use raft::Core's copy, because
+// Core adopts a received snapshot's configuration before the store has installed that snapshot.
 StatusOr<ConfState> ChangeConfState(const ConfState& state, const ConfChangeV2& change);
 
 // Returns nullopt if `change` does not start joint consensus. Otherwise returns true if the leader

@@ -40,9 +40,10 @@ Core::Core(const CoreOptions& options, InitialState initial)
   StatusOr<Config> config = FromConfState(initial.conf_state);
   MS_CHECK_MSG(config.ok(), std::string(::mainstay::Message(config.status())));
   config_ = *std::move(config);
-  // Adopt the term of the last log entry if the hard state has a lower term. This can happen after
-  // a crash, if the store had applied entries that were not yet synced to the WAL. The log then
-  // ends at the store's last applied entry, while the hard state comes from the outdated WAL.
+  // Adopt the term of the last log entry if the hard state has a lower term. This can happen
+  // because a member may apply committed entries before its own WAL has synced them. After a crash,
+  // the Raft log then restarts at the store's last applied entry, while the hard state comes from
+  // the outdated WAL.
   term_ = std::max(term_, log_.last_id().term);
   if (term_ != initial.hard_state.term) {
     vote_ = kNoMember;
@@ -251,7 +252,8 @@ void Core::StepAsFollower(Message&& message) {
     case MessageType::kProp:
     case MessageType::kReadIndex:
     case MessageType::kTransferLeader:
-      // Forward the request to the leader, unless it came from the leader.
+      // Forward the request to the leader. Drop a request that came from the leader, so that it
+      // cannot bounce between the two members.
       if (leader_ != kNoMember && message.from != leader_) {
         message.to = leader_;
         Send(std::move(message));

@@ -43,8 +43,8 @@ namespace mainstay::raft {
 // The Raft state machine of one member. The top of this file describes how to drive it.
 class Core {
  public:
-  // Creates a follower from the state recovered from disk. If the configuration is empty, the
-  // member waits for a leader to contact it.
+  // Creates a follower from the state recovered from disk. A member that is joining an existing
+  // cluster has an empty configuration, and waits for a leader to contact it.
   // REQUIRES: options.id is not kNoMember, 0 < heartbeat_ticks < election_ticks, and `initial`
   // meets the conditions documented in InitialState.
   Core(const CoreOptions& options, InitialState initial);
@@ -114,13 +114,14 @@ class Core {
   // ID to kNoMember.
   StatusOr<ConfState> ApplyConfChange(Index index, const ConfChangeV2& change);
   // Returns true if this member can replace its key-value store with the snapshot `meta` and still
-  // keep its Raft log. That is possible if the snapshot's last entry is in the log, is committed,
-  // and is not older than the applied index.
+  // keep its Raft log. A member does that when its store is damaged but its log is intact. The
+  // snapshot's last entry must be in the log, be committed, and not be older than the applied
+  // index.
   bool FitsStore(const SnapshotMeta& meta) const;
-  // Reports that the caller has replaced the key-value store with a snapshot but has kept the Raft
-  // log. The snapshot includes all entries up to meta.index, so Core no longer returns those
-  // entries to be applied. The caller must call AppliedTo(meta.index) next. REQUIRES:
-  // FitsStore(meta).
+  // Reports that the caller has replaced a damaged key-value store with another member's snapshot,
+  // but has kept the Raft log. The snapshot includes all entries up to meta.index, so Core no
+  // longer returns those entries to be applied. The caller must call AppliedTo(meta.index) next.
+  // REQUIRES: FitsStore(meta).
   void AdoptStore(const SnapshotMeta& meta);
   // Discards the Raft log up to and including `index`. The core will not request these entries from
   // the WAL again. Does nothing if they are already discarded. Source: Raft paper, section 7.
@@ -313,7 +314,8 @@ class Core {
   int election_timeout_ = 0;
   uint64_t ticks_ = 0;
 
-  // The votes that this member has received as a candidate or pre-candidate.
+  // The responses to this member's current vote or pre-vote request. True means that the vote was
+  // granted.
   std::map<MemberId, bool> votes_;
 
   // State that is used only while this member is the leader.

@@ -260,9 +260,9 @@ std::vector<Entry> Log::BeginApply() {
 }
 
 std::optional<LogRequest> Log::NeededForApply(MemberId self) const {
-  // Avoid many tiny WAL reads. A read is limited to budget_left(), the unused part of
-  // `apply_bytes_max_`. While other entries are being applied, wait until at least a quarter of
-  // `apply_bytes_max_` is unused.
+  // Delay the WAL read if it would be tiny. The entries being applied may total at most
+  // `apply_bytes_max_` bytes, so a read can fetch only the remainder, budget_left(). While entries
+  // are being applied, wait until that remainder is at least a quarter of the limit.
   const bool worth_it = apply_batches_.empty() || budget_left() >= apply_bytes_max_ / 4;
   if (applying_.Next() >= memory_begin() || applying_ >= ApplyLimit() || budget_left() == 0 ||
       !worth_it) {

@@ -137,16 +137,17 @@ class Log {
   // Evicts old durable entries from memory once the entries in memory exceed `tail_bytes_max_`.
   // Entries that wait to be applied are evicted only above `apply_bytes_max_`.
   //
-  // Trim() evicts down to half of the limit, so that evictions are rare. Between evictions, a slow
-  // follower can reach the entries in memory, and the leader can stop reading the WAL for it.
+  // Trim() evicts down to half of the limit, so that evictions are rare. A lagging follower must be
+  // sent entries that are read back from the WAL. Rare evictions give that follower time to catch
+  // up to the entries in memory, which ends those reads.
   void Trim();
   void TrimTo(size_t bytes, Index evictable_up_to);
   // Returns the highest index that may be applied now. This is the commit index, capped at the last
   // durable entry unless `apply_before_persisted_` is set.
   Index ApplyLimit() const;
-  // Returns the highest index up to which entries can be applied without reading the WAL. If the
-  // next entry to apply is no longer in memory, there are no such entries, and the result is
-  // `applying_`.
+  // Returns the highest index up to which entries can be applied now without reading the WAL. If
+  // the next entry to apply has been evicted from memory, returns `applying_`, the last index that
+  // was already handed out to be applied.
   Index ApplicableTo() const;
   size_t budget_left() const;
   void RecordApplying(Index last, size_t bytes);

@@ -9,8 +9,8 @@
 //    Sync if must_sync is set, and then call Core::Persisted(persist_seq). Several writes may be in
 //    flight, but they must keep the order of their Outputs.
 // 3. If there is a `snapshot`, install it in the store before applying any further entry. Then call
-//    Core::AppliedTo() with its index. Recording a snapshot in the WAL (step 2) discards the earlier
-//    entries, so the snapshot must already be durable in the store by then.
+//    Core::AppliedTo() with its index. Recording a snapshot in the WAL (step 2) discards the
+//    earlier entries, so the snapshot must already be durable in the store by then.
 // 4. Apply the `committed` entries in order. Call Core::ApplyConfChange() for each configuration
 //    change, and report progress with Core::AppliedTo().
 // 5. Handle `reads`, `log_requests` and `snapshot_requests`.
@@ -134,9 +134,9 @@ struct InitialState {
   // The last entry that was discarded from the log, by compaction or by installing a snapshot. It
   // is {0, 0} if no entry was ever discarded.
   EntryId compacted{};
-  // The index and term of the first entry of each term, for the entries that are older than
-  // `entries`. Those older entries stay in the WAL, so Core needs this list to know their terms.
-  // Empty if `entries` holds the whole log.
+  // The index and term of the first entry of each term, for the part of the log that precedes
+  // `entries`. That part stays in the WAL and is not loaded into memory, but Core must still know
+  // the term of each entry. Empty if `entries` holds the whole log.
   std::vector<EntryId> term_starts{};
   // The most recent entries of the log. They must be durable, have consecutive indexes, and include
   // every entry after `applied`. The list may be empty only if the log is empty.

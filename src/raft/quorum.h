@@ -23,7 +23,8 @@ using Voters = std::vector<MemberId>;
 // A callback that returns the highest log index that the given member has acknowledged.
 using MatchOf = absl::FunctionRef<Index(MemberId)>;
 
-// A value above every log index. MajorityIndex() returns it for an empty list of voters.
+// A value above every log index. MajorityIndex() returns it for an empty list of voters, so that an
+// empty list never holds back the commit index.
 inline constexpr Index kAllIndexes{~uint64_t{0}};
 
 // Returns the highest index that a majority of `voters` has acknowledged.

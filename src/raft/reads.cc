@@ -30,9 +30,9 @@ const ReadRound& ReadRounds::Restart() {
   MS_CHECK(round_);
   round_->id = next_id_++;
   round_->age_ticks = 0;
-  // Add the queued reads to the ReadIndex request that is about to be resent. They stay
-  // linearizable, because only a response with the new ID is accepted. The leader chooses the read
-  // index for that response after these reads have arrived.
+  // Add the queued reads to the ReadIndex request that is about to be resent. A read index is valid
+  // for a read only if the leader chose it after the read began. That holds here, because the
+  // request has a new ID, and a late response with the old ID is ignored.
   round_->tokens.insert(round_->tokens.end(), tokens_.begin(), tokens_.end());
   tokens_.clear();
   return *round_;

@@ -61,10 +61,11 @@ bool Core::ContradictsCommitted(const Message& append) const {
   const EntryId theirs =
       covered == 0 ? EntryId{append.log_term, append.index} : append.entries[covered - 1].id();
   const std::optional<Term> ours = log_.TermAt(theirs.index);
-  // The logs conflict if the leader (`theirs`) and this member (`ours`) have different terms at
-  // this index. If this member has compacted the entry, it knows only that the term was at most the
-  // last compacted term. Only a higher term then proves a conflict. A term of 0 means "unknown" and
-  // proves nothing.
+  // The logs conflict if the leader's entry (`theirs`) and this member's entry have different
+  // terms. If this member has compacted its entry, the exact term (`ours`) is unknown. Terms never
+  // decrease along a log, so that term was at most the term of the last compacted entry. Only a
+  // higher term from the leader then proves a conflict. A term of 0 means "unknown" and proves
+  // nothing.
   const Term bound = ours.value_or(log_.compacted().term);
   return bound != Term(0) && theirs.term != Term(0) &&
          (ours ? theirs.term != bound : theirs.term > bound);

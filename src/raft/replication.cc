@@ -251,8 +251,9 @@ void Core::RequestLogRead(MemberId id, Progress* progress) {
 }
 
 void Core::RequestSnapshot(MemberId id, Progress* progress) {
-  // Request a snapshot only for a follower that has responded recently. If an unreachable follower
-  // comes back, its next response triggers the request.
+  // Request a snapshot only for a follower that has responded recently, because creating a snapshot
+  // for an unreachable follower would be wasted work. If that follower comes back, its next
+  // response triggers the request.
   if (progress->recent_active) {
     progress->snapshot_requested = true;
     snapshot_requests_.push_back(id);
@@ -438,9 +439,9 @@ void Core::ReportSnapshot(MemberId peer, bool ok) {
     return;
   }
   if (progress->snapshot_requested) {
-    // Core has requested a snapshot for this peer, but SendSnapshot() has not been called yet. If
-    // `ok` is false, the snapshot could not be created, so clear the request. The peer's next
-    // heartbeat response then triggers a new request.
+    // Core has asked its caller to create a snapshot for this peer, but has not received it through
+    // SendSnapshot() yet. If `ok` is false, the caller could not create the snapshot, so clear the
+    // request. The peer's next heartbeat response then triggers a new request.
     progress->snapshot_requested = ok;
     progress->Pause();
   } else if (progress->state() == ProgressState::kSnapshot) {
