@@ -36,7 +36,8 @@ struct TlsConfig {
 struct Config {
   using Ns = std::chrono::nanoseconds;
 
-  // Flags that a component uses unchanged are parsed directly into that component's options.
+  // The options structs of the server's components. A flag whose value needs no conversion is
+  // parsed directly into one of these structs.
   server::Options member;
   net::ServerOptions listeners;
   rpc::ServicesOptions services{.log = {.cost_interval = std::chrono::minutes(1)}};

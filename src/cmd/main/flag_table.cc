@@ -80,7 +80,7 @@ std::string FlagText(const T& value) {
   }
 }
 
-// Returns references to all structs within a Config that can hold a flag's value.
+// Returns references to the Config and to each nested options struct that stores flag values.
 template <class AnyConfig>
 auto PartsOf(AnyConfig& c) {
   return std::tie(c, c.member, c.listeners, c.services, c.services.log, c.front, c.backups);

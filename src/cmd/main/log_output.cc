@@ -52,8 +52,9 @@ class JournalSink : public spdlog::sinks::base_sink<std::mutex> {
   void flush_() override {}
 };
 
-// An spdlog sink that only counts log lines. It is the last sink in the list, so all other sinks
-// have already written a line when it is counted.
+// An spdlog sink that only counts log lines, so that Flush() can tell when all queued lines have
+// been written. It is the last sink in the list, so all other sinks have already written a line
+// when it is counted.
 class LineCounter : public spdlog::sinks::sink {
  public:
   size_t lines() const { return lines_.load(); }

@@ -14,8 +14,8 @@
 namespace mainstay::main {
 namespace {
 
-// Maximum number of times to propose the AWAIT step, the Raft entry that makes the cluster wait for
-// a migration. Each attempt waits up to the request timeout.
+// Maximum number of attempts to propose AWAIT, the Raft entry that makes a new cluster wait for
+// `mainstayctl migrate` to copy data into it. Each attempt waits up to the request timeout.
 constexpr int kAwaitAttemptsMax = 10;
 
 Error ProposeAwait(server::Server& server) {
@@ -38,11 +38,12 @@ Error ProposeAwait(server::Server& server) {
 Status BeginToWait(server::Server& server) {
   Error error = Error::kTimeout;
   for (int attempt = 0;; ++attempt) {
-    // Set `used` if the cluster already has keys, leases or users. Only an empty cluster may be the
-    // target of a migration, so ProposeAwait() below must not run in that case.
+    // Set `used` if the cluster already has keys, leases or users. `mainstayctl migrate` may copy
+    // data only into an empty cluster.
     //
-    // `error` is kOk if the previous iteration's proposal was applied. That proposal starts the
-    // migration only if the cluster is empty. So if no migration has started, the cluster has data.
+    // `error` == kOk can also prove that the cluster has data. It means that the previous
+    // iteration's AWAIT entry was applied, which starts a migration in any empty cluster. If the
+    // next check finds no migration, the cluster was not empty.
     const bool used = error == Error::kOk || server.View().revision() > 1 ||
                       !server.Leases().empty() || server.Users()->revision > 1;
     if (!server.Members()->migration.empty()) {

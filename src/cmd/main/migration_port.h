@@ -1,10 +1,11 @@
 // MigrationPort serves --listen-migration-urls, through which `mainstayctl migrate` copies a
 // running etcd cluster into a new Mainstay cluster. Before it accepts connections, MigrationPort
-// marks the new cluster as waiting for a migration.
+// marks the new cluster as waiting for a migration. A cluster in that state serves no ordinary
+// clients.
 //
 // Threads     Only the main thread calls the methods.
 // Ownership   The port borrows the Services and the TLS context. It must be destroyed after the
-//             thread pools.
+//             thread pools, whose queued work may still respond to its connections.
 #pragma once
 
 #include <memory>
@@ -19,14 +20,16 @@ namespace mainstay::main {
 
 class MigrationPort {
  public:
-  // REQUIRES: the server `bound` has one event loop and has been passed to ListenMigration().
+  // Takes ownership of `bound`, the network server for --listen-migration-urls.
+  // REQUIRES: `bound` has one event loop, and ListenMigration() has bound its addresses.
   MigrationPort(const Config& config, rpc::Services& services, std::unique_ptr<net::Server> bound);
   // Starts the event loop. Connections are not accepted until Open().
   Status Start();
-  // Records through Raft that the cluster is waiting for `mainstayctl migrate`, and then starts
-  // accepting connections. Blocks until the Raft entry has been applied. Returns FailedPrecondition
-  // if the cluster already has data.
-  // REQUIRES: The member is ready.
+  // Records through Raft that the cluster is waiting for `mainstayctl migrate` to copy data into
+  // it, and then starts accepting connections. Blocks until the Raft entry has been applied.
+  // Returns FailedPrecondition if the cluster already has data, because only an empty cluster can
+  // receive a migration.
+  // REQUIRES: the member is ready.
   Status Open();
   void Shutdown() { net_->Shutdown({}); }
 

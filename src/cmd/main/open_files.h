@@ -1,4 +1,4 @@
-// Divides the process's limit on open files between network connections and the store.
+// Divides the process's limit on open files between network connections and the key-value store.
 #pragma once
 
 #include <cstddef>
@@ -12,8 +12,8 @@ namespace mainstay::main {
 // snapshots.
 struct OpenFileShares {
   size_t connections = 0;  // Maximum number of accepted connections, summed over all ports.
-  // The limit for one store. While a snapshot is installed, the old and the new store each use up
-  // to this many.
+  // The maximum number of files that one key-value store may keep open. While a Raft snapshot is
+  // being installed, the old and the new store are both open, and each may use this many.
   int store = 0;
 };
 

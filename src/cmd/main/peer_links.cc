@@ -39,8 +39,8 @@ net::ClientTlsOptions DialTls(const Config& config, const TlsConfig& tls, bool s
   // the connections that this member opens.
   out.crl_file = tls.crl_file;
   // With DNS discovery and no CA file, verify a peer's certificate against the --discovery-srv
-  // domain instead of the peer's host name. Every member's certificate must then include that
-  // domain.
+  // domain instead of the peer's host name. The host name comes from a DNS response, which an
+  // attacker could forge. Every member's certificate must then include that domain.
   out.server_name = tls.trusted_ca_file.empty() ? config.discovery_srv : "";
   out.skip_verify = self_signed;
   out.allowed_names = tls.allowed_hostname;

@@ -32,7 +32,8 @@ class PeerReporter : public Task {
   MonoTime NextWake() const override { return next_round_; }
 
  private:
-  // Returns the other members, and registers their names for log lines.
+  // Returns the other members. Also passes their names and URLs to NamePeerInLog(), so that log
+  // lines show them beside a member ID.
   std::vector<membership::Member> NamePeers() const;
   // Requests /members from `peer`. Logs a message if the peer is unreachable or in another cluster.
   void Probe(const membership::Member& peer) const;

@@ -67,8 +67,8 @@ namespace mainstay::main {
 namespace {
 
 // Number of threads in the pool for client reads. Reads have their own pool so that they never
-// queue behind slow maintenance work (hashes, snapshots, defragmentation). One of these threads may
-// at times be busy creating the next WAL segment file.
+// queue behind slow maintenance work (hashes, snapshots, defragmentation). The WAL also uses this
+// pool to create its next segment file in advance, which can occupy one of the threads.
 constexpr int kReadThreads = 3;
 // Thread count and nice value of the pool that produces large responses, such as a list of all
 // keys. The pool is small and has a low priority, so that such requests cannot occupy all cores of
@@ -90,14 +90,16 @@ constexpr std::chrono::seconds kRestartPause(1);
 constexpr size_t kPoolPendingMax = 10000;
 constexpr size_t kMigrationMemoryBytes = 64 << 20;
 // While `mainstayctl migrate` is copying data into this cluster, the member serves no clients. It
-// leaves each client connection unanswered for this long, and then closes the connection.
+// leaves each new connection waiting for up to this long, and then closes it with GOAWAY. A gRPC
+// client reconnects at once after a GOAWAY, so it is served as soon as the migration ends.
 //
 // The value must be well below gRPC's connect timeout of 20 seconds. A client that hits that
-// timeout backs off, and would reconnect late when the migration has finished.
+// timeout would back off instead.
 constexpr std::chrono::seconds kClientHoldPeriod(5);
-// The interval at which a starting member without a quorum accepts new client connections.
-// Accepting slowly keeps load-balancing clients from sending many requests to a member that cannot
-// serve them. The interval must be well below one second, the connect timeout of gRPC C++.
+// The interval at which a starting member without a quorum accepts new client connections. Such a
+// member serves only status and health requests. Accepting slowly makes a client with several
+// endpoints prefer the other members. The interval must be well below one second, the connect
+// timeout of gRPC C++.
 constexpr std::chrono::milliseconds kClientTricklePeriod(250);
 
 constexpr StartStep kClaimOpenFiles{"failed to start", "raise the limit on open files (ulimit -n)"};
@@ -133,10 +135,10 @@ void OnSignal(int signal) {
   WakeMainThread();
 }
 
-// Returns a factory that opens every store on a dedicated thread of normal priority. The priority
-// matters because RocksDB's background threads inherit it from the thread that opens the store.
-// Without the dedicated thread, a low-priority maintenance thread would open the store after a Raft
-// snapshot has been received.
+// Returns a function that opens the RocksDB store, always on a dedicated thread of normal priority.
+// RocksDB's background threads inherit their priority from the thread that opens the store. A
+// received Raft snapshot is opened by a low-priority maintenance thread, which would otherwise pass
+// its low priority on to RocksDB.
 server::BackendFactory StoreOpener(const backend::RocksOptions& options) {
   const std::shared_ptr<WorkPool> thread = NewThreadPool("open", 1, kPoolPendingMax);
   return [thread, options](const std::string& dir) {
@@ -147,7 +149,7 @@ server::BackendFactory StoreOpener(const backend::RocksOptions& options) {
   };
 }
 
-// Returns a function that calls transport::CallUrl() with the TLS options `tls`.
+// Returns a function that sends one HTTP request to a URL, using the TLS options `tls`.
 UrlCaller UrlCallerWith(net::ClientTlsOptions tls) {
   // CallUrl() reads the TLS files anew each time, so they need not be watched for changes.
   tls.watch = {};
@@ -176,7 +178,9 @@ void DefragmentIfWorthIt(server::Server& server, uint64_t threshold_bytes) {
   }));
 }
 
-// Owns all components of one run of the member. Only the main thread calls its methods.
+// Owns all components of the running member: the server, its listeners, thread pools and backups.
+// If the member restarts itself after a disk error, a new Process is created. Only the main thread
+// calls the methods.
 class Process {
  public:
   Process(const Config& config, std::vector<std::string> command_line)
@@ -311,8 +315,9 @@ class Process {
 
   Status OpenMigrationPort() { return migration_ != nullptr ? migration_->Open() : Status(); }
   bool migrating() const { return server_->Members()->migrating; }
-  // Holds off clients while `mainstayctl migrate` is copying data into this cluster. Each client
-  // connection is left unanswered for kClientHoldPeriod, and is then closed.
+  // Keeps clients waiting while `mainstayctl migrate` is copying data into this cluster, because
+  // the data is still incomplete. Each client connection is left unanswered for up to
+  // kClientHoldPeriod, and is then closed.
   void HoldClients() {
     net_->Hold(kClientHoldPeriod);
     MS_LOG(kInfo, "serving no client until mainstayctl migrate hands over");
@@ -363,7 +368,8 @@ class Process {
     if (metrics_net_ != nullptr) {
       metrics_net_->Shutdown(std::chrono::nanoseconds(0));
     }
-    // The member has stopped, so its peer transport and thread pools can now be destroyed.
+    // Destroy the peer transport and the thread pools. The member uses them, so this is safe only
+    // after server_->Stop().
     peers_.reset();
     read_pool_.reset();
     long_response_pool_.reset();
@@ -442,8 +448,8 @@ class Process {
   }
 
   // If the member is about to convert an etcd data directory to Mainstay's format, checks for
-  // settings that would keep it from serving clients afterward. Such a setting then fails the
-  // startup while etcd can still use the directory.
+  // problems that would keep it from serving clients, such as an expired certificate. Startup then
+  // fails before the conversion, so the operator can simply start etcd again.
   Status CheckTakeover(const server::Options& options) {
     step_ = kOpenDataDir;
     MS_ASSIGN_OR_RETURN(const server::DataDir dir,
@@ -506,9 +512,9 @@ class Process {
     MS_ASSIGN_OR_RETURN(transport::NetworkOptions network, PeerNetworkOptions(config_));
     network.connections = connections_.get();
     network.memory_bytes_max = MemoryBudgetBytes(config_, network.memory_bytes_max);
-    // Let the TLS monitor report an expired or invalid peer certificate only if other members
-    // verify that certificate (`verified`). Certificates are not verified with --peer-auto-tls or
-    // with plaintext peer URLs.
+    // Have the TLS monitor report problems with this member's own peer certificate, such as expiry,
+    // only if other members verify that certificate (`verified`). They do not verify it with
+    // --peer-auto-tls or with plaintext peer URLs.
     const bool verified = network.server_tls && !network.client_tls.skip_verify;
     network.client_tls.watch = {tls_monitor_.get(), kPeerDialRole, verified};
     if (network.server_tls) {
@@ -647,8 +653,8 @@ void Wait() {
   [[maybe_unused]] const ssize_t n = ::read(g_event, &count, sizeof count);
 }
 
-// Serves clients until a stop signal arrives or the member fails. If the cluster is waiting for a
-// live migration, clients are served only after the migration has finished.
+// Serves clients until a stop signal arrives or the member fails. If `mainstayctl migrate` has yet
+// to finish copying an etcd cluster into this cluster, clients wait until it has finished.
 Status ServeUntilStopped(Process& process) {
   process.CompareFlagsWithDirectory();
   MS_RETURN_IF_ERROR(process.OpenMigrationPort());
@@ -755,9 +761,9 @@ int RunProcess(const Config& config, const std::vector<std::string>& command_lin
     if (const std::optional<int> code = RunMember(next, command_line, restarts < kRestartsMax)) {
       return *code;
     }
-    // The member is about to restart within this process, so clear the --force-* flags. Applying
-    // --force-new-cluster a second time would remove any members that were added after the first
-    // start.
+    // The member is about to restart within this process, so clear --force-new-cluster and
+    // --force-vote. The operator meant them for the first start only. For example, a second
+    // --force-new-cluster would remove any members that were added since.
     next.force_new_cluster = next.member.force_vote = false;
     restarts = SystemClock().Now() - began < kStableRun ? restarts + 1 : 0;
     std::this_thread::sleep_for(kRestartPause);

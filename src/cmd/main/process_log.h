@@ -1,4 +1,4 @@
-// The first and last lines of the server log: the settings at startup, and the reason for an exit.
+// Logs the server's settings at startup, and logs the reason when the process exits.
 #pragma once
 
 #include <string_view>

@@ -174,8 +174,9 @@ bool IsCompatible(const std::vector<membership::Member>& others,
     }
   }
   // Compute the range of cluster versions that this member can join. Normally the range is kLowest
-  // to kOwn, this binary's version. During a downgrade, the cluster must be exactly one minor
-  // version above kOwn, so that the downgrade leads to this binary's version.
+  // to kOwn, the etcd version that this binary implements. A downgrade lowers the cluster by one
+  // minor version. A cluster that is being downgraded must therefore be exactly one minor version
+  // above kOwn.
   const bool downgrading = IsDowngrading(others, call_url, timeout);
   const Version highest = downgrading ? Version{kOwn.major, kOwn.minor + 1} : kOwn;
   const Version lowest = downgrading ? highest : kLowest;

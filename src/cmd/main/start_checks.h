@@ -19,8 +19,8 @@ namespace mainstay::main {
 // error names `flag` and the directory's owner. Does not create anything.
 Status CheckDirectoryAccess(std::string_view flag, const std::string& path);
 
-// Cleans up after a startup that failed before a member was created on disk. The cleanup removes
-// the empty directories, the lock file, and the certificates of --auto-tls and --peer-auto-tls. A
+// Removes the leftovers of a startup that failed before it created a member on disk. These are the
+// new empty directories, the lock file, and the certificates of --auto-tls and --peer-auto-tls. A
 // member's data is never removed.
 class StartCleanup {
  public:
@@ -28,7 +28,8 @@ class StartCleanup {
   // object before startup begins.
   explicit StartCleanup(const Config& config);
   // Removes the files and directories that did not exist when this object was constructed. Does
-  // nothing while any process, including this one, holds the lock on the data directory.
+  // nothing while any process, including this one, holds the lock on the data directory, because
+  // the directory is then in use.
   void Run() const;
 
  private:

@@ -54,7 +54,8 @@ class Discovery {
   }
 
  private:
-  // Calls `attempt` with exponential backoff until it succeeds or returns FailedPrecondition.
+  // Calls `attempt` with exponential backoff until it succeeds or returns FailedPrecondition. That
+  // code marks an error that a retry cannot fix, such as a full cluster.
   Status Retry(std::string_view step, const std::function<Status()>& attempt) {
     for (int tries = 1;; ++tries) {
       const Status status = attempt();
