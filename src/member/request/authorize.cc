@@ -21,8 +21,9 @@ Error Authorizer::CheckOne(const auth::View& view,
     case Access::kReadLease:
     case Access::kWriteLease: {
       if (view.MayManage(who.username) == Error::kOk) {
-        // Allow a user with the root role to access every lease. Unlike the per-key checks below,
-        // this shortcut accepts a token with an outdated auth revision.
+        // Allow a user with the root role to access every lease. This shortcut does not look at the
+        // token's auth revision. It therefore accepts a token that predates the last change to
+        // users or roles, which the per-key checks below would reject.
         return Error::kOk;
       }
       const bool reads = operation.access == Access::kReadLease;

@@ -54,9 +54,9 @@ bool RequestOverQuota(int64_t quota, int64_t used, uint32_t kind, std::string_vi
   if (quota < 0) {
     return false;
   }
-  // Skip decoding the request if the store has space for the most expensive request of this size.
-  // The most expensive request is a transaction made only of puts. A put takes at least two encoded
-  // bytes, so there are at most size / 2 + 1 puts. Each put costs kPutOverhead extra.
+  // Skip decoding the request if even the highest possible quota cost for its size would fit. The
+  // cost is highest for a transaction made only of puts, because each put costs kPutOverhead on top
+  // of its bytes. A put takes at least two encoded bytes, so there are at most size / 2 + 1 puts.
   const uint64_t cost_max = request.size() + kPutOverhead * (request.size() / 2 + 1);
   if (static_cast<uint64_t>(used) + cost_max < static_cast<uint64_t>(quota)) {
     return false;

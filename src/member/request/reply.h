@@ -67,8 +67,8 @@ struct DowngradeResult {
 
 // The result of one step of `mainstayctl migrate`, which copies a running cluster into this one.
 struct MigrateResult {
-  // Why the step was rejected, or empty if the step was applied. The view always points to a string
-  // literal.
+  // Why the step was rejected, or empty if the step was applied. The text is always a string
+  // literal, so this string_view cannot dangle.
   std::string_view refusal = {};
   std::string state = {};  // An encoded migrationpb.State.
 };

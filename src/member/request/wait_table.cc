@@ -55,7 +55,8 @@ void WaitTable::TakeExpired(MonoTime now, std::vector<Waiter>* out) {
   while (next_deadline() <= now) {
     const bool from_order = !in_order_.empty() && in_order_.front().deadline == next_deadline();
     const uint64_t id = from_order ? in_order_.front().id : out_of_order_.top().id;
-    // Take() also pops the waiter's deadline from its queue, so this loop makes progress.
+    // Take() removes the waiter and also pops its deadline from the front of the queue. The next
+    // iteration therefore sees the next deadline.
     if (std::optional<Waiter> waiter = Take(id)) {
       out->push_back(*std::move(waiter));
     } else {
