@@ -17,15 +17,17 @@ std::string_view WithoutBearer(std::string_view token) {
   return token.starts_with(kBearer) ? token.substr(kBearer.size()) : token;
 }
 
-// While `mainstayctl migrate` is copying another cluster into this one, a JWT names its user as
-// <user>#migration:<fingerprint of the password hash>. Login::provisional explains why. Other
+// Separates the two parts of the user name in a JWT that is issued during `mainstayctl migrate`:
+// <user>#migration:<fingerprint of the password hash>. The migration replaces all users. The
+// fingerprint keeps the token from being valid for an imported user of the same name. Other
 // clusters have no user with such a name, so they reject the token even if they trust the same
 // signing key.
 constexpr std::string_view kProvisionalSeparator = "#migration:";
 
-// Returns the real user name for `claimed`, the name in a JWT. A name of the form
-// <user>#migration:<fingerprint> becomes <user> if the fingerprint matches that user's current
-// password hash. Any other name is returned unchanged.
+// Returns the real user name for `claimed`, the name in a JWT. A JWT that was issued during
+// `mainstayctl migrate` has a name of the form <user>#migration:<fingerprint>. That name becomes
+// <user> if the fingerprint matches the user's current password hash. Any other name is returned
+// unchanged.
 std::string ResolveProvisionalName(std::string claimed, const auth::Store& users) {
   const size_t separator = claimed.rfind(kProvisionalSeparator);
   if (separator == std::string::npos) {

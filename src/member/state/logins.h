@@ -50,20 +50,21 @@ class Logins {
   // `who`. Both stay empty if the client sent no credentials. Returns kInvalidAuthToken for an
   // unknown or expired token.
   Error Identify(const Credentials& credentials, RequestInfo* who);
-  // Returns true if `token` is a well-formed simple token that this member does not know. The token
-  // may come from a login that this member has not applied yet. The caller should therefore wait
-  // until this member has applied all committed entries, and then try again.
+  // Returns true if `token` is a well-formed simple token that this member does not know. The
+  // client may have logged in through another member, and this member may not have applied that
+  // login's Raft entry yet. The caller should therefore wait until all committed entries are
+  // applied, and then try again.
   //
-  // The Raft index inside the token cannot tell whether the login has been applied. etcd may put an
-  // index there that is lower than the index of the login's entry.
+  // A simple token contains a Raft index, but waiting for just that index would not be enough. etcd
+  // may put an index there that is lower than the index of the login's entry.
   bool MayKnowLater(std::string_view token);
 
   // A login in progress.
   struct Login {
     std::string user, password_hash;
     uint64_t auth_revision = 0;
-    // The random letters of the simple token. The whole token has the form "<letters>.<Raft
-    // index>".
+    // The random part of the simple token. The whole token has the form "<letters>.<index>", where
+    // <index> is a Raft index.
     std::string letters;
     // True if the login happens while `mainstayctl migrate` is still copying another cluster into
     // this one. Until the real users are imported, any client can create a user and log in. The JWT

@@ -129,10 +129,12 @@ struct Options {
   // Size of the in-memory buffer of recent watch events. Older events are read from the store.
   size_t watch_log_bytes = 16 << 20;
   size_t watch_chunk_bytes = 1 << 20;  // Bytes of history that a lagging watcher reads in one step.
-  // The most memory that slow readers may keep in use by holding old views of the store. See
+  // The most memory that slow readers may keep in use. A reader holds a view of the in-memory key
+  // index, which keeps alive the index nodes that later writes replace. See
   // store/mvcc/held_views.h.
   size_t held_view_bytes_max = 4 << 20;
-  // How many bytes the store may grow while a compaction waits for slow readers to finish.
+  // A compaction waits for slow readers that still need the old revisions. If the store grows by
+  // this many bytes during that wait, their reads fail and the compaction proceeds.
   int64_t reader_growth_bytes_max = 256 << 20;
 
   // Returns the timeout of every proposal and every linearizable read, computed as in etcd.
@@ -149,9 +151,9 @@ struct Options {
   int64_t quota_bytes() const {
     return quota_backend_bytes == 0 ? int64_t{2} << 30 : quota_backend_bytes;
   }
-  // Returns how many bytes the store may grow while a compaction waits for slow readers to finish.
-  // Beyond this limit, their reads fail. The limit is at most an eighth of the quota, so that a
-  // slow reader does not cause a NOSPACE alarm.
+  // Returns how many bytes the store may grow while a compaction waits for slow readers that still
+  // need the old revisions. Beyond this limit, their reads fail. The limit is at most an eighth of
+  // the quota, so that a slow reader does not cause a NOSPACE alarm.
   int64_t reader_growth_bytes() const {
     return quota_bytes() < 0 ? reader_growth_bytes_max
                              : std::min(reader_growth_bytes_max, quota_bytes() / 8);

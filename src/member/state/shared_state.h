@@ -124,8 +124,9 @@ struct SharedState {
   // ---- Written by the member when it starts and stops
   std::atomic<bool> accepting{false};  // True while the member accepts requests.
 
-  // The input queues of the wal thread and the apply thread. Push() does not enforce the capacities
-  // given here. Instead, Raft's flow control keeps the queues short.
+  // The input queues of the wal thread and the apply thread. Items are added with Push(), which
+  // ignores the capacities given here. The queues still stay short, because Raft's flow control
+  // limits the entries in flight.
   WalQueue wal_queue{1 << 20};
   ApplyQueue apply_queue{1 << 22};
   Waker raft;
