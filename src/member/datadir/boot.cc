@@ -20,10 +20,9 @@
 namespace mainstay::server {
 namespace {
 
-// Returns the initial members of the new cluster that this member must bootstrap. Returns an empty
-// list if the member is joining a running cluster instead. In both cases the WAL (`log`) has no
-// hard state yet. The member is bootstrapping if the flags yield the member ID and cluster ID that
-// are recorded in the WAL.
+// Returns the initial members of the new cluster that this member must bootstrap, or an empty list
+// if the member joins a running cluster. The WAL (`log`) is still empty in both cases, so its
+// member ID and cluster ID decide. Only a bootstrapping member has the IDs that the flags yield.
 std::vector<membership::Member> InitialMembersOf(const RecoveredLog& log, const Options& options) {
   StatusOr<NewMember> who = NewMemberFrom(options);
   if (!who.ok() || who->ids.member != log.identity.member ||
@@ -78,7 +77,8 @@ struct BootContext {
   const Environment& env;
   const LogOpener& open_log;
   // If true, damage to the store or the WAL starts a repair. If false, damage only returns an
-  // error. Boot() first tries with false, because a disk read can return wrong bytes just once.
+  // error. Boot() first tries with false, because apparent damage may be a transient read error
+  // that a second attempt does not see.
   bool acts_on_damage;
 };
 
@@ -119,7 +119,8 @@ Status CheckStoreWasAppliedFromLog(const RecoveredLog& log, const BootResult& ou
   if (!last || !out.log_fault.empty()) {
     return absl::OkStatus();
   }
-  // If the entry can no longer be read from the WAL, there is nothing to compare.
+  // Read the WAL's copy of the store's last applied entry, and compare the checksums. If the WAL
+  // cannot supply that entry any more, skip the check.
   const auto entries = log.log->Read(last->index, last->index.Next(), 0);
   if (!entries.ok() || Crc32c(entries->front().data.view()) == last->crc) {
     return absl::OkStatus();
@@ -302,8 +303,8 @@ Status LoadHistory(const BootContext& boot, bool elected, BootResult& out) {
     MS_ASSIGN_OR_RETURN(const auto known, LastKnownMembers(files, out.dir, *out.backend));
     if (known->members.size() < 2) {
       // The history file, which holds the ID of this cluster's data, is unreadable. A single-member
-      // cluster has no peer that could supply the ID. Refuse to start instead of generating a new
-      // ID, which could not be undone.
+      // cluster has no peer that could supply the ID. Refuse to start, so that the operator can
+      // make the file readable again. Generating a new ID would overwrite the old one for good.
       return FailedPrecondition(fmt::format(
           "{}. Make {} readable, remove it to continue under a new history ID, or restore a "
           "snapshot",
@@ -319,8 +320,9 @@ Status LoadHistory(const BootContext& boot, bool elected, BootResult& out) {
     return absl::OkStatus();
   }
   // The store has data, but no leader was ever elected and no member has published client URLs. So
-  // the directory was just restored from a snapshot, by a tool that writes no history file (etcdutl
-  // or an older mainstayutl). Write that file now to record the restore.
+  // the directory was just restored from a snapshot. Record the restore in the history file (which
+  // says where the data came from), because etcdutl and older mainstayutl versions do not write
+  // that file.
   out.history.history.start = HistoryStart::kRestored;
   out.history.history.first_revision = out.store->revision();
   out.history.unused = true;
@@ -398,9 +400,9 @@ Status CheckNotCloned(const BootContext& boot, const BootResult& out) {
   return absl::OkStatus();
 }
 
-// Sets `out.log_fault` if the member's Raft log is marked as incomplete, which keeps the member
-// from voting. Also fills `out.expected_peers` if the membership in the store may be empty or out
-// of date.
+// Sets `out.log_fault` if a marker file says that the WAL has lost entries. That field keeps the
+// member from voting. Also fills `out.expected_peers`, the peers to connect to, if the store's own
+// member list may be empty or out of date.
 Status DecideStanding(const BootContext& boot, BootResult& out) {
   if (out.dir.log_incomplete && (boot.options.force_vote || boot.options.force_new_cluster)) {
     MS_LOG(kWarn, "this member votes with an incomplete log; acknowledged writes may be lost");
@@ -447,10 +449,10 @@ StatusOr<RecoveredLog> OpenLogAtCommit(const std::string& dir, const LogOpener& 
 // member cannot become the leader, because it does not know the Raft configuration. It still
 // receives the leader's messages.
 //
-// The store is not marked as faulty on disk yet. StoreRepair marks it later, once a leader can
-// supply a new store. Suppose that a mistake, such as a wrong file owner, makes every member's
-// store unreadable. Then no leader is elected and no store is marked, so the operator can still fix
-// the mistake.
+// The store is not marked as faulty on disk yet, because a marked store may later be truncated or
+// deleted. StoreRepair marks it once a leader can supply a new store. Suppose that a mistake, such
+// as a wrong file owner, makes every member's store unreadable. Then no leader is elected and no
+// store is marked, so the operator can still fix the mistake.
 Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   const auto& [options, env, open_log, acts_on_damage] = boot;
   out.cluster = std::make_unique<membership::Cluster>(

@@ -48,9 +48,10 @@ struct BootResult {
   // empty or out of date if this member is joining or has lost part of its Raft log.
   std::vector<JoinedCluster::Peer> expected_peers;
   // The members that --force-new-cluster removed. The store lists them until their removal entries
-  // are applied.
+  // are applied, but they may still be running and must not be allowed to connect.
   std::vector<MemberId> forced_out;
-  // If true, the member deletes old WAL segments right after startup. Normally it deletes them only
+  // If true, the member deletes unneeded WAL segments right after startup. This is set if the disk
+  // is nearly full or the WAL has more segments than --max-wals. Normally segments are deleted only
   // after many writes, so a member that restarts often might never delete any.
   bool release_log_at_start = false;
   raft::InitialState initial;

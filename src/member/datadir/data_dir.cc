@@ -240,9 +240,9 @@ Status FindStore(FileSystem& files, DataDir* dir) {
       return absl::OkStatus();
     }
     dir->fault = "database file (" + dir->store + ") of the backend is missing";
-    // The store is missing. If the file member.id exists, let the member start, so that it can
-    // fetch a new store from a peer. Otherwise refuse to start. Without member.id, nothing proves
-    // that the WAL belongs to this directory and not to another running member.
+    // The store is missing. Let the member start and fetch a new store from a peer, but only if the
+    // file member.id says which member owns this directory. Without that file, the WAL might belong
+    // to another running member, for example because of a wrong --wal-dir.
     return dir->identity ? absl::OkStatus() : FailedPrecondition(dir->fault);
   }
   const FaultyStore faulty = ReadFaultyStore(files, dir->member);
@@ -476,9 +476,9 @@ std::string StoreRepairAdvice(FileSystem& files, const DataDir& dir) {
                          dir.member, kCurrentFile);
     }
   }
-  // Advise removing the marker file store.faulty only if the store has diverged from the other
-  // members. For any other fault, startup removes the marker by itself once the store's files are
-  // intact again.
+  // The marker file store.faulty keeps the member from using the store. Advise removing that file
+  // only if the store has diverged from the other members. For any other fault, startup removes the
+  // file by itself once the store's files are intact again.
   const bool diverged = dir.store == dir.member + "/" + faulty && !dir.fault_may_have_passed;
   return fmt::format("make {} complete and readable again{}", dir.store,
                      diverged ? " and remove " + dir.member + kFaultyFile : "");

@@ -66,10 +66,10 @@ struct DataDir {
   // this field to detect a snapshot installation that a crash interrupted.
   std::optional<raft::EntryId> installed;
   std::string fault;  // Why the store must not be opened. Empty if it may be opened.
-  // True if the store was marked as damaged or unreadable, a fault that may have been temporary.
-  // Startup then verifies the store's files, and uses the store again if they are intact. False if
-  // the store was marked as diverged from the other members, because intact files do not rule out
-  // divergence.
+  // True if startup should verify the files of a store that is marked as faulty, and use the store
+  // again if they are intact. This applies to a store that was damaged or unreadable, since that
+  // may have been temporary. It does not apply to a store whose data differed from the other
+  // members'.
   bool fault_may_have_passed = false;
   std::unique_ptr<FileLock> lock;
   // Locks the WAL directory, in case two members are given the same --wal-dir.
@@ -123,9 +123,10 @@ Status MarkStoreFaulty(FileSystem& files,
 
 // Durably removes the marker that MarkStoreFaulty() wrote.
 Status UnmarkStoreFaulty(FileSystem& files, const std::string& member_dir);
-// The file store.faulty holds a description of the store's fault. If the store has diverged from
-// the other members, the description must begin with this prefix ("another state than the
-// majority's"). Startup recognizes a diverged store by the prefix, so the prefix must never change.
+// The prefix that identifies a diverged store (one whose data differs from the other members') in
+// the marker file store.faulty. That file describes the fault in words, and for a diverged store
+// the text must begin with this prefix, as in "another state than the majority's". Startup matches
+// on the prefix, so it must never change.
 inline constexpr char kDivergedFaultPrefix[] = "another ";
 
 // The conditions that ShrinkFaultyStore() tries to meet.
@@ -158,7 +159,8 @@ std::string StoreRepairAdvice(FileSystem& files, const DataDir& dir);
 Status WriteMembersCopy(FileSystem& files,
                         const std::string& member_dir,
                         const membership::View& members);
-// Loads members.copy into `cluster`. Returns NotFound if the file does not exist.
+// Loads the file members.copy, a spare copy of the membership outside the store, into `cluster`.
+// Returns NotFound if the file does not exist.
 Status LoadMembersCopy(FileSystem& files,
                        const std::string& member_dir,
                        membership::Cluster* cluster);

@@ -56,7 +56,8 @@ class WalLog : public DurableLog {
       (void)pool_.TrySubmit([this] { writer_->PrepareNext(); });
     }
   }
-  // Drops an old WAL segment from the page cache. The work runs on the worker pool.
+  // Drops an old WAL segment from the page cache, because the segment is unlikely to be read again.
+  // The work runs on the worker pool.
   void Evict() {
     if (std::string path = writer_->TakeColdSegment(); !path.empty()) {
       // Ignore the result. If the pool is full, the pages just stay cached until the kernel needs

@@ -27,7 +27,8 @@ class DurableLog {
   // Passes all appended data to the operating system. The data then survives a process crash, but
   // not a power failure.
   virtual Status Write() = 0;
-  // Makes all appended data durable. A failed sync must not be retried.
+  // Makes all appended data durable. A failed sync must not be retried, because the kernel may have
+  // dropped the unwritten data and a retry could falsely succeed.
   virtual Status Sync() = 0;
   // Writes a snapshot record, which states that the store durably holds all entries up to
   // `meta.index`. Recovery may then start after that index.
@@ -74,6 +75,7 @@ Status ShrinkWal(FileSystem& files, const Options& options, const std::string& d
 
 // Returns an empty DurableLog that touches no file until the first Append() or Restart(). At that
 // point it calls `open` to get the real log, and from then on forwards all calls to the real log.
+// Startup uses this to postpone replacing a damaged WAL until a leader can resend the entries.
 std::unique_ptr<DurableLog> OpenAtFirstWrite(std::function<StatusOr<RecoveredLog>()> open);
 
 }  // namespace mainstay::server

@@ -20,8 +20,9 @@ inline constexpr char kExportedDir[] = "/export.ready";
 // etcd needs a directory. Does nothing if the file exists. Returns FailedPrecondition if `snap` is
 // a directory.
 //
-// Without this file, etcd could start by mistake. If the WAL begins at index 1, etcd would create
-// an empty database and serve clients from it.
+// Without this file, an etcd that is started by mistake would find a WAL in its own format, but no
+// database. If the WAL begins at index 1, etcd would create an empty database and serve clients
+// from it.
 Status KeepEtcdOut(FileSystem& files, const std::string& member_dir);
 
 }  // namespace mainstay::server

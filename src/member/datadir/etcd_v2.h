@@ -54,7 +54,8 @@ struct V2Request {
 // Determines whether `data`, the payload of a normal Raft entry, is a v2 request and what it does.
 // The call is cheap for a v3 request, because the first byte normally rules out v2.
 V2Request ReadV2Request(std::string_view data);
-// Like DecodeEntry(), but also translates v2 requests. Returns false for a write by a v2 client.
+// Like DecodeEntry(), but also accepts etcd's internal v2 requests, which it translates to v3.
+// Returns false for a key write by a v2 client, which has no v3 equivalent.
 bool DecodeAnyEntry(std::string_view data, DecodedEntry* out);
 
 }  // namespace mainstay::server

@@ -26,8 +26,8 @@ inline constexpr char kOriginFile[] = "/origin";
 struct StoredHistory {
   History history;
   // True if this member was restored from a snapshot and has not served clients since. The flag
-  // helps to detect a peer that the operator forgot to restore. Such a peer still lists this member
-  // as having served clients, which contradicts the flag.
+  // helps to detect a peer that the operator forgot to restore. That peer's old membership data
+  // says that this member has served clients, whereas a restored peer's data would not.
   bool unused = false;
 
   friend bool operator==(const StoredHistory&, const StoredHistory&) = default;
@@ -43,18 +43,20 @@ History BootstrappedHistory();
 // get different IDs, because the entry contains a member ID and a wall-clock time.
 uint64_t HistoryIdOfEntry(std::string_view entry);
 
-// Encodes `history` as one line of JSON, for the history file and for the peer protocol.
+// Encodes `history`, the description of where a cluster's data came from, as one line of JSON. The
+// line is stored in the file member/history and is sent to peers.
 std::string HistoryToJson(const History& history);
 // Parses the result of HistoryToJson(), ignoring unknown fields. Returns nullopt if `json` is
 // malformed.
 std::optional<History> HistoryFromJson(const Json& json);
 
-// Reads the history file, or returns nullopt if it is absent. Returns an error if the file cannot
-// be read. A file with a wrong checksum is logged and treated as absent, because peers can supply
-// its contents again.
+// Reads the file member/history, which records where the cluster's data came from. Returns nullopt
+// if the file is absent, and an error if it cannot be read. A file with a wrong checksum is logged
+// and treated as absent, because peers can supply its contents again.
 StatusOr<std::optional<StoredHistory>> ReadHistory(FileSystem& files,
                                                    const std::string& member_dir);
-// Replaces the history file atomically. The file is durable when this returns OK.
+// Atomically replaces the file member/history, which records where the cluster's data came from.
+// The file is durable when this returns OK.
 Status WriteHistory(FileSystem& files, const std::string& member_dir, const StoredHistory& stored);
 
 // Returns the text of the file member/origin, in which Mainstay 0.1.0 described where the member's

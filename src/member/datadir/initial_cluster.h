@@ -31,7 +31,8 @@ Status CheckNewCluster(const std::string& name,
                        const std::vector<std::string>& advertised,
                        const UrlsByName& cluster,
                        NameService& names);
-// Checks the flags with which a new member joins a running cluster.
+// Checks the flags with which a new member joins a running cluster. `cluster` (from
+// --initial-cluster) must list this member's `name`, and no URL may appear twice.
 Status CheckJoinedCluster(const std::string& name, const UrlsByName& cluster);
 
 // Returns OK if both lists of URLs resolve to the same addresses, and otherwise an error that

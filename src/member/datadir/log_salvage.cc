@@ -87,8 +87,8 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
   kept.snapshot.term = applied.term;
   const Index commit = std::max(log.hard_state.commit, applied.index);
   // Keep the readable entries only if they match the store and the commit index is nonzero. A
-  // commit index of 0 means that bootstrapping was interrupted, and the entries of an unfinished
-  // bootstrap are useless.
+  // commit index of 0 means that a crash interrupted the writing of a new cluster's first entries.
+  // Those entries are dropped, because they may be incomplete.
   if (commit > Index(0) && CheckLogFitsStore(log.before, log.entries, Index(0), applied).ok()) {
     kept.entries = std::move(log.entries);
   }

@@ -53,13 +53,14 @@ Status CheckLogFitsStore(raft::EntryId before,
 // entry, and `commit` is the WAL's commit index.
 bool PredatesInstall(const DataDir& dir, raft::EntryId applied, Index before, Index commit);
 
-// Returns the membership from the file members.copy. If that file is unusable, returns the
-// membership in `store`, which may be out of date.
+// Returns the membership from the file members.copy, a spare copy that is kept outside the store.
+// If that file is unusable, returns the membership in `store`, which may be out of date.
 StatusOr<std::shared_ptr<const membership::View>> LastKnownMembers(FileSystem& files,
                                                                    const DataDir& dir,
                                                                    const backend::Backend& store);
 
-// Reads the WAL and determines what can be kept. Changes nothing on disk.
+// Reads a damaged WAL and returns a plan that says which of its contents can be kept. Changes
+// nothing on disk. RebuildLog() carries out the plan.
 StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
                                     const DataDir& dir,
                                     const backend::Backend& store);

@@ -52,7 +52,7 @@ bool IsFree(FileSystem& files, const std::string& dir, const std::vector<std::st
 }
 
 // Returns true if the WAL directory contains only files from an interrupted restore into the same
-// data directory.
+// data directory. A new restore may safely delete such files.
 bool HoldsOwnLog(FileSystem& files, const RestorePaths& paths) {
   const auto own = ReadMemberId(files, paths.part);
   const StatusOr<wal::Salvaged> log = wal::Salvage(files, paths.wal, Index(0), {});
@@ -164,9 +164,9 @@ Status MakeLog(FileSystem& files,
                const RestorePaths& paths) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<wal::Writer> log,
                       wal::Writer::Create(files, paths.wal, who.ids, paths.log_options));
-  // Record that this member has already voted in term 1, the term of the restored entries. Every
-  // restored member records a vote for the same member, the first voter in the configuration. So no
-  // other member can become the leader of that term.
+  // Record that this member has already voted in term 1, the term of the restored entries. Those
+  // entries exist without an election, so term 1 must look as if its leader had been chosen. Every
+  // restored member records a vote for the same member, the first voter in the configuration.
   const raft::HardState state{kFirstTerm, meta.conf_state.voters.front(), meta.index};
   MS_RETURN_IF_ERROR(log->Append(entries, state));
   MS_RETURN_IF_ERROR(log->SaveSnapshot(meta));

@@ -34,7 +34,8 @@ struct RestoreOptions {
   Options member;
   bool skip_hash_check = false;
   // If nonzero, the store's revision is raised by this amount, and all earlier revisions are marked
-  // as compacted.
+  // as compacted. Clients then do not see the revision go backward, and their watches fail instead
+  // of resuming.
   uint64_t bump_revision = 0;
   // The history ID of the cluster that the snapshot was taken from, or 0 if unknown. A history ID
   // is a number that identifies a cluster's data, and each restore assigns a new one.

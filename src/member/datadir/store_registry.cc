@@ -9,8 +9,10 @@
 namespace mainstay::server {
 namespace {
 
-// Returns true if nothing outside the registry refers to this retired store (a store that awaits
-// deletion). The store then stays unused, because the registry hands out no new references to it.
+// Returns true if nothing outside the registry refers to this store, which is waiting to be
+// deleted. Both counts are then 1: the registry holds one pointer to the backend, and open_views()
+// counts the store itself. The counts cannot rise again, because the registry hands out no new
+// references.
 bool IsUnused(const StoreRegistry::OpenStore& open_store) {
   return open_store.backend.use_count() == 1 &&
          (open_store.store == nullptr || open_store.store->open_views() == 1);
@@ -76,9 +78,9 @@ void StoreRegistry::Reap(WorkPool& pool) {
     kept = kept_;
   }
   for (OpenStore& open_store : unused) {
-    // Share the store with the job instead of moving it into the job. If the pool rejects the job,
-    // the store is then still available to be queued again. A moved store would be destroyed with
-    // the rejected job, and so be closed on this thread.
+    // Give the job a shared_ptr to the store instead of moving the store into the job. If the pool
+    // is full and rejects the job, the store is then still available to be queued again. A moved
+    // store would be closed along with the rejected job, which would block this thread.
     auto shared = std::make_shared<OpenStore>(std::move(open_store));
     const bool keep = shared->dir == kept;
     if (!pool.TrySubmit(

@@ -29,8 +29,9 @@ class StoreRegistry {
   struct OpenStore {
     std::string dir;
     std::shared_ptr<backend::Backend> backend;
-    // The in-memory MVCC state. Null while the store is in use, because the member then owns that
-    // state. Set when the store is queued for deletion, so that remaining readers can finish.
+    // The store's in-memory MVCC state. The running member owns that state, so this field is null
+    // for the current store. When the store is replaced, the state moves here and stays alive until
+    // its last readers have finished.
     std::unique_ptr<mvcc::Store> store;
     // The store's leases. Set only after the store has been retired (queued for deletion), so that
     // they are freed together with the store.
