@@ -20,7 +20,8 @@ constexpr uint64_t kSnapFileBytesMax = 256 << 20;
 
 using RecordVisitor = std::function<Status(const wal::FrameView&)>;
 
-// Returns the offset at which the torn frame at `offset` would end if it were complete.
+// Returns the offset at which the partly written WAL record at `offset` would end if it were
+// complete. The result is computed from the record's length field.
 StatusOr<uint64_t> EndOfTornFrame(const File& file, uint64_t offset) {
   constexpr uint64_t kLengthMask = (uint64_t{1} << 56) - 1;
   std::string word;
@@ -129,17 +130,18 @@ StatusOr<std::vector<raft::Entry>> ReadEtcdEntries(
   Term term_at_base = base.term;
   const RecordVisitor visit = [&](const wal::FrameView& record) -> Status {
     if (record.type == wal::kState) {
-      // A snapshot record normally discards conflicting entries that precede it (see the next
-      // branch). But etcd 3.5 may write the record late, after valid entries that follow the
-      // snapshot. A commit index beyond the snapshot shows that the entries read so far are valid.
-      // In that case, reset `term_at_base` so that they are kept.
+      // Keep the entries read so far if this hard state commits an entry after the snapshot `base`,
+      // because they are then valid. The next branch would discard them at the snapshot's WAL
+      // record, unless `term_at_base` equals the snapshot's term. This case arises because etcd 3.5
+      // may write that record late, after entries that follow the snapshot.
       MS_ASSIGN_OR_RETURN(const raft::HardState state, raft::DecodeHardState(record.data));
       term_at_base = state.commit > base.index ? base.term : term_at_base;
     } else if (record.type == wal::kSnapshot) {
       MS_ASSIGN_OR_RETURN(const raft::SnapshotMeta meta, wal::DecodeSnapshotRecord(record.data));
       if (meta.id() == base && std::exchange(term_at_base, base.term) != base.term) {
-        // The log had a different term at the snapshot's index, so the leader replaced that log
-        // with this snapshot. Discard the entries read so far, which belong to the replaced log.
+        // The entries read so far disagree with the snapshot about the term at the snapshot's
+        // index. So etcd replaced that part of its log with a snapshot from the leader. Discard
+        // those entries.
         entries.clear();
       }
     }

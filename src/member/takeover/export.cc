@@ -81,8 +81,8 @@ StatusOr<wal::Contents> LogAfterStore(FileSystem& files,
 // differently from Mainstay. Returns true if the rewrite lowers the cluster version.
 bool AdaptEntry(Version version, raft::Entry* entry) {
   // When exporting for etcd 3.5, leave v2 requests as they are instead of translating them to v3.
-  // The 3.5 member that proposed a v2 request may still be waiting for it, and needs the entry in
-  // its original form.
+  // The exported member may later replicate this entry to the etcd 3.5 member that proposed it.
+  // That member may still be waiting for its request, and needs it in its v2 form.
   if (version == server::kEtcd35 &&
       server::ReadV2Request(entry->data.view()).kind == server::V2Request::Kind::kTranslated) {
     return false;
@@ -105,9 +105,9 @@ bool AdaptEntry(Version version, raft::Entry* entry) {
       static_cast<server::RequestKind>(request.kind) == server::RequestKind::kDowngradeInfoSet &&
       wire::Parse(request.request, &set) && set.enabled() &&
       ParseServerVersion(set.ver()) > version) {
-    // This entry starts a downgrade to a version newer than `version`, the etcd version that will
-    // run on the exported data. That etcd would refuse to start, so replace the entry with an empty
-    // one.
+    // This entry starts a downgrade whose target is still newer than `version`, the etcd version
+    // that will run on the exported data. That etcd would refuse to start with such a target, so
+    // replace the entry with an empty one.
     entry->data = {};
     return true;
   }

@@ -31,7 +31,8 @@ struct ExportOptions {
   std::string output_dir;
   Version version;  // The etcd version that will run on the result.
   // True if the operator has stopped all members and exports each of them for the same etcd
-  // version. This flag is required to lower the cluster version of a cluster with several members.
+  // version. Without this flag, the export refuses to lower the cluster version of a multi-member
+  // cluster, because the members would then disagree about that version.
   bool whole_cluster = false;
 };
 

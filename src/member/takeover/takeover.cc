@@ -30,15 +30,16 @@ class Takeover {
   Takeover(const server::Options& options, const TakeoverTools& tools, const server::DataDir& dir)
       : options_(options), tools_(tools), files_(tools.files), dir_(dir) {}
 
-  // Returns true if an unfinished takeover can no longer be undone, because etcd's snap directory
-  // has already been renamed.
+  // Returns true if the conversion of etcd's data directory is unfinished but can no longer be
+  // undone. That is the case once etcd's snap directory has been renamed.
   StatusOr<bool> IsCommitted() const {
     MS_ASSIGN_OR_RETURN(const bool converted, CheckExists(files_, new_member_));
     return converted ? CheckExists(files_, kept_snap_) : false;
   }
 
-  // Performs the first half of a takeover: builds Mainstay's store and WAL next to etcd's files,
-  // and then renames etcd's snap directory. That rename is the point of no return.
+  // Performs the first half of converting etcd's data directory. Builds Mainstay's store and WAL
+  // next to etcd's files, and then renames etcd's snap directory. That rename is the point of no
+  // return.
   Status Convert(V2Data v2_data) {
     MS_ASSIGN_OR_RETURN(const std::unique_ptr<FileLock> lock, LockOutEtcd());
     MS_RETURN_IF_ERROR(CheckNothingIsKept());
@@ -67,15 +68,16 @@ class Takeover {
     return absl::OkStatus();
   }
 
-  // Performs the second half of a takeover: moves etcd's WAL aside and moves the files that
-  // Convert() built into place. It can be repeated after a crash, because each step checks whether
-  // its files have already been moved.
+  // Performs the second half of converting etcd's data directory. Moves etcd's WAL aside, and moves
+  // the files that Convert() built into place. It can be repeated after a crash, because each step
+  // checks whether its files have already been moved.
   Status Finish() {
     MS_ASSIGN_OR_RETURN(const auto lock, files_.Lock(dir_.member + server::kLockFile));
     MS_ASSIGN_OR_RETURN(const bool committed, IsCommitted());
     if (!committed) {
-      // No files are waiting to be moved into place. Another process must have finished the
-      // conversion before this process got the lock.
+      // The caller saw an unfinished conversion, but no converted files are waiting to be moved
+      // into place any more. So another process finished the conversion before this process got the
+      // lock.
       return absl::OkStatus();
     }
     MS_RETURN_IF_ERROR(files_.SyncDir(dir_.member));
@@ -146,9 +148,9 @@ class Takeover {
     return absl::OkStatus();
   }
 
-  // Removes the files that a failed or interrupted Convert() left behind. Call CheckNothingIsKept()
-  // first. It ensures that `kept_log_`, which this function deletes, holds none of etcd's WAL
-  // segments.
+  // Removes the files that a failed or interrupted Convert() left behind. This includes
+  // `kept_log_`, the directory in which a finished conversion preserves etcd's WAL segments. Call
+  // CheckNothingIsKept() first, to make sure that no such segments would be lost.
   Status Clear() {
     for (const std::string& path : {fence_, kept_log_, new_log_, new_member_}) {
       MS_RETURN_IF_ERROR(files_.RemoveTree(path));
