@@ -36,7 +36,8 @@ void LeaderTransfers::Begin(Transfer& transfer) {
   if (transfer.to == c_.core.leader()) {
     return c_.replies.Add(transfer.responder, Error::kOk);
   }
-  // This call cancels any running transfer to a different member.
+  // Ask the Raft core to transfer leadership. The core abandons any transfer to a different member
+  // that is still in progress.
   c_.core.TransferLeader(transfer.to);
   if (c_.core.role() == raft::Role::kLeader && c_.core.transferee() != transfer.to) {
     return c_.replies.Add(transfer.responder, Error::kBadLeaderTransferee);
@@ -54,9 +55,9 @@ void LeaderTransfers::Begin(Transfer& transfer) {
 // keeps the request waiting until its deadline.
 bool LeaderTransfers::Settle(MonoTime now) {
   const size_t settled = std::erase_if(running_, [&](Transfer& transfer) {
-    // Read the leader from `c_.shared` and not from the Raft core, because the Status RPC also
-    // reads `c_.shared`. A client that calls Status after a successful transfer is then sure to see
-    // the new leader.
+    // Read the leader from `c_.shared`, the state that other threads see, which may lag behind the
+    // Raft core. The Status RPC reads `c_.shared` too. So a client that calls Status after a
+    // successful transfer is sure to see the new leader.
     const bool done = c_.shared.leadership.leader() == transfer.to;
     const bool given_up =
         c_.core.role() == raft::Role::kLeader && c_.core.transferee() != transfer.to;

@@ -23,11 +23,13 @@ class LeaderTransfers {
  public:
   explicit LeaderTransfers(DriverContext& context) : c_(context) {}
 
-  // Queues a transfer to `to`. If `to` is kNoMember, the most up-to-date connected voter is chosen.
+  // Queues a request to transfer leadership to the member `to`. If `to` is kNoMember, the most
+  // up-to-date connected voter is chosen.
   void Submit(MemberId to, std::chrono::nanoseconds timeout, Responder responder);
   // Starts the queued transfers. Returns true if there were any.
   bool Run();
-  // Replies to the transfers that have succeeded or failed. Returns true if there were any.
+  // Replies to each leadership transfer request that has succeeded or failed by `now`. Returns true
+  // if there were any.
   bool Settle(MonoTime now);
   // Fails all pending transfers with `error` and rejects all later transfers.
   void FailAll(Error error);

@@ -137,9 +137,9 @@ std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry) {
 void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
   FailLostWithLeader(now);
   std::vector<Waiter> expired;
-  // Fail the proposed requests whose deadline has passed. If there has been no leader for two
-  // election timeouts, fail all proposed requests. Do not give up sooner, because a proposed
-  // request may still commit after an election.
+  // Fail the proposed requests whose deadline has passed. After two election timeouts without a
+  // leader, fail all proposed requests, so that their clients can try another member. A shorter gap
+  // is tolerated, because the requests may still commit after a normal election.
   if (leaderless >= 2 * c_.options.election_timeout) {
     waiters_.TakeAll(&expired);
   } else {
@@ -161,8 +161,9 @@ void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
     held_.push_back({raft::EntryType::kConfChange, oldest.data, {.deadline = oldest.deadline}});
     std::rotate(conf_changes_.begin(), conf_changes_.begin() + 1, conf_changes_.end());
   }
-  // Retry the proposals in `held_` on every tick. A leadership transfer that another member
-  // requested may have blocked them, and no event signals the end of such a transfer.
+  // Retry the proposals that the Raft core has not accepted yet (`held_`) on every tick. The core
+  // accepts no proposals during a leadership transfer. If another member requested the transfer,
+  // this class is not notified when it ends.
   Retry();
 }
 

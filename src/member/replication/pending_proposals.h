@@ -50,8 +50,9 @@ class PendingProposals {
   void OnNewLeader(MonoTime now) { unsettled_leader_since_ = now; }
   // Records that this member has become the leader.
   void OnElected(MonoTime now) { elected_at_ = now; }
-  // Fails the proposals that have timed out. `leaderless` is the time since the last leader was
-  // lost, or 0 while there is a leader.
+  // Fails the proposals that have timed out. `leaderless` is how long this member has had no
+  // leader, or 0 if it has one. After a long time without a leader, proposals fail before their
+  // deadlines.
   void Tick(MonoTime now, std::chrono::nanoseconds leaderless);
   // Fails all pending proposals with `error` and rejects all later proposals.
   void FailAll(Error error);
@@ -66,8 +67,8 @@ class PendingProposals {
     MonoTime deadline;
   };
 
-  // Checks each proposal in `held_` that has `only_term` set. If this member is not the leader of
-  // that term, the proposal fails with kNotLeader.
+  // Rejects held proposals that only the leader of a given term (`only_term`) may make, such as
+  // expiring a lease. They fail with kNotLeader unless this member is the leader of that term.
   void RefuseFenced();
   // Called when the Raft core has accepted `proposal`. Moves the proposal's waiting request into
   // `waiters_`, where it stays until the entry commits.

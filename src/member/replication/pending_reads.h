@@ -34,8 +34,8 @@ class PendingReads {
   // Handles the result of a ReadIndex request. On success, the reads that shared the request are
   // passed to the applier.
   void OnResult(const raft::ReadResult& result);
-  // Fails the reads that have timed out. `leaderless` is the time since the last leader was lost,
-  // or 0 while there is a leader.
+  // Fails the reads that have timed out. `leaderless` is how long this member has had no leader, or
+  // 0 if it has one. Once it reaches an election timeout, all waiting reads fail with kNoLeader.
   void Tick(MonoTime now, std::chrono::nanoseconds leaderless);
   // Fails all pending reads with `error` and rejects all later reads.
   void FailAll(Error error);

@@ -61,7 +61,8 @@ Error Proposer::Admit(const Proposal& proposal) {
   if (const Error error = Serving(); error != Error::kOk) {
     return error;
   }
-  // Reject the request if the applier lags too far behind the commit index.
+  // Reject the request if too many committed entries are still unapplied, so that this backlog
+  // cannot grow without bound.
   const uint64_t applied = p_.shared.applied_index.load(std::memory_order_acquire);
   const uint64_t committed = p_.shared.commit_index.load(std::memory_order_acquire);
   if (committed > applied + kApplyLagMax) {

@@ -215,7 +215,8 @@ bool RaftDriver::PollApplied() {
     // Make linearizable reads use ReadIndex again. A leader that is the only voter may skip
     // ReadIndex, but this configuration change may add a second voter.
     c_.shared.leadership.SetSoleVoterFrom(Index(0));
-    // An error is ignored here, because the applier detects and reports an invalid change itself.
+    // Ignore an error from the Raft core. The applier checks the same configuration change
+    // separately, and reports an invalid change to the client.
     if (auto state = c_.core.ApplyConfChange(request.index, request.change); state.ok()) {
       c_.conf_state = *std::move(state);
     }
@@ -231,10 +232,10 @@ bool RaftDriver::PollApplied() {
     if (was_recovering && !c_.core.recovering()) {
       c_.shared.repair.Advance(RepairEvent::kLogCaughtUp);
     }
-    // Try again to start an election early. Raft refuses to campaign while a committed
-    // configuration change is unapplied, and the applier may just have applied the last such
-    // change. This matters at a member's first startup, when the Raft log begins with configuration
-    // changes.
+    // Try again to start the first election without waiting for a full election timeout. An earlier
+    // attempt may have failed, because Raft refuses to campaign while a committed configuration
+    // change is unapplied. A new member's log begins with such changes, and the last one may just
+    // have been applied.
     CampaignIfAlone();
     MaybeShortenElectionTimeout();
     any = true;

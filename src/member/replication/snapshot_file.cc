@@ -102,8 +102,8 @@ StatusOr<transport::SnapshotSource> OpenSnapshotForPeer(PinnedState state,
 }
 
 StatusOr<Buffer> SnapshotData(const PinnedState& state) {
-  // Load the membership from the backend snapshot instead of using `state.members`. That field may
-  // already include changes from entries after `state.applied_index`.
+  // Load the membership from the backend snapshot, which is exactly at `state.applied_index`.
+  // `state.members` would be wrong here, because it may already include later membership changes.
   MS_ASSIGN_OR_RETURN(const auto cluster,
                       LoadCluster(*state.backend, ClusterId(0), {}, state.backend_snapshot.get()));
   if (ParseServerVersion(cluster->view()->cluster_version) > kEtcd36) {
@@ -136,9 +136,9 @@ Status ArrivingStore::Begin(transport::SnapshotFormat form) {
                       NewStoreDir(params_.files, params_.member_dir, made_->meta.index));
   MS_ASSIGN_OR_RETURN(made_->backend, params_.open_backend(made_->dir));
   snapshot::ImportOptions options;
-  // Store the term and the configuration from the Raft message, and ignore those inside the
-  // snapshot data. Raft and the WAL use the message's values, so the store must agree with them.
-  // Also, snapshot data from before etcd 3.5 contains no term.
+  // Give the new store the term and the configuration from the Raft message that announced the
+  // snapshot, and ignore those inside the snapshot data. Raft and the WAL use the message's values,
+  // so the store must agree with them. Also, snapshot data from before etcd 3.5 contains no term.
   options.position = backend::AppliedPosition{made_->meta.index, made_->meta.term};
   options.entries = {{std::string(kMetaBucket), std::string(kConfStateKey),
                       ConfStateToJson(made_->meta.conf_state)}};

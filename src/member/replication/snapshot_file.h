@@ -35,8 +35,8 @@
 namespace mainstay::server {
 
 // Returns a stream that produces a snapshot file of `state`. The bytes are generated as the stream
-// is read. This call first scans the store to compute the file's size, and `control` can cancel
-// that scan.
+// is read. The stream reports its total size up front, so this call first scans the store to
+// compute that size. `control` can cancel the scan.
 StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state,
                                                    const WorkControl& control = {});
 // Like OpenSnapshot(), but returns one stream for each snapshot format that a peer may accept:

@@ -158,9 +158,9 @@ Status SnapshotReceiver::EnsureFreeSpace(uint64_t bytes) {
     MS_LOG(kWarn, "failed to delete files of the faulty store").Error(Message(kept.status()));
   }
   faulty_bytes_ = std::max(faulty_bytes_, kept.value_or(0));
-  // Skip the free-space check while the new store is still small. The check exists to keep space
-  // free for the WAL, and a small store hardly affects that. Also, replacing a large store with a
-  // small one may be the only way to recover from a full disk.
+  // Skip the free-space check while the new store is still small. The check keeps the new store
+  // from taking disk space that the WAL needs, and a small store takes very little. Also, replacing
+  // a large store with a small one may be the only way to recover from a full disk.
   return stored_bytes_ < kSpaceCheckBytes ? absl::OkStatus()
                                           : CheckFreeSpace(p_.prepare.files, member_dir, bytes);
 }

@@ -48,7 +48,7 @@ class SnapshotReceiver {
     RaftDriver& driver;
     StoreRegistry& stores;
     // Checks a snapshot that the member `from` has sent. Returns an error if the snapshot must not
-    // replace the current store.
+    // replace the current store, for example because it holds unrelated data with a lower revision.
     std::function<Status(MemberId from, Index index, int64_t revision)> admit;
   };
   explicit SnapshotReceiver(Params params) : p_(std::move(params)) {}
@@ -82,24 +82,27 @@ class SnapshotReceiver {
   // ---- Shared between threads
   std::atomic<MonoTime> heard_at_{MonoTime{0}};
   std::atomic<int> writes_pending_{0};
-  // Each incoming snapshot gets a sequence number. This is the number of the snapshot that is being
-  // received, or 0 if there is none.
+  // The sequence number of the snapshot that is being received, or 0 if there is none. A new
+  // snapshot can supersede a stalled one, and the jobs of the stalled snapshot detect that by this
+  // number.
   std::atomic<uint64_t> arriving_{0};
   // True from the arrival of a snapshot's last byte until RaftDriver has decided whether to install
   // that snapshot.
   std::atomic<bool> loading_{false};
-  // ---- Used only by jobs on the worker pool. They hold `mu_` during disk I/O.
+  // ---- Used only by jobs on the worker pool. A job holds `mu_` even while it does disk I/O.
   Mutex mu_;
-  // Bytes imported since progress was last recorded. Each time this count reaches kProgressBytes,
-  // it is reset and `heard_at_` is set to the current time, which shows that the transfer has not
-  // stalled.
+  // Bytes imported since `heard_at_`, the time of the transfer's last progress, was updated. The
+  // next update happens when this count reaches kProgressBytes. A transfer that only trickles in
+  // therefore counts as stalled.
   uint64_t fed_bytes_ ABSL_GUARDED_BY(mu_) = 0;
   // Bytes of the current snapshot imported so far.
   uint64_t stored_bytes_ ABSL_GUARDED_BY(mu_) = 0;
-  // The size in bytes of the old store that is marked as faulty, measured when this snapshot began
-  // to arrive. 0 if there is no such store.
+  // The size in bytes of this member's damaged or diverged old store when the current snapshot
+  // began to arrive, or 0 if there is no such store. EnsureFreeSpace() uses it to decide how far to
+  // truncate that store.
   uint64_t faulty_bytes_ ABSL_GUARDED_BY(mu_) = 0;
-  // The sequence number (Arrival::number) of the snapshot that `store_` is built from.
+  // The sequence number (Arrival::number) of the snapshot that `store_` is built from. Data with a
+  // different number belongs to a new snapshot, which needs a new store.
   uint64_t begun_ ABSL_GUARDED_BY(mu_) = 0;
   // The store that is being built from the arriving snapshot. Unset if this member does not need
   // the snapshot's data.

@@ -39,14 +39,16 @@ namespace mainstay::server {
 class SnapshotSender {
  public:
   struct Limits {
-    // Old WAL entries are kept for a follower that is being sent a snapshot. They are released if
-    // the transfer makes no progress for this long.
+    // A follower that is being sent a snapshot will next need the WAL entries after that snapshot,
+    // so the leader keeps them. They may be deleted if the transfer makes no progress for this
+    // long.
     std::chrono::nanoseconds stalled_max = std::chrono::hours(1);
     // After a follower has received its snapshot, old WAL entries are kept until it has caught up.
     // They are released if the follower makes no progress for this long.
     std::chrono::nanoseconds after_sent = std::chrono::seconds(30);
-    // Old WAL entries that are kept for a follower are released once the WAL has grown, since the
-    // follower's snapshot was taken, by this many bytes:
+    // Limits on the disk space of the WAL entries that are kept for a follower that catches up from
+    // a snapshot. The entries may be deleted once the WAL has grown by this many bytes since the
+    // snapshot:
     //   min(log_bytes_min + 4 * snapshot size, max(log_bytes_max, snapshot size))
     uint64_t log_bytes_min = 256 << 20;
     uint64_t log_bytes_max = uint64_t{4} << 30;
@@ -57,7 +59,8 @@ class SnapshotSender {
     Clock& clock;
     WorkPool& pool;
     RaftDriver& driver;
-    WorkControl control;  // Cancels the scan that measures the size of a snapshot.
+    // Lets the owner cancel the scan of the store that computes a snapshot's size.
+    WorkControl control;
     std::function<PinnedState()> pin;
     // Returns the total bytes written to the WAL since startup.
     std::function<uint64_t()> log_bytes;

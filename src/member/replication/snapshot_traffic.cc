@@ -58,12 +58,12 @@ void SnapshotTraffic::Offer(OutgoingSnapshot snapshot) {
   const raft::PeerStatus* const at = FindFollower(status, peer);
   if (at == nullptr || sources_.contains(peer)) {
     // Drop the snapshot if `peer` is no longer a follower of this member. Also drop it if another
-    // snapshot for `peer` is about to be sent, because `sources_` can hold only one snapshot's data
-    // per peer.
+    // snapshot for `peer` is already waiting in `sources_` to be sent.
     return;
   }
   if (at->match > Index(0) && at->match >= status.compacted.index && !unreadable_for_.erase(peer)) {
-    // The follower can now catch up from the Raft log, so cancel the snapshot.
+    // The snapshot is no longer needed, because the Raft log holds all entries that the follower
+    // lacks. Report the snapshot as not sent, so that normal replication resumes.
     return c_.core.ReportSnapshot(peer, false);
   }
   sources_[peer] = std::move(snapshot.source);
@@ -110,13 +110,15 @@ bool SnapshotTraffic::RunIncoming() {
 }
 
 void SnapshotTraffic::Step(IncomingSnapshot& incoming) {
-  // Process the Raft core's pending output first. Otherwise Raft entries from before the snapshot
-  // could be queued for the WAL in the same WalItem as the snapshot.
+  // Process the Raft core's pending output before passing it the snapshot. Otherwise older Raft
+  // entries could be queued in the same WalItem as the snapshot. The wal thread installs an item's
+  // snapshot first, so it would append those older entries after the snapshot.
   handle_output_();
   raft::Message& message = incoming.message;
-  // If the leader changed while the snapshot was being loaded, rewrite the message as if the new
-  // leader had sent it. The Raft core would otherwise ignore the message because of its old term.
-  // The rewrite is safe, because a snapshot holds only committed state.
+  // Loading a received snapshot takes time, and the leader may have changed meanwhile. In that
+  // case, rewrite the snapshot's message as if the new leader had sent it. The Raft core would
+  // otherwise ignore the message because of its old term. The rewrite is safe, because a snapshot
+  // holds only committed state.
   if (message.term < c_.core.term() && c_.core.leader() != raft::kNoMember &&
       c_.core.leader() != c_.self) {
     message.term = c_.core.term();
@@ -175,9 +177,9 @@ bool SnapshotTraffic::FinishSwitch() {
   }
   IncomingSnapshot done = *std::exchange(switching_, std::nullopt);
   const raft::SnapshotMeta& meta = done.prepared->meta;
-  // The precondition of AdoptStore() is FitsStore(meta), which SwitchStore() checked earlier. The
-  // precondition is still true, because no entry was applied and no other snapshot arrived in
-  // between.
+  // Tell the Raft core that the store now includes all entries up to the snapshot's index. This
+  // call requires that the snapshot matches the Raft log, which SwitchStore() checked earlier. That
+  // check still holds, because no entry was applied and no other snapshot arrived since.
   c_.core.AdoptStore(meta);
   c_.conf_state = meta.conf_state;
   PassToApply(std::move(done.prepared));

@@ -62,14 +62,14 @@ class SnapshotTraffic {
   //
   // Queues a snapshot for the next RunOutgoing().
   void Send(OutgoingSnapshot snapshot) { outgoing_.Post(std::move(snapshot)); }
-  // Passes the queued snapshots to the Raft core for sending. `applied` is the last applied index
-  // that was reported to the core. A snapshot with a higher index stays queued. Returns true if any
-  // snapshot left the queue.
+  // Passes the queued snapshots to the Raft core for sending. Returns true if any snapshot left the
+  // queue. `applied` is the applied index as the core knows it, which lags behind the store. The
+  // core cannot send a snapshot with a higher index, so such a snapshot stays queued.
   bool RunOutgoing(Index applied);
   // Removes each kSnap message from `messages` and sends it together with its snapshot data.
   void SendSnapshots(std::vector<raft::Message>* messages);
-  // Drops the data of the snapshots that the Raft core chose not to send. RaftDriver calls this at
-  // the end of each RunOnce().
+  // Drops the data of any snapshot that was offered to the Raft core but not sent, because the
+  // follower no longer needed it. RaftDriver calls this at the end of each RunOnce().
   void EndRound() { sources_.clear(); }
   // Updates the FollowerProgress of each follower that was sent a snapshot, and stops tracking the
   // followers that have caught up.
@@ -110,8 +110,8 @@ class SnapshotTraffic {
   DriverContext& c_;
   const std::function<void()> handle_output_;
   Inbox<OutgoingSnapshot> outgoing_{c_};
-  // Outgoing snapshots that cannot be sent yet, because their index is ahead of the applied index
-  // that the Raft core knows.
+  // Outgoing snapshots that cannot be sent yet. The Raft core sends a snapshot only once it knows
+  // that the snapshot's index has been applied, and it learns that with a short delay.
   std::vector<OutgoingSnapshot> early_;
   std::map<MemberId, transport::SnapshotSource> sources_;
   std::map<MemberId, std::shared_ptr<FollowerProgress>> catching_up_;

@@ -8,9 +8,9 @@
 namespace mainstay::server {
 namespace {
 
-// cost() treats the load as a single client write if at most this many items are queued for the
-// WAL. One item is the write itself. The other is usually the commit index update for the previous
-// write, which needs no sync and was therefore left in the queue.
+// The number of WAL writes that are queued when just one client write is in flight. One holds the
+// client's entry. The other usually holds the commit index of the previous entry, which needs no
+// sync and was therefore left in the queue. cost() uses this number to detect light load.
 constexpr size_t kFewItems = 2;
 
 }  // namespace
