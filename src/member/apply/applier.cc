@@ -62,9 +62,9 @@ Cost Applier::cost() const {
              : Cost::kUnbounded;
 }
 
-// Applies at most one batch of entries per call, so that replies go out promptly. The calling
-// thread may be the network thread that has to send those replies, and it cannot send them until
-// this call returns.
+// Applies at most one batch of entries per call, so that replies go out promptly. Under light load,
+// a network thread calls this method itself (see cost()). That thread cannot send any replies to
+// its clients until the call returns.
 bool Applier::RunOnce() {
   if (p_.shared.fatal.raised()) {
     return false;
@@ -133,8 +133,11 @@ void Applier::HandleLeadership(bool leads, Term term) {
 // term's first (empty) entry is applied. All entries of earlier terms have been applied by then.
 //
 // The timers get a grace period, because the previous leader may keep renewing leases until it
-// notices that it was deposed. The timers stay off while `mainstayctl migrate` copies another
-// cluster into this one, because the source cluster decides when leases expire.
+// notices that it was deposed. Without the grace period, a lease could expire although its client
+// has just renewed it.
+//
+// The timers stay off while `mainstayctl migrate` copies another cluster into this one, because the
+// source cluster decides when leases expire.
 void Applier::StartOfTerm(Term term) {
   if (term == leads_term_ && p_.state.lessor.primary_term() != std::optional(term) &&
       !p_.state.cluster.migrating()) {
@@ -226,9 +229,9 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   if (item.waiter) {
     reply.times = {item.waiter->appended, item.waiter->committed, start, took};
     if (item.waiter->kind != entry.kind) {
-      // The entry has the waiting request's ID but a different request type. So another member must
-      // have generated the same ID for a different request. The outcome of the waiting request is
-      // still unknown, so report a timeout.
+      // Committed entries are matched to waiting requests by request ID. This entry has the right
+      // ID but the wrong request type, so another member generated the same ID by coincidence. The
+      // waiting request may still commit later, so report a timeout, which means "outcome unknown".
       reply = {.error = Error::kTimeout};
     }
     reply.raft_term = item.entry.term.value();
@@ -239,9 +242,9 @@ bool Applier::ApplyRequest(ApplyItem& item) {
 }
 
 void Applier::AfterMigrationStep(const ApplyEffects& effects, Term term, MonoTime now) {
-  // Mark the write batch as full, so that no further entry is added to it. This entry came from
-  // `mainstayctl migrate` and may have called mvcc::Store::Import(). An import must not share a
-  // batch with later writes.
+  // Mark the write batch as full, so that the next Raft entry starts a new batch. The current entry
+  // came from `mainstayctl migrate`, and may have copied key-values in with mvcc::Store::Import().
+  // Import() requires a batch that holds no other kind of write.
   batch_entries_ = kBatchEntriesMax;
   if (!std::exchange(compacting_, p_.state.store.compacting())) {
     compaction_began_ = now;
@@ -333,8 +336,8 @@ void Applier::PublishProgress() {
                            std::memory_order_release);
   if (p_.shared.applied_term.load() != last_.term.value()) {
     p_.shared.applied_term.store(last_.term.value(), std::memory_order_release);
-    // Wake the timer thread, because some of its periodic tasks wait for an entry of the current
-    // term to be applied.
+    // Wake the timer thread, which decides the cluster version on a leader. A new leader postpones
+    // that decision until it has applied an entry of its own term, as may just have happened.
     p_.shared.timer.Wake();
   }
   p_.shared.applied_index.store(last_.index.value(), std::memory_order_release);
@@ -429,9 +432,9 @@ PinnedState Applier::Pin() const {
       PinnedState out{p_.state.store.View(), pinned_applied_.index,   pinned_applied_.term,
                       *pinned_conf_,         p_.state.cluster.view(), backend,
                       backend->NewSnapshot()};
-      // The backend snapshot and the MVCC view must be at the same Raft index. The backend is
-      // briefly ahead while the applier has written a batch but not yet published it to readers. In
-      // that case, try again.
+      // Return the state only if its two parts, the backend snapshot and the MVCC view, are at the
+      // same Raft index. The applier writes each batch to the backend before it updates the MVCC
+      // view, so the backend is briefly ahead. In that case, try again.
       if (backend->applied().index == pinned_applied_.index) {
         return out;
       }

@@ -59,8 +59,9 @@ class Applier : public Task {
     raft::ConfState conf_state;  // The Raft configuration as of `applied`.
     std::function<void()> raise_no_space;
     std::function<void(CompactionBegun)> compaction_begun;
-    // Called with the payload of an entry that publishes a member's client URLs, before the entry
-    // is applied.
+    // Called just before the applier applies a Raft entry that publishes a member's client URLs.
+    // The argument is the entry's payload. A cluster derives a unique ID for its data from the
+    // first such entry (see HistoryIdOfEntry()).
     std::function<void(std::string_view)> before_publish;
     std::function<void()> members_changed;
     std::function<void()> removed;  // Called when this member is removed from the cluster.
@@ -116,8 +117,8 @@ class Applier : public Task {
   void HandleEntry(ApplyItem&& item);
   void StartOfTerm(Term term);
   // Applies a normal, non-empty Raft entry. Returns true if the entry disarmed a CORRUPT alarm. The
-  // caller must then call StateHash::Forget(), so that the old mismatch does not raise the alarm
-  // again.
+  // caller must then discard the past state checksums with StateHash::Forget(). Otherwise the
+  // members would find the old mismatch again and raise a new alarm.
   bool ApplyRequest(ApplyItem& item);
   void AfterMigrationStep(const ApplyEffects& effects, Term term, MonoTime now);
   void WarnOfSlowApply(const DecodedEntry& entry, Index index, std::chrono::nanoseconds took);

@@ -62,14 +62,15 @@ bool Applier::FinishConf() {
   hash_.Add(last_, batch_, changes_before);
   if (wait.item.waiter) {
     Reply reply;
-    // Choose the error for the reply. Raft rejects a member removal only if no voter would be left,
-    // so a rejected removal is reported as kLastVoter.
+    // Choose the error for the reply. `state` holds an error if Raft rejected the change. Raft
+    // rejects a member removal only if no voter would be left, so that case is reported as
+    // kLastVoter.
     const bool removes = wait.has_change && wait.change.type == membership::ChangeType::kRemoveNode;
     reply.error = state.ok() ? wait.refusal : removes ? Error::kLastVoter : Error::kInternal;
     if (wait.item.waiter->kind != 0) {
-      // The waiting request has the same ID as this configuration change, but is a different type
-      // of request. So another member must have generated the same ID. The outcome of the waiting
-      // request is still unknown, so report a timeout.
+      // Committed entries are matched to waiting requests by request ID. This request is not a
+      // configuration change (kind 0), so another member generated the same ID by coincidence. The
+      // request may still commit later, so report a timeout, which means "outcome unknown".
       reply.error = Error::kTimeout;
     }
     reply.raft_term = last_.term.value();

@@ -17,16 +17,17 @@ namespace mainstay::server {
 bool Applier::Park() {
   bool any = !p_.shared.repair.apply_stopped();
   if (any) {
-    // Check that no batch is open: every applied entry must already be visible to readers.
+    // Check that no applied entry is still waiting in the write batch. The applied index that other
+    // threads see must already equal the index of the last applied entry.
     MS_CHECK_EQ(last_.index.value(), p_.shared.applied_index.load());
     p_.shared.repair.Advance(RepairEvent::kApplyStopped);
     p_.shared.timer.Wake();
-    // End all watch streams, so that the clients reconnect to another member. Copying a new store
-    // from a peer can take minutes.
+    // End all watch streams, so that the clients reconnect to another member. This member will
+    // deliver no events until it has copied a new store from a peer, which can take minutes.
     //
-    // If this store has diverged, the watchers may have received wrong events. In that case, first
-    // cancel the watches with a "compacted" error. That error makes clients reread the current
-    // state instead of resuming.
+    // If this store has diverged from the other members, the watchers may have received wrong
+    // events. In that case, first cancel the watches with a "compacted" error. That error makes
+    // clients reread the current state instead of resuming.
     if (p_.shared.repair.store_diverged()) {
       p_.hub.CancelAllAsCompacted(p_.state.store.revision());
     }
@@ -92,14 +93,13 @@ void Applier::Install(PreparedStore& prepared) {
   {
     MutexLock lock(pin_mu_);
     // Replace the users and roles before the data, so that old permissions never grant access to
-    // new data. Also drop all simple auth tokens. This member never applies the entries that the
-    // snapshot covers, and those entries may have invalidated some tokens.
+    // new data. Also drop all simple auth tokens. The snapshot skips over Raft entries, and a
+    // skipped entry may have invalidated a token, for example by changing a password.
     p_.state.users.Adopt(std::move(prepared.users));
     p_.state.logins.Clear();
     // Switch to the new store. The callback passes the new revision to the watch subsystem
     // (`p_.hub`) before readers can see that revision. Otherwise a client could read at the new
-    // revision, and then create a watch that starts at an older one. Existing watchers read the
-    // events that they missed from the new store.
+    // revision, then start a watch from "now", and receive events that are older than its read.
     std::unique_ptr<mvcc::Store> old = p_.state.store.Exchange(
         std::move(prepared.store), [this](int64_t revision) { p_.hub.Reset(revision); });
     backend_ = std::move(prepared.backend);
@@ -112,9 +112,10 @@ void Applier::Install(PreparedStore& prepared) {
     term_starts_ = {{meta.index.value(), meta.term}};
     conf_history_ = {{meta.index.value(), pinned_conf_}};
   }
-  // If the old store had diverged from the other members, watchers may have received wrong events.
-  // Cancel all watches with a "compacted" error, which makes clients reread their data. A new store
-  // with a lower revision than the old store is also proof of divergence.
+  // Cancel all watches if the old store had diverged from the other members, because the watchers
+  // may have received wrong events. The "compacted" error makes clients reread their data. A drop
+  // in the revision also proves divergence, since a later snapshot of the same data cannot have a
+  // lower revision.
   if (p_.shared.repair.store_diverged() || p_.state.store.revision() < old_revision) {
     p_.hub.CancelAllAsCompacted(p_.state.store.revision());
   }

@@ -64,9 +64,9 @@ class ApplyMetrics {
     }
     slots[2 * kind_slot + (success ? 1 : 0)]->Observe(seconds);
   }
-  // Registers the histograms for one request type. The constructor does this for the common types
-  // (RequestScope::kKeys and kCluster). The many other types, such as auth requests, are registered
-  // on first use.
+  // Registers the latency histograms for one request type. The constructor does this for the common
+  // types, such as key and lease requests. The many other types, such as auth requests, are
+  // registered on first use.
   void AddKind(size_t kind_slot);
 
   MetricRegistry& registry_;

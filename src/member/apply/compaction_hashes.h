@@ -23,9 +23,9 @@ class CompactionHashes {
  public:
   static constexpr size_t kKept = 10;
 
-  // Stores the hash of a compaction. Pass the value that generation() returned when the compaction
-  // started. If Clear() has been called since, the hash is discarded, because it belongs to a store
-  // that has been replaced.
+  // Stores the HashKV result for one compaction. `generation` is the value that generation()
+  // returned when the compaction started. If Clear() has been called since, the hash is discarded,
+  // because it was computed from a store that has now been replaced.
   void Store(const mvcc::ReadView::KvHash& hash, uint64_t generation) {
     MutexLock lock(mu_);
     if (generation != generation_) {
@@ -58,7 +58,8 @@ class CompactionHashes {
     }
     return out;
   }
-  // Returns the hash of the compaction at `revision`, or nullopt if it is not stored.
+  // Returns the HashKV result that was saved for the compaction at `revision`, or nullopt if there
+  // is none.
   std::optional<mvcc::ReadView::KvHash> Find(int64_t revision) const {
     MutexLock lock(mu_);
     const auto it = hashes_.find(revision);

@@ -20,8 +20,9 @@ namespace {
 using migrationpb::StepRequest;
 using MigrationState = migrationpb::State;
 
-// Upper bounds for imported revisions, versions and sub-revisions. They leave headroom, so that
-// later increments cannot overflow.
+// Upper bounds for numbers that a migration copies from the source cluster. The first applies to
+// revisions and key versions, and the second to sub-revisions. They leave headroom, so that later
+// increments cannot overflow.
 constexpr int64_t kImportedNumberMax = int64_t{1} << 62;
 constexpr int64_t kImportedSubMax = INT32_MAX;
 
@@ -36,9 +37,9 @@ bool IsWellFormed(const migrationpb::Change& change) {
       change.sub() > kImportedSubMax) {
     return false;
   }
-  // Two kinds of change have no value: a deletion, and the placeholder with an empty key that
-  // `snapshot restore --bump-revision` writes. Both may set only the key field. To check that,
-  // compare the encoded size with the size of a record that has only the key.
+  // Two kinds of change may set only the key field. One is a deletion. The other is the empty
+  // key-value that `snapshot restore --bump-revision` writes to raise the revision. If any other
+  // field is set, the encoded size exceeds that of a key-value with only the key.
   if (change.deleted() || kv.key.empty()) {
     return mvcc::EncodedSize(kv) == mvcc::EncodedSize(mvcc::Record{.key = kv.key});
   }
@@ -86,8 +87,8 @@ class MigrationStep {
     if (step_.action() != StepRequest::UNSEAL && sealed != (step_.action() == StepRequest::OPEN)) {
       return sealed ? "the copy is sealed" : "the copy is not sealed";
     }
-    // Each run of `mainstayctl migrate` is a session with its own secret key. Check that the step
-    // carries the current session's key. Three actions need no key:
+    // Check that the step carries the secret key of the current session (one run of `mainstayctl
+    // migrate`). This keeps other clients from changing the copied data. Three actions need no key:
     //   - BEGIN and UNSEAL start a new session with a new key.
     //   - OPEN only makes the cluster writable, and may come from a later run of the command.
     const bool needs_key = step_.action() != StepRequest::BEGIN &&
@@ -142,9 +143,10 @@ class MigrationStep {
     state_.set_session_key_hash(SessionKeyHash());
     state_.set_source_cluster_id(step_.source_cluster_id());
     state_.set_phase(std::min(state_.phase(), MigrationState::FOLLOWING));
-    // Drop the leases that earlier runs of `mainstayctl migrate` imported. The order must be the
-    // same on all members. Leases() sorts by expiry time and then by ID. No lease has an expiry
-    // time during a migration, so the order is by ID.
+    // Drop the leases that earlier runs of `mainstayctl migrate` imported. All members must drop
+    // them in the same order, because members compare checksums of their writes. Leases() sorts by
+    // expiry time and then by ID. No lease has an expiry time during a migration, so the order is
+    // the same everywhere.
     for (const LeaseId id : s_.lessor.Leases()) {
       DropLease(id);
     }
@@ -206,8 +208,8 @@ class MigrationStep {
     return {};
   }
 
-  // Removes a lease without deleting its keys. If the source cluster has deleted those keys, the
-  // migration copies the deletions separately.
+  // Removes a lease that was copied from the source cluster, but keeps the lease's keys. If the
+  // source cluster has deleted those keys, the migration copies the deletions separately.
   void DropLease(LeaseId id) {
     if (s_.lessor.Exists(id)) {
       MS_CHECK(s_.lessor.Revoke(id, context_.batch).ok());

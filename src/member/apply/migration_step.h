@@ -6,9 +6,9 @@
 //                accepts AWAIT. Steps that import data are rejected before AWAIT.
 //             I2 A step is validated completely before it is applied, so a rejected step has no
 //                effect.
-//             I3 Once a session has begun, steps of earlier sessions are rejected. This lets the
-//                command abort safely: it begins a new session and then makes the source writable
-//                again. A delayed OPEN from the old session cannot make both clusters writable.
+//             I3 Once a session has begun, steps of earlier sessions are rejected. To abort, the
+//                command begins a new session, and then lifts its block on writes to the source.
+//                A delayed OPEN from the old session then fails, so only one cluster is writable.
 //             I4 Only the client that began a session can change data in that session.
 // Threads     ApplyMigrationStep() runs on the apply thread.
 // Sources     proto/migrationpb/migration.proto and docs/migration/live.md.
@@ -26,7 +26,9 @@ namespace mainstay::server {
 
 struct MigrationOutcome {
   MigrateResult result;
-  std::string cluster_version = {};  // If not empty, the caller must set this cluster version.
+  // The source cluster's version if this request completed the migration, and otherwise empty. The
+  // caller must adopt it as this cluster's version.
+  std::string cluster_version = {};
 };
 
 // Applies one request from `mainstayctl migrate`. Returns the new migration state, or the reason

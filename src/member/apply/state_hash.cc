@@ -10,13 +10,13 @@
 namespace mainstay::server {
 namespace {
 
-// The first byte of each RocksDB key that stores one revision of a user key (see
-// store/mvcc/entries.h). The RocksDB value does not hold the user's value, only a checksum of the
-// key-value. So hashing the RocksDB value is enough to detect a different key-value.
+// The first byte of each RocksDB key that describes one revision of a user key (see
+// store/mvcc/entries.h). The user's value is stored outside RocksDB, but the RocksDB value includes
+// a checksum of it. So hashing the RocksDB value is enough to detect a different user value.
 constexpr char kRevisionSpace = 'r';
-// The number of leading bytes that are hashed from the backend entry of a revision. These bytes
-// hold the key-value's checksum and length. The rest of the entry is the user key, which the
-// checksum already covers.
+// For a RocksDB entry that describes one revision of a user key, only this many leading bytes of
+// the value are hashed. They hold the checksum and length of the user's key-value. The user key
+// follows them, and is skipped because that checksum already covers it.
 constexpr size_t kRevisionEntryHeaderBytes = 8;
 
 uint64_t Mix(uint64_t hash, uint64_t word) {
@@ -265,10 +265,11 @@ HashVerdict CompareStateHashes(std::span<const HashReport> reports, size_t quoru
   }
   out.kind = HashVerdict::Kind::kUndecided;
   std::set<MemberId> wrong;
-  // Each row of `table` holds the members' checksums at one Raft index. For every pair of rows,
-  // compare how much the members' checksums grew between the two indexes. Start with the earliest
-  // and closest pair, to locate the divergence precisely. Continue after the first difference,
-  // because other members may have diverged later.
+  // Find the members that diverged, and the Raft indexes between which they did. A checksum is a
+  // sum over the applied entries, so it grows by the same amount on members that made the same
+  // changes. Compare that growth for every pair of Raft indexes (rows of `table`), earliest and
+  // closest pair first. Continue after the first difference, because other members may have
+  // diverged later.
   for (size_t to = 1; to < table.size(); ++to) {
     for (size_t after = to; after-- > 0;) {
       const auto groups = table.Growth(after, to);

@@ -1,13 +1,13 @@
 // StateHash is a running checksum of all changes made by applied Raft entries. By comparing it,
 // members detect within about a second that their states have diverged, and which member is wrong.
 //
-// Each Raft entry has a digest of its index, its term and the backend entries that it wrote. The
-// digests are added to a 64-bit sum. A sample is the value of that sum at one Raft index. All
-// members take samples at the same indexes: the most recent multiples of 1, 64, 4096 and so on.
+// Each applied Raft entry is hashed: its index, its term and its writes to RocksDB. These hashes
+// are added up in a 64-bit sum. A sample is the value of that sum at one Raft index. All members
+// take samples at the same indexes: the most recent multiples of 1, 64, 4096 and so on.
 //
-// Members compare how much their sums grew between two samples, and never the sums themselves. A
-// store that came from a snapshot, from etcd or from an older version starts with an arbitrary sum,
-// and can be compared from its first common sample onward.
+// Members compare how much their sums grew between two samples, and never the sums themselves. The
+// reason is that a sum need not cover the whole Raft log. It starts from scratch in a store that
+// came from a snapshot, from etcd or from an older version.
 //
 // Invariants  I1 If members apply the same entries to the same state, their sums grow by the same
 //                amount. Batch boundaries, restarts and installed snapshots do not affect this.
@@ -48,8 +48,9 @@ using HashSamples = std::vector<HashSample>;  // Sorted by ascending index.
 
 class StateHash {
  public:
-  // The version of the hash. Increment it after changing how the hash is computed, or which backend
-  // entries a request writes. Members with different hash versions are not compared.
+  // The version of the hash. Members with different hash versions are not compared. Increment it
+  // after changing how the hash is computed, or what a request writes to RocksDB. Otherwise old and
+  // new members would appear to have diverged.
   static constexpr uint64_t kVersion = 1;
 
   StateHash() : StateHash(backend::AppliedPosition{}) {}
@@ -61,9 +62,9 @@ class StateHash {
   // Adds one applied Raft entry to the hash. `id` is the entry's index and term. The entry's writes
   // are the changes in `batch` from position `from` to the end.
   void Add(raft::EntryId id, const backend::WriteBatch& batch, size_t from);
-  // Discards all samples (checksums at past Raft indexes) except the one for the last applied
-  // entry. Earlier differences between members are then no longer detected. All members must call
-  // this method at the same entry.
+  // Discards the checksums of all past Raft indexes, except that of the last applied entry. The
+  // applier calls this method when a CORRUPT alarm is disarmed, so that the old mismatch between
+  // members is not detected again. All members must call it at the same entry.
   void Forget();
 
   // Returns the part of this object's state that must survive a restart. The backend stores it
@@ -76,17 +77,18 @@ class StateHash {
   static constexpr size_t kLevels = 6;
   static constexpr int kLevelBits = 6;
   static constexpr size_t kSlots = 8;
-  // Past checksums are kept in levels: level L holds checksums at Raft indexes that are multiples
-  // of 64^L. This constant is the lowest level that is saved across a restart. metadata() saves the
-  // newest checksum of levels 2, 3 and 4.
+  // The first of the ring buffers in `sums_` whose newest checksum is saved across a restart.
+  // metadata() saves one checksum each from buffers 2, 3 and 4. Buffer L holds the checksums at
+  // Raft indexes that are multiples of 64^L.
   static constexpr size_t kKeptFrom = 2;
 
-  // Saves the current checksum (`sum_`) in `sums_`, as the checksum at Raft index `last_`. It is
-  // saved in each ring buffer sums_[L] for which `last_` is a multiple of 64^L.
+  // Saves the current checksum (`sum_`) as the checksum at Raft index `last_`, for later comparison
+  // with other members. It goes into each ring buffer sums_[L] for which `last_` is a multiple of
+  // 64^L.
   void RecordSample();
-  // Ring buffers of the checksums at recent Raft indexes. Buffer L covers the indexes that are
-  // multiples of 64^L: the checksum at index n * 64^L is in sums_[L][n % kSlots]. The value 0 marks
-  // an empty slot, so a checksum that happens to be 0 is never compared.
+  // Ring buffers of the checksums at past Raft indexes. Buffer L covers the indexes that are
+  // multiples of 64^L, so that even members far apart in the log have indexes in common. The
+  // checksum at index n * 64^L is in sums_[L][n % kSlots]. The value 0 marks an empty slot.
   std::array<std::array<uint64_t, kSlots>, kLevels> sums_{};
   Index last_;
   uint64_t sum_ = 1;
@@ -129,9 +131,9 @@ struct HashVerdict {
 // Compares the members' state hashes in `reports`, and determines which members have diverged.
 // `quorum` is the number of voters that form a majority.
 HashVerdict CompareStateHashes(std::span<const HashReport> reports, size_t quorum);
-// Checks this member's compaction hashes (`own`) against those of its peers (`others`). Returns the
-// revision of a compaction at which this member is outvoted, or nullopt if there is none. The
-// member is outvoted if at least `quorum` voters agree on a different hash.
+// Compares this member's HashKV results at recent compactions (`own`) with those of its peers
+// (`others`). Returns the revision of a compaction at which this member is outvoted, or nullopt if
+// there is none. The member is outvoted if at least `quorum` voters agree on a different hash.
 std::optional<int64_t> OutvotedAtCompaction(const HashSummary& own,
                                             std::span<const HashReport> others,
                                             size_t quorum);

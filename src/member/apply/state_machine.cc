@@ -278,8 +278,8 @@ class Execution : private mvcc::LeaseLookup {
     return {.body = std::move(result)};
   }
 
-  // Sets the cluster version, and sets the storage version to the same value. Both change in one
-  // Raft entry, so all members always agree on both.
+  // Sets the cluster version, and sets etcd's storage version (the version of the database schema)
+  // to the same value. Both change in one Raft entry, so all members always agree on both.
   Reply SetClusterVersion(const membershippb::ClusterVersionSetRequest& request) {
     const std::string before = s_.cluster.view()->cluster_version;
     const std::string next = ParseServerVersion(request.ver()).value_or(Version{}).Short();
@@ -328,8 +328,8 @@ class Execution : private mvcc::LeaseLookup {
     effects_.migration_step = outcome.result.refusal.empty();
     effects_.cluster_changed = was_migrating != s_.cluster.migrating();
     // When `mainstayctl migrate` finishes copying an etcd cluster into this one, adopt that etcd
-    // cluster's version. The operator can then still go back, by replacing the members one at a
-    // time with the old etcd version.
+    // cluster's version. etcd refuses to join a cluster whose version is newer than its own. So
+    // keeping the old version lets the operator return to etcd, by replacing one member at a time.
     if (!outcome.cluster_version.empty()) {
       membershippb::ClusterVersionSetRequest version;
       version.set_ver(outcome.cluster_version);

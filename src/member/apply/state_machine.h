@@ -30,10 +30,13 @@ struct ApplyEffects {
   bool over_quota = false;
   bool cluster_changed = false;
   bool migration_step = false;
-  // True if the request disarmed a CORRUPT alarm. The applier then discards the past checksums in
-  // StateHash. Otherwise the mismatch that raised the alarm would be detected again.
+  // True if the request disarmed a CORRUPT alarm. The applier then discards the past checksums
+  // (StateHash) that members compare to detect corruption. Otherwise the mismatch that raised the
+  // alarm would be detected again.
   bool corruption_cleared = false;
-  bool awaits_removal = false;  // The reply must wait until the compacted revisions are removed.
+  // True for a Compact request with `physical` set, whose reply must wait until the compacted
+  // revisions are removed.
+  bool awaits_removal = false;
   std::optional<CompactionBegun> compaction;
 };
 
