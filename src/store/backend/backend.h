@@ -58,9 +58,10 @@ inline constexpr size_t kRecordHeaderBytes = 8;
 struct RecordRef {
   uint64_t address = 0;
   uint32_t bytes = 0;  // Size of the record, without its header.
-  // The CRC-32C that the reader expects the record to have. Only the bits in `crc_mask` are
-  // compared, and a mismatch fails the read. This detects a value log file from another copy of the
-  // data directory. Such a file can hold a different but intact record at the same address.
+  // The CRC-32C that the reader expects the record to have. A mismatch fails the read. This detects
+  // a value log file from another copy of the data directory, which can hold a different but intact
+  // record at the same address. Only the bits in `crc_mask` are compared, because some readers keep
+  // only part of the checksum.
   uint32_t crc = 0;
   uint32_t crc_mask = 0;
   // Returns the address of the record that follows this one.
@@ -102,14 +103,15 @@ class WriteBatch {
   // Marks the batch as invalid, so that Backend::Write() rejects it with the error `why`. Call this
   // if a read failed while the batch was being built. Does nothing if `why` is OK.
   void Invalidate(const Status& why) { status_.Update(why); }
-  // Sets the index and checksum of the last Raft entry that this batch applies. Empty Raft entries
-  // do not count. Backend::Write() stores both values, and Backend::LastEntry() returns them.
+  // Sets the index and checksum of the last non-empty Raft entry that this batch applies.
+  // Backend::Write() stores both values. Startup compares them with the WAL, to check that the
+  // store and the WAL belong together.
   void set_last_entry(EntryChecksum entry) { last_entry_ = entry; }
   // Returns the value from set_last_entry(), or nullopt if it was not called.
   const std::optional<EntryChecksum>& last_entry() const { return last_entry_; }
   // Empties the batch, and resets status() and last_entry().
   void Clear();
-  // Returns the number of puts and deletes of entries. Value log records are not counted.
+  // Returns the number of Put() and Delete() calls in the batch. Value log records are not counted.
   size_t count() const { return changes_.size(); }
   // Returns the total size of the batch's keys, values and value log records.
   size_t bytes() const { return entry_bytes() + record_bytes_; }
@@ -202,8 +204,8 @@ class Iterator {
 // Arguments of Backend::CollectGarbage().
 struct GarbageCollectionJob {
   // The key range [lower, upper) of the backend entries that point into the value log. Each entry
-  // in the range points to exactly one record. Scanning the entries in key order must yield
-  // ascending record addresses.
+  // in the range points to exactly one record, and any other record is garbage. In key order, the
+  // entries must point to ascending addresses.
   std::string_view lower, upper;
   // Extracts the record reference from an entry's value. Returns nullopt if the value is malformed.
   std::optional<RecordRef> (*decode)(std::string_view value) = nullptr;
@@ -221,9 +223,10 @@ struct CheckJob {
   std::string_view lower, upper;
   // Extracts the record reference from an entry's value. Returns nullopt if the value is malformed.
   std::optional<RecordRef> (*decode)(std::string_view value) = nullptr;
-  // Returns true while an MVCC compaction has been requested but has not finished. Meanwhile, a
-  // corrupt record does not mark the store as damaged, because the compaction may still delete the
-  // record. The callback must be thread-safe and stay valid until the backend is destroyed.
+  // Returns true while an MVCC compaction has been requested but has not finished. During that
+  // time, the check does not declare the store damaged because of a corrupt record. The record may
+  // belong to an old version that the compaction is about to delete. The callback must be
+  // thread-safe and stay valid until the backend is destroyed.
   std::function<bool()> compaction_pending;
   // If true, CheckFiles() finishes the whole check before it returns, even for a large store.
   bool synchronous = false;
@@ -241,7 +244,8 @@ class Backend {
   // Returns the position that was passed to the last Write(). Before the first Write(), returns the
   // position that was read from disk. A new store is at index 0 and term 0.
   virtual AppliedPosition applied() const = 0;
-  // Returns the applied index up to which the store is durable.
+  // Returns the Raft index of the last batch that is durable on disk. After a crash, the member has
+  // to apply the later Raft entries again.
   virtual Index flushed_applied_index() const = 0;
   // Starts a flush without waiting for it. flushed_applied_index() advances when the flush is done.
   virtual void RequestFlush() = 0;
@@ -260,14 +264,14 @@ class Backend {
 
   // Returns the random ID that the store received at its creation, or 0 for an in-memory store.
   virtual uint64_t id() const { return 0; }
-  // Verifies the checksums of RocksDB's table files and of all live value log records. Returns
-  // DataLoss for a mismatch, or the error of a failed read. For a large store, the call returns OK
-  // at once and the check runs in the background. failure() and read_error() then report any
-  // problem.
+  // Verifies the checksums of RocksDB's table files and of all value log records that are still in
+  // use. Returns DataLoss for a mismatch, or the error of a failed read. For a large store, the
+  // check would delay startup. The call then returns OK at once, and checks in the background.
+  // failure() and read_error() report any problem that it finds.
   virtual Status CheckFiles(const CheckJob& /*job*/) { return absl::OkStatus(); }
-  // Returns the index and checksum of the last non-empty Raft entry that was applied, as set by
-  // WriteBatch::set_last_entry(). Returns nullopt if no batch has stored them, and DataLoss if the
-  // stored value is malformed.
+  // Returns the index and checksum of the last non-empty Raft entry that was applied. Startup
+  // compares them with the WAL, to check that the store and the WAL belong together. Returns
+  // nullopt if no batch has stored them, and DataLoss if the stored value is malformed.
   virtual StatusOr<std::optional<EntryChecksum>> LastEntry() const { return std::nullopt; }
   // Writes a backend entry that belongs to this member only and is not part of the replicated
   // state. The entry is durable after the next flush. Thread-safe. Returns an error if the write
@@ -277,8 +281,8 @@ class Backend {
     return FailedPrecondition("store: an in-memory store cannot hold local entries");
   }
 
-  // Returns a point-in-time snapshot of the entries. The snapshot also keeps their value log
-  // records readable, even after garbage collection.
+  // Returns a point-in-time view of the backend's keys and values. The value log records that they
+  // point to also stay readable through the view, even after garbage collection.
   virtual std::shared_ptr<const Snapshot> NewSnapshot() const = 0;
   // Reads the entry `key` into `*value`, and returns false if it does not exist. Reads from
   // `snapshot`, or the latest state if `snapshot` is null. Returns DataLoss for a checksum
@@ -313,10 +317,10 @@ class Backend {
   virtual uint64_t FilesBytes() const = 0;
   // Returns the part of FilesBytes() that belongs to the value log.
   virtual uint64_t ValueLogBytes() const { return 0; }
-  // Frees the disk space of records that no entry refers to. This can take long, so call it on a
-  // background thread. Fails if job.control cancels the work, if the disk fails, or with DataLoss
-  // if the store is corrupt. After an error the store is still usable, unless failure() says
-  // otherwise.
+  // Frees the disk space of the value log records that no backend entry points to any more. This
+  // can take long, so call it on a background thread. Fails if job.control cancels the work, if the
+  // disk fails, or with DataLoss if the store is corrupt. After an error the store is still usable,
+  // unless failure() says otherwise.
   virtual Status CollectGarbage(const GarbageCollectionJob& job) = 0;
 };
 
@@ -333,8 +337,9 @@ struct RocksOptions {
   // The size of RocksDB's memtable. A flush starts when the memtable is full. A flush also starts
   // when all unflushed data, including value log records, reaches twice this size.
   size_t memtable_bytes = 8 << 20;
-  // A new value log segment is started when the current one reaches this size. In a large store the
-  // limit is higher: a sixteenth of the value log, up to 1 GiB.
+  // A new value log file (segment) is started when the current one reaches this size. To keep the
+  // number of files low, a large store uses a higher limit: a sixteenth of the value log, up to 1
+  // GiB.
   uint64_t segment_bytes_min = 64 << 20;
   // If the store is larger than this, CheckFiles() returns at once and verifies the files in the
   // background.

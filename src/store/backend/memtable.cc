@@ -188,7 +188,8 @@ class Partition {
     return out;
   }
 
-  // Only the writer thread modifies the next three fields.
+  // The list of entries in insertion order, its last block and its number of entries. Only the
+  // writer thread modifies these three fields, so they need no lock.
   std::vector<std::unique_ptr<Block>> blocks_;
   Block* last_;
   std::atomic<size_t> count_ = 0;
@@ -224,9 +225,9 @@ void FreeLater(void* memory) {
 // snapshot.
 class TableIterator final : public rocksdb::MemTableRep::Iterator {
  public:
-  // Set `deleted` to true if the caller will destroy the iterator with `delete`. Set it to false if
-  // the caller will only run the destructor. In that case, the destructor frees the iterator's
-  // memory.
+  // `deleted` tells how the iterator will be destroyed. Pass true if the caller will use `delete`.
+  // Pass false if the caller will only run the destructor, as RocksDB does for iterators that it
+  // believes to be in its arena. The destructor then frees the iterator's memory.
   TableIterator(Table& table, bool deleted) : table_(table), deleted_(deleted) {}
   TableIterator(const TableIterator&) = delete;
   TableIterator& operator=(const TableIterator&) = delete;

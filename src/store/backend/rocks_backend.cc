@@ -40,8 +40,8 @@
 namespace mainstay::backend {
 namespace {
 
-// The key under which Backend::LastEntry() is stored. The value is the Raft index followed by the
-// checksum, 8 bytes each.
+// The RocksDB key that identifies the last applied Raft entry (see Backend::LastEntry()). The value
+// is the entry's index followed by a checksum of its data, 8 bytes each.
 constexpr std::string_view kLastEntryKey = "e";
 constexpr size_t kLastEntryBytes = 16;
 
@@ -210,9 +210,9 @@ class Rocks : public Backend, public rocksdb::EventListener {
     // buffer for each file that it reads or writes.
     o.compaction_readahead_size = 256 << 10;
     o.writable_file_max_buffer_size = 256 << 10;
-    // Keep table files small, so that RocksDB's compactions rewrite little data. Most new keys sort
-    // after all existing keys of the same kind, as revisions do. A compaction therefore has to
-    // rewrite only the last table file of each kind of key.
+    // Keep table files small, so that RocksDB's compactions rewrite little data. Our keys have a
+    // few different prefixes, and most new keys sort last within their prefix, as revisions do. So
+    // a compaction has to rewrite only the last table file of each prefix.
     o.target_file_size_base = 8 << 20;
     o.level_compaction_dynamic_level_bytes = true;
     o.level0_file_num_compaction_trigger = 24;
@@ -318,10 +318,10 @@ class Rocks : public Backend, public rocksdb::EventListener {
     MS_CHECK_GE(position.index, applied_.index);
     applied_ = position;
     unflushed_ += batch.bytes();
-    // Remember which RocksDB sequence number goes with this Raft index, because RocksDB reports
-    // finished flushes by sequence number. A concurrent PutLocalEntry() can make the sequence
-    // number too high. That is harmless, and only makes this batch count as flushed later than
-    // necessary.
+    // Remember which RocksDB sequence number goes with this Raft index. RocksDB reports finished
+    // flushes by sequence number, but flushed_applied_index() has to return a Raft index. A
+    // concurrent PutLocalEntry() can make the sequence number too high. That is harmless: this
+    // batch then merely counts as flushed later than necessary.
     unflushed_batches_.push_back({db_->GetLatestSequenceNumber(), position.index, unflushed_});
     if (pending >= kPendingWakeBytes && !std::exchange(write_out_requested_, true)) {
       work_.notify_one();
@@ -549,8 +549,9 @@ class Rocks : public Backend, public rocksdb::EventListener {
     return synced;
   }
   // The main loop of the background thread that writes buffered records to the value log files. The
-  // loop also requests a flush when too much data is unflushed. RocksDB's own flush trigger is not
-  // enough, because it does not count the value log records.
+  // loop also requests a flush when too much data is unflushed, which limits how much of the Raft
+  // log must be replayed after a crash. RocksDB's own flush trigger is not enough, because it does
+  // not count the value log records.
   void WriteRecords() {
     NameThisThread("records");
     for (Index flush_requested;;) {
@@ -569,8 +570,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
       }
       if (const Status written = value_log_->WriteOut(); !written.ok()) {
         MS_LOG(kError, "failed to write to the value log").Error(Message(written));
-        // Tell Write() about the failure. On seeing this flag, Write() calls WriteOut() itself, and
-        // so returns the same error.
+        // Make the next Write() fail too, so that the apply thread learns of the error. On seeing
+        // this flag, Write() calls WriteOut(), which keeps returning its first error.
         records_failed_ = true;
         return faults_.Record(written);
       }

@@ -53,8 +53,8 @@ struct StoredPosition {
 };
 
 // Byte offsets in an encoded StoredPosition. The encoding is a sequence of big-endian 64-bit
-// values: the Raft index, the term, the AppliedMetadata, records_end and store_id. The obsolete
-// data formats 1 and 2 ended the sequence after the term or after the metadata.
+// values: the Raft index, the term, the AppliedMetadata, records_end and store_id. Early
+// development builds wrote a shorter sequence, which ended after the term or after the metadata.
 inline constexpr size_t kMetadataOffset = 16;
 inline constexpr size_t kRecordsEndOffset =
     kMetadataOffset + 8 * std::tuple_size_v<AppliedMetadata>;

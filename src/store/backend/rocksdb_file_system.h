@@ -1,10 +1,10 @@
 // The file system that RocksDB uses to access the disk. It differs from RocksDB's default in four
 // ways:
 //
-// - The value log is synced before a table file is created.
+// - The value log is synced before a table file is created, because tables point to its records.
 // - Opens and reads that fail with a transient error are retried (base/env/disk_errors.h).
 // - MANIFEST and other sequentially read files are read twice, to detect a bad read.
-// - The disk space of deleted files is freed gradually.
+// - The disk space of deleted files is freed gradually. Freeing it at once can stall WAL syncs.
 #pragma once
 
 #include <functional>
@@ -18,9 +18,10 @@ class FileSystem;
 
 namespace mainstay::backend {
 
-// Returns the file system for RocksDB to use. Before it creates a table file, the file system calls
-// `sync_values`, which must make the value log durable. The call runs on one of RocksDB's threads.
-// If `sync_values` fails, the flush or compaction that needed the file fails too.
+// Returns the file system for RocksDB to use. RocksDB's table files point to records in the value
+// log, so those records must become durable first. The file system therefore calls `sync_values`
+// before it creates a table file. The call runs on one of RocksDB's threads. If it fails, the flush
+// or compaction that needed the file fails too.
 std::shared_ptr<rocksdb::FileSystem> NewRocksDbFileSystem(std::function<Status()> sync_values);
 
 }  // namespace mainstay::backend

@@ -12,10 +12,11 @@ constexpr int kScrubNice = 10;
 constexpr uint64_t kScrubBytesPerSecond = 64 << 20;
 constexpr std::chrono::milliseconds kPauseAfterFailure{500};
 // The store is declared damaged once a check has found a checksum mismatch this many times in a
-// row.
+// row. One mismatch is not enough, because a disk can return wrong bytes for a moment.
 constexpr int kMismatchesForDamage = 4;
-// When CheckAgain() retries a failed read of many records, it rereads only about this many bytes,
-// starting at the first record. That is more than one read system call normally covers.
+// A failed read may have covered many records. CheckAgain() rereads only about this many bytes,
+// starting at the first record that was not read. That is normally enough to include the system
+// call that failed.
 constexpr uint64_t kFailedReadBytesMax = 512 << 10;
 
 }  // namespace

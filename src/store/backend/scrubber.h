@@ -53,13 +53,14 @@ class Scrubber {
   Scrubber& operator=(const Scrubber&) = delete;
   ~Scrubber() { Stop(); }
 
-  // Tells the scrubber how to find the live records. Before this call, CheckAll() checks only
-  // RocksDB's table files.
+  // Tells the scrubber which backend entries point into the value log, and how to decode them.
+  // Until this call, CheckAll() cannot check the value log, and checks only RocksDB's table files.
   void SetJob(CheckJob job);
   // Requests a check of the table files. Also starts a scan of the records before `end_address`,
   // unless a scan is already running.
   void CheckAll(uint64_t end_address);
-  // Asks the scrubber to retry a failed read of the records `refs`. The retry runs before the
+  // Asks the scrubber to reread the value log records `refs` after a read of them has failed. The
+  // result shows whether the disk error persists (see read_error()). The retry runs before the
   // scrubber's other work. Does nothing if an earlier retry is still pending.
   void CheckAgain(std::span<const RecordRef> refs);
   // Returns the I/O error with which the scrubber's last read failed, or OK if that read succeeded.

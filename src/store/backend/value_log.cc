@@ -142,8 +142,8 @@ Status CountLiveBytes(const GarbageCollectionJob& job,
   return entries.status();
 }
 
-// Appends the address ranges of a segment's live records to `out`. Adjacent records of the segment
-// are merged into one extent.
+// Appends to `out` the address ranges of the segment's live records, which are the records that a
+// backend entry still points to. Adjacent records are merged into one range.
 Status AddLiveExtents(const GarbageCollectionJob& job,
                       Iterator& entries,
                       const SegmentUsage& segment,
@@ -173,9 +173,9 @@ bool NeedsRewrite(const GarbageCollectionJob& job, const SegmentUsage& segment) 
   return segment.live_bytes < (job.everything ? segment.bytes : segment.bytes - segment.bytes / 4);
 }
 
-// Returns the next group of segments that garbage collection may merge into one file, as a
-// non-empty prefix of `segments`. Only small segments and segments with much garbage are merged. A
-// merged group has at most `bytes_max` live bytes.
+// Returns the next group of segments that garbage collection may merge into one file. The group is
+// a non-empty prefix of `segments`. Only small segments and segments with much garbage are merged.
+// A merged group has at most `bytes_max` bytes that are not garbage.
 // REQUIRES: !segments.empty().
 std::span<const SegmentUsage> NextMergeGroup(const GarbageCollectionJob& job,
                                              std::span<const SegmentUsage> segments,
@@ -389,8 +389,9 @@ Status ValueLog::Read(const Segments* pinned,
                       std::span<const RecordRef> refs,
                       RecordVisitor visit) const {
   std::shared_ptr<const Segments> newest;
-  // Collect the requested records that are still buffered in memory (pending_). They are at the end
-  // of `refs`, and the loop below adds them to `unwritten` last to first.
+  // Collect the requested records that are still buffered in memory (pending_). `refs` is sorted by
+  // address and these records are the newest, so they are at its end. The loop below adds them to
+  // `unwritten` in reverse order.
   std::vector<Buffer> unwritten;
   size_t on_disk = refs.size();
   {
@@ -502,9 +503,9 @@ Status ValueLog::CollectGarbage(const GarbageCollectionJob& job,
   std::vector<SegmentUsage> segments = ListCandidates(*Pin(), end);
   MS_RETURN_IF_ERROR(CountLiveBytes(job, entries, segments, control));
 
-  // Step 2: Replace each segment that holds only garbage by an empty one. This frees disk space
-  // while writing almost nothing. Doing it first makes space for the rewrites of step 3 on a nearly
-  // full disk.
+  // Step 2: Replace each segment that holds only garbage by an empty one. (Deleting it would leave
+  // a gap in the addresses, which Open() reports as data loss.) This step writes almost nothing, so
+  // even on a nearly full disk it frees space for the rewrites of step 3.
   for (SegmentUsage& segment : segments) {
     if (segment.live_bytes == 0 && segment.bytes > 0) {
       MS_RETURN_IF_ERROR(Replace(segment.addresses, {}, flushed, control));

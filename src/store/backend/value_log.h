@@ -73,7 +73,8 @@ class ValueLog {
   // `entries` yields the backend entries, and a record is garbage if none of them points to it.
   // REQUIRES: `entries` covers the key range [job.lower, job.upper).
   // REQUIRES: the store is durable up to the Raft index `flushed`, and `entries` still includes
-  // every entry that was deleted after that index.
+  // every backend entry that was deleted after that index. A crash could undo those deletions, so
+  // their records must be kept.
   Status CollectGarbage(const GarbageCollectionJob& job,
                         Iterator& entries,
                         uint64_t end,
@@ -94,7 +95,8 @@ class ValueLog {
 
   const ValueLogDir dir_;
   const uint64_t segment_bytes_min_;
-  // Old segment files that garbage collection replaced, but did not delete before a crash.
+  // Paths of the old segment files that garbage collection replaced, but did not delete before a
+  // crash. Open() finds them, and RemoveCoveredSegments() deletes them.
   std::vector<std::string> covered_paths_;
 
   // Serializes writes and syncs. Unlike mu_, it is held during disk I/O.

@@ -18,8 +18,8 @@ constexpr size_t kWindowBytes = 256 << 10;
 // bytes).
 constexpr size_t kTableEntryBytes = 12;
 // Size of the footer of a segment that garbage collection wrote. The footer holds the number of
-// address ranges (8 bytes), the Raft index at the time of writing (8 bytes), and a checksum (4
-// bytes).
+// address ranges (8 bytes), the Raft index up to which the store was durable at that time (8
+// bytes), and a checksum (4 bytes).
 constexpr size_t kTableEndBytes = 20;
 
 std::string NameOf(Extent named) {
@@ -73,7 +73,9 @@ uint32_t ValueLogSegment::Salt(uint64_t address) const {
 }
 
 Status ValueLogSegment::Damaged(std::string_view how) const {
-  dir_.files.Evict(path_);  // Drop the cached pages, so that a second read goes to the disk.
+  // Drop the file from the page cache, so that a retry reads from the disk. Only the cached copy
+  // may be corrupt.
+  dir_.files.Evict(path_);
   return DataLoss(fmt::format("store: {} {}", path_, how));
 }
 

@@ -57,8 +57,11 @@ class ValueLogSegment {
   // file name (see ParseName()). `dir` must outlive the segment.
   ValueLogSegment(const ValueLogDir& dir, Extent named);
   // Opens the existing file and returns the segment's end address. `applied` is the store's applied
-  // Raft index. Returns DataLoss if garbage collection wrote this segment at a later Raft index,
-  // because it may have dropped records that the store still needs.
+  // Raft index.
+  //
+  // When garbage collection writes a segment, it saves in the file the Raft index up to which the
+  // store was durable. Returns DataLoss if that index is greater than `applied`. The store is then
+  // older than the segment, and may need records that garbage collection has dropped.
   StatusOr<uint64_t> Open(Index applied);
   // Truncates the segment at `address` and syncs it. REQUIRES: !compacted().
   Status CutAt(uint64_t address);
