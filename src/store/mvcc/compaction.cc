@@ -1,7 +1,7 @@
 // Implements MVCC compaction. Compact() advances the compaction revision at once. CompactSome()
-// then deletes the superseded versions in small steps. It scans only the writes between the
-// previous and the new compaction revision. So the cost depends on the number of writes, not on the
-// size of the store.
+// then deletes the superseded versions in small steps. Only a write since the previous compaction
+// can have superseded a version, so CompactSome() scans only those writes. The cost thus depends on
+// the number of writes, and not on the size of the store.
 #include "base/common/check.h"
 #include "base/common/fault_injection.h"
 #include "base/common/log.h"
@@ -17,8 +17,9 @@ constexpr std::string_view kScheduled = "scheduledCompactRev";
 // unit, and deleting one costs kRemovalCost units.
 constexpr size_t kStepCostMax = 400;
 constexpr size_t kRemovalCost = 4;
-// The maximum number of obsolete removal entries that one compaction step deletes. A removal entry
-// is a backend entry that lists the versions that one earlier step deleted (see entries.h).
+// Each compaction step writes a "removal entry" to the backend, which lists the versions that it
+// deleted. Startup needs only those written after the last index checkpoint. Each step also deletes
+// up to this many of the older removal entries.
 constexpr int kRemovalEntriesDeletedMax = 16;
 constexpr std::string_view kFinished = "finishedCompactRev";
 }  // namespace
@@ -67,10 +68,11 @@ void Store::Impl::CompactKey(std::string_view key,
   DropVersions(position, first);
 }
 
-// Adds a removal entry to the batch. A removal entry lists the versions that one compaction step
-// deleted, so that startup can update an older index checkpoint.
+// Adds a "removal entry" to the batch, which lists the versions that this compaction step deleted.
+// The copy of the key index on disk (the index checkpoint) may still contain those versions.
+// Startup reads the list to drop them from the loaded index.
 //
-// Also deletes a few old removal entries that startup no longer needs. The newest one is never
+// Also deletes a few removal entries that the checkpoint already reflects. The newest one is never
 // deleted, because startup derives the next sequence number from it.
 void Store::Impl::AddRemovalEntry(std::string_view removals, backend::WriteBatch& batch) {
   const uint64_t needed =
@@ -83,8 +85,9 @@ void Store::Impl::AddRemovalEntry(std::string_view removals, backend::WriteBatch
 
 // Returns true if no reader still needs the versions that the pending compaction will delete.
 //
-// Also limits how long suspended readers (HeldViews) can delay the compaction. It cancels those
-// readers if the store has grown by more than reader_growth_bytes_max during the wait.
+// A reader that waits for a slow client (a HeldView) could block the compaction until the store is
+// full. So this method cancels such readers once the store has grown by more than
+// reader_growth_bytes_max during the wait.
 bool Store::Impl::ReadersAllowRemoval() {
   HeldViews& held = shared->held_views;
   held.ReleaseStates();
@@ -99,8 +102,9 @@ bool Store::Impl::ReadersAllowRemoval() {
     }
   }
   // Three kinds of objects block the compaction: a ReadView (tracked by `gate`), a HeldView and a
-  // DelayRemoval() token. Check them in this order, because a concurrent reader may release one
-  // kind after acquiring the next. Checks in another order could miss that reader.
+  // DelayRemoval() token. A reader on another thread may trade one kind for a later kind in this
+  // list at any time. So check them in the same order. Otherwise the reader could slip between two
+  // checks.
   const bool allowed = waiting_job->gate.expired() && !held.AnyBelow(waiting_job->to) &&
                        shared->removal_delays.use_count() == 1;
   shared->compaction_wait_bytes.store(allowed ? 0 : growth, std::memory_order_relaxed);
@@ -123,8 +127,9 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
     s.waiting_job.reset();
   }
   if (s.job == nullptr) {
-    // Create one iterator and reuse it for all steps of this compaction. The iterator misses later
-    // writes, which is safe: only this compaction changes the entries in the iterator's range.
+    // Create one iterator and reuse it for all steps of this compaction. The iterator does not see
+    // later writes. That is safe, because new writes have higher revisions, which lie outside the
+    // scanned range.
     s.job = s.backend.NewIterator(nullptr, RevisionEntryLowerBound(s.finished < 0 ? 0 : s.finished),
                                   RevisionEntryLowerBound(s.job_to + 1));
   }

@@ -1,9 +1,10 @@
-// The encoding of the MVCC store's backend entries. The first byte of a key gives its kind:
+// Defines the keys and values ("entries") that the MVCC store writes to the backend. The first byte
+// of a key gives its kind:
 //
 // - 'r' + revision key: a revision entry. There is one for each retained put or delete. It holds
 //   the user key, the key's metadata and the value log address of the encoded key-value.
-// - 'x' + sequence number: a removal entry. It lists the versions that one compaction step deleted,
-//   so that startup can bring an older index checkpoint up to date.
+// - 'x' + sequence number: a removal entry. It lists the versions that one compaction step deleted.
+//   Startup drops those versions from the index checkpoint (the key index as last saved to disk).
 // - 'i': the IDs of the last two index checkpoints that this store wrote.
 //
 // Sources     docs/internals/on-disk-format.md gives the byte layout.
@@ -58,9 +59,10 @@ StatusOr<RevisionEntry> DecodeRevisionEntry(std::string_view entry_key, std::str
 // Returns where a put or delete has its key-value in the value log. `value` is the value of the
 // backend entry that describes the put or delete. Returns nullopt if `value` is malformed.
 std::optional<backend::RecordRef> RecordOfRevisionEntry(std::string_view value);
-// Takes the value of the backend entry for a put or delete, and returns the prefix that is
-// identical on all members. The prefix holds the key-value's checksum, its length and the user key.
-// It excludes the value log address, which can differ between members.
+// Returns the part of a stored put or delete that is identical on all members, for the hash with
+// which members compare their state. `value` is the value of the backend entry for that put or
+// delete. The result is the prefix with the key-value's checksum, its length and the user key. It
+// excludes the value log address, which can differ between members.
 std::string_view CommonPartOfRevisionEntry(std::string_view value);
 
 // Adds one version of a key to the batch, and returns the CRC-32C of `record`. The encoded

@@ -21,9 +21,9 @@ struct Event {
   int64_t prev_revision = 0;
   // True if this event is a put that created the key.
   bool is_create = false;
-  // The encoded key-value that this event replaced. Empty if there was none, or if it was not in
-  // the cache. After a cache miss, the caller can read it with ReadView::Get() at the revision
-  // before this event.
+  // The encoded key-value that this event replaced. Empty if there was none. Also empty if that
+  // key-value was not cached, because the store does not read the disk to fill in events. The
+  // caller can then read it with ReadView::Get() at the revision before this event.
   Buffer prev_kv;
 };
 

@@ -15,12 +15,13 @@ namespace {
 constexpr size_t kEntriesPerStep = 4096;
 constexpr uint64_t kJumpBytesMin = 16 << 20;
 
-// Returns the sorted value log addresses of the compacted versions that are still in the index. A
-// scan of the backend uses this list to skip those versions.
+// Returns the sorted value log addresses of the versions that are compacted but not yet deleted.
+// Compaction deletes in small steps, so a scan of the backend can still meet such versions and has
+// to skip them.
 //
-// The list covers all versions at or before revision `compacted`, except for at most one surviving
-// version of each key. The callback `keeps` returns a key's surviving version, or null if none
-// survives.
+// The result covers all versions at or before revision `compacted`, except for at most one
+// surviving version of each key. The callback `keeps` returns a key's surviving version, or null if
+// none survives.
 template <class Keeps>
 std::vector<uint64_t> ExcludedAddresses(const Node* root, int64_t compacted, const Keeps& keeps) {
   std::vector<uint64_t> out;
@@ -94,8 +95,8 @@ StatusOr<ReadView::KvHash> ReadView::HashKvWith(int64_t at,
     out.hash = Crc32c("key");
     return out;
   }
-  // Find out whether any key exists at revision `at`. To match etcd's hash, we must skip the same
-  // versions as etcd, and etcd has a special case for an empty store.
+  // Find out whether any key exists at revision `at`. If none does, etcd leaves a different set of
+  // compacted versions out of its hash (see below). Our hash must equal etcd's.
   bool any_alive =
       !published_->index_is_newer && at == published_->revision && LiveTotal(published_->root) > 0;
   if (!any_alive) {
@@ -119,9 +120,9 @@ StatusOr<ReadView::KvHash> ReadView::HashKvWith(int64_t at,
   return out;
 }
 
-// Takes a backend snapshot from which the store state `version` can be read. The snapshot may be
-// newer than `version`. It still has all entries that `version` needs, because compaction cannot
-// delete them while the caller holds `version`.
+// Takes a backend snapshot for reading the store as it was in the state `version`. The snapshot may
+// also contain later writes, which Scan() excludes by revision. No version that the state needs can
+// be missing, because compaction waits while the caller holds the state.
 RevisionSnapshot::RevisionSnapshot(const PublishedState& version)
     : backend_(&version.shared->backend),
       content_(backend_->NewSnapshot()),

@@ -23,8 +23,9 @@ struct ViewHold {
   ~ViewHold() { shared->held_views.Remove(*this); }
 
   const std::shared_ptr<const Shared> shared;
-  // A copy of Shared::workers, which marks the store as in use (see Store::open_views()). Without
-  // it, installing a snapshot could destroy the old store while this reader still needs it.
+  // A reference that makes Store::open_views() count this reader as a user of the store. After a
+  // snapshot is installed, the old store is destroyed as soon as it has no users. This reference
+  // prevents that while the reader still needs the old store.
   const std::shared_ptr<const void> worker;
   const int64_t revision;
   const int64_t last_sub;
@@ -104,8 +105,8 @@ void HeldViews::SetNewest(const std::shared_ptr<PublishedState>& newest) {
 }
 
 void HeldViews::ReleaseStates() {
-  // `dropped` is declared before `lock`, so that the states are freed only after the mutex is
-  // unlocked.
+  // Declare `dropped` before `lock`, so that the states are freed only after the mutex is unlocked.
+  // Freeing their old index nodes can take long, and would block other readers.
   std::vector<std::shared_ptr<const PublishedState>> dropped;
   MutexLock lock(mu_);
   for (ViewHold* const hold : with_state_) {

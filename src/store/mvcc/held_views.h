@@ -1,9 +1,11 @@
-// Tracks the HeldViews (store.h) of a store, and limits what waiting readers can keep alive.
+// Tracks the readers that are waiting, for example for a slow client (see HeldView in store.h), and
+// limits their cost.
 //
-// A ReadView keeps alive every index node that later writes replace, about 2.7 KB per put. A
-// waiting reader does not need those nodes. The index is multi-version, so the newest index can
-// also serve the reader's revision until that revision is compacted. A waiting reader therefore
-// registers a "hold" instead. Holds have two costs, and each has a limit:
+// The key index is copy-on-write, so a ReadView keeps alive every index node that later writes
+// replace, about 2.7 KB per put. A waiting reader does not need those nodes. The index is
+// multi-version, so the newest index can also serve the reader's revision until that revision is
+// compacted. A waiting reader therefore registers a "hold" instead. Holds have two costs, and each
+// has a limit:
 //
 // - Replaced index nodes. A hold keeps its original PublishedState at first, because counting keys
 //   is faster there. Each time writes have replaced Options::held_view_bytes_max of index memory,
@@ -33,9 +35,10 @@ struct ViewHold;
 // client. Each reader is registered with one ViewHold object, called a "hold".
 class HeldViews {
  public:
-  // Registers a suspended reader of `state`, and returns its registration (a "hold"). While the
-  // hold exists, revision `oldest_needed` and all later revisions stay readable despite compaction.
-  // If `keep_state` is true, the hold also keeps `state` alive until ReleaseStates().
+  // Registers a reader of `state` that has to wait, and returns its registration (a "hold"). While
+  // the hold exists, compaction does not delete revision `oldest_needed` or later revisions. If
+  // `keep_state` is true, the hold also keeps `state` alive until ReleaseStates(), because counting
+  // keys is faster in the reader's own state than in a newer one.
   std::shared_ptr<ViewHold> Add(const std::shared_ptr<const PublishedState>& state,
                                 int64_t oldest_needed,
                                 bool keep_state);
@@ -57,11 +60,12 @@ class HeldViews {
   void ReleaseStates();
   // Returns true if any suspended reader still needs to read a revision below `revision`.
   bool AnyBelow(int64_t revision) const;
-  // Cancels the suspended readers that need a revision below `revision`, so that their next
-  // Resume() fails. Returns how many readers were newly canceled.
+  // Cancels the suspended readers that need a revision below `revision`, so that a compaction to
+  // `revision` can proceed. Their next Resume() fails. Returns how many readers were newly
+  // canceled.
   //
-  // A reader that is in the middle of a read may finish it. AnyBelow() keeps reporting that reader
-  // until RevokeBelow() is called again after the read.
+  // A reader that is in the middle of a read may finish that read. So AnyBelow() keeps reporting
+  // the reader until RevokeBelow() is called again after the read.
   size_t RevokeBelow(int64_t revision);
 
  private:

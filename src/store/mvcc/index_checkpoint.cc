@@ -275,8 +275,9 @@ class IndexCheckpointLoader {
   uint64_t offset_ ABSL_GUARDED_BY(mu_) = 0;
   bool done_ ABSL_GUARDED_BY(mu_) = false;
   Status status_ ABSL_GUARDED_BY(mu_);
-  // The decoded keys, as one LeafRun for each block in file order. The thread that read a block
-  // fills that block's LeafRun without holding mu_.
+  // The decoded keys, as one list of B+tree leaves (a LeafRun) for each block, in file order. The
+  // thread that read a block fills that block's LeafRun without holding mu_. That is safe, because
+  // appending to a deque moves no elements.
   std::deque<LeafRun> runs_ ABSL_GUARDED_BY(mu_);
   uint64_t keys_expected_ ABSL_GUARDED_BY(mu_) = 0;
   // The sizes and the CheckpointPosition, as read from the file's last block. totals_.keys stays
@@ -320,8 +321,8 @@ Status WriteIndex(File& file, uint64_t checkpoint_id, const StateSource& newest)
       }
     }
     next = cursor.Valid() ? std::optional<std::string>(cursor.record()->key()) : std::nullopt;
-    // Release the store state before the slow disk write. Holding it would keep old index nodes in
-    // memory.
+    // Release the store state before the slow disk write. The index is copy-on-write, so holding
+    // the state would pin every node that writes replace meanwhile.
     state = nullptr;
     if (!block.empty()) {
       MS_RETURN_IF_ERROR(out.Write(kKeys, block));

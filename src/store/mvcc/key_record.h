@@ -62,8 +62,8 @@ struct VersionInfo {
 
   static constexpr uint8_t kJumpEvery = 16;
   // A skip link from one version of a key to a much older one, which speeds up searching a long
-  // history. Versions are numbered by depth, starting with 0 for the oldest. A link at depth d
-  // points to depth d & (d - 1), as in a Fenwick tree.
+  // history. A version's depth is the number of older versions. A link at depth d points to the
+  // depth that is d with its lowest set bit cleared, as in a Fenwick tree.
   struct Jump {
     const VersionInfo* to;
     uint64_t depth;
@@ -107,9 +107,9 @@ struct VersionInfo {
     return {mod, first < 0x80 ? first : Unpack().sub};
   }
   backend::RecordRef ref() const { return {address, bytes, short_crc(), UINT16_MAX}; }
-  // Returns true if this version has a lease, which means a nonzero lease ID. The ID is a varint at
-  // the very end of tail(). Testing its last byte is enough, because only the varint for 0 ends in
-  // a zero byte.
+  // Returns true if this version has a lease, which means a nonzero lease ID. The ID is stored as a
+  // varint in the last bytes of tail(). There is no need to decode it, because only the varint for
+  // 0 ends in a zero byte.
   bool has_lease() const { return tail()[tail_bytes - 1] != 0; }
   // Returns this version with all fields decoded.
   KeyVersion Unpack() const;

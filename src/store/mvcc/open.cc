@@ -30,10 +30,10 @@ StatusOr<int64_t> ReadCompactionRevision(const backend::Backend& backend, std::s
   return id->revision.main;
 }
 
-// The backend key that holds the random IDs of the last two index checkpoint files. Startup accepts
-// only a file with one of these IDs, and so rejects a checkpoint from another copy of the store.
-// Two IDs are kept, because a crash can occur after storing a new ID but before replacing the old
-// file.
+// Each index checkpoint file (a saved copy of the key index) has a random ID. This backend key
+// holds the IDs of the last two files that this store wrote. Startup accepts only those IDs, and so
+// rejects a checkpoint from another copy of the store. Two IDs are kept, because a crash can occur
+// after storing a new ID but before replacing the old file.
 constexpr std::string_view kCheckpointIdsKey = "i";
 
 // Returns the IDs of the last two checkpoints, newest first, as 8 bytes each.
@@ -61,13 +61,13 @@ StatusOr<LoadedIndex> ReadOwnCheckpoint(const backend::Backend& backend, const I
   return loaded;
 }
 
-// Returns true if a compaction was requested but has not finished deleting its entries.
+// Returns true if a compaction was requested but has not finished deleting old versions.
 bool CompactionPending(const backend::Backend& backend, Index last_compaction_entry) {
   if (backend.applied().index < last_compaction_entry) {
     return true;
   }
-  // Return false if either read fails. Returning true would be unsafe, because
-  // Backend::CheckFiles() does not report corrupt values while a compaction is pending.
+  // If either read fails, report that no compaction is pending. Backend::CheckFiles() tolerates
+  // corrupt values while a compaction is pending, so wrongly returning true could hide damage.
   const StatusOr<int64_t> scheduled = ReadCompactionRevision(backend, "scheduledCompactRev");
   const StatusOr<int64_t> finished = ReadCompactionRevision(backend, "finishedCompactRev");
   return scheduled.ok() && finished.ok() && *finished < *scheduled;
@@ -92,9 +92,9 @@ Status ReplaceIndexFile(const Shared& shared, const StateSource& newest) {
     MS_RETURN_IF_ERROR(file->DataSync());
     MS_RETURN_IF_ERROR(AddCheckpointId(shared.backend, id));
     MS_RETURN_IF_ERROR(shared.backend.Flush());
-    // Keep the old checkpoint file open during the rename. Otherwise the rename would free all of
-    // the old file's disk blocks at once. Our File class frees a deleted file's blocks gradually
-    // when it is closed.
+    // Keep the old checkpoint file open while the rename replaces it. Otherwise the kernel would
+    // free all of the file's disk blocks at once, which can stall WAL syncs. When `last` is closed,
+    // our File class frees the blocks gradually on a background thread instead.
     const StatusOr<std::unique_ptr<File>> last = files.Open(path, OpenMode::kRead);
     return files.Rename(unfinished, path);
   }();
@@ -152,12 +152,13 @@ Status Store::WriteIndexCheckpoint(const WorkControl& control) const {
         saved = saved.value_or(state->totals);
         return state;
       });
-  // Tell compaction which removal entries to keep. These backend entries list the versions that
-  // compaction has deleted. Startup needs those written after the checkpoint, to bring the
-  // checkpoint up to date.
+  // Tell compaction which "removal entries" to keep. Each compaction step writes one such backend
+  // entry, which lists the versions that it deleted. Startup needs those written after the
+  // checkpoint, to drop the listed versions from the loaded index.
   //
-  // If writing the checkpoint failed, keep none (UINT64_MAX), because they could pile up on a full
-  // disk. Startup may then have to rebuild the index from scratch.
+  // If writing the checkpoint failed, keep none (UINT64_MAX). The disk may be full, and they would
+  // pile up until a checkpoint succeeds. The price is that startup may have to rebuild the index
+  // from scratch.
   shared->removals_needed_from = status.ok() ? saved->next_removal : UINT64_MAX;
   if (status.ok()) {
     shared->saved_changes = saved->changes;

@@ -44,32 +44,35 @@ struct Shared {
   // that the store is not destroyed while a job runs.
   const std::shared_ptr<const void> workers = std::make_shared<char>();
   // The token that ReadView::DelayRemoval() hands out. Only its reference count matters: while a
-  // copy exists, no compaction starts to delete entries.
+  // copy exists, no compaction starts to delete old versions.
   const std::shared_ptr<const void> removal_delays = std::make_shared<char>();
   mutable HeldViews held_views;
   // Total size of the old index nodes that writes have replaced but that readers still keep alive.
   // It is the sum of PublishedState::replaced over all existing states.
   mutable std::atomic<size_t> replaced_bytes = 0;
-  // How many bytes the store (IndexTotals::logical_bytes) has grown since a compaction began to
-  // wait for readers. It is 0 if no compaction is waiting.
+  // How many bytes the store has grown while a compaction has been waiting for readers of old
+  // revisions to finish. It is 0 if no compaction is waiting.
   mutable std::atomic<int64_t> compaction_wait_bytes = 0;
 
   const IndexFile index_file;
   mutable Mutex saving_index;
-  // The value of IndexTotals::changes when the index checkpoint was written.
+  // The index's change counter (IndexTotals::changes) at the time when the index was last saved to
+  // disk. The difference from the current counter tells how stale the saved copy is.
   mutable std::atomic<int64_t> saved_changes = 0;
-  // Sequence number of the oldest removal entry that must be kept. A removal entry lists the
-  // versions that one compaction step deleted. Startup needs the recent ones to bring the index
-  // checkpoint up to date.
+  // Sequence number of the oldest "removal entry" that must be kept. Each compaction step writes
+  // one such backend entry, which lists the versions that it deleted. Startup needs those that are
+  // newer than the saved key index (the index checkpoint), to drop the listed versions from it.
   mutable std::atomic<uint64_t> removals_needed_from = UINT64_MAX;
 };
 
 // Running totals that are updated with every change to the index.
 struct IndexTotals {
   int64_t logical_bytes = 0;
-  int64_t size = 0;  // The size of the index, as the sum of IndexWeight() over all versions.
-  // A measure of how much the index has changed since startup loaded the index checkpoint. It grows
-  // by IndexWeight(key) whenever a key gets a new version or is compacted.
+  // The number of versions in the index. Long keys count extra (see IndexWeight()).
+  int64_t size = 0;
+  // Counts the changes to the index since startup loaded it from disk, and so tells when the index
+  // should be saved again. Each new version and each compacted key counts as one change. Long keys
+  // count extra (see IndexWeight()).
   int64_t changes = 0;
   uint64_t next_address = 0;  // Value log address at which the next key-value will be written.
   // Sequence number for the next removal entry. A removal entry lists the versions that one
@@ -88,13 +91,13 @@ struct PublishedState {
   // INT64_MAX. A range inside a write transaction uses a lower value, to hide the transaction's
   // later changes.
   int64_t last_sub = INT64_MAX;
-  // Set only in a state that HeldViews::Resume() created for a suspended reader. It keeps that
-  // reader registered while the state exists. Such a state has no index of its own: `root` points
-  // into the index of `next`.
+  // Set only in a temporary state that HeldViews::Resume() created for a reader that continues
+  // after a wait. It keeps the reader's revision protected from compaction while this state exists.
+  // Such a state has no index of its own: `root` points into the index of `next`.
   std::shared_ptr<ViewHold> hold;
-  // True if the index at `root` also contains changes that are newer than `revision`. Each inner
-  // node of the index stores how many keys are below it. Reads cannot use these counts if this flag
-  // is set.
+  // True if the index at `root` also contains changes that are newer than `revision`. That happens
+  // when a reader continues on the newest index after a wait. The key counts in the index's inner
+  // nodes are then wrong for `revision`, so reads must count by scanning.
   bool index_is_newer = false;
 
   // Returns the main revision and sub-revision of the last change that is visible to a read at
@@ -109,16 +112,18 @@ struct PublishedState {
     return !index_is_newer && (requested <= 0 || requested >= revision);
   }
 
-  // The state that was published after this one, or null if this state is the newest. The apply
-  // thread sets this field once, in Store::Publish().
+  // The state that was published after this one, or null if this state is the newest. This state
+  // may share index nodes that its successor will free, so it must keep the successor alive. The
+  // apply thread sets this field once, in Store::Publish().
   std::shared_ptr<PublishedState> next;
-  // The index nodes that the next batch of writes replaced by copies. No later state refers to
-  // these nodes, so they are freed together with this state.
+  // The nodes of this state's copy-on-write index that the following batch of writes replaced by
+  // modified copies. No later state refers to these nodes, so they are freed together with this
+  // state.
   Garbage replaced;
 
-  // Destroying a state can destroy its successor `next`, and so on down a long chain. To avoid a
-  // stack overflow, the outermost destructor call releases the chain in a loop. A nested call only
-  // passes its own `next` to that loop, through the variable `following`.
+  // Each state keeps its successor `next` alive, so destroying one state can destroy a long chain
+  // recursively. To avoid a stack overflow, the outermost destructor call releases the chain in a
+  // loop. A nested call only hands its own `next` to that loop, through the variable `following`.
   ~PublishedState() {
     if (replaced.bytes() > 0) {
       shared->replaced_bytes.fetch_sub(replaced.bytes(), std::memory_order_relaxed);

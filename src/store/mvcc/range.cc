@@ -105,7 +105,8 @@ class LiveWalk {
       : cursor_(version.root), at_(at) {
     cursor_.Seek(from);
   }
-  // Returns true if there is another live key in `range`. Does not scan past the end of the range.
+  // Returns true if `range` has another key that exists at the revision being read. Does not scan
+  // past the end of the range.
   bool HasNextIn(KeyRange range) {
     for (; cursor_.Valid() && (range.open_ended() || cursor_.record()->key() < range.end);
          cursor_.Next()) {
@@ -115,7 +116,8 @@ class LiveWalk {
     }
     return false;
   }
-  // Returns the next live key and its version. REQUIRES: there is another live key.
+  // Returns the next key that exists at the revision being read, together with its version.
+  // REQUIRES: there is such a key.
   Item Next() {
     while (true) {
       MS_CHECK(cursor_.Valid());
@@ -192,8 +194,8 @@ struct RangeCursor::State {
   size_t SizeOf(const Item& item) const {
     return request.keys_only ? EncodedSize(KeyFields(item)) : item.version->bytes;
   }
-  // Returns true if items[i] exists. `items` is filled on demand: if `i` is just past its end, this
-  // method first appends the range's next key, if any.
+  // Returns true if the range has a key for items[i]. The vector `items` is filled lazily: if `i`
+  // equals its size, this method first appends the range's next key, if there is one.
   bool Has(size_t i) {
     if (i == items.size() && unwalked > 0) {
       --unwalked;
@@ -209,9 +211,9 @@ struct RangeCursor::State {
     MS_CHECK_MSG(live != nullptr, "a compaction has removed what a reader holds");
     return {key, live};
   }
-  // Copies the keys of the unread items into `saved_keys`, so that the cursor can look them up
-  // again after Detach(). The items themselves cannot be kept, because they point to index memory
-  // that may be freed after Detach().
+  // Copies the unread keys into `saved_keys`, so that the cursor can look them up again later.
+  // `items` cannot be kept for that purpose. It points into index memory, which may be freed while
+  // the detached cursor waits for its client.
   Status SaveSelection() {
     const std::span<const Item> rest = std::span<const Item>(items).subspan(at);
     size_t bytes = 0;
@@ -264,11 +266,11 @@ struct RangeCursor::State {
       at = 0;
     }
   }
-  // Keeps the store's cache and memory budget alive after Detach(), because `source` and `charge`
-  // still use them. Before Detach(), this pointer is null and `version` keeps them alive.
+  // Keeps the store's cache and memory budget alive for `source` and `charge`. Normally `version`
+  // does that, and this pointer is null. Detach() sets this pointer, because it drops `version`.
   std::shared_ptr<const Shared> shared;
-  // The store state that the cursor reads. After Detach(), this pointer is null except during
-  // Read().
+  // The store state that the cursor reads. After Detach(), this pointer is set only during Read(),
+  // so that a waiting cursor does not pin old index nodes in memory.
   std::shared_ptr<const PublishedState> version;
   RangeRequest request;
   const Revision read_point;
@@ -284,9 +286,10 @@ struct RangeCursor::State {
   // Detach() copies.
   SortCharge charge;
 
-  // The remaining fields let the cursor resume after Detach(). A range in key order without filters
-  // continues at the key `walk_from`. For any other range, `saved_keys` holds all unread keys,
-  // concatenated, and the cursor looks them up one by one.
+  // Detach() drops all pointers into the index while the cursor waits for its client. The remaining
+  // fields let the cursor find its place again. A range in key order without filters continues at
+  // the key `walk_from`. For any other range, `saved_keys` holds all unread keys, concatenated, and
+  // the cursor looks them up one by one.
   HeldView held;
   std::optional<std::string> walk_from;
   std::string saved_keys;

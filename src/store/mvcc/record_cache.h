@@ -39,9 +39,9 @@ class RecentRecords {
   // revision. If there is a gap, Get() may fail to find a record that is in the queue.
   // REQUIRES: records are added in ascending revision order.
   void Add(std::span<WrittenRecord> records);
-  // Returns the record written at `revision`, or an empty buffer if it is not in the queue. Copy
-  // the result before keeping it for long, because it may be a slice that keeps a large memory
-  // block alive.
+  // Returns the record written at `revision`, or an empty buffer if it is not in the queue. The
+  // result may share one large memory block with other records. Copy it before keeping it for long,
+  // or the whole block stays allocated.
   Buffer Get(Revision revision) const;
 
  private:
@@ -66,8 +66,8 @@ class RecordCache {
   static constexpr size_t kBatchMax = 256;
   // Newly written records wait in a queue, recent(), before they enter the main cache. This enum
   // selects what GetAll() does with a record that it finds in that queue. kPromote copies the
-  // record into the main cache. kLeave returns the record without copying it. Release such a record
-  // soon, because it may keep a large memory block alive.
+  // record into the main cache. kLeave returns the queued record itself. Release that record soon,
+  // because it shares a large memory block with others and keeps the whole block allocated.
   enum class Recent { kPromote, kLeave };
   // Looks up many records at once. Sets records[i] to the record written at revisions[i], or leaves
   // it empty on a miss. This is much faster than repeated Get() calls, because it takes each of the
@@ -100,8 +100,9 @@ class RecordCache {
     size_t operator()(Revision revision) const {
       const uint64_t n = Spread(revision) / kShards;
       const uint64_t group = (n >> 4) * 0x9E3779B97F4A7C15ULL >> 20;
-      // Shift the wanted slot number left by seven bits. absl::flat_hash_map uses the low seven
-      // bits of a hash as a tag, and only the higher bits to choose the slot.
+      // The expression in parentheses is the slot that this revision should get. Shift it left by
+      // seven bits, because absl::flat_hash_map chooses the slot from the higher bits of a hash.
+      // The map uses the low seven bits only to speed up comparisons.
       return (group << 4 | (n & 15)) << 7 | n % 128;
     }
   };

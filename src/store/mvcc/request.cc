@@ -435,7 +435,8 @@ Error CheckDuplicates(const std::vector<Op>& ops, Touched* touched) {
 }
 
 // Returns true if `txn` has a put with ignore_value or ignore_lease whose key an earlier operation
-// may have deleted. Only open-ended deletes (range_end "\0") are considered.
+// may have deleted. Such a put would have no value or lease to reuse. Only open-ended deletes
+// (range_end "\0") are considered, because the duplicate key check already rejects the others.
 //
 // `*deleted_from` is the lowest start key of all open-ended deletes seen so far. The function
 // updates it with the deletes in `txn`.

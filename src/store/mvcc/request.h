@@ -134,9 +134,9 @@ struct RangeResult {
   bool more = false;
   int64_t count = 0;
   int64_t revision = 0;  // The store's revision, for the response header.
-  // Set if this range is part of a write transaction and was too large to read on the apply thread.
-  // The RPC layer then reads the range when it sends the response. Of the other fields, only
-  // `revision` is valid in that case.
+  // Set if this range is part of a write transaction and was not read yet, because reading so much
+  // on the apply thread would delay other writes. The RPC layer then reads the range when it sends
+  // the response. Of the other fields, only `revision` is valid in that case.
   std::shared_ptr<const DeferredRange> deferred = {};
   // Set if the response is streamed in chunks. The cursor yields the remaining key-values, which
   // come after those in `kvs`.

@@ -28,8 +28,9 @@ void Store::Impl::AddVersion(const Position& position,
   tree.Set(position, KeyRecord::Make(key, version, position.record), &garbage);
 }
 
-// Copies the surviving versions into a new list instead of shortening the old list, which existing
-// ReadViews may still read. The old list goes to `garbage`, and is freed when those views are gone.
+// Removes the version `first` and all older versions from a key's linked list of versions. Existing
+// ReadViews may still be reading that list, so the surviving versions are copied into a new list.
+// The old list goes to `garbage`, and is freed when those views are gone.
 void Store::Impl::DropVersions(const Position& position, const VersionInfo* first) {
   const KeyRecord& record = *position.record;
   std::vector<KeyVersion> kept;
@@ -132,10 +133,10 @@ Buffer Store::Impl::Record(const VersionInfo& version) {
   }
   StatusOr<Buffer> record = FetchRecord(*shared, version);
   if (!record.ok()) {
-    // Record the failure in read_failure, which stops the member even if the error is transient.
-    // There is no way to continue, because applying the current Raft entry needs this value.
-    // Skipping the entry would make this member diverge from the others. Retrying it is impossible,
-    // because the batch has already modified the index.
+    // Record the failure in read_failure, which makes the member stop even if the error is
+    // transient. The Raft entry that is being applied needs this value. Skipping the entry would
+    // make this member diverge from the others. Retrying the entry is impossible, because its batch
+    // has already modified the in-memory index.
     const Status& why = record.status();
     read_failure.Update(absl::IsDataLoss(why) || absl::IsNotFound(why)
                             ? DataLoss(Message(why))
@@ -366,9 +367,9 @@ void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before
   Impl& s = *impl_;
   s.shared->cache.recent().Add(s.batch_records.all());
   s.batch_records.clear();
-  // s.arena, which allocates the encoded key-values, is deliberately not reset here. The next batch
-  // thus keeps filling the same memory block. A new block per batch would waste memory, because
-  // even one small watch event keeps its whole block alive.
+  // Do not reset s.arena, which allocates the encoded key-values in large blocks. The next batch
+  // thus keeps filling the same block. A new block per batch would waste memory, because even one
+  // small watch event keeps its whole block allocated.
   std::shared_ptr<PublishedState> next = s.State();
   s.tree.NextVersion();
   s.FillPredecessors();
@@ -378,9 +379,9 @@ void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before
   }
   s.shared->held_views.SetNewest(next);
   s.shared->replaced_bytes.fetch_add(s.garbage.bytes(), std::memory_order_relaxed);
-  // Count the memory that this batch makes obsolete: the replaced index nodes and the previous
-  // PublishedState. Suspended readers may keep this memory alive. Once the total exceeds a limit,
-  // the code below makes them release it.
+  // Count the memory that this batch makes obsolete: the old copies of index nodes and the previous
+  // PublishedState. Readers that wait for a slow client (HeldViews) may still pin this memory. Once
+  // the total exceeds a limit, ReleaseStates() below makes them release it.
   s.replaced_since_drop += s.garbage.bytes() + sizeof(PublishedState);
   std::shared_ptr<PublishedState> before;
   {
@@ -491,9 +492,9 @@ int64_t Store::published_logical_bytes() const {
 
 int64_t Store::open_views() const {
   MutexLock lock(mu_);
-  // Read the number of views first, and the number of background jobs (`workers`) second. A
-  // starting job first joins `workers` and then drops its view. Reading the counts in the opposite
-  // order could miss that job in both.
+  // Read the number of views first, and the number of background jobs (`workers`) second. A job
+  // such as a hash starts with a view, then registers in `workers`, and then drops the view.
+  // Reading the counts in the opposite order could miss that job in both.
   const int64_t views = current_.use_count();
   return views + current_->shared->workers.use_count() - 1;
 }

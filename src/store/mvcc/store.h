@@ -50,9 +50,10 @@ class ReadView;
 struct PublishedState;
 struct ViewHold;
 
-// A suspended ReadView, for a reader that has to wait, for example for a slow client. A HeldView
-// keeps its revision readable. Unlike a ReadView, it keeps only a limited amount of memory alive
-// (see held_views.h). Use a HeldView wherever a client can prolong the wait. Not thread-safe.
+// A suspended ReadView, for a reader that has to wait, for example for a slow client. An ordinary
+// ReadView pins old copies of index nodes, so its memory cost grows with every write to the store.
+// A HeldView keeps the same revision readable, but pins only a limited amount of memory (see
+// held_views.h). Use a HeldView wherever a client can prolong the wait. Not thread-safe.
 class HeldView {
  public:
   HeldView() = default;  // Creates an empty object that can only be assigned to.
@@ -71,9 +72,10 @@ class HeldView {
   std::shared_ptr<ViewHold> hold_;
 };
 
-// Reads the key-values of one range in bounded chunks. The size of the response is known before any
-// value is read. The cursor keeps its ReadView alive until Detach(). The cursor is not thread-safe,
-// and its reads may block on the disk.
+// Reads the key-values of one range request in chunks, so that a large response is never in memory
+// all at once. The key index records the size of each key-value, so the response size is known
+// before any value is read. The cursor keeps its ReadView alive until Detach(). The cursor is not
+// thread-safe, and its reads may block on the disk.
 class RangeCursor {
  public:
   ~RangeCursor();
@@ -85,8 +87,9 @@ class RangeCursor {
   bool more() const { return more_; }
   // Returns the store's revision, for the response header.
   int64_t revision() const { return revision_; }
-  // Returns the revision at which the cursor reads. A compaction to a later revision waits for this
-  // cursor before deleting anything, unless the store cancels the cursor for taking too long.
+  // Returns the revision at which the cursor reads. A compaction to a later revision deletes
+  // nothing until this cursor is finished. If the store grows too much during that wait, the store
+  // cancels the cursor.
   int64_t read_revision() const;
   // Returns true if the cursor counts against the memory budget for sorted and filtered ranges,
   // Store::Options::sort_bytes_max.
@@ -101,17 +104,18 @@ class RangeCursor {
   // `bytes_max` is reached, but appends at least one key-value unless done(). Returns an error if
   // reading the backend fails.
   //
-  // Two more errors are possible after Detach(). Aborted means that the cursor delayed a compaction
-  // for too long. ResourceExhausted means that Store::Options::sort_bytes_max is used up.
+  // Two more errors are possible after Detach(). Aborted means that the store canceled the cursor
+  // for delaying a compaction too long. ResourceExhausted means that the memory budget shared by
+  // all range requests (Store::Options::sort_bytes_max) is used up.
   Status Read(size_t bytes_max, BufferChain* out);
   // Returns the next key-value as an encoded mvccpb.KeyValue. Unlike Read(), it adds no protobuf
   // tag or length. Returns an error if reading the backend fails.
   // REQUIRES: !done(), and Detach() was not called.
   StatusOr<Buffer> ReadOne();
-  // Suspends the cursor, so that it keeps little memory alive between calls of Read(). Call this
-  // before waiting for a client. For a sorted or filtered range, the cursor has to copy the unread
-  // keys. Returns ResourceExhausted if the copy exceeds the memory budget
-  // Store::Options::sort_bytes_max.
+  // Suspends the cursor, so that it no longer pins old index nodes in memory between calls of
+  // Read(). Call this before waiting for a client to accept more data. For a sorted or filtered
+  // range, the cursor first copies the unread keys out of the index. Returns ResourceExhausted if
+  // that copy exceeds the memory budget Store::Options::sort_bytes_max.
   Status Detach();
 
  private:
@@ -135,12 +139,13 @@ class ReadView {
   ReadView() = default;  // Creates an empty object that can only be assigned to.
   // Returns the store's revision as of this view.
   int64_t revision() const;
-  // Returns the oldest revision that can be read, or -1 if the store was never compacted.
+  // Returns the revision of the last compaction, or -1 if the store was never compacted. Earlier
+  // revisions cannot be read.
   int64_t compact_revision() const;
 
-  // Returns a suspended form of this view, for a reader that has to wait. The result keeps revision
-  // `oldest_needed` and all later revisions readable. The overload without an argument keeps all
-  // revisions of this view readable.
+  // Returns a HeldView, which a reader keeps instead of this view while it waits, for example for a
+  // slow client. The HeldView stops compaction from deleting revision `oldest_needed` and later
+  // revisions. The overload without an argument protects all revisions of this view.
   // REQUIRES: this view did not come from HeldView::Resume().
   HeldView Hold(int64_t oldest_needed) const;
   HeldView Hold() const { return Hold(compact_revision()); }
@@ -151,8 +156,9 @@ class ReadView {
   // Returns kOk if revision `at` can be read, and otherwise kFutureRev or kCompacted. An `at` of 0
   // or less means the current revision.
   Error CheckRevision(int64_t at) const;
-  // Returns true if the request is small and can be served from memory in a few microseconds. An
-  // event loop may then call Range() directly.
+  // Returns true if the request is small and can be served from memory in a few microseconds. A
+  // network thread (event loop) may then call Range() itself without delaying its other
+  // connections.
   bool CanServeFromMemory(const RangeRequest& request) const;
   // Executes a simple single-key read, but only if the value is in the store's cache or in the
   // kernel's page cache. Returns nullopt otherwise, and never waits for the disk.
@@ -182,9 +188,9 @@ class ReadView {
   // a revision, once the result has `bytes_max` bytes or `revisions_max` revisions. If `prev_kv` is
   // true, each event also carries the key-value that it replaced.
   //
-  // Returns kCompacted if `from` is below compact_revision(). Also returns kCompacted if an event
-  // after that revision needs a previous key-value that compaction has deleted. A failed Status
-  // means that the backend could not be read.
+  // Returns kCompacted if `from` is below compact_revision(). With `prev_kv`, also returns
+  // kCompacted if compaction has deleted the previous key-value of an event after
+  // compact_revision(). A failed Status means that the backend could not be read.
   StatusOr<ErrorOr<History>> ReadHistory(
       int64_t from, int64_t to, size_t bytes_max, size_t revisions_max, bool prev_kv) const;
 
@@ -205,8 +211,9 @@ class ReadView {
   // Like the method above, but keeps this view and cannot be canceled.
   StatusOr<ErrorOr<KvHash>> HashKv(int64_t at) const& { return ReadView(*this).HashKv(at); }
   // Like HashKv(at), but computes the hash as if the store's compaction revision were `compacted`.
+  // This lets a caller hash the versions that a newer compaction is about to delete.
   // REQUIRES: CheckRevision(at) == kOk.
-  // REQUIRES: no compaction beyond `compacted` has started to delete entries. To ensure this,
+  // REQUIRES: no compaction beyond `compacted` has started to delete versions. To ensure this,
   // obtain a DelayRemoval() token before any such compaction.
   StatusOr<KvHash> HashKvWith(int64_t at, int64_t compacted, const WorkControl& control = {}) &&;
   // Computes the hash of the Maintenance.Hash RPC, which covers all ten of etcd's buckets.
@@ -216,7 +223,8 @@ class ReadView {
   // Like the method above, but keeps this view and cannot be canceled.
   StatusOr<uint32_t> HashAll() const& { return ReadView(*this).HashAll(); }
   // Returns a token that delays compaction: while the token exists, no compaction starts to delete
-  // entries. Unlike a ReadView, the token keeps no index memory alive.
+  // old versions. A ReadView delays compaction too, but also pins old index nodes in memory. So a
+  // long scan should hold this token instead.
   std::shared_ptr<const void> DelayRemoval() const;
 
   // Calls `visit` for each stored version, in revision order. It passes the key and value that the
@@ -236,12 +244,13 @@ class ReadView {
   std::shared_ptr<const PublishedState> published_;
 };
 
-// Reads all stored versions in revision order, like ReadView::ForEachRevision(), but in chunks. A
-// slow reader does not delay compaction, because this class holds a backend snapshot instead of a
-// ReadView.
+// Reads all stored versions in revision order and in chunks, for example to send a snapshot. Unlike
+// ReadView::ForEachRevision(), this class reads from a backend snapshot and holds no ReadView. So a
+// slow reader does not delay compaction.
 //
-// The snapshot keeps the backend's current files on disk. The object also uses 8 bytes of memory
-// for each version that is compacted but not yet deleted. It must not outlive the backend.
+// While the object exists, the backend cannot free the disk space of the data being read. The
+// object also uses 8 bytes of memory for each version that is compacted but not yet deleted. It
+// must not outlive the backend.
 class RevisionSnapshot {
  public:
   // Creates a RevisionSnapshot with the content of `view`, and releases the view. Also calls
@@ -265,13 +274,14 @@ class RevisionSnapshot {
   const backend::Backend* backend_;
   std::shared_ptr<const backend::Snapshot> content_;
   int64_t revision_;
-  std::unique_ptr<backend::Iterator> entries_;  // Positioned at the next entry for Read().
-  // Lets Read() seek past long stretches of entries that compaction has deleted. Stepping through
-  // millions of them could take so long that the receiver of the snapshot times out. The map key is
-  // the value log address at which a stretch starts. The map value is the first backend key after
-  // the stretch.
+  std::unique_ptr<backend::Iterator> entries_;  // Positioned at the next version for Read().
+  // Shortcuts that let Read() seek past long stretches of versions that compaction has deleted.
+  // RocksDB keeps a marker for each deleted key, and stepping over millions of markers could make
+  // the snapshot's receiver time out. The map key is the value log address at which a stretch
+  // starts. The map value is the first backend key after the stretch.
   std::map<uint64_t, std::string> jumps_;
-  // Sorted value log addresses of the compacted versions that Read() must skip.
+  // Sorted value log addresses of the versions that are compacted but not yet deleted from the
+  // backend. Read() skips these versions.
   std::vector<uint64_t> excluded_;
 };
 
@@ -319,8 +329,8 @@ struct WriteContext {
 // `control` can cancel the work. Returns the errors of Backend::CollectGarbage().
 Status CollectGarbage(backend::Backend& backend, bool everything, const WorkControl& control = {});
 
-// Returns UnreleasedFormatError() if the backend uses one of the obsolete data formats 1 and 2. The
-// check inspects the backend's keys, so it needs no other file of the data directory.
+// Returns an error (UnreleasedFormatError()) if the backend was written in Mainstay's on-disk
+// format 1 or 2, which only development builds used. The check looks only at the backend's keys.
 Status CheckStoreFormat(const backend::Backend& backend);
 // Returns the FailedPrecondition error for a data directory in the unsupported format 1 or 2. Its
 // message tells the operator how to convert the data.
@@ -338,10 +348,12 @@ class Store {
   struct Options {
     // Capacity of the cache for encoded key-values.
     size_t record_cache_bytes = 64 << 20;
-    // The maximum number of entries that one compaction step deletes (--compaction-batch-limit).
+    // The maximum number of key versions that one compaction step deletes
+    // (--compaction-batch-limit).
     size_t compaction_batch = 1000;
-    // A range in a write transaction is read on the apply thread only if it has at most this many
-    // keys. A larger range becomes a DeferredRange, which another thread reads.
+    // A range request inside a write transaction is read on the apply thread only if it has at most
+    // this many keys. Reading a larger range there would delay all other writes, so another thread
+    // reads it later (see DeferredRange).
     int64_t txn_read_keys_max = 64;
     // The maximum number of bytes that the apply thread reads for all ranges of one write
     // transaction. A range that would exceed this limit becomes a DeferredRange, which another
@@ -349,17 +361,18 @@ class Store {
     uint64_t txn_read_bytes_max = 1 << 20;
     // The total memory that all sorted or filtered range requests in progress may use.
     size_t sort_bytes_max = 512 << 20;
-    // The maximum size of the old index nodes that suspended readers (HeldViews) may keep alive.
-    // Beyond this limit, the readers release those nodes and continue on the newest index.
+    // The index is copy-on-write, so a reader that waits for a slow client (a HeldView) pins the
+    // old nodes that later writes replace. Once this many bytes of nodes have been replaced, such
+    // readers release the old nodes and continue on the newest index.
     size_t held_view_bytes_max = 4 << 20;
-    // How many bytes the store may grow while a compaction waits for suspended readers (HeldViews).
-    // Beyond this limit, the readers that block the compaction are canceled. Growth is measured by
-    // logical_bytes().
+    // A compaction frees nothing while a reader that waits for a slow client (a HeldView) still
+    // needs the old versions. If logical_bytes() grows by more than this during the wait, such
+    // readers are canceled, so that they cannot make the store fill up.
     int64_t reader_growth_bytes_max = 256 << 20;
     IndexFile index_checkpoint{};
     // The Raft index of the last compaction request in the WAL that startup will replay, or 0 if
-    // there is none. Until that request is applied, a corrupt value does not count as damage,
-    // because the compaction may delete the value anyway.
+    // there is none. Until that request is applied, the file check does not declare the store
+    // damaged because of a corrupt value. The compaction may delete that value anyway.
     Index last_compaction_entry{};
     // If true, Open() verifies all files before it returns, even for a large store.
     bool check_files_synchronously = false;
@@ -372,8 +385,9 @@ class Store {
   ~Store();
 
   // ---- Writes. These methods run on the apply thread. Each call sees the changes of earlier calls
-  // in the same batch, but readers see nothing until Publish(). If reading a value fails, the
-  // method marks `context.batch` as invalid. The caller must then ignore the method's result.
+  // in the same batch, but readers see nothing until Publish(). A write may have to read an
+  // existing value, for example for prev_kv. If that read fails, the method marks `context.batch`
+  // as invalid, and the caller must ignore the method's result.
 
   // Writes request.key at the next revision and queues a PUT event. Returns that revision and, if
   // requested, the previous key-value. Fails with kLeaseNotFound if the lease is unknown, and with
@@ -400,23 +414,27 @@ class Store {
   // REQUIRES: `at` is later than all existing versions and than compact_revision(), and the batch
   // has no other kinds of writes.
   void Import(Revision at, bool tombstone, const Record& fields, WriteContext& context);
-  // Raises the store's revision to at least `revision`, without writing anything. A migration uses
-  // this to advance the store to the source cluster's compaction revision.
-  // REQUIRES: the caller calls Compact(revision) next, which makes the change durable.
+  // Raises the store's revision to at least `revision`, without writing anything. A migration from
+  // another cluster calls this before it copies that cluster's compaction revision, because
+  // Compact() rejects a future revision.
+  // REQUIRES: the caller calls Compact(revision) next. Only that call makes the new revision
+  // durable.
   void SkipTo(int64_t revision);
-  // Sets the compaction revision. Earlier revisions become unreadable, and CompactSome() later
-  // deletes their entries. Returns kCompacted if `revision` is not above compact_revision(), and
-  // kFutureRev if it is above revision(). Source: Compact() in etcd's mvcc/kvstore.go.
+  // Sets the compaction revision. Earlier revisions become unreadable at once, and CompactSome()
+  // later deletes the superseded versions. Returns kCompacted if `revision` is not above
+  // compact_revision(), and kFutureRev if it is above revision(). Source: Compact() in etcd's
+  // mvcc/kvstore.go.
   Error Compact(int64_t revision, backend::WriteBatch& batch);
-  // Returns true while a compaction still has entries to delete.
+  // Returns true while a compaction still has old versions to delete.
   bool compacting() const;
   // Performs one short step of a pending compaction, by adding deletes to the batch. The step ends
   // after Options::compaction_batch deletes or a fixed amount of work, whichever comes first.
   // Returns false if there is no work, if a reader still needs the old versions, or if the backend
   // cannot be read.
   //
-  // Cancels the suspended readers (HeldViews) that block the compaction, once the store has grown
-  // by Options::reader_growth_bytes_max during the wait.
+  // A reader that waits for a slow client (a HeldView) can block the compaction. This method
+  // cancels such readers once the store has grown by Options::reader_growth_bytes_max during the
+  // wait.
   bool CompactSome(backend::WriteBatch& batch);
   // Makes the changes of the current batch visible to readers. Call this after writing the batch to
   // the backend. The batch's watch events are first passed to `before_visible`. So the watch
@@ -443,8 +461,9 @@ class Store {
   // Returns the store's current revision, including the writes since the last Publish(). Only the
   // apply thread may call this.
   int64_t revision() const;
-  // Returns the compaction revision, or -1 if the store was never compacted. A Compact() call
-  // counts at once, even before Publish(). Only the apply thread may call this.
+  // Returns the compaction revision, or -1 if the store was never compacted. The result reflects a
+  // Compact() call immediately, before Publish() shows it to readers. Only the apply thread may
+  // call this.
   int64_t compact_revision() const;
   // Returns the store's logical size, which is the space that all retained versions would occupy in
   // etcd's bbolt pages. Only the apply thread may call this.
@@ -456,9 +475,11 @@ class Store {
   void CheckInvariants() const;
 
   // Replaces this store's content with that of `next`, to install a snapshot. Calls
-  // `before_visible` with the new revision before any reader can see the new content. Returns a
-  // Store that holds the old content, which existing views keep reading. Destroy the returned Store
-  // only after those views are gone, which is when its open_views() returns 1.
+  // `before_visible` with the new revision before any reader can see the new content.
+  //
+  // Returns a Store that holds the old content, which existing views keep reading. Destroy the
+  // returned Store only after those views are gone. Its open_views() then returns 1, because that
+  // count includes the Store itself.
   // REQUIRES: the caller is the apply thread, and no batch is in progress.
   std::unique_ptr<Store> Exchange(std::unique_ptr<Store> next,
                                   const std::function<void(int64_t revision)>& before_visible);
@@ -469,8 +490,8 @@ class Store {
   ReadView View() const;
   // Returns the value that logical_bytes() had at the last Publish(). Any thread may call this.
   int64_t published_logical_bytes() const;
-  // Returns true if a compaction still had entries to delete at the last Publish(). This is the
-  // thread-safe counterpart of compacting().
+  // Returns true if a compaction still had old versions to delete at the last Publish(). This is
+  // the thread-safe counterpart of compacting().
   bool published_compacting() const;
   // Describes how stale the index checkpoint (the saved copy of the key index) is. `changes` is the
   // amount of change since the checkpoint, which startup would have to replay. `size` is the size
@@ -479,7 +500,8 @@ class Store {
   struct IndexLag {
     int64_t changes = 0, size = 0;
   };
-  // Returns how stale the index checkpoint is, as of the last Publish().
+  // Returns how much the key index has changed since it was last saved to disk (the index
+  // checkpoint). The result is as of the last Publish().
   IndexLag index_lag() const;
   // Writes a checkpoint of the key index to the file Options::index_checkpoint, and flushes the
   // backend. Writes to the store can continue meanwhile. Does nothing if no file is configured or
@@ -497,15 +519,16 @@ class Store {
     size_t held_views = 0;
     // Size in bytes of the old index nodes that only readers still keep alive.
     size_t retained_bytes = 0;
-    // How much logical_bytes() has grown since a compaction began to wait for readers. It is 0 if
-    // no compaction is waiting.
+    // How much the store (logical_bytes()) has grown while a compaction has been waiting for
+    // readers of old revisions to finish. It is 0 if no compaction is waiting.
     int64_t compaction_wait_bytes = 0;
   };
   // Returns the resources that readers tie up now.
   ReaderCosts reader_costs() const;
 
-  // Calls `visit` for each existing key that has a lease. The lessor uses this to rebuild its
-  // state. The call must not run concurrently with writes to the store.
+  // Calls `visit` for each existing key that has a lease. The lessor uses this to rebuild its list
+  // of the keys attached to each lease. The call must not run concurrently with writes to the
+  // store.
   void ForEachLeasedKey(
       const std::function<void(std::string_view key, LeaseId lease)>& visit) const;
 

@@ -143,45 +143,48 @@ struct Store::Impl {
   int64_t revision = 1;
   int64_t compact_revision = -1;
   IndexTotals totals;
-  // Sequence number of the oldest removal entry in the backend. A removal entry lists the versions
-  // that one compaction step deleted.
+  // Sequence number of the oldest "removal entry" in the backend. Each compaction step writes one
+  // such entry, so that startup can drop the deleted versions from the saved key index.
   uint64_t first_removal = 0;
   Status read_failure;
   BufferArena arena;
   BatchRecords batch_records;
   bool keeps_events = true;
   std::vector<EventBatch> events;
-  // For each event in `events`, the revision of the key-value that the event replaced, or {0, 0} if
-  // there was none.
+  // For each watch event in `events`, the revision of the key's previous version, or {0, 0} if
+  // there was none. FillPredecessors() uses these revisions to look up the events' prev_kv.
   std::vector<Revision> predecessors;
   Counts counts;
   int64_t entries_removed = 0;
 
-  // The revision of the last compaction that has finished deleting its entries.
+  // The revision of the last compaction that has finished deleting old versions.
   int64_t finished = -1;
-  // The revision of the compaction that is now deleting entries, or -1 if there is none.
+  // The revision of the compaction that is now deleting old versions, or -1 if there is none.
   int64_t job_to = -1;
   // The iterator with which the running compaction scans the backend. It is positioned where the
   // next compaction step continues.
   std::unique_ptr<backend::Iterator> job;
   // The most recently published state, which Store::View() returns. Store::current_ keeps it alive.
   std::weak_ptr<PublishedState> published;
-  // The state that was current at the last Compact() call. The compaction deletes no entries until
-  // this pointer expires. It expires once all ReadViews from before that call are gone, because
-  // each of them keeps this state alive.
+  // Lets a compaction wait for the readers that started before it, which may still read the
+  // versions that it will delete. This points to the state that was current at the last Compact()
+  // call. Every ReadView from before that call keeps this state alive, so the pointer expires once
+  // they are all gone.
   std::weak_ptr<const PublishedState> gate;
-  // A compaction that is waiting for readers to finish before it deletes entries. `to` is the
-  // compaction revision, and `gate` expires when the blocking ReadViews are gone. A later Compact()
-  // call does not update these fields. If it did, new readers would keep extending the wait.
+  // A compaction that is waiting for older readers to finish before it deletes anything. `to` is
+  // the compaction revision, and `gate` expires when those readers' ReadViews are gone. A later
+  // Compact() call does not update these fields. If it did, new readers would keep extending the
+  // wait.
   struct WaitingJob {
     int64_t to = 0;
     std::weak_ptr<const PublishedState> gate;
     int64_t logical_bytes = 0;  // The value of totals.logical_bytes when the wait began.
   };
   std::optional<WaitingJob> waiting_job;
-  // The bytes of index memory that writes have replaced since Publish() last reset this count.
-  // Suspended readers (HeldViews) may be keeping that memory alive. When the count exceeds
-  // Options::held_view_bytes_max, Publish() makes those readers release the memory.
+  // The total size of the index nodes that writes have replaced by copies. Readers that wait for a
+  // slow client (HeldViews) may still pin those old nodes. When the total exceeds
+  // Options::held_view_bytes_max, Publish() makes those readers release the nodes and resets the
+  // total.
   size_t replaced_since_drop = 0;
 };
 
@@ -207,8 +210,9 @@ using RecordReader = std::function<StatusOr<Buffer>(const VersionInfo&)>;
 StatusOr<Selection> Select(const PublishedState& version,
                            const RangeRequest& request,
                            const RecordReader& read);
-// Returns the key-value for a keys_only response: all fields except the value. The lease is
-// included, as in etcd 3.6, because lock clients depend on it. etcd 3.7 omits the lease.
+// Returns the key-value for a keys_only response: all fields except the value. The lease ID is
+// included, as in etcd 3.6, although etcd 3.7 omits it. Some clients that implement locks depend on
+// that field.
 Record KeyFields(const Selection::Item& item);
 // Returns KeyFields(item) as an encoded mvccpb.KeyValue.
 Buffer WithoutValue(const Selection::Item& item);

@@ -123,9 +123,9 @@ class TreeEditor {
 // Returns the KeyRecord of `key`, or null if the key is not in the tree. A deleted key stays in the
 // tree until it is compacted, so the result's newest version may be a tombstone.
 const KeyRecord* FindKey(const Node* root, std::string_view key);
-// Returns the number of live keys that sort before `key`.
+// Returns the number of keys that sort before `key`, not counting deleted keys.
 int64_t LiveBefore(const Node* root, std::string_view key);
-// Returns the number of live keys in the tree.
+// Returns the number of keys in the tree, not counting deleted keys.
 int64_t LiveTotal(const Node* root);
 // Frees all memory of the tree, including its KeyRecords and their versions. REQUIRES: the tree has
 // no readers.

@@ -149,9 +149,9 @@ RangeResult Store::Impl::DeferRange(std::shared_ptr<PublishedState> seen,
   // Freeze the current index nodes, so that later writes modify copies instead. The deferred range
   // reads these nodes, and must not see the transaction's later changes.
   tree.NextVersion();
-  // Keep the last published state alive for as long as `seen` exists. Destroying that state would
-  // free the index nodes that this batch replaces, and the deferred range may still read those
-  // nodes.
+  // Keep the last published state alive for as long as `seen` exists. Publish() will make that
+  // state the owner of the index nodes that this batch replaces, and its destructor frees them. The
+  // deferred range may still need to read those nodes.
   seen->next = published.lock();
   const int64_t needed = seen->ReadPoint(request.revision).main;
   out.deferred = std::make_shared<DeferredRange>(
@@ -230,9 +230,10 @@ void Store::Impl::Execute(
 ErrorOr<TxnResult> Store::Txn(const TxnRequest& request, WriteContext& context) {
   Impl::Path path;
   impl_->Evaluate(request, &path);
-  // If a compare could not read a value, mark the batch as invalid, so that the caller discards
-  // this call's result. Do this now instead of in Finish(), because Validate() may return an error
-  // first. That error could be wrong, since the failed compare may have chosen the wrong branch.
+  // If a compare could not read a value from the disk, mark the batch as invalid, so that the
+  // caller discards this call's result. Finish() would do that too, but is skipped if Validate()
+  // returns an error. That error must not reach the client, because the failed compare may have
+  // chosen the wrong branch.
   context.batch.Invalidate(impl_->read_failure);
   if (const Error error = impl_->Validate(request, path, context); error != Error::kOk) {
     return error;
