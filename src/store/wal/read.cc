@@ -1,4 +1,5 @@
-// Implements Writer::Read(), which reads entries from the WAL while another thread appends to it.
+// Implements Writer::Read(), which reads Raft entries back from the WAL, for example for a slow
+// follower. Another thread may append to the WAL at the same time.
 #include <algorithm>
 
 #include "fmt/format.h"

@@ -54,8 +54,8 @@ bool SectorHasDataAfter(std::string_view segment, uint64_t at) {
 constexpr uint64_t kHeadBytesMax = 1 + 10 + 1 + 10 + 1 + 10;
 
 // Computes the length of the encoded walpb.Record at the start of `bytes` from its protobuf fields.
-// ReadFrame() compares the result with the length field of the frame. Returns nullopt if `bytes`
-// does not start like a walpb.Record.
+// ReadFrame() compares the result with the frame's length field, which no checksum protects.
+// Returns nullopt if `bytes` does not start like a walpb.Record.
 std::optional<uint64_t> LengthByContent(std::string_view bytes) {
   size_t at = 0;
   const auto field = [&](char tag, uint64_t* value) {

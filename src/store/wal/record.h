@@ -44,7 +44,8 @@ enum class FrameResult {
 // the running checksum at the end of the previous segment.
 FrameResult ReadFrame(std::string_view segment, uint64_t offset, uint32_t* crc, FrameView* out);
 
-// Appends one frame to `out`. If `with_data` is false, the record has no data field.
+// Appends one frame to `out`: an 8-byte length, an encoded walpb.Record and padding. If `with_data`
+// is false, the record's `data` field is omitted.
 void AppendFrame(
     std::string* out, int64_t type, uint32_t crc, std::string_view data, bool with_data);
 

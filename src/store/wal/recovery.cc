@@ -13,9 +13,10 @@
 namespace mainstay::wal {
 namespace {
 
-// Searches for a frame from which reading can resume after corruption at `offset`. The running
-// checksum is unknown there. So the search looks for a pair of adjacent frames where the second
-// verifies against the checksum stored in the first.
+// Searches for a frame from which reading can resume after corruption at `offset`. Each frame's
+// checksum continues from that of the previous frame, so a single frame cannot be verified on its
+// own. The search therefore looks for two adjacent frames where the second verifies against the
+// checksum stored in the first.
 //
 // Returns the offset of the second frame, and sets `*crc` to the first frame's checksum. Returns
 // nullopt if there is no such pair.
@@ -48,7 +49,8 @@ struct RecordLocation {
   std::string Text() const { return fmt::format("{} at offset {}", path, offset); }
 };
 
-// Reconstructs the Contents of a WAL from its records, which are added in order.
+// Rebuilds the Raft state that a WAL holds (metadata, hard state, snapshot and entries). The caller
+// passes the WAL's records to Add() in order.
 class Replay {
  public:
   explicit Replay(Index after) : after_(after) {}
@@ -58,8 +60,8 @@ class Replay {
     segment_first_ = first;
     segment_has_entries_ = false;
     if (first_ == Index(0) && last_ == Index(0) && first > Index(0)) {
-      // Replay starts with this segment, so the entries before index `first` will never be read.
-      // Set the position as if the last entry read were the one just before `first`.
+      // This is the first segment that is read, and its entries start at index `first`. Older
+      // segments were deleted or are not needed. So treat index `first` - 1 as the last entry read.
       last_ = first.Prev();
       before_.index = last_;
     }
@@ -129,9 +131,10 @@ class Replay {
   // Handles a snapshot record. Usually the record only states that the store is durable up to `id`,
   // and this method does nothing.
   //
-  // A snapshot from the leader, however, replaces the Raft log, so all entries read so far are
-  // discarded. Such a snapshot is recognized in two ways (I4 in wal.h). Either its index is beyond
-  // the last entry, or its record starts a segment that is named after that index.
+  // A snapshot received from the leader, however, replaces the Raft log, so all entries read so far
+  // are discarded. Such a snapshot is recognized in two ways (I4 in wal.h). Either its index is
+  // beyond the last entry, or its record begins a segment whose file name has the same index.
+  // Writer::Restart() creates such segments.
   void AddSnapshot(raft::EntryId id) {
     const bool heads_segment = id.index == segment_first_ && !segment_has_entries_;
     if (id.index == Index(0) || (id.index <= last_ && !heads_segment)) {
@@ -345,8 +348,8 @@ class Recovery {
     return status;
   }
 
-  // Replays the frames from offset `end_` on. Leaves `end_` at the first position without a valid
-  // frame.
+  // Reads the segment's frames from offset `end_` on, and passes their records to replay_. Leaves
+  // `end_` at the first offset without a valid frame.
   Status ReadFrames(const File& file, const Segment& segment) {
     const uint64_t synced = mark_ && mark_->sequence == segment.sequence ? mark_->offset : 0;
     FrameReader frames(file, end_, &crc_);
@@ -372,8 +375,8 @@ class Recovery {
 
   Status CheckChain(uint32_t stated) {
     if (end_ == 0 && previous_end_.empty()) {
-      // This is the first record read, so there is no running checksum to compare with yet. Start
-      // from the checksum that the record states.
+      // This is the first record that recovery reads, so the previous segment's checksum is
+      // unknown. Accept the checksum in this record, and use it to verify the records that follow.
       crc_ = stated;
     }
     if (stated == crc_) {

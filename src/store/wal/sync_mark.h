@@ -1,5 +1,6 @@
-// A sync mark records how far the WAL has been synced. Recovery needs the mark to notice that a WAL
-// has lost its tail. The mark is stored in two small files outside the WAL directory:
+// A sync mark records how far the WAL has been synced. Without the mark, recovery could not tell
+// the loss of acknowledged entries at the WAL's end from a harmless torn write. The mark is stored
+// in two small files outside the WAL directory:
 //
 // - log.newest is replaced and synced at startup and whenever a new segment begins.
 // - log.synced is overwritten after each WAL sync, before anything is acknowledged. This file is
@@ -52,9 +53,10 @@ struct SyncMark {
 // Returns the encoding of `mark`. The encoding has a fixed length and fits in one disk sector, so
 // overwriting a mark is atomic.
 std::string EncodeSyncMark(const SyncMark& mark);
-// Returns how far the WAL has been synced. Reads both sync mark files in `dir`, and picks the one
-// with the later WAL position. Returns nullopt if neither file is valid, or if `dir` is the empty
-// string. On a transient disk error, skips that file and stores the error in `*error`.
+// Returns how far the WAL has been synced. Two files in `dir` record that position (log.newest and
+// log.synced). Either may be stale, so the later position wins. Returns nullopt if neither file is
+// valid, or if `dir` is the empty string. On a transient disk error, skips that file and stores the
+// error in `*error`.
 std::optional<SyncMark> ReadSyncMark(FileSystem& fs,
                                      const std::string& dir,
                                      Status* error = nullptr);

@@ -51,8 +51,9 @@ struct LogOptions {
   // A new segment is started once the current one reaches this size.
   uint64_t segment_bytes = 64'000'000;
   bool unsafe_no_fsync = false;
-  // The number of newest segments to keep even after Release(). On a nearly full disk, only one is
-  // kept. If 0, segments are never deleted.
+  // The number of newest segment files that Writer::Release() never deletes, even if their entries
+  // are no longer needed. On a nearly full disk, only one is kept. If 0, segments are never
+  // deleted.
   uint64_t segments_kept = 1;
   // The directory of the sync marks, two small files that record how far the WAL has been synced
   // (sync_mark.h). Empty for a WAL without such files, such as one written by etcd.
@@ -106,14 +107,17 @@ class Writer {
   // The two calls together correspond to etcd's WAL.Save(). For a large batch, Append() itself
   // already writes and syncs some entries, and returns any file system error.
   Status Append(std::span<const raft::Entry> entries, const std::optional<raft::HardState>& state);
-  // Appends a snapshot record, which states that the store holds all entries up to `meta`. The
-  // record is durable after the next Sync(). Fails only if an earlier write or sync has failed.
+  // Appends a snapshot record, which states that the store has applied all Raft entries up to
+  // meta.index. The record is durable after the next Sync(). Fails only if an earlier write or sync
+  // has failed.
   Status SaveSnapshot(const raft::SnapshotMeta& meta);
-  // Discards all entries, so that the next entry in the WAL is the one after the snapshot `meta`.
-  // The change is durable on return, and a crash leaves either the old WAL or the new one. The term
-  // and vote are taken from `state`, and the commit index becomes meta.index. Returns the file
-  // system's error if a step fails.
-  // REQUIRES: the store durably holds everything up to `meta`.
+  // Discards all Raft entries. Call this once a snapshot from the leader has been installed. The
+  // next entry in the WAL will have index meta.index + 1. The term and vote are taken from `state`,
+  // and the commit index becomes meta.index.
+  //
+  // The change is durable on return, and a crash leaves either the old WAL or the new one. Returns
+  // the file system's error if a step fails.
+  // REQUIRES: the store durably holds everything up to meta.index.
   Status Restart(const raft::SnapshotMeta& meta, const raft::HardState& state);
   // Writes the appended records to the file without syncing. They then survive a process crash, but
   // not a power failure. Returns the file system's error if the write fails.
@@ -125,8 +129,9 @@ class Writer {
   // Sync() may also start a new segment early, to switch from an ordinary file to one that
   // PrepareNext() has filled with zeros. Syncs are faster in a zero-filled file.
   Status Sync();
-  // Returns true if the caller should now run PrepareNext() on a background thread, to fill the
-  // next segment with zeros. Returns false in these cases:
+  // Returns true if the caller should now run PrepareNext() on a background thread. PrepareNext()
+  // fills the next segment with zeros, which makes later syncs faster. Returns false in these
+  // cases:
   //
   // - PrepareNext() is running, or has already run for the next segment.
   // - The member has just started, and zero-filling would slow down its first writes.
@@ -221,12 +226,14 @@ struct Salvaged : Contents {
 // Returns the segments in `dir`, oldest first. Returns an empty list if `dir` does not exist, and
 // an error if it cannot be listed.
 StatusOr<std::vector<Segment>> ListSegments(FileSystem& fs, const std::string& dir);
-// Opens the existing WAL in `dir`. Returns the entries with an index above `after`, together with a
-// Writer for further appends. If the WAL starts later than `after` + 1, returns all its entries.
-// Segments that end before `after` are not read.
+// Opens the existing WAL in `dir`. `after` is the Raft index that the store has already applied.
+// Returns the entries above that index, together with a Writer for further appends. If the WAL
+// starts later than `after` + 1, returns all its entries. Segments that end before `after` are not
+// read.
 //
-// Returns DataLoss if the WAL is missing or corrupt. Returns FailedPrecondition if the WAL and the
-// files in options.marks_dir belong to different members.
+// Returns DataLoss if the WAL is missing or corrupt. Returns FailedPrecondition if the WAL belongs
+// to a different member than the one recorded in options.marks_dir, for example because of a wrong
+// --wal-dir.
 StatusOr<Recovered> Recover(FileSystem& fs,
                             const std::string& dir,
                             Index after,
@@ -245,8 +252,8 @@ Status Shrink(FileSystem& fs, const std::string& dir, Index after, LogOptions op
 // skipped, because the store has already applied them. Salvaged::damage reports the first
 // corruption, or a missing WAL.
 //
-// Fails if `dir` cannot be listed. Returns FailedPrecondition if the WAL and the files in
-// options.marks_dir belong to different members.
+// Fails if `dir` cannot be listed. Returns FailedPrecondition if the WAL belongs to a different
+// member than the one recorded in options.marks_dir.
 StatusOr<Salvaged> Salvage(FileSystem& fs, const std::string& dir, Index after, LogOptions options);
 
 }  // namespace mainstay::wal

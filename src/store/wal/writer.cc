@@ -58,9 +58,9 @@ StatusOr<std::unique_ptr<Writer>> Writer::Create(FileSystem& fs,
   return out;
 }
 
-// Writes the new WAL as a single segment, so that one rename switches to it atomically. If a crash
-// leaves the old segments in place, recovery ignores them. The reason is that recovery starts at
-// the newest segment that reaches back to the store's applied index, and the new segment does.
+// Writes the new WAL as a single segment, so that one rename switches to it atomically. A crash may
+// leave the old segments in place, but recovery then ignores them. Recovery starts at the newest
+// segment that begins at or before the store's applied index, which is the new segment.
 Status Writer::Rebuild(FileSystem& fs,
                        std::string dir,
                        const Contents& contents,
@@ -183,7 +183,8 @@ Status Writer::Append(std::span<const raft::Entry> entries,
                       const std::optional<raft::HardState>& state) {
   MS_RETURN_IF_ERROR(failed_);
   for (const raft::Entry& entry : entries) {
-    // Entry indexes must not have gaps (I2 in wal.h).
+    // Entry indexes must not have gaps (I2 in wal.h). A lower index is allowed, because a new
+    // leader can overwrite entries.
     MS_CHECK(entry.index <= last_.Next() || last_ == Index(0));
     // If the segment is full, call Sync(), which starts a new segment. Do this even in the middle
     // of a batch, because a batch can be several segments long. Oversized segments would defeat
@@ -220,8 +221,9 @@ Status Writer::Restart(const raft::SnapshotMeta& meta, const raft::HardState& st
   // The snapshot's index must be positive. Recovery ignores a snapshot record for index 0, and
   // would keep the entries that this call should discard.
   MS_CHECK_GT(meta.index, Index(0));
-  // Write and sync any buffered records to the old segment first. They belong there, because the
-  // new segment starts with a running checksum that already includes them.
+  // Write and sync any buffered records to the old segment first. Each record's checksum continues
+  // from the previous record's. The new segment will start from crc_, which already covers the
+  // buffered records, so they must come before it.
   MS_RETURN_IF_ERROR(Sync());
   FrameHead();
   // Use the snapshot's index as the commit index, instead of state.commit. The WAL now ends at the
@@ -381,9 +383,10 @@ Status Writer::Release(Index index) {
   while (count + 1 < segments_.size() && segments_[count + 1].first <= index) {
     ++count;
   }
-  // Make Read() forget the entries of the segments counted above. Some of these segments may stay
-  // on disk because of the option segments_kept. Leave the newest of those readable, at most
-  // kReadableMax, so that a lagging backup can still read them.
+  // Drop the old segments from entry_offsets_, the in-memory index through which Read() finds
+  // entries. The option segments_kept may keep some of these segments on disk. Leave those in the
+  // index, so that a lagging backup can still read them. kReadableMax limits their number, and so
+  // the size of the index.
   constexpr uint64_t kReadableMax = 1024;
   const uint64_t kept = SegmentsKept();
   const size_t readable =
