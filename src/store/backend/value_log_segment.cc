@@ -73,8 +73,8 @@ uint32_t ValueLogSegment::Salt(uint64_t address) const {
 }
 
 Status ValueLogSegment::Damaged(std::string_view how) const {
-  // Drop the file from the page cache, so that a retry reads from the disk. Only the cached copy
-  // may be corrupt.
+  // Drop the file from the page cache, so that a retry reads from the disk. The data on the disk
+  // may be intact even though the cached copy is corrupt.
   dir_.files.Evict(path_);
   return DataLoss(fmt::format("store: {} {}", path_, how));
 }
