@@ -113,12 +113,13 @@ void CorruptionMonitor::QueryPeers(int64_t revision,
       });
 }
 
-// Normally requests each peer's hash at the same revision as `own`, this member's hash.
+// Requests hashes from the peers that are comparable with `own`, this member's hash. Normally that
+// means each peer's hash at the revision of `own`.
 //
-// The exception is a store that was compacted at exactly that revision. A peer would then return a
-// hash that it saved before the compaction, whereas `own` was computed after the compaction. So
-// this function instead requests each peer's current hash, which is never a saved one. Peers at
-// other revisions are ignored.
+// The exception is a store that was compacted at exactly that revision. Members save a hash at each
+// compaction, and a peer would respond with that saved hash. The saved hash includes the compacted
+// data, but `own` does not. So this function instead requests each peer's current hash, which is
+// always computed anew. Peers at other revisions are ignored.
 void CorruptionMonitor::QueryComparableHashes(const PeerHashResponse& own,
                                               std::chrono::nanoseconds own_hash_took,
                                               absl::AnyInvocable<void(PeerResponses)> then) {
@@ -216,7 +217,8 @@ void CorruptionMonitor::JudgeStart(const PeerHashResponse& own, const PeerRespon
   const bool compared_nothing = tally.compared == 0 && !peers.empty() && !tally.confirmed;
   if ((disputed || compared_nothing) && tally.compared < peers.size() &&
       ++start_rounds_ < kStartRoundsMax) {
-    // Too few peers could be compared. The next Tick() repeats the check.
+    // The result is inconclusive, but the peers that could not be compared may still decide it. Let
+    // the next Tick() repeat the check.
     start_running_.store(false);
     return;
   }

@@ -79,15 +79,17 @@ class CorruptionMonitor {
     const membership::Cluster& cluster;
     transport::Peers* peers;  // Null if the member runs without a peer transport.
     MemberId self;
-    bool was_initialized = false;  // True if the member had a WAL at startup.
+    // True if the member had a WAL at startup. A new member has no data, so it skips the initial
+    // check.
+    bool was_initialized = false;
     // Computes this member's hash at `revision`, or at the current revision for 0. Calls `then`
     // once, on any thread.
     std::function<void(int64_t revision, HashThen then)> hash;
     // Returns the store hashes that this member computed at its most recent compactions, newest
     // first.
     std::function<std::vector<mvcc::ReadView::KvHash>()> compactions;
-    // Runs a read barrier. Calls `then` with true once all previously acknowledged writes are
-    // applied on this member, or with false if the barrier failed.
+    // Runs a read barrier (Raft's ReadIndex). Calls `then` with true once all previously
+    // acknowledged writes are applied on this member, or with false if the barrier failed.
     std::function<void(absl::AnyInvocable<void(bool)> then)> barrier;
     // Raises a CORRUPT alarm for the given member. ID 0 means that the corrupt member could not be
     // identified.

@@ -16,18 +16,18 @@ bool KnownAndDifferent(const T& a, const T& b) {
   return a != T() && b != T() && a != b;
 }
 
-// Checks what one member says about itself (`suspect`) against what another member knows about that
-// member (`witness`). A contradiction means that one of the two holds data from before a restore,
-// or from another cluster. Returns a description of the contradiction, or an empty string if there
-// is none.
+// Compares two members' statements to detect that one of them holds data from another cluster, or
+// from before a restore. `suspect` is what the first member says about itself. `witness` is what
+// the second member knows about the first. Returns a description of the contradiction, or an empty
+// string if there is none.
 std::string_view Contradiction(const HistoryClaim& witness, const HistoryClaim& suspect) {
   if (suspect.unused && witness.receiver == Service::kServed) {
     return "one was restored and has not served yet, but the other has seen it serve";
   }
-  // Report a contradiction if one member (`suspect`) says that it has published its client URLs,
-  // but the other member (`witness`) has never seen those URLs. Skip this check if both members
-  // started from the same data, because the other member may just be slow to apply the Raft entry
-  // with the URLs.
+  // Every member publishes its client URLs through Raft before it serves clients. If `suspect` has
+  // served but `witness` never saw the URLs, the two members have different Raft logs. Skip this
+  // check if both started from the same data (`same_origin`), because `witness` may just be slow to
+  // apply the entry with the URLs.
   const bool same_origin = !witness.history.origin.empty() &&
                            witness.history.origin == suspect.history.origin &&
                            witness.history.start == suspect.history.start &&

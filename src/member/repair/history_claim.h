@@ -19,24 +19,27 @@
 
 namespace mainstay::server {
 
-// Whether a member has ever served clients in this cluster. A member counts as having served once
-// it has published its client URLs through Raft.
+// Whether a member has ever served clients in this cluster. Every member publishes its client URLs
+// through Raft before it serves, so those URLs are the evidence. A member that has served, but not
+// in this cluster, must hold another cluster's data.
 enum class Service : uint8_t {
   kUnknown,  // It is not known whether the member has published its client URLs.
   kServed,   // The member has published its client URLs, or was removed from the cluster.
-  // The member has never published its client URLs, although a quorum of the voters have published
-  // theirs.
+  // The member has never published its client URLs in this cluster. This value is used only if the
+  // local member list is recent enough to tell, for example if it has URLs for a quorum of voters.
   kNever,
 };
 
-// The message with which two members check that they belong to the same cluster history (sequence
-// of committed writes). It describes the sender, and what the sender knows about the receiver.
+// The message with which two members check that their data comes from the same cluster. The cluster
+// ID cannot show that, because it usually stays the same when a cluster is restored from a
+// snapshot. The message describes the sender, and what the sender knows about the receiver.
 struct HistoryClaim {
   History history;
-  // True if the sender was restored from a snapshot and has not tried to publish its client URLs
-  // since. See StoredHistory::unused.
+  // True if the sender was just restored from a snapshot and cannot have served clients yet. A
+  // receiver that remembers the sender serving clients must then hold data from before the restore.
   bool unused = false;
-  // True if the sender is still waiting for the Raft entry from which it will compute `history.id`.
+  // True if the sender has no `history.id` yet, but will compute it from an upcoming Raft entry.
+  // The receiver must then not generate a random ID for the cluster.
   bool awaits_id = false;
   // True if the sender's own member list shows that the sender has published its client URLs.
   bool served = false;
@@ -51,9 +54,11 @@ std::string EncodeClaim(const HistoryClaim& claim);
 // Parses the result of EncodeClaim(). Returns nullopt if `text` is malformed.
 std::optional<HistoryClaim> DecodeClaim(std::string_view text);
 
-// Checks whether two members can belong to the same cluster, given the HistoryClaim messages that
-// they sent to each other. Returns an empty string if they can. Otherwise returns the reason, for
-// example that only one of them was restored. The order of the arguments does not matter.
+// Checks whether two members hold data of the same cluster, given the HistoryClaim messages that
+// they sent to each other. Returns an empty string if no conflict is found, and otherwise a
+// description of the conflict. A typical conflict arises when the operator restores the cluster
+// from a snapshot, but one member keeps its old data directory. The order of the arguments does not
+// matter.
 std::string_view HistoryConflict(const HistoryClaim& a, const HistoryClaim& b);
 
 // Returns a description for operators, such as

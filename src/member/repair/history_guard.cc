@@ -43,15 +43,15 @@ std::vector<membership::Member> MemberListOf(const MemberResponse& response) {
       .value_or(std::vector<membership::Member>());
 }
 
-// Builds a HistoryClaim on behalf of a peer that does not send one, such as an etcd member. The
-// HistoryClaim is used to detect a peer that was left out of a restore. `members` is the member
-// list that the peer reported.
+// Builds a HistoryClaim (a description of where a member's data came from) for a peer that does not
+// send one, such as an etcd member. `members` is the member list that the peer reported. The result
+// lets this member detect that the peer still has data from before the cluster was restored.
 HistoryClaim ClaimFromMembers(const std::vector<membership::Member>& members,
                               MemberId peer,
                               MemberId self) {
-  // `receiver` says whether the peer has seen this member serve clients. The default is kServed,
-  // for the case that this member is missing from the peer's list. This member must then have been
-  // removed, and removed members count as having served.
+  // `receiver` says whether the peer has seen this member serve clients. The loop below looks for
+  // this member in the peer's list. If this member is missing, the peer must have removed it. A
+  // removed member counts as having served, so the default is kServed.
   HistoryClaim out{.history = {}, .receiver = Service::kServed};
   for (const membership::Member& member : members) {
     if (member.id == peer) {
@@ -100,9 +100,10 @@ void HistoryGuard::BeforePublishEntry(std::string_view entry) {
     if (!AwaitsId(*p_.cluster.view())) {
       return;
     }
-    // Compute the history ID (a cluster identifier that changes with each restore) from `entry`,
-    // unless a peer reports that etcd bootstrapped this cluster (kInherited). In that case, the
-    // peers have already generated a random ID, so copy their ID.
+    // Compute the history ID (a cluster identifier that changes with each restore) from the Raft
+    // entry, as every member of a new or restored cluster does. A cluster that began under etcd
+    // (kInherited) has a random ID instead, which cannot be computed. If a peer reports such an ID,
+    // copy it.
     if (const History* offered = OfferedHistory();
         offered != nullptr && offered->start == HistoryStart::kInherited) {
       SetHistory(*offered);
@@ -139,9 +140,9 @@ void HistoryGuard::SetHistory(History history) {
   }
   stored_ = {std::move(history)};
   ShowHistory();
-  // Check the peers again, because this member has just learned its history ID (a cluster
-  // identifier that changes with each restore). A peer that was accepted earlier must be rejected
-  // if its ID differs.
+  // This member has just learned its history ID (a cluster identifier that changes with each
+  // restore), so it can now compare that ID with each peer's. Check the peers again. A peer with a
+  // different ID belongs to another cluster and must be rejected, even if it was accepted earlier.
   for (auto& [id, peer] : peers_) {
     if (peer.sends_claims && peer.claim->history.id != 0) {
       SetVerdict(id, peer, Judge(id, peer));
@@ -170,8 +171,9 @@ bool HistoryGuard::MayPublish() {
     publishing_ = true;
     const bool first_call = std::exchange(stored_.unused, false);
     if (!first_call) {
-      // Return true only once the file on disk no longer marks this member as freshly restored
-      // (`unused`). If writing the file failed, Tick() retries.
+      // Wait until the `unused` flag ("restored, but never served clients") is cleared on disk too.
+      // Otherwise the flag could return after a crash and contradict the published client URLs. If
+      // writing the file failed, Tick() retries.
       return !saved_.unused;
     }
   }
@@ -224,16 +226,16 @@ std::vector<MemberId> HistoryGuard::ReviewPeers(MonoTime now, bool ready) {
   CountRefusals();
   std::vector<MemberId> out;
   for (auto& [id, peer] : peers_) {
-    // Recheck each peer that was accepted without proof that it belongs to this cluster. At the
-    // first check, this member's Raft log may have been too far behind to show that the peer was
-    // left out of a restore.
+    // Recheck each peer that was accepted without proof that it belongs to this cluster. The check
+    // relies on this member's member list, which may have been outdated at the first check. The
+    // current list may show that the peer has data from before the cluster was restored.
     if (ready && peer.verdict.ok() && !peer.vouched) {
       SetVerdict(id, peer, Judge(id, peer));
     }
     out.push_back(id);
   }
-  // Also query the members that have not contacted this member yet. Skip members that have never
-  // started, because they have no data to report on.
+  // Also query the members that have not contacted this member yet. Skip members that were added
+  // but have never started, because they have no data yet whose origin could be checked.
   for (const auto& [id, member] : view->members) {
     if (id != p_.self && member.IsStarted() && !peers_.contains(id)) {
       out.push_back(id);
@@ -251,14 +253,14 @@ void HistoryGuard::Query(const std::vector<MemberId>& peers,
   QueryMembers(*p_.peers, peers, {.path = path}, kHistoryRequestTimeout, std::move(then));
 }
 
-// Decides whether this member generates the cluster's history ID (a cluster identifier that changes
-// with each restore). `responses` holds each peer's report of its own history ID. Only one member
-// may generate the ID, so this member does so only under two conditions:
+// Decides whether this member generates a random history ID (a cluster identifier that changes with
+// each restore). A cluster needs one after a takeover from etcd. `responses` holds each peer's
+// report of its own history ID. Members with different IDs reject each other, so only one member
+// may generate the ID. This member does so if both conditions hold:
 //   - No peer has a history ID or is about to compute one from the Raft log.
-//   - This member has the lowest member ID of all Mainstay members.
-// An etcd peer with a lower member ID may be switched to Mainstay right after responding. That peer
-// then queries this member. The query sets `outranked_`, which keeps this member from generating a
-// second ID.
+//   - This member has the lowest member ID of all members that run Mainstay.
+// An etcd peer with a lower member ID may be switched to Mainstay right after responding. Respond()
+// handles that race by setting `outranked_`.
 void HistoryGuard::OnClaims(const std::vector<MemberResponse>& responses, bool may_generate) {
   std::vector<MemberId> without_claim;
   {
@@ -279,13 +281,15 @@ void HistoryGuard::OnClaims(const std::vector<MemberResponse>& responses, bool m
     querying_claims_ = may_generate;
   }
   if (!may_generate) {
-    // Wake the timer thread, so that Tick() adopts any history ID that a peer has just reported.
+    // Wake the timer thread. If this member has no history ID (a cluster identifier that changes
+    // with each restore) and a peer has just reported one, Tick() copies the peer's ID.
     return p_.shared.timer.Wake();
   }
-  // Confirm that the peers in `without_claim`, which responded with 404, really run etcd. An older
-  // Mainstay responds with 404 too, but may have a history ID (a cluster identifier that changes
-  // with each restore) on disk. This member must then not generate a second ID. To tell the two
-  // apart, request kStateHashPath, which only Mainstay serves.
+  // The peers in `without_claim` responded with 404 when asked for their history ID (a cluster
+  // identifier that changes with each restore). Such a peer runs either etcd or an older Mainstay.
+  // An older Mainstay may have an ID on disk, and a newly generated ID would conflict with it. So
+  // generate an ID only if all these peers run etcd. Test that by requesting kStateHashPath, which
+  // only Mainstay serves.
   Query(without_claim, kStateHashPath, [this](std::vector<MemberResponse> all) {
     GenerateIdIf(std::ranges::all_of(all, [](const MemberResponse& one) {
       return one.result.ok() && one.result->status == kHttpNotFound;
@@ -309,9 +313,10 @@ void HistoryGuard::GenerateIdIf(bool nobody_has_one) {
 std::string HistoryGuard::Respond(MemberId peer) {
   MutexLock lock(mu_);
   if (peer != raft::kNoMember && peer != p_.self) {
-    // Add the peer to `peers_`, because a newly added peer may be missing from the member list.
-    // This member queries everyone in `peers_` before it generates the cluster's history ID. That
-    // keeps two members from generating different IDs.
+    // Add the peer to `peers_`, because a newly added peer may be missing from this member's member
+    // list. Before this member generates a history ID (a cluster identifier that changes with each
+    // restore), it asks everyone in `peers_` for an existing ID. If it missed this peer, the two
+    // could generate different IDs and reject each other.
     Remember(peer);
     outranked_ = outranked_ || peer < p_.self;
   }
@@ -355,10 +360,11 @@ Service HistoryGuard::ServiceOf(MemberId peer, const membership::View& view) con
   if (view.removed.contains(peer) || (member != nullptr && HasServed(*member))) {
     return Service::kServed;
   }
-  // The peer has not published its client URLs in this cluster. Set `suspect` if the peer could be
-  // left over from the cluster that ran before a restore. Two kinds of peer could be:
-  //   - An initial member, because a restore can reuse the IDs of initial members. IsStarted() is
-  //     true for initial members, because they have a name from the beginning.
+  // The peer has never published its client URLs in this cluster. Set `suspect` if the peer may
+  // nevertheless hold data, from the cluster that ran before a restore. That is possible for two
+  // kinds of peer:
+  //   - An initial member, because it can have the same member ID before and after the restore.
+  //     IsStarted() identifies initial members, because only they have a name before publishing.
   //   - A peer that is not in the member list, because it may have been added before the restore.
   const bool suspect =
       member != nullptr ? member->IsStarted() : stored_.history.start != HistoryStart::kInherited;
@@ -435,9 +441,10 @@ Status HistoryGuard::Judge(MemberId id, Peer& peer) {
   }
   const HistoryClaim own = OwnClaim(id);
   const uint64_t their_id = peer.claim ? peer.claim->history.id : 0;
-  // Keep rejecting a peer that once sent a snapshot with a lower revision than this member's. Stop
-  // only when the peer has emptied its data directory, or reports the same history ID as this
-  // member.
+  // A peer that once sent a snapshot with a lower revision than this member's probably has data
+  // from before a restore. Keep rejecting that peer until one of two things clears it. Either the
+  // peer has emptied its data directory, or it reports this member's history ID (a cluster
+  // identifier that changes with each restore).
   if (peer.claim && (!peer.claim->served || (their_id != 0 && their_id == own.history.id))) {
     peer.sent_older_store = false;
   }
@@ -494,9 +501,9 @@ void HistoryGuard::SetVerdict(MemberId id, Peer& peer, Status verdict) {
     next_round_ = MonoTime{0};
     p_.shared.timer.Wake();
   }
-  // Set `vouched` if the accepted peer cannot be left over from before a restore. That is certain
-  // if the peer is the leader, has published its client URLs in this cluster, or has never
-  // published client URLs at all.
+  // Set `vouched` if the accepted peer cannot hold data from before a restore of the cluster. That
+  // is certain if the peer is this cluster's leader or has published its client URLs in this
+  // cluster. It is also certain if the peer says that it has never served clients in any cluster.
   const bool proved = (member != nullptr && HasServed(*member)) ||
                       id == p_.shared.leadership.leader() || (peer.claim && !peer.claim->served);
   peer.vouched = peer.vouched || (verdict.ok() && proved);
@@ -514,9 +521,9 @@ bool HistoryGuard::Refuses(MemberId peer) const {
 }
 
 // Handles the peers' responses to GET /members, and uses the lists to learn which peers belong to
-// this cluster. If a known member of this cluster lists client URLs for another peer, that other
-// peer belongs to the cluster too. Without this rule, a peer that joined while this member was down
-// could stay rejected forever.
+// this cluster. If a trusted peer lists client URLs for another peer, that other peer belongs to
+// the cluster too. This rule matters for a peer that joined while this member was down. That peer
+// is missing from this member's own list, so it would otherwise be rejected as a stranger.
 void HistoryGuard::OnMemberLists(const std::vector<MemberResponse>& responses) {
   MutexLock lock(mu_);
   querying_members_ = false;
@@ -545,8 +552,10 @@ void HistoryGuard::OnMemberLists(const std::vector<MemberResponse>& responses) {
 }
 
 Status HistoryGuard::AdmitSnapshot(MemberId sender, Index index, int64_t revision) {
-  // Accept the snapshot unless it would lower the revision of a healthy store. A snapshot at or
-  // below the commit index is harmless, because Raft will not install it.
+  // Revisions never decrease within one cluster, so a snapshot with a lower revision suggests that
+  // the sender has data from before a restore. Accept any other snapshot. Also accept it if this
+  // member's store is faulty, or if Raft will ignore the snapshot because its index is already
+  // committed.
   if (!p_.shared.repair.store_ok() || revision >= p_.shared.revision.load() ||
       index.value() <= p_.shared.commit_index.load()) {
     return absl::OkStatus();
@@ -555,9 +564,10 @@ Status HistoryGuard::AdmitSnapshot(MemberId sender, Index index, int64_t revisio
   Peer& peer = Remember(sender);
   if (peer.sends_claims && peer.claim->history.id != 0 &&
       peer.claim->history.id == stored_.history.id) {
-    // Accept the snapshot despite its lower revision. The matching history ID proves that the
-    // sender was not left out of a restore. The sender is also further ahead in the Raft log, so
-    // this member's own store must be wrong.
+    // Accept the snapshot despite its lower revision. Both members have the same history ID (a
+    // cluster identifier that changes with each restore), so the sender's data does not predate a
+    // restore. The sender is also further ahead in the Raft log, so this member's own store must be
+    // wrong.
     return absl::OkStatus();
   }
   peer.sent_older_store = true;

@@ -1,6 +1,7 @@
 // HistoryGuard determines this member's history ID and rejects peers that belong to a different
 // history. A history is one unbroken sequence of committed writes, and a restore starts a new one.
-// The guard keeps a member that was left out of a restore from undoing that restore.
+// Without the guard, a member that the operator forgot to restore could rejoin with its old Raft
+// log, win an election, and so undo the restore.
 //
 // A member gets its history ID in one of these ways:
 //   - An initial member of a bootstrapped or restored cluster derives it from the first Raft entry
@@ -70,37 +71,40 @@ class HistoryGuard {
   // ---- Determining the history ID
 
   // Does the periodic work, without blocking. If this member has no history ID (a cluster
-  // identifier that changes with each restore) yet, obtains one and saves it to disk. Also repeats
-  // the queries to the peers while any peer is rejected. `ready` is true once this member has
-  // published its client URLs since startup.
+  // identifier that changes with each restore) yet, obtains one and saves it to disk. If any peer
+  // is rejected as belonging to another cluster, queries the peers again to see whether that is
+  // still true. `ready` is true once this member has published its client URLs since startup.
   void Tick(MonoTime now, bool ready);
   // Returns true if this member may publish its client URLs through Raft. A member that was just
-  // restored from a snapshot must first record on disk that it is now in use. The first call starts
-  // that write, and the method returns false until the write has finished.
+  // restored from a snapshot has a "never served clients" flag on disk, which it reports to its
+  // peers. Publishing would make that report false, so the flag must be cleared first. The first
+  // call starts that disk write, and the method returns false until the write has finished.
   bool MayPublish();
-  // Must be called before applying a Raft entry that publishes a member's client URLs. For the
-  // first such entry after a bootstrap or restore, this method derives the history ID (a cluster
-  // identifier that changes with each restore) from the entry. It then blocks until the ID is saved
-  // on disk.
+  // Must be called before applying a Raft entry that publishes a member's client URLs. The first
+  // such entry after a bootstrap or restore determines the history ID (a cluster identifier that
+  // changes with each restore). All members apply the same entry, so they all compute the same ID.
+  // For that entry, the method blocks until the ID is saved on disk.
   void BeforePublishEntry(std::string_view entry);
 
   // ---- Admitting peers
 
-  // Returns the encoded HistoryClaim to send to `peer`. With this message, the peer can detect that
-  // only one of the two members took part in a restore.
+  // Returns the encoded HistoryClaim to send to `peer`. The message says where this member's data
+  // came from. The peer uses it to detect that one of the two members still has data from before
+  // the cluster was restored from a snapshot.
   std::string ClaimFor(MemberId peer) const;
   // Decides whether this member may communicate with `peer`. `claim` is the encoded HistoryClaim
   // that the peer sent, or empty if it sent none. Returns FailedPrecondition with a message for the
   // operator if the peer's data comes from another cluster, such as the cluster before a restore.
   // Returns Unavailable if the peer's member list must be fetched first.
   Status Admit(MemberId peer, std::string_view claim);
-  // Returns true if `peer` was rejected when it was last checked. This method takes no lock while
-  // no peer is rejected.
+  // Returns true if the last check rejected `peer`, because its data may come from another cluster.
+  // This method takes no lock while no peer is rejected.
   bool Refuses(MemberId peer) const;
   // Decides whether a snapshot from `sender`, taken at `index` and `revision`, may replace the
-  // store. Returns FailedPrecondition if the snapshot would lower the revision of a healthy store,
-  // and rejects `sender` until it empties its data directory. A sender with the same history ID (a
-  // cluster identifier that changes with each restore) as this member is exempt from both.
+  // store. A snapshot that would lower the revision of a healthy store suggests that `sender` has
+  // data from before a restore. The method then returns FailedPrecondition, and rejects `sender`
+  // until it empties its data directory. The snapshot is accepted anyway if both members have the
+  // same history ID (a cluster identifier that changes with each restore).
   Status AdmitSnapshot(MemberId sender, Index index, int64_t revision);
   // Handles a GET request from `peer` for kHistoryPath. Returns the response body, an encoded
   // HistoryClaim that describes where this member's data came from.
@@ -116,10 +120,10 @@ class HistoryGuard {
     // True once the peer is known to belong to this cluster, and not to a cluster from before a
     // restore.
     bool vouched = false;
-    // The history ID (a cluster identifier that changes with each restore) with which the peer was
-    // rejected right after this member was restored, or 0. The peer stays rejected while it reports
-    // this ID. The field is needed because the original evidence (StoredHistory::unused) is cleared
-    // when this member publishes its client URLs.
+    // The history ID (a cluster identifier that changes with each restore) that the peer reported
+    // when it was found to predate this member's restore, or 0. The peer stays rejected while it
+    // reports this ID. The finding must be remembered, because it can be made only until this
+    // member first serves clients (see StoredHistory::unused).
     uint64_t foreign_id = 0;
     bool sent_older_store = false;
     Status verdict;
@@ -132,8 +136,9 @@ class HistoryGuard {
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   HistoryClaim OwnClaim(MemberId peer) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Peer& Remember(MemberId id) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
-  // Returns the peers that Tick() should query. Also forgets silent peers that are not members.
-  // Also rechecks the peers that were accepted without proof that they belong to this cluster.
+  // Returns the peers that Tick() should ask where their data came from. As a side effect, drops
+  // non-members from `peers_` once they have been silent for a minute. Also rechecks the peers that
+  // were accepted without proof that they belong to this cluster.
   std::vector<MemberId> ReviewPeers(MonoTime now, bool ready) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void CountRefusals() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Status AdmitLocked(MemberId id, std::string_view claim) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
@@ -158,8 +163,9 @@ class HistoryGuard {
   void Save();
 
   const Params p_;
-  // A random number. It becomes the history ID (a cluster identifier that changes with each
-  // restore) if this member is the one that must generate the ID.
+  // A random number that may become the history ID (a cluster identifier that changes with each
+  // restore). It is used only if no member has an ID, as after a takeover from etcd, and this
+  // member has the lowest member ID.
   const uint64_t generated_id_;
   Gauge& refused_gauge_;
   std::atomic<size_t> refused_count_{0};
@@ -170,14 +176,15 @@ class HistoryGuard {
   StoredHistory stored_ ABSL_GUARDED_BY(mu_);
   StoredHistory saved_ ABSL_GUARDED_BY(mu_);  // The value of `stored_` that was last saved to disk.
   std::map<MemberId, Peer> peers_ ABSL_GUARDED_BY(mu_);
-  // True if no member had published its client URLs when this process started.
+  // True if no member had published its client URLs when this process started. The cluster was then
+  // new or just restored, so this process sees its membership from the beginning.
   bool began_here_ ABSL_GUARDED_BY(mu_) = false;
   bool publishing_ ABSL_GUARDED_BY(mu_) = false;
   bool querying_claims_ ABSL_GUARDED_BY(mu_) = false;
   bool querying_members_ ABSL_GUARDED_BY(mu_) = false;
-  // True if this member must leave it to a peer to generate the history ID (a cluster identifier
-  // that changes with each restore). Set when a peer with a lower member ID asks this member for
-  // the history ID. Cleared each time that Tick() starts to query the peers.
+  // True if a peer with a lower member ID has contacted this member since Tick() last queried the
+  // peers. This member must then not generate a history ID (a cluster identifier that changes with
+  // each restore). Only the lowest member may generate it, so that the cluster never gets two IDs.
   bool outranked_ ABSL_GUARDED_BY(mu_) = false;
   bool was_ready_ ABSL_GUARDED_BY(mu_) = false;
   MonoTime next_stranger_warning_ ABSL_GUARDED_BY(mu_){0};

@@ -98,8 +98,9 @@ void LogRepair::OnMembers(MemberId candidate, const StatusOr<transport::CallResp
     return querying_.store(false);
   }
   // The candidate's member list has client URLs for this member, so this member ran before and has
-  // lost its data. Mark the Raft log as incomplete. Once that job is submitted, `querying_` stays
-  // true, so that no more candidates are queried.
+  // lost its data. Mark the Raft log as incomplete, which keeps this member from voting until it
+  // has caught up. No other candidate needs to be queried, so `querying_` stays true unless the
+  // pool rejects the job.
   querying_.store(p_.pool.TrySubmit([this] {
     const std::string fault = "the member has served before, but its data directory was emptied";
     if (const Status status = MarkLogIncomplete(p_.files, p_.member_dir, fault); !status.ok()) {
@@ -132,7 +133,8 @@ Status LogRepair::OnConflict(raft::Conflict conflict) {
   const std::string fault = fmt::format(
       "{}: this directory is older than what the member has acknowledged", p_.member_dir);
   // Record on disk that the Raft log is incomplete before the member exits. A supervisor will
-  // probably restart the member, and the restarted member must not vote.
+  // probably restart the member. The restarted member must not vote, because it could help to elect
+  // a leader that lacks the lost entries.
   const Status marked = MarkLogIncomplete(p_.files, p_.member_dir, fault);
   return DataLoss(fmt::format(
       "{}; put the right one back, or {}. {}", fault, replace,

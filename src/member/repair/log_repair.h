@@ -46,15 +46,17 @@ class LogRepair {
   // log is complete again, deletes the file that marks it as incomplete.
   void Tick(MonoTime now);
   // Returns true if this member's Raft log has no entry from an elected leader. The member is then
-  // either new, or its data directory was emptied. Admit() tells the two cases apart by whether the
-  // member has ever published client URLs, so the member must not publish them yet.
+  // either new, or its data directory was emptied. The member must not publish its client URLs
+  // while this is true. Admit() takes published URLs as proof that the member ran before, so a new
+  // member would be mistaken for an emptied one.
   bool looks_new() const {
     return p_.last_term <= kBootstrapTerm && Term(p_.shared.applied_term.load()) <= kBootstrapTerm;
   }
   // Returns false if `message` is a vote request that must be dropped. A member with an empty Raft
-  // log (see looks_new()) must not vote if it has lost its data. To find out, the member first
-  // fetches the candidate's member list. If that list has no client URLs for this member, the
-  // member never ran before and may vote.
+  // log (see looks_new()) is either new or has lost its data. After a data loss, its vote could
+  // elect a leader that lacks committed writes. So the member first fetches the candidate's member
+  // list. If that list has no client URLs for this member, the member never ran before and may
+  // vote.
   bool Admit(const raft::Message& message);
   // Handles a loss of Raft entries that the Raft core has detected. Returns the fatal error to exit
   // with, which includes instructions for the operator.
@@ -70,8 +72,9 @@ class LogRepair {
 
   const Params p_;
   std::atomic<bool> querying_{false};
-  // The election candidates whose member lists show that this member is new and so has lost no
-  // data. Used only on the peer transport's thread.
+  // The election candidates that this member may vote for although its Raft log is empty. Their
+  // member lists show that this member is new and so has lost no data. Used only on the peer
+  // transport's thread.
   std::set<MemberId> vouching_;
   std::atomic<bool> unmarking_{false};
   MonoTime next_warning_{0};  // Used only on the timer thread.

@@ -44,7 +44,7 @@ void QueryMembers(transport::Peers& peers,
                        }
                        all.swap(gather->responses);
                      }
-                     // Sort the responses, so that decisions based on them do not depend on their arrival order.
+                     // Sort the responses, so that no decision depends on their arrival order.
                      std::sort(all.begin(), all.end(),
                                [](const auto& a, const auto& b) { return a.member < b.member; });
                      gather->then(std::move(all));

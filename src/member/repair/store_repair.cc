@@ -156,8 +156,9 @@ void StoreRepair::GiveUpUnreadableStore(const std::vector<MemberResponse>& respo
   }
   const MemberId leader = p_.shared.leadership.leader();
   if (leader == p_.self) {
-    // Transfer leadership first, because only a follower may discard its store. WatchReadErrors()
-    // calls this function again later.
+    // Transfer leadership first. Only a follower may discard its store, so that the leader's store
+    // survives even if all members have read errors at once. WatchReadErrors() calls this function
+    // again later.
     p_.hand_over([](bool) {});
   } else if (leader != raft::kNoMember) {
     Fence(RepairEvent::kStoreUnreadable, reason);
@@ -165,8 +166,9 @@ void StoreRepair::GiveUpUnreadableStore(const std::vector<MemberResponse>& respo
 }
 
 // Saves a copy of the member list outside the store, so that the member can find its peers if the
-// store is lost. An older member list must never overwrite a newer one. Therefore only one write
-// runs at a time, and nothing is written while startup replays old membership changes.
+// store is lost. An outdated copy could point to the wrong peers, so an older list must never
+// overwrite a newer one. Therefore only one write runs at a time, and nothing is written while
+// startup replays old membership changes.
 void StoreRepair::CopyMembers(MonoTime now) {
   if (!p_.ready() || copying_.load() || (copy_failed_.load() && now < next_copy_)) {
     return;
@@ -220,8 +222,8 @@ void StoreRepair::Judge(const std::vector<MemberResponse>& responses) {
     const int status = one.result.ok() ? one.result->status : 0;
     std::optional<HashSummary> summary =
         status == kHttpOk ? DecodeHashSummary(one.result->body) : std::nullopt;
-    // Count a 404 as a valid response. It comes from an etcd member, which does not compute the
-    // hashes that are compared here.
+    // Count a 404 as a valid response. It comes from an etcd member, which does not compute these
+    // hashes. Waiting for that member's hash would repeat the comparison forever.
     all_heard = all_heard && (summary || status == kHttpNotFound);
     if (summary) {
       add(one.member, *std::move(summary));
@@ -311,8 +313,9 @@ void StoreRepair::Fence(RepairEvent fault, const std::string& reason) {
   HandOverLeadership();
 }
 
-// Gives up leadership because the store is faulty. If the store has diverged, the leader first
-// tries to transfer leadership. If the store is unreadable, the leader steps down immediately.
+// Gives up leadership, because a member must stop applying entries while its faulty store is
+// replaced. If the store has diverged, the leader first tries to transfer leadership, which avoids
+// an election timeout. If the store is unreadable, the leader steps down immediately.
 void StoreRepair::HandOverLeadership() {
   if (p_.shared.repair.store() != StorePhase::kFenced || handing_over_.load()) {
     return;
@@ -384,9 +387,9 @@ void StoreRepair::RequestReplacementStore(MonoTime now) {
   if (p_.shared.repair.store() != StorePhase::kParked || p_.receiving()) {
     return;
   }
-  // Record on disk that the store is faulty. A store that failed to open at startup has not been
-  // recorded yet. Do this only once there is a leader, because the store cannot be replaced without
-  // one.
+  // Write the marker file that names this store as faulty, unless that was already done. The marker
+  // is still missing if the store failed to open at startup. Wait until there is a leader, because
+  // the store cannot be replaced without one.
   if (!marked_.load() && p_.shared.leadership.has_leader()) {
     MarkOnDisk();
   }

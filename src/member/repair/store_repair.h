@@ -63,8 +63,9 @@ inline constexpr char kStateHashPath[] = "/mainstay/state-hash";
 // the peer's store.
 inline constexpr char kStorePath[] = "/mainstay/store";
 
-// A request for a copy of a peer's store. `member` is the requester, and `at` is the minimum
-// applied index that the copy must have.
+// A request for a copy of a peer's store, sent by a member whose own store is damaged or has
+// diverged. `member` is the requester. `at` is the requester's applied index, which the copy must
+// have reached so that the requester's state does not move backward.
 struct StoreRequest {
   MemberId member;
   Index at;
@@ -143,7 +144,8 @@ class StoreRepair {
 
   Params p_;
   std::atomic<bool> comparing_{false};
-  // The most recent applied index at which all members reported the same hash of their state.
+  // The most recent applied index at which all members reported the same hash of their state. No
+  // new comparison starts until this member applies another entry.
   std::atomic<uint64_t> agreed_at_{0};
   // Number of consecutive hash comparisons in which no majority of the members agreed.
   std::atomic<int> undecided_{0};
