@@ -111,12 +111,14 @@ void FlushScheduler::MaybeFlush(MonoTime now) {
 
 // Allows the WAL to delete old entries once enough entries or bytes have accumulated. The most
 // recent entries are kept, so that slow followers can catch up. Before any deletion, a snapshot
-// record with the store's flushed index is written to the WAL.
+// record is written to the WAL. As in etcd, the record holds no data, and only says up to which
+// index the store is durable.
 void FlushScheduler::MaybeReleaseLog() {
   const Options& options = p_.options;
   const Index flushed = p_.stores.backend()->flushed_applied_index();
-  // Keep the entries that are not flushed yet. If a follower is installing a snapshot, also keep
-  // the entries after that snapshot, because the follower will need them next.
+  // Keep the entries whose effects the store has not flushed to disk, because a restart must replay
+  // them. If a follower is installing a snapshot, also keep the entries after that snapshot,
+  // because the follower will need them next.
   const Index releasable = std::min(flushed, p_.hold_from().value_or(flushed));
   const Index by_bytes = std::min(releasable, IndexBefore(CatchUpBytesMax()));
   const bool due = flushed >= snapshot_record_index_ + options.snapshot_count ||

@@ -41,7 +41,7 @@ class FlushScheduler {
     // Returns the index of the last entry written to the WAL since startup, or 0.
     std::function<Index()> last_index;
     // If true, the WAL may delete old entries right after startup, instead of only after many
-    // writes. See BootResult::release_log_at_start.
+    // writes. Without this, a member that restarts often might never delete any.
     bool release_at_start = false;
   };
   // `log` is the Raft log that startup recovered.
@@ -71,13 +71,15 @@ class FlushScheduler {
   // next flush is due at most kUnflushedTimeMax later.
   MonoTime flush_at_;
   // The index of the last entry to replay at startup. Set only if there are many entries to replay.
-  // The store is flushed as soon as this entry is applied.
+  // The store is flushed as soon as this entry is applied, so that another restart need not replay
+  // them again.
   std::optional<Index> long_replay_end_;
   uint64_t recovered_bytes_ = 0;  // Total size of the WAL entries that were recovered at startup.
   uint64_t bytes_ = 0;  // `recovered_bytes_` plus the size of all entries written since startup.
   // The value of `bytes_` when MaybeReleaseLog() last allowed the WAL to delete entries.
   uint64_t bytes_at_release_ = 0;
-  // The WAL's size at selected indexes, oldest first. Never empty.
+  // The WAL's size at selected indexes, oldest first. IndexBefore() uses these samples to convert a
+  // limit in bytes to a Raft index. Never empty.
   std::deque<LogPosition> samples_;
 };
 

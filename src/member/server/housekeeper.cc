@@ -109,8 +109,8 @@ void Housekeeper::OnProposalDone(const ProposalResult& result, MonoTime now) {
       then.swap(on_ready_);
     }
     // Run maintenance immediately, because a member in a crash loop might not live until the next
-    // regular run. Maintenance flushes the entries that startup has replayed, and saves a copy of
-    // the member list outside the store.
+    // regular run. Maintenance flushes the store, so that the next startup need not replay the same
+    // WAL entries. It also saves a copy of the member list, for use if the store gets damaged.
     Maintain();
     for (auto& call : then) {
       call();
@@ -281,8 +281,8 @@ void Housekeeper::DecideVersion(MonoTime now) {
   const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
   versions_.Observe(*cluster);
   // Only the leader sets the cluster version, and only after it has applied an entry of its own
-  // term. Until then, the Raft log may contain a version change that this member has not applied
-  // yet.
+  // term. Until then, the Raft log may contain an unapplied version change, so the leader could
+  // decide based on an outdated version.
   if (!p_.shared.leadership.leads() || Outstanding(PeriodicTask::kVersion) ||
       Term(applied_term) != p_.shared.leadership.term() || cluster->Find(p_.self) == nullptr) {
     return;

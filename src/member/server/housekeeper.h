@@ -95,7 +95,8 @@ class Housekeeper : public Task {
   struct PublishAttempt {
     uint64_t term = 0;  // The Raft term of the attempt, or 0 if there was no attempt yet.
     // The number of snapshots that this member had installed (SharedState::installs) when it made
-    // the attempt.
+    // the attempt. A later snapshot may skip over the proposed entry, so the member then proposes
+    // again.
     uint64_t installs = 0;
     MonoTime repeat_at = kNever;
     std::chrono::nanoseconds pause{0};

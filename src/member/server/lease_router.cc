@@ -69,9 +69,9 @@ bool LeaseRouter::ApplyLags() const {
   return p_.shared.commit_index.load(std::memory_order_acquire) > applied;
 }
 
-// Returns true if this member must confirm with a quorum that it is still the leader. For example,
-// a leader whose process was paused may not know that a new leader has long since revoked the
-// lease.
+// Returns true if this member must confirm with a quorum that it is still the leader before it
+// responds to a lease request. For example, a leader whose process was paused may have been
+// replaced. It could then renew a lease that the new leader has long since revoked.
 bool LeaseRouter::MustConfirmLeadership() const {
   return p_.shared.leadership.InDoubt(p_.clock.Now()) && !p_.shared.ViewIsLinearizable();
 }
@@ -83,8 +83,9 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
   const Leadership& leadership = p_.shared.leadership;
   Step step;
   bool waited = false;
-  // Set when this function resets the lease's checkpoint (its remaining TTL as saved through Raft).
-  // Passing the value to the next Lessor::Renew() call tells the lessor that the reset is done.
+  // A renewal must clear the lease's checkpoint (its remaining TTL as saved through Raft), or a new
+  // leader would expire the lease too early. Lessor::Renew() returns this number when it asks for
+  // that step. Passing the number back tells the lessor that the checkpoint is cleared.
   uint64_t cleared_round = 0;
   while (true) {
     const bool leads = leadership.leads();
@@ -98,8 +99,9 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
       cleared_round = 0;
       continue;
     }
-    // Read the store's revision before renewing the lease. A revision that is read afterward could
-    // already include the lease's revocation, which would contradict a successful reply.
+    // Read the store's revision for the response header before renewing the lease. A revision that
+    // is read afterward could already include the lease's revocation. The response would then
+    // report a live lease at a revision where its keys are deleted.
     Reply reply = CurrentReply(p_.shared);
     lease::RenewResult result{kNotPrimary};
     if (!leads || waited || !MustConfirmLeadership()) {
@@ -114,7 +116,8 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
     }
     if (result.outcome == kExpiredWaiting) {
       // The lease has expired and is about to be revoked. Wait until the revocation is applied or
-      // this member loses leadership.
+      // this member loses leadership, and then try again. The client thus learns of the expiry only
+      // after the lease's keys are deleted.
       if (!p_.lessor.WaitSettled(id, [&step] { step.Complete({}); })) {
         co_return responder.Send(Error::kTooManyRequests);
       }
@@ -123,10 +126,10 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
       p_.consensus.ProposeOwn(RequestKind::kLeaseCheckpoint, ClearCheckpointRequest(id),
                               leadership.term(), step.responder());
     } else {
-      // The renewal has no reliable result yet. Either this member's leadership is in doubt, or the
-      // member has not applied the lease's grant or the first entry of its term. Run a read
-      // barrier, which resolves both: it confirms the leadership and waits until all committed
-      // entries are applied.
+      // The renewal has no reliable result yet. This member may no longer be the leader, or may
+      // have unapplied entries, such as the one that grants this lease. Run a read barrier and try
+      // again. The barrier confirms the leadership and waits until all committed entries are
+      // applied.
       p_.consensus.ReadBarrier(step.responder());
     }
     const Error error = (co_await step).error;
@@ -134,9 +137,9 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
         error == Error::kTooManyRequests) {
       co_return responder.Send(error);
     }
-    // If the step above failed, this leader has probably lost its quorum, so fail the request. The
-    // exception is a client's request on a member that is now a follower. The next iteration
-    // forwards that request to the new leader.
+    // If the read barrier or the checkpoint proposal failed, this leader has probably lost its
+    // quorum, so fail the request. The exception is a client's request on a member that is now a
+    // follower. The next iteration forwards that request to the new leader.
     if (error != Error::kOk && (leadership.leads() || from == From::kMember)) {
       co_return responder.Send(Error::kNotPrimaryLessor);
     }
@@ -168,7 +171,8 @@ Sequence LeaseRouter::TimeToLive(LeaseId id, bool keys, From from, Responder res
   bool primary = false;
   std::optional<lease::TimeToLive> found =
       p_.lessor.GetTimeToLive(id, keys, p_.clock.Now(), &primary);
-  // If this member lost leadership in the meantime, the client has to retry, as with etcd.
+  // Fail if this member lost leadership in the meantime, because only the leader knows the
+  // remaining TTL. The client has to retry, as with etcd.
   if (!p_.shared.leadership.leads() || (found && !primary)) {
     co_return responder.Send(Error::kLeaderChanged);
   }

@@ -315,8 +315,8 @@ transport::Members Member::PeerMembers() const {
     }
   }
   // Treat the members that --force-new-cluster dropped as removed, even if their removal is not
-  // applied yet. Those members may still be running with a leader of their own, and must not be
-  // able to connect.
+  // applied yet. Those members may still be running with a leader of their own. If they could
+  // connect, that leader could overwrite this member's Raft log.
   for (const MemberId id : boot_.forced_out) {
     std::erase_if(out.members, [id](const transport::PeerInfo& member) { return member.id == id; });
     out.removed.push_back(id);
@@ -448,10 +448,11 @@ void Member::FreeSpace() {
   }
 }
 
-// Makes the process exit for a restart if startup hit a possibly transient disk error and no leader
-// has appeared since. Normally the member would fetch the unreadable store or WAL from the leader.
-// But no leader can be elected if a majority had such errors. A restart succeeds once the errors
-// have stopped, because the files were left unchanged.
+// Makes the process exit, so that its supervisor restarts it, if a disk error at startup may have
+// been transient. A member that cannot read its store or WAL normally fetches the data from the
+// leader. But no leader can be elected if a majority had such errors. So the member exits once it
+// has been without a leader for a while. The files were left unchanged, so a restart succeeds once
+// the errors have stopped.
 void Member::RestartIfDiskErrorsMayHavePassed(MonoTime now) {
   if (ready() || shared_.leadership.LeaderlessFor(now) < kUnreadableWithoutLeaderMax) {
     return;

@@ -19,7 +19,8 @@ using Kind = MemberChange::Kind;
 // As in etcd, a member counts as healthy once it has been connected for this long without a break.
 constexpr std::chrono::nanoseconds kHealthyFor = std::chrono::seconds(5);
 // The timeout of a health probe is the election timeout, clamped to these bounds. It must stay
-// below etcdctl's default command timeout of five seconds.
+// below etcdctl's default command timeout of five seconds, so that the operator sees which member
+// failed the probe.
 constexpr std::chrono::nanoseconds kProbeTimeMin = std::chrono::seconds(1);
 constexpr std::chrono::nanoseconds kProbeTimeMax = std::chrono::seconds(3);
 constexpr std::string_view kNotResponding = "is not responding";
@@ -301,9 +302,9 @@ Reply MembershipChanges::Evaluate(const MemberChange& change, const Probes& prob
 Reply MembershipChanges::EvaluateQuorum(const membership::View& cluster,
                                         const MemberChange& change,
                                         const Probes& probes) const {
-  // As in etcd, require the voters to have been connected for kHealthyFor before adding a member or
-  // removing a running member. Do not require that for promoting a learner or for removing a member
-  // that is down.
+  // As in etcd, a voter that connected less than kHealthyFor ago may be unstable. Such a voter does
+  // not count as healthy when adding a member or removing a running member. It does count when
+  // promoting a learner or removing a member that is down.
   const bool needs_steady_members =
       change.kind == Kind::kAdd ||
       (change.kind == Kind::kRemove && (change.id == p_.self || ActiveSince(change.id) != kNever));

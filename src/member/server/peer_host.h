@@ -63,8 +63,8 @@ class PeerHost : public transport::Host {
 
   Params p_;
   std::atomic<uint64_t> refused_{0};
-  // The peers that have reported this member as removed. Only peers that the transport connects to
-  // can appear here.
+  // The peers that have reported this member as removed from the cluster. The set stays small,
+  // because only peers that the transport connects to can report.
   std::set<MemberId> removed_by_;
 };
 

@@ -54,9 +54,10 @@ bool IsValidRequest(const membership::Cluster& cluster, const DecodedEntry& entr
              cluster.view()->members.contains(MemberId(request.member_id()));
     }
     case RequestKind::kMigrate: {
-      // Accept a migration request only during a live migration from etcd. etcd does not know this
-      // request type, so an etcd member would panic on it. Also accept the AWAIT step, which starts
-      // a live migration into an empty cluster.
+      // Accept a migration request only during a live migration from etcd. At other times the
+      // cluster may contain an etcd member, which would panic on this unknown request type. The
+      // exception is the AWAIT step, because that step starts a live migration into an empty
+      // cluster.
       migrationpb::StepRequest step;
       return cluster.migrating() || (wire::Parse(entry.request, &step) &&
                                      step.action() == migrationpb::StepRequest::AWAIT);
@@ -103,9 +104,9 @@ Status CheckPeerMessage(const raft::Message& message) {
                 snapshot.index.value()}) >= kPeerCounterMax) {
     return InvalidArgument("a term or an index is out of range");
   }
-  // Reject a snapshot with a later term than the message that carries it. Messages with term 0 are
-  // exempt, because they bypass Raft. A peer uses such a message to send a copy of its store to a
-  // member whose store is faulty.
+  // Reject a snapshot with a later term than the message that carries it, because no correct leader
+  // sends one. Messages with term 0 are exempt, because they bypass Raft. A peer uses such a
+  // message to send a copy of its store to a member whose store is damaged.
   if (message.term != Term(0) && snapshot.term > message.term) {
     return InvalidArgument("the snapshot is from a later term than its sender");
   }
@@ -129,8 +130,9 @@ Status AdmitPeerProposal(const membership::Cluster& cluster, raft::Entry* entry)
   if (entry->is_conf_change()) {
     return AdmitConfChange(cluster, entry);
   }
-  // An etcd 3.5 member may propose a v2 request. Mark such a request as kCanonical, so that the
-  // code below does not re-encode it. The etcd member expects a v2 result.
+  // An etcd 3.5 member may propose a request of the old v2 API. Treat such a request as already
+  // well encoded (kCanonical), so that the code below passes it on unchanged. The etcd member
+  // expects a v2 result, which it would not get from a re-encoded request.
   const bool is_v2 = ReadV2Request(entry->data.view()).kind != V2Request::Kind::kNone;
   if (is_v2 && ParseServerVersion(cluster.view()->cluster_version) > kEtcd35) {
     return InvalidArgument("the entry is a v2 request, but the cluster version is above 3.5");

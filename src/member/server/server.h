@@ -237,7 +237,8 @@ class Server {
 
   // ---- Watches
   //
-  // Returns the hub that serves all watch streams of this member.
+  // Returns the object that serves all watch streams of this member. It matches each new event
+  // against the watches and sends the event to their clients.
   virtual watch::Hub& hub() = 0;
 
   // ---- Cluster membership

@@ -15,8 +15,9 @@ namespace {
 // keeps the checkpoint cost per write independent of the store's size.
 constexpr int64_t kIndexPart = 8;
 constexpr int64_t kIndexChangesMin = 200'000;
-// At shutdown, the key index is checkpointed if more than (index size / kIndexPartAtStop) changes
-// were made since the last checkpoint.
+// At shutdown, the in-memory key index is saved to disk if it has more than (index size /
+// kIndexPartAtStop) unsaved changes. With fewer changes, saving would barely speed up the next
+// startup.
 constexpr int64_t kIndexPartAtStop = 64;
 // Time limit for saving the key index at shutdown. Supervisors commonly kill a process that takes
 // ten seconds to stop.
@@ -25,10 +26,10 @@ constexpr std::chrono::seconds kShutdownCheckpointTimeMax(5);
 // least this many bytes to reclaim.
 constexpr int64_t kGarbageBytesMin = 64 << 20;
 constexpr std::chrono::minutes kBackgroundJobRetry(1);
-// HashCompaction() skips a new hash if the unfinished hash jobs together have this many key index
-// entries to read. Without the limit, jobs would pile up on a follower that is catching up and
-// applies compactions faster than it can hash. Each unfinished job also delays the deletion of
-// compacted data.
+// Limits the backlog of hashes that are computed at compactions for the corruption check. The
+// backlog is measured in entries of the in-memory key index that remain to be read. At this limit,
+// HashCompaction() skips new hashes. Otherwise jobs would pile up on a follower that applies
+// compactions faster than it can hash, and each job delays the deletion of compacted data.
 constexpr int64_t kEntriesToHashMax = 1'000'000;
 
 }  // namespace
@@ -68,7 +69,8 @@ Reply StoreJobs::RunOnHealthyStore(ClientJob& work) {
   for (auto canceled = FollowStore(); !canceled->load(); canceled = FollowStore()) {
     Reply reply = work(*canceled);
     // FollowStore() sets `canceled` if the store became faulty or was replaced during the job. The
-    // reply is then discarded.
+    // reply may then be based on bad data, so discard it. The loop reruns the job if there is a new
+    // store.
     FollowStore();
     if (!canceled->load()) {
       return reply;
@@ -225,9 +227,10 @@ void StoreJobs::Hash(Responder responder) {
   });
 }
 
-// Starts a job that hashes the store at a compaction, unless too many such jobs are pending.
-// Skipping the hash is safe. If a peer later requests the missing hash, HashKv() computes a new one
-// with a different compact revision. The peer never compares hashes whose compact revisions differ.
+// Starts a job that hashes the store at a compaction, for the corruption check between members.
+// Skips the hash if too many such jobs are pending, which cannot cause a false alarm. If a peer
+// later requests the missing hash, HashKv() computes a new one with a different compact revision.
+// The peer never compares hashes whose compact revisions differ.
 void StoreJobs::HashCompaction(CompactionBegun begun) {
   if (entries_to_hash_.load() >= kEntriesToHashMax) {
     MS_LOG(kInfo, "skipped the hash for a compaction because an earlier hash is still running")

@@ -2,8 +2,9 @@
 // request defragmentation and hashes. Two other jobs start automatically: saving the in-memory key
 // index to disk, and garbage collecting the value log (the files that hold values).
 //
-// Invariants  I1 A job is canceled when the store becomes faulty or is replaced. A client's job
-//                then restarts on the new store, if there is one.
+// Invariants  I1 A job is canceled when the store is found damaged or diverged ("faulty"), or when
+//                a snapshot replaces the store. A client's job then restarts on the new store, if
+//                there is one.
 // Threads     The jobs run on Params::pool. Tick() runs on the timer thread, and only the owner
 //             calls Stop(). The other methods are thread-safe.
 // Errors      A client's job fails with kTooManyRequests if the pool is full, with kStopped during

@@ -17,9 +17,9 @@ constexpr std::chrono::nanoseconds kPeriod = std::chrono::seconds(4);
 constexpr std::chrono::nanoseconds kFirstPeriod = std::chrono::seconds(1);
 constexpr std::chrono::nanoseconds kVersionCallTimeout = std::chrono::seconds(3);
 constexpr std::chrono::nanoseconds kRoundAgeMax = 2 * kVersionCallTimeout;
-// Before it sets its first cluster version, a new cluster waits up to this many polls for all
-// members to report their versions. The wait helps because members start one after another. etcd
-// instead sets the lowest supported version and raises it later.
+// A new cluster waits up to this many polls for all members to report their versions, because
+// members start one after another. After that it falls back to the lowest supported cluster
+// version. etcd falls back immediately and raises the version later.
 constexpr int kUnknownRoundsMax = 5;
 
 std::optional<Version> ReadVersion(const transport::CallResponse& response) {
@@ -76,9 +76,9 @@ void VersionMonitor::OnResponse(uint64_t round,
   }
 }
 
-// Returns true if a poll of the members' versions is in progress. Ignores a poll older than
-// kRoundAgeMax, because it is left over from this member's previous time as leader and may be out
-// of date.
+// Returns true if a poll of the members' versions is in progress. A poll older than kRoundAgeMax
+// does not count. Only a leader collects the results, so such a poll was abandoned when this member
+// lost leadership, and its results are outdated.
 bool VersionMonitor::RoundRuns(MonoTime now) const {
   MutexLock lock(mu_);
   return open_ && now - open_->began < kRoundAgeMax;
@@ -92,10 +92,10 @@ void VersionMonitor::Observe(const membership::View& cluster) {
   }
 }
 
-// Returns the cluster version to use, without raising it automatically. `possible` is the highest
-// version that all members support. The result is `possible`, capped at the version that the
-// cluster already had. The cap lets a cluster that was migrated from an older etcd roll back to
-// that etcd (decision D57). --raise-cluster-version removes the cap.
+// Returns the cluster version to use. `possible` is the highest version that all members support.
+// Unlike etcd, Mainstay does not raise the cluster version to `possible` unless
+// --raise-cluster-version is set. Keeping the old version lets a cluster that was migrated from an
+// older etcd roll back to that etcd (decision D57).
 Version VersionMonitor::HoldBack(Version current, Version possible) {
   const Version found = std::max(current, before_downgrade_);
   if (p_.options.raise_cluster_version || current < kEtcd35 || possible <= found) {

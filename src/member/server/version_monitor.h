@@ -56,8 +56,8 @@ class VersionMonitor {
 
   // The fields below are used only on the timer thread.
   MonoTime next_round_{0};
-  // The number of polls that could not determine the first cluster version, because some member did
-  // not respond.
+  // The number of polls in which some member did not respond while the cluster had no version yet.
+  // After a few such polls, the leader stops waiting and sets the lowest supported version.
   int unknown_rounds_ = 0;
   Version before_downgrade_;
   bool logged_holding_ = false;
