@@ -51,9 +51,9 @@ std::optional<WallTime> ParseTimeText(const std::string& text);
 bool IsBadObject(const Status& status);
 
 // A position in one particular Raft log. The index alone is ambiguous, because a restored cluster
-// reuses indexes and terms. So a LogPoint also has a fingerprint, a hash of the entries from the
-// most recent request up to `index`. Request IDs are never reused, so different logs have different
-// fingerprints.
+// reuses indexes and terms. So a LogPoint also has a fingerprint. The fingerprint hashes the last
+// request entry at or before `index`, and any other entries from there to `index`. Request IDs are
+// never reused, so different logs have different fingerprints.
 struct LogPoint {
   uint64_t index = 0;
   // Empty if the WAL lacked the entries from which the fingerprint is computed.
@@ -65,9 +65,9 @@ bool IsRequest(const raft::Entry& entry);
 // Returns the Raft log position that results from appending `entries` to a log that ends at
 // `point`. The first entry must directly follow `point`.
 LogPoint Advance(LogPoint point, std::span<const raft::Entry> entries);
-// Replaces the payload of a request entry, for example to remove a password. Also stores the
-// original entry's hash (see LogPoint::fingerprint) in an extra field. Advance() therefore gives
-// the same result for the changed entry as for the original.
+// Replaces the payload of a request entry, for example to remove a password before archiving. Also
+// stores the original entry's hash (see LogPoint::fingerprint) in an extra field. The archived
+// entry can therefore still be matched with the original in a member's WAL.
 void ReplaceRequest(std::string_view payload, raft::Entry* entry);
 
 // Identifies a full backup or an archived WAL segment. Text() becomes part of the object's name on
@@ -105,8 +105,9 @@ struct HistoryDir {
   friend bool operator==(const HistoryDir&, const HistoryDir&) = default;
 };
 
-// Describes a cluster history (one cluster from its creation or restore until the next restore).
-// The record is stored in the backup lease and in every backup's manifest.
+// Describes the cluster that wrote a set of backups: how it was created or restored, and which
+// older cluster it replaced. A restore uses these records to choose among the directories on a
+// backup target. The record is stored in the backup lease and in every backup's manifest.
 struct HistoryRecord {
   History history{};
   std::string members{};  // The names of the members, separated by commas.
@@ -114,9 +115,10 @@ struct HistoryRecord {
   // the time of the parent's last write to the backup target, as first seen by the restored
   // cluster. Any later write by the parent shows that the parent kept running after the restore.
   WallTime parent_seen{0};
-  // These two fields are set if this cluster replaces an earlier restore of the same original
-  // cluster. `replaced` identifies the cluster that the earlier restore created. `replaced_seen` is
-  // the time of that cluster's last write to the backup target. Both are 0 for a first restore.
+  // These two fields are set if the same original cluster was restored more than once. `replaced`
+  // identifies the cluster that the previous restore created, which this cluster now replaces.
+  // `replaced_seen` is the time of that cluster's last write to the backup target. Both are 0 for a
+  // first restore.
   uint64_t replaced = 0;
   WallTime replaced_seen{0};
 

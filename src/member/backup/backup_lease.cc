@@ -19,13 +19,14 @@ namespace {
 
 constexpr int kValidityRounds = 3;
 constexpr std::chrono::seconds kValidityExtra{1};
-// Before taking a free or expired backup lease, a member waits for (RankOf() * kReluctantRounds)
-// extra polling rounds. The delay lets a more suitable member take the lease first.
+// The backup lease elects the member that writes backups. A member that is less suited to that job
+// (see RankOf()) waits this many extra polling rounds per rank before it takes a free backup lease.
+// The delay lets a better suited member take the backup lease first.
 constexpr int kReluctantRounds = 2;
-// Write() reports that another cluster uses the backup target after this many unrecognized updates
-// of the backup lease. Each update records its writer's last applied Raft entry, and is
-// unrecognized if this member's WAL lacks that entry. One such update proves nothing, because the
-// WAL is empty right after a snapshot is installed.
+// Write() reports that another cluster uses the backup target after someone else has updated the
+// backup lease this many times with an unknown Raft entry. Each update names its writer's last
+// applied entry, so a member of the same cluster normally finds that entry in its own WAL. A single
+// miss proves nothing, because the WAL is empty right after a snapshot is installed.
 constexpr int kForeignChangesMax = 3;
 
 // The value of --backup-log-every to assume for a backup lease from an older Mainstay, which did
@@ -84,14 +85,15 @@ Status BackupLease::Read() {
     document = std::string();
   }
   if (!document.ok()) {
-    // Clear `seen_`, which restarts this member's wait for the backup lease to expire. The member
-    // that holds the backup lease probably could not reach the backup target either, and should get
-    // time to renew.
+    // Clear `seen_`, which restarts this member's wait for the backup lease (the right to write
+    // backups) to expire. The current holder probably could not reach the backup target either. It
+    // should get time to renew before this member takes over.
     seen_.reset();
     return document.status();
   }
-  // This member holds the backup lease if `document` is what this member last wrote. The version
-  // before that (`last_held_`) counts too, because the last write may have failed.
+  // This member holds the backup lease (the right to write backups) if the file still has the
+  // content that this member last wrote. This member's previous content (`last_held_`) counts too,
+  // because the last write may have failed.
   held_ = !document->empty() && (*document == last_written_ || *document == last_held_);
   last_held_ = held_ ? *document : "";
   changed_ = seen_ != *document;
@@ -101,9 +103,10 @@ Status BackupLease::Read() {
     const StatusOr<BackupLeaseRecord> parsed = ParseBackupLease(archive_, *seen_);
     record_ = parsed.ok() ? std::optional(*parsed) : std::nullopt;
   }
-  // The backup lease stays valid for kValidityRounds renewal intervals. Each interval lasts
-  // `round_` plus the time for four requests to the backup target. Assume that each request takes
-  // as long as the read above.
+  // Compute how long the backup lease stays valid without a renewal: kValidityRounds renewal
+  // intervals. The holder makes about four requests to the backup target per interval, so a slow
+  // target lengthens each interval beyond `round_`. Assume that each request takes as long as the
+  // read above.
   validity_ = kValidityRounds * (round_ + 4 * (clock_.Now() - read_began_)) + kValidityExtra;
   return absl::OkStatus();
 }
@@ -113,7 +116,8 @@ Status BackupLease::Write(const BackupLeaseRecord& own,
   MS_CHECK(seen_.has_value());
   if (clock_.Now() - read_began_ > validity_) {
     // Skip the write, because the last Read() was too long ago. Another member may have taken over
-    // the backup lease since then.
+    // the backup lease (the right to write backups) since then, and the write would overwrite its
+    // record.
     return absl::OkStatus();
   }
   if (!held_) {

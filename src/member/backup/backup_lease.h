@@ -27,11 +27,14 @@ namespace mainstay::backup {
 // writes backups. The lease holder fills in all fields.
 struct BackupLeaseRecord {
   MemberId member{};
-  // True if `member` wants another member to take over writing the backups. That is the case if
-  // `member` is the Raft leader, if its backups keep failing, or if `gap` is true.
+  // True if `member` wants another member to take over writing the backups. That is the case if its
+  // backups keep failing or `gap` is true. The Raft leader also sets the flag, to move the load of
+  // backups to a follower.
   bool offered = false;
   LogPoint point{};  // The Raft log position of the last entry that `member` has applied.
-  // All writes that were acknowledged by this time are in the Raft log at or before `point`.
+  // All writes that were acknowledged to clients by this time are in the Raft log at or before
+  // `point`. A restore uses this to tell that an idle cluster had no further writes until this
+  // time.
   WallTime as_of{0};
   uint32_t timeline = 0;
   uint64_t saved = 0;  // The index of the last Raft entry that is archived on the backup target.
@@ -59,7 +62,8 @@ class BackupLease {
   Status Read();
   // Renews the backup lease, or tries to take it, by writing the record `own` to the backup target.
   // Does nothing while another member holds the backup lease and has not offered to hand it over.
-  // `is_own` must return true if the given position is in this member's Raft log.
+  // `is_own` must return true if the given position is in this member's Raft log. Write() uses it
+  // to tell whether the current holder belongs to the same cluster.
   // REQUIRES: Read() succeeded, and the member has since caught up with the cluster.
   Status Write(const BackupLeaseRecord& own, const std::function<bool(const LogPoint&)>& is_own);
   // Returns true if this member held the backup lease at the last successful Read().
@@ -67,7 +71,8 @@ class BackupLease {
   // Returns the backup lease as of the last successful Read(), or nullopt if the backup lease was
   // missing or unreadable.
   const std::optional<BackupLeaseRecord>& record() const { return record_; }
-  // Returns how long the backup lease stays valid without being renewed.
+  // Returns how long the backup lease stays valid without being renewed. After that time, another
+  // member may take over writing the backups.
   std::chrono::nanoseconds validity() const { return validity_; }
 
  private:
@@ -77,7 +82,7 @@ class BackupLease {
   bool held_ = false;
   std::string last_written_, last_held_;
   // The raw content of the backup lease's file at the last Read(). Empty if the file was missing,
-  // and nullopt if the read failed.
+  // and nullopt if the read failed. The backup lease expires when this content stops changing.
   std::optional<std::string> seen_;
   std::optional<BackupLeaseRecord> record_;
   MonoTime read_began_{0};

@@ -57,13 +57,13 @@ Status ReadNewestManifest(Archive& archive, StoredHistory* out) {
 struct Predecessor {
   const StoredHistory* history = nullptr;  // Null if the predecessor is not on the backup target.
   // The time of the old cluster's last write to the backup target, as the newer cluster recorded it
-  // when it started.
+  // when it started. A later write shows that the old cluster kept running.
   WallTime seen{0};
 };
 
-// Returns the cluster that `successor` replaced. Normally that is the cluster from whose backup
-// `successor` was restored. If that cluster had already been restored before, returns the cluster
-// that the earlier restore created.
+// Returns the cluster that `successor` replaced. Normally that is the cluster A from whose backup
+// `successor` was restored. But if an earlier restore of A had already created a cluster B, then
+// `successor` replaced B, and the function returns B.
 Predecessor PredecessorOf(const Catalog& catalog, const StoredHistory& successor) {
   const HistoryRecord record = successor.record.value_or(HistoryRecord{});
   for (const auto& [id, seen] : {std::pair(record.replaced, record.replaced_seen),
@@ -309,9 +309,9 @@ std::string DescribeHistory(const StoredHistory& history) {
                        TimeText(history.last_seen), oldest.revision, history.highest_revision);
   }
   if (history.keys) {
-    // Tell the operator if the key count comes from the newest backup and may be outdated. The
-    // current count comes from the backup lease. An older Mainstay did not record the count in the
-    // backup lease, and left `revision` at 0.
+    // Tell the operator if the key count comes from the newest backup and may be outdated. A
+    // current count comes from the backup lease, a status file that the cluster rewrites every few
+    // seconds. An older Mainstay wrote neither the count nor `revision` to that file.
     const bool current = history.lease && history.lease->revision != 0;
     out += fmt::format("; {} keys{}", *history.keys, current ? "" : " in the newest backup");
   }
@@ -378,10 +378,11 @@ StatusOr<int64_t> HighestRelatedRevision(const Catalog& catalog, const StoredHis
   const StoredHistory& root = *LineageOf(catalog, history).back();
   int64_t highest = 0;
   for (const StoredHistory& other : catalog) {
-    // Skip `other` if it provably never had the same clients as `history`. To decide, trace both
-    // back through their restores to their original clusters. Both originals must have been
-    // bootstrapped from scratch, which rules out an unrecorded restore. The originals must also
-    // have different cluster IDs, because equal IDs mean equal peer URLs.
+    // Skip `other` if it provably never had the same clients as `history`, because its revisions
+    // then do not matter. To decide, trace both back through their restores to their original
+    // clusters. Both originals must have started empty, or else one could be a restore of the
+    // other. They must also have different cluster IDs. Equal IDs mean equal peer URLs, so one
+    // cluster probably replaced the other on the same machines.
     const StoredHistory& other_root = *LineageOf(catalog, other).back();
     if (bootstrapped(root) && bootstrapped(other_root) &&
         root.dir.cluster != other_root.dir.cluster) {

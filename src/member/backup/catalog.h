@@ -85,15 +85,17 @@ StatusOr<HistoryChoice> ChooseHistory(const Catalog& catalog,
                                       const HistoryFilter& filter,
                                       const Moment& moment);
 
-// Returns the highest revision that clients of the cluster `history` may have seen. The same
-// clients may have used other clusters that have backups on the backup target. The result therefore
-// covers all those clusters, except provably unrelated ones. Fails if the backups of a covered
-// cluster are unreadable.
+// Returns the highest revision that clients of the cluster `history` may have seen. A restore must
+// start above that revision, because clients assume that revisions never decrease. The same clients
+// may have used other clusters with backups on this backup target, such as an earlier restore. The
+// result therefore covers all clusters there, except provably unrelated ones. Fails if the backups
+// of a covered cluster are unreadable.
 StatusOr<int64_t> HighestRelatedRevision(const Catalog& catalog, const StoredHistory& history);
 
-// Returns the amount to add to `revision` in a restore, so that the new revision exceeds `highest`
-// by at least `bump` / 2. The margin covers writes that were never archived. Returns `bump` if
-// `revision` is not below `highest`.
+// Returns the amount to add to the backup's `revision` in a restore. `highest` is the highest
+// revision that clients are known to have seen, and `bump` is the value of --bump-revision. The new
+// revision exceeds `highest` by at least `bump` / 2, a margin for writes that were never archived.
+// Returns `bump` if `revision` is not below `highest`.
 //
 // Each member is restored separately and may see a slightly different `highest`. The amount is
 // rounded up to a multiple of `bump`, so that all members get the same result.

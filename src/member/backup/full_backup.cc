@@ -38,9 +38,9 @@ struct WrittenFrame {
   bool checked = false;
 };
 
-// Returns the sorted hashes of the keys that have changed since the last compaction. etcd's HashKV
-// skips the versions of these keys that are at or below the compaction revision. With this list,
-// HashSnapshot() can do the same in a single pass over the snapshot.
+// Returns the sorted hashes of the keys that have changed since the last compaction. HashSnapshot()
+// needs them to reproduce etcd's HashKV in a single pass over the snapshot. For such a key, HashKV
+// skips the old version that survived the compaction.
 StatusOr<std::vector<size_t>> ChangedKeys(const mvcc::ReadView& view, const WorkControl& control) {
   std::vector<size_t> out;
   size_t sorted = 0;
@@ -191,8 +191,9 @@ StatusOr<uint32_t> HashSnapshot(const File& file,
   // Size of a key in bbolt's "key" bucket. A tombstone's key is one byte longer.
   constexpr size_t kRevisionKeyBytes = 17;
   uint32_t hash = Crc32c("key");
-  // Compute a second hash that also includes superseded key-values. etcd's HashKV normally skips
-  // those, but includes them if the store has no live key.
+  // etcd's HashKV normally skips old versions that survived the last compaction and were
+  // overwritten since. But it includes them if the store has no live key. Which case applies may be
+  // known only after the scan, so also compute the second variant in `hash_of_all`.
   uint32_t hash_of_all = hash;
   bool any_alive = manifest.keys > 0;
   const auto add = [&](std::string_view bucket, std::string_view key, std::string_view value) {
@@ -213,9 +214,9 @@ StatusOr<uint32_t> HashSnapshot(const File& file,
     if (!compacted || !std::binary_search(changed.begin(), changed.end(),
                                           std::hash<std::string_view>()(record.key))) {
       hash = Crc32cExtend(Crc32cExtend(hash, key), value);
-      // Note that the store has a live key if this key-value survived the compaction and has not
-      // changed since. The initial test of manifest.keys can miss such a key, because that count
-      // omits the empty key that --bump-revision writes.
+      // A key-value that survived the compaction and has not changed since belongs to a live key,
+      // so set `any_alive`. The key count in the manifest can miss such a key, because it omits the
+      // empty key that a restore with --bump-revision writes.
       any_alive = any_alive || compacted;
     }
     return absl::OkStatus();
@@ -234,10 +235,10 @@ Status WriteBackup(Archive& archive,
                    Manifest* manifest) {
   MS_CHECK_EQ(manifest->label.revision, state.view.revision());
   MS_ASSIGN_OR_RETURN(const std::vector<size_t> changed, ChangedKeys(state.view, control));
-  // Hash the store on a second thread while this thread opens the snapshot. Each step releases its
-  // read view early and then does a long scan. If the steps ran one after the other, the second
-  // step's view would stay open during the first scan. An open view keeps outdated parts of the key
-  // index in memory.
+  // Hash the store on a second thread while this thread opens the snapshot, to keep memory use low.
+  // Both steps start from the same read view of the store, and an open view keeps outdated parts of
+  // the key index in memory. Each step releases its view early and then does a long scan. If the
+  // steps ran in sequence, the second step's view would stay open during the first step's scan.
   auto hashing = std::async(std::launch::async, [view = state.view, &hash_control]() mutable {
     return std::move(view).HashKv(0, hash_control);
   });

@@ -3,7 +3,7 @@
 //
 // Invariants  I1 The manifest is written only after the verification has succeeded.
 //             I2 The read view is released before the target is contacted, so a slow target never
-//                delays a compaction. The store's files stay pinned until the upload ends.
+//                delays a compaction. The store's files cannot be deleted until the upload ends.
 // Threads     The work runs on the caller's thread, which pauses when other threads need its core.
 // Errors      A failed verification gives DataLoss. Errors of Archive are passed on.
 // Limits      A running backup needs memory for six frames and one upload part. It also needs eight
@@ -25,9 +25,10 @@ Status WriteBackup(Archive& archive,
                    const WorkControl& hash_control,
                    Manifest* manifest);
 
-// Deletes the snapshots and unfinished uploads that interrupted backups left on the target.
+// Deletes the snapshots and unfinished uploads that interrupted backups left on the backup target.
 // `attempted` is the label of this member's last failed backup.
-// REQUIRES: This member holds the backup lease.
+// REQUIRES: This member is the one that writes backups (it holds the backup lease). Otherwise the
+// call could abort another member's running upload.
 Status RemoveLeftovers(Archive& archive, const Label& attempted);
 
 }  // namespace mainstay::backup

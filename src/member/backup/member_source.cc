@@ -84,8 +84,9 @@ StatusOr<LogHead> FindLogHead(const MemberSource& member,
     return out;
   }
   for (int waits = 0; waits < (index == last.point.index ? 1 : kLogWaitsMax); ++waits) {
-    // Wait until the WAL has the applied entry. If the index and the term match, all earlier
-    // entries in the WAL match the committed log too (Raft paper, section 5.3).
+    // Wait until the WAL has the last applied entry, because a member can apply a committed entry
+    // before writing it to its own WAL. If the index and the term match, all earlier entries in the
+    // WAL match the committed log too (Raft paper, section 5.3).
     MS_ASSIGN_OR_RETURN(const std::optional<raft::Entry> entry, EntryAt(member, index));
     if (entry && entry->term == state.applied_term) {
       MS_ASSIGN_OR_RETURN(out.point, PointAt(member, index));

@@ -75,8 +75,8 @@ StatusOr<LogPoint> PointAt(const MemberSource& member, uint64_t index);
 // Raft log.
 enum class Relation {
   kOwn,  // The member's WAL has the same entry at that position.
-  // The member's WAL has a different entry at that position, or the cluster has not reached that
-  // position yet.
+  // The position comes from another cluster's Raft log. Either the member's WAL has a different
+  // entry there, or the member's own cluster has not reached that index yet.
   kForeign,
   // No comparison is possible. The member's WAL no longer has the entry, or the position has no
   // hash (LogPoint::fingerprint).
@@ -84,7 +84,8 @@ enum class Relation {
 };
 // Returns whether `point` is part of the member's own Raft log. Fails if reading the WAL fails.
 // REQUIRES: The caller first read `point` from the backup target, and only then caught up with the
-// cluster and computed `head`.
+// cluster and computed `head`. That order ensures that a `point` beyond `head` comes from another
+// cluster.
 StatusOr<Relation> RelationOf(const MemberSource& member,
                               const LogHead& head,
                               const LogPoint& point);

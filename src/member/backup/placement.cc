@@ -24,8 +24,9 @@ constexpr std::chrono::seconds kProofWaitExtra{2};
 constexpr int kParentFailuresMax = 5;
 
 // Returns all directories that a cluster may use on the backup target. `id` is its history ID (a
-// cluster identifier that changes with each restore). NewDir() picks the first unused directory in
-// this list.
+// cluster identifier that changes with each restore). There are several directories, because
+// clusters that run on copies of the same data share both IDs but must not mix their backups.
+// NewDir() picks the first unused directory in this list.
 std::vector<HistoryDir> DirsFor(ClusterId cluster, uint64_t id) {
   std::vector<HistoryDir> out = {{cluster, id}};
   for (int number = 2; number <= kDirsPerIdMax; ++number) {
@@ -144,10 +145,10 @@ const Placement::Candidate* Placement::Choose(const std::vector<Candidate>& cand
       with_own_id.push_back(&candidate);
     }
   }
-  // No directory has entries that match this member's WAL. The WAL may have dropped the last
-  // archived entries, for example during a long outage of the backup target. Fall back to the
-  // directory from the last Confirm() call. Failing that, use the directory that matches
-  // `history.id`, if there is exactly one.
+  // No directory's last archived entry was found in this member's WAL, which would have proved that
+  // the directory belongs to this cluster. The WAL may have dropped that entry, for example during
+  // a long outage of the backup target. Fall back to the directory from the last Confirm() call.
+  // Failing that, use the directory that matches `history.id`, if there is exactly one.
   return confirmed == nullptr && with_own_id.size() == 1 ? with_own_id.front() : confirmed;
 }
 
@@ -160,9 +161,9 @@ bool Placement::ShouldWait(const std::vector<Candidate>& candidates, const Histo
       continue;
     }
     wait = std::max<std::chrono::nanoseconds>(wait, kProofRounds * round_ + kProofWaitExtra);
-    // Restart the waiting period if someone has written to this directory again and this member's
-    // WAL holds no request yet. The writer may be a member of this cluster. This member can tell
-    // only by comparing the archived requests with those in its own WAL.
+    // Someone is still writing backups to this directory, possibly a member of this cluster. This
+    // member can tell only by finding an archived request in its own WAL. So while its WAL holds no
+    // request yet, restart the waiting period at each new write to the directory.
     if (head_.point.fingerprint.empty() && candidate.stored.last_seen > others_seen_) {
       others_seen_ = candidate.stored.last_seen;
       waiting_since_ = now;

@@ -29,15 +29,15 @@ namespace mainstay::backup {
 // that the member stores there.
 struct Destination {
   HistoryDir dir;
-  // Describes the member's cluster and how it was created or restored. Fields that the member does
-  // not know are filled in from the backup target.
+  // Describes the member's cluster and how it was created or restored. Fields that this member does
+  // not know are copied from the description that is already stored in `dir`.
   HistoryRecord record;
 };
 
 class Placement {
  public:
-  // All references must outlive this object. `round` is the time between two renewals of the backup
-  // lease.
+  // All references must outlive this object. `round` is the interval at which the member that
+  // writes the backups updates the backup target (--backup-log-every).
   Placement(Target& target,
             const FrameCodec& codec,
             MemberSource& member,
@@ -50,9 +50,10 @@ class Placement {
   // choosing a new directory, in case an existing directory turns out to be the right one. Errors
   // of Target and MemberSource::ReadLog() are passed on.
   StatusOr<std::optional<Destination>> Find(const WorkControl& control);
-  // Records that `dir` holds the backups of this member's cluster. Call this when the member holds
-  // the backup lease in `dir`. Also call it when the Raft entry recorded in that backup lease is in
-  // the member's own WAL.
+  // Records that `dir` holds the backups of this member's cluster. Find() falls back to this
+  // directory if the member's WAL later becomes too short to prove that. Call this while the member
+  // writes the backups in `dir`, or after finding the current writer's last Raft entry in the
+  // member's own WAL.
   void Confirm(const HistoryDir& dir);
 
  private:
@@ -64,23 +65,25 @@ class Placement {
     Relation relation = Relation::kUnknown;
   };
 
-  // Reads the non-empty directories on the backup target that, judging by their names, could belong
-  // to `history`.
+  // Reads the non-empty directories on the backup target that could hold the backups of this
+  // member's cluster. Only directories whose names derive from the cluster ID and `history.id` are
+  // considered.
   StatusOr<std::vector<Candidate>> ReadCandidates(const History& history);
   // Returns whether the candidate directory holds the backups of this member's cluster.
   StatusOr<Relation> Classify(const Candidate& candidate, const History& history) const;
   // Returns the existing directory that this member should keep writing to, or null if no candidate
   // qualifies.
   const Candidate* Choose(const std::vector<Candidate>& candidates, const History& history) const;
-  // Returns true if the member should wait before creating a new directory. By waiting, the member
-  // may learn `history.id`, after which the directory is named. It may also find that one of the
-  // candidates holds its own cluster's backups.
+  // Returns true if the member should wait before creating a new backup directory, because a
+  // premature one would split the cluster's backups. The member may not know `history.id` yet,
+  // after which the directory is named. It may also still find that one of the candidates holds its
+  // own cluster's backups.
   bool ShouldWait(const std::vector<Candidate>& candidates, const History& history);
   // Returns the first backup directory that this cluster may use and that is still empty.
   StatusOr<HistoryDir> NewDir(const std::vector<Candidate>& candidates, const History& history);
-  // If this cluster was restored, looks up the clusters that it replaced. Stores the time of each
-  // one's last write to the backup target in `record`. A later restore uses these times to check
-  // that the replaced clusters have stopped writing.
+  // If this cluster was restored from a backup, looks up the older clusters that it replaced.
+  // Stores in `record` when each of them last wrote to the backup target. A later restore picks
+  // this cluster's backups automatically only if the older clusters have not written since.
   Status ObserveParent(HistoryRecord* record);
 
   Target& target_;
@@ -92,8 +95,9 @@ class Placement {
   LogHead head_;
   std::optional<HistoryDir> confirmed_;
   std::optional<MonoTime> waiting_since_;
-  // The time of the latest write to a backup directory that may or may not belong to this cluster.
-  // Updated by ShouldWait().
+  // The time of the latest write to a backup directory whose owner is still undetermined.
+  // ShouldWait() keeps waiting while this time advances, because the writer may be a member of this
+  // cluster.
   WallTime others_seen_{0};
   int parent_failures_ = 0;
 };

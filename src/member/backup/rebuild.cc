@@ -30,9 +30,10 @@ namespace {
 
 constexpr std::chrono::seconds kClockSkewMax{5};
 constexpr std::chrono::minutes kTimeDoubtMax{1};
-// A running cluster reports its applied index in the backup lease before it archives the entries.
-// Rebuild() waits for those entries for up to kAnnouncedRounds * min(--backup-log-every,
-// kAnnouncedRoundMax) + kAnnouncedWaitExtra.
+// A running cluster announces its applied index on the backup target shortly before it archives the
+// entries up to that index. Rebuild() waits for those entries for up to kAnnouncedRounds archiving
+// intervals (--backup-log-every) plus kAnnouncedWaitExtra. An interval counts as at most
+// kAnnouncedRoundMax.
 constexpr int kAnnouncedRounds = 3;
 constexpr std::chrono::seconds kAnnouncedWaitExtra{5};
 constexpr std::chrono::milliseconds kAnnouncedRoundMax{20'000};
@@ -74,10 +75,10 @@ Status CheckRevisionIsUnique(Archive& archive,
   return absl::OkStatus();
 }
 
-// Fails if the newest backups may come from a different cluster than the operator expects. That can
-// happen because older Mainstay versions wrote the backups from before and after a restore to the
-// same directory. `identified` is true if a newer version has since confirmed that the newest
-// backups belong to the running cluster.
+// Fails if it is unclear whether the operator wants the newest backups. Older Mainstay versions
+// wrote the backups from before and after a restore to the same directory. So the newest backups
+// may come from a mistaken restore, while the wanted data is in earlier ones. `identified` is true
+// if a newer version has since confirmed that the newest backups belong to the running cluster.
 Status CheckNewestTimeline(Archive& archive, const std::vector<Label>& backups, bool identified) {
   const Label& base = backups.back();
   if (backups.front().timeline == base.timeline) {
@@ -156,9 +157,9 @@ class Rebuilder {
 
   bool base_is_gone() const { return base_is_gone_; }
   StatusOr<Rebuilt> Run() {
-    // Read the backup lease, which records the cluster's applied index, before listing the WAL
-    // segments. In the opposite order, the lease could report entries that were archived after the
-    // listing, and those entries would appear to be missing.
+    // Read the backup lease, a status file in which the cluster records its applied index, before
+    // listing the WAL segments. In the opposite order, the file could report entries that were
+    // archived after the listing. Those entries would then appear to be missing.
     const StatusOr<BackupLeaseRecord> backup_lease = ReadBackupLease(archive_);
     MS_RETURN_IF_ERROR(IsBadObject(backup_lease.status()) ? absl::OkStatus()
                                                           : backup_lease.status());
@@ -225,8 +226,8 @@ class Rebuilder {
                         archive_.ListSegments({base.timeline, point_.index}));
     later_timeline_ = !segments.empty() && segments.back().timeline != base.timeline;
     // Skip any segment that is damaged or follows a gap. Segments may overlap, so a later segment
-    // may still supply the missing entries. That later segment also covers all entries of the
-    // skipped segment, so one pass is enough.
+    // may still supply the missing entries. The segments are sorted by their last index, so a
+    // skipped segment is never needed again afterward.
     for (size_t i = 0; i < segments.size() && segments[i].timeline == base.timeline && !arrived_;
          ++i) {
       if (segments[i].index <= point_.index) {
@@ -245,16 +246,17 @@ class Rebuilder {
     return absl::OkStatus();
   }
 
-  // Returns true if the cluster had writes that have not been replayed yet, according to the
-  // applied index in its backup lease. Always false if the cluster does not archive its WAL.
+  // Returns true if the cluster had writes that have not been replayed yet. `lease` is the status
+  // file in which the cluster records its applied index and revision. Always false if the cluster
+  // does not archive its WAL.
   bool Lacks(const BackupLeaseRecord& lease) const {
     return lease.log_every.count() > 0 && lease.point.index > point_.index &&
            lease.revision != out_.revision;
   }
 
   // Waits until the cluster has archived its WAL up to the index in `lease`, and replays the new
-  // entries. The wait is needed because a member records its applied index in the backup lease
-  // before archiving the entries.
+  // entries. `lease` is the status file on the backup target. A running cluster records its applied
+  // index there shortly before it archives those entries.
   Status AwaitAnnouncedEntries(const BackupLeaseRecord& lease) {
     const Clock& clock = SystemClock();
     const auto wait =

@@ -30,8 +30,9 @@ Buffer PlaceholderFor(const server::EntryHeader& header) {
                              static_cast<uint32_t>(RequestKind::kRange), "");
 }
 
-// Returns an AuthUserAddRequest or AuthUserChangePasswordRequest without its password field. It
-// relies on the message being canonically encoded, with only length-delimited fields.
+// Returns an AuthUserAddRequest or AuthUserChangePasswordRequest without its plaintext password,
+// which must not reach the backup target. The function copies only length-delimited fields
+// correctly, and a canonically encoded request has no others.
 std::string WithoutPassword(std::string_view request) {
   std::string out;
   for (WireReader reader(request); reader.Next();) {
@@ -43,8 +44,9 @@ std::string WithoutPassword(std::string_view request) {
 }
 
 // Returns true if the state machine rejects this kind of request from an anonymous client while
-// authentication is enabled. Lease requests, compactions and alarms are not included, because their
-// permissions are checked before they are proposed.
+// authentication is enabled. Returns false for lease requests, compactions and alarms. Their
+// permissions are checked before they are proposed, so they take effect even if the entry names no
+// user.
 bool NeedsUserAtApply(const server::RequestKindInfo& info) {
   return info.kind == RequestKind::kPut || info.kind == RequestKind::kDeleteRange ||
          info.kind == RequestKind::kTxn || info.scope == server::RequestScope::kAuth ||
@@ -68,9 +70,9 @@ Buffer RedactRequest(std::string_view data, bool* auth_enabled) {
   // Treat a request as anonymous if it has no user name. Testing the auth revision would not work,
   // because a client certificate without a common name yields an auth revision but no user.
   const bool anonymous = header.username.empty();
-  // Archive only a placeholder for requests that do not affect a snapshot: logins (tokens are not
-  // saved in snapshots), requests that change no state, and anonymous requests that the cluster
-  // rejected.
+  // Archive only a placeholder for a request that cannot affect the restored data, because its
+  // content may be sensitive. This applies to logins (snapshots hold no tokens), requests that
+  // change no state, and anonymous requests that the cluster rejected.
   if (info.kind == RequestKind::kAuthenticate || info.scope == server::RequestScope::kNothing ||
       (*auth_enabled && anonymous && NeedsUserAtApply(info))) {
     return PlaceholderFor(header);

@@ -29,9 +29,10 @@ constexpr size_t kReplayBatchBytes = 1 << 20;
 class StoreReplay : public Replay {
  public:
   Status Load(std::unique_ptr<backend::Backend> store) {
-    // The flags of the original cluster are unknown, so choose options that affect the replay as
-    // little as possible. Allow any number of learners. Use a short election timeout, because the
-    // minimum lease TTL is derived from it.
+    // The flags of the original cluster are unknown, so choose options that cannot make the replay
+    // differ from the original. Allow any number of learners, so that no membership change is
+    // rejected. Use a short election timeout, because a longer one would raise the minimum TTL of
+    // replayed leases.
     options_.learners_max = std::numeric_limits<int>::max();
     options_.election_timeout = options_.heartbeat;
     backend_ = std::move(store);

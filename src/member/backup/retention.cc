@@ -119,15 +119,17 @@ Expired FindExpired(const Retention& retention,
       ++found;
     }
   }
-  // `bases` are the recent full backups on top of which the retained WAL can be replayed. They
-  // always include the second newest backup, in case the newest backup gets damaged.
+  // `bases` are the recent full backups from which a restore may start to replay the archived WAL.
+  // The WAL after the first of them is kept. They always include the second newest backup, so that
+  // a restore still reaches the newest state if the newest backup is damaged.
   const auto bases = std::span(backups).subspan(
       std::min(OldestBase(retention.log, backups, all), std::max<size_t>(backups.size(), 2) - 2));
   if (retention.log.count() > 0) {
     KeepLastOfPeriods(bases, WallTime(retention.log) / kLogParts, bases.size(), &kept);
   }
   Expired out;
-  Label reached;  // The latest WAL segment so far that can be replayed on top of a kept backup.
+  // The last WAL segment that this loop has found to be replayable from a kept backup.
+  Label reached;
   for (const Label& segment : segments) {
     if (const auto it = abandoned.find(segment.timeline);
         it != abandoned.end() && segment.index > it->second && segment < bases.front()) {

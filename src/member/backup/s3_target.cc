@@ -32,7 +32,8 @@ constexpr size_t kXmlBytesMax = 4 << 20;
 constexpr uint64_t kPartBytesMin = 5 << 20;
 constexpr uint64_t kPartsMax = 9000;
 constexpr size_t kEtagBytesMax = 256;
-// List() skips names that are longer than this. All names that Mainstay writes are shorter.
+// List() skips names that are longer than this, which bounds the memory for a listing. All names
+// that Mainstay writes are shorter.
 constexpr size_t kListedNameBytesMax = 95;
 constexpr size_t kPagesMax = kNamesMax / 100;
 // A request that transfers at most kSmallCallBytes gets the timeout kSmallCallTimeMax instead of

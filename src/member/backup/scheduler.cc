@@ -232,10 +232,10 @@ class RunningScheduler : public Scheduler {
         status = RecheckNewest(session_->archive);
       }
       RecordRoundResult(status, began);
-      // Schedule the next round. The member that holds the backup lease starts its rounds at fixed
-      // intervals. Any other member waits a full interval from now, because it may have just tried
-      // to take the backup lease. That attempt succeeds only if no other member overwrites the
-      // backup lease for a full interval.
+      // Schedule the next round. The holder of the backup lease (the right to write backups) starts
+      // its rounds at fixed intervals. Any other member waits a full interval from now, because it
+      // may have just competed for the backup lease by writing the lease file. The last writer
+      // wins, so the member must let its rivals finish before it reads the file again.
       const bool held = session_ && session_->backup_lease.held();
       const MonoTime next = (held && status.ok() ? began : p_.clock.Now()) + p_.settings.log_every;
       MutexLock lock(mu_);
@@ -271,8 +271,9 @@ class RunningScheduler : public Scheduler {
       return absl::OkStatus();
     }
     MS_ASSIGN_OR_RETURN(const CatchUpResult catch_up, CatchUpWithCluster());
-    // Renew the backup lease only if the member has caught up. A member that has lost its quorum
-    // lets the lease expire, but still archives the entries that it has applied.
+    // Renew the backup lease (the right to write backups) only if the member has caught up. A
+    // member that has lost its quorum lets the backup lease expire, so that a connected member can
+    // take over. Until then, it still archives the entries that it has applied.
     if (catch_up.current) {
       MS_ASSIGN_OR_RETURN(const bool stays, CheckDestination(placement));
       if (!stays) {
@@ -284,8 +285,9 @@ class RunningScheduler : public Scheduler {
     return ArchiveWal(catch_up);
   }
 
-  // Reads the backup lease and returns the member's health and role. Stops writing backups if this
-  // member no longer holds the lease, or if its store or WAL is damaged.
+  // Reads the backup lease (the right to write backups) and returns the member's health and role.
+  // Stops writing backups if this member no longer holds the backup lease, or if its store or WAL
+  // is damaged.
   StatusOr<MemberSource::Condition> CheckLeaseAndHealth() {
     MS_RETURN_IF_ERROR(session_->backup_lease.Read());
     const MemberSource::Condition condition = p_.member->condition();
@@ -333,9 +335,11 @@ class RunningScheduler : public Scheduler {
     return absl::OkStatus();
   }
 
-  // Checks that the current backup directory still belongs to this member's cluster. If the backup
-  // lease in that directory does not prove this, searches for the right directory again. Returns
-  // false if the caller must end the round, usually because the directory has changed.
+  // Checks that the current backup directory still belongs to this member's cluster, because a
+  // cluster that runs on a copy of the same data could be writing there. The check passes if this
+  // member writes the backups, or has the writer's last Raft entry in its own WAL. Otherwise the
+  // method searches for the right directory again. Returns false if the caller must end the round,
+  // usually because the directory has changed.
   StatusOr<bool> CheckDestination(Placement& placement) {
     const std::optional<BackupLeaseRecord>& lease = session_->backup_lease.record();
     MS_ASSIGN_OR_RETURN(lease_relation_,
@@ -353,8 +357,8 @@ class RunningScheduler : public Scheduler {
     return number == session_number_ && !stopping() && p_.member->condition().healthy;
   }
 
-  // Renews the backup lease if this member holds it. Otherwise tries to take the lease if it is
-  // available.
+  // Renews the backup lease (the right to write backups) if this member holds it. Otherwise tries
+  // to take the backup lease if it is available.
   Status UpdateLease(const MemberSource::Condition& condition, WallTime as_of) {
     Session& s = *session_;
     const BackupLeaseRecord previous = s.backup_lease.record().value_or(BackupLeaseRecord{});
@@ -364,8 +368,9 @@ class RunningScheduler : public Scheduler {
       destination_.record = s.history;
     }
     MS_ASSIGN_OR_RETURN(const bool gap, WouldLeaveGap(previous.saved));
-    // The backup lease records how far the WAL is archived (`timeline` and `saved`). Until this
-    // member has listed the archive itself, copy both values from the previous lease.
+    // The backup lease file also records how far the WAL is archived (`timeline` and `saved`). This
+    // member knows that position only after it has listed the archived files (`looked`). Until
+    // then, keep the values that the file already has.
     const bool looked = timeline_ != 0 || s.gap_since;
     const BackupLeaseRecord own{.member = p_.self,
                                 .offered = gap ||
@@ -401,10 +406,10 @@ class RunningScheduler : public Scheduler {
     return point.fingerprint.empty();
   }
 
-  // Starts archiving if this member holds the backup lease but is not archiving yet. If this
-  // member's WAL lacks the next entries, archiving would leave a permanent gap. In that case, the
-  // member first invites the other members to take over the lease. It accepts the gap only if none
-  // of them does.
+  // Starts archiving the WAL if this member has won the backup lease (the right to write backups)
+  // but is not archiving yet. This member's WAL may lack the entries that follow the last archived
+  // one, which would leave a permanent gap. In that case, the member first invites the other
+  // members to take over. It accepts the gap only if none of them does.
   Status ResumeArchive() {
     if (!session_->backup_lease.held() || timeline_ != 0) {
       return absl::OkStatus();
@@ -431,9 +436,9 @@ class RunningScheduler : public Scheduler {
     return absl::OkStatus();
   }
 
-  // If this member holds the backup lease, archives the WAL up to the last applied entry. Stops
-  // after one --backup-log-every interval. After repeated failures, invites another member to take
-  // over the backup lease.
+  // If this member holds the backup lease (the right to write backups), archives the WAL up to the
+  // last applied entry. Stops after one --backup-log-every interval, so that the next round can
+  // renew the backup lease in time. After repeated failures, invites another member to take over.
   Status ArchiveWal(const CatchUpResult& catch_up) {
     if (timeline_ == 0 || !archives_wal()) {
       return absl::OkStatus();
@@ -458,8 +463,9 @@ class RunningScheduler : public Scheduler {
   // Archives WAL segments until the archive reaches the last applied entry (`head_`), or until the
   // deadline `end`. Returns true if the archive has reached `head_`.
   //
-  // Uses smaller segments on a slow target, because this thread cannot renew the backup lease
-  // during an upload. Losing the lease would cancel any running full backup.
+  // Uses smaller segments on a slow backup target, because this thread cannot renew the backup
+  // lease (the right to write backups) during an upload. Losing the backup lease would cancel any
+  // running full backup.
   StatusOr<bool> ArchiveUntil(MonoTime end, WalArchiver& archiver, WallTime as_of) {
     while (true) {
       const MonoTime began = p_.clock.Now();
@@ -650,8 +656,9 @@ class RunningScheduler : public Scheduler {
     deadline_ = p_.clock.Now() + p_.settings.timeout;
     const Status status = work();
     if (absl::IsAborted(status)) {
-      // Another member has written newer backups in the meantime. Clear `timeline_`, so that the
-      // next round lists the archive again.
+      // Another member has written newer backups in the meantime, so this member's knowledge of the
+      // archive is outdated. Clearing `timeline_` pauses this member's backups until it has listed
+      // the archive again.
       timeline_ = 0;
     } else if (!status.ok() && !absl::IsCancelled(status)) {
       metrics_.prune_failures.Add();
@@ -675,11 +682,13 @@ class RunningScheduler : public Scheduler {
   // These fields are used only by the "backup-log" thread.
   std::unique_ptr<Target> log_target_;
   std::optional<Session> session_;
-  // The member's history ID (a cluster identifier that changes with each restore) at the time when
-  // FindDestination() last chose a backup directory.
+  // The member's history ID (a cluster identifier that changes with each restore) when
+  // FindDestination() last chose a backup directory. The directory's name depends on the ID, so the
+  // choice is repeated if the member learns its ID later.
   uint64_t placed_history_id_ = 0;
-  // The backup lease records the last Raft entry that its writer has applied. This field says
-  // whether that entry was in this member's own Raft log at the last check.
+  // Whether the member that currently writes the backups belongs to this member's cluster. That
+  // writer records its last applied Raft entry on the backup target, and CheckDestination() looks
+  // for that entry in this member's WAL.
   Relation lease_relation_ = Relation::kUnknown;
   LogHead head_;
   int archive_failures_ = 0;  // Number of consecutive rounds in which archiving failed.
@@ -693,7 +702,8 @@ class RunningScheduler : public Scheduler {
   MonoTime deadline_{0};
   MonoTime last_began_{0};
   uint64_t backup_session_number_ = 0;
-  Label attempted_;  // Identifies the last attempted backup, if that attempt failed.
+  // The last attempted backup, if that attempt failed. Its leftover snapshot may be deleted.
+  Label attempted_;
 
   // These fields are shared between the threads.
   Mutex mu_;

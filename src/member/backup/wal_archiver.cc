@@ -64,8 +64,9 @@ StatusOr<WalArchiver::Resumed> WalArchiver::Resume(const LogHead& head,
   const Label log_end = segments.empty() ? older : segments.back();
   const Label end = std::max(newest, log_end);
   MS_ASSIGN_OR_RETURN(const std::optional<ArchivedEnd> from, FindStart(head, log_end, end));
-  // `wanted` is where archiving must resume to avoid a gap. If the listing above was empty, it may
-  // be wrong, so use the position that the backup lease records (`leased`) instead.
+  // `wanted` is where archiving must resume to avoid a gap. Normally that is the last archived
+  // segment. An empty listing may just be stale, so in that case use `leased`, the end of the
+  // archive as its previous writer recorded it.
   const Label& wanted = end.timeline != 0 ? log_end : leased;
   if (!accept_gap && wanted.timeline != 0 && (!from || from->point.index != wanted.index)) {
     timeline_ = wanted.timeline;

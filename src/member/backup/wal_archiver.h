@@ -31,7 +31,8 @@ class WalArchiver {
     std::optional<Manifest> newest{};
   };
   // Finds the end of the archived WAL and prepares to archive the entries after it. `leased` is the
-  // end of the archived WAL according to the backup lease.
+  // end of the archived WAL as its previous writer recorded it in the backup lease. It is used if
+  // the backup target lists no files.
   //
   // If the member's WAL lacks the next entries, archiving would leave a gap. Unless `accept_gap` is
   // true, the result then has `ready` = false, and timeline() and archived_index() say where the
@@ -67,10 +68,12 @@ class WalArchiver {
   ArchivedEnd archived_;
   WallTime complete_as_of_{0};
   // The start index and the size limit of the last WAL read that failed because entries were
-  // missing or damaged. `unreadable_` is 0 if there is no such failure.
+  // missing or damaged. RetryFailedRead() repeats that read. `unreadable_` is 0 if there is no such
+  // failure.
   uint64_t unreadable_ = 0;
   size_t unreadable_bytes_ = 0;
   // Not OK if FindStart() could not read the backup or WAL segment at the end of the archive.
+  // Resume() logs this error as the reason for leaving a gap in the archive.
   Status obstacle_;
 };
 
