@@ -48,8 +48,8 @@ def check_table(directory, binaries):
     text = page.read_text()
     assert text.startswith('before\n<!-- compare -->\n') and '<!-- end of compare -->\nafter\n' in text, text
     assert 'put 256 B, 1 client' in text and 'old' not in text and 'gone' not in text, text
-    # The name of the measured workload must appear three times: twice in the first table, which has
-    # a row for each of two figures, and once in the second table.
+    # The `compare` script must have written three rows for the measured workload to the results
+    # page: two in the first table and one in the second.
     assert text.count('point read, serializable, 10 × 100') == 3, text
 
 

@@ -309,8 +309,9 @@ watches() {
   IN=$'watch w --rev '$((from - 3))$'\n' t_watch inter watch -i
   IN=$'foo\n\nwatch\nwatch a b --prefix\n' t watch -i
 }
-# t_watch LABEL ARGUMENT...: like t, but stops the command after 0.7 seconds, because a watch never
-# exits by itself. LABEL only documents the call and is ignored.
+# t_watch LABEL ARGUMENT...: runs a watch command and appends the result to the transcript $out. It
+# stops the command after 0.7 seconds, because a watch never exits by itself. LABEL only documents
+# the call and is ignored.
 t_watch() {
   shift
   { printf '%s' "${IN-}"; sleep 1; } | timeout 0.7 "$client" "$@" >"$work/o" 2>"$work/e"
@@ -381,7 +382,8 @@ auth() {
   t auth status
 }
 
-# run NAME CTL SERVER: writes the transcript $work/NAME.
+# run NAME CTL SERVER: starts the binary SERVER and runs all test commands through the client CTL.
+# Records each command with its output and exit status in the file $work/NAME.
 run() {
   local part
   server=$3 client=$work/bin.$1/etcdctl out=$work/$1

@@ -24,8 +24,9 @@ namespace mainstay::sim {
 
 // The result of a client request.
 struct Response {
-  // kLost means that the connection broke or the request timed out, so the request may have been
-  // applied or may still be. kRefused means that no member accepted the request.
+  // kResponded: a member sent a response, which may be an error.
+  // kRefused: no member accepted the request, so it will never be applied.
+  // kLost: the connection broke or the request timed out. The request may or may not be applied.
   enum class Outcome : uint8_t { kResponded, kRefused, kLost };
   Outcome outcome = Outcome::kResponded;
   int node = 0;

@@ -74,8 +74,9 @@ class WalSizeTest : public ::testing::Test {
     cluster_.world.RunFor(seconds(10));
   }
   // Sends `request` the given number of times, and returns the leader's peak number of WAL
-  // segments. The writes finish before the store's next periodic flush, so the member must release
-  // old segments without that flush.
+  // segments. A member can delete a segment only after it has flushed its store. The writes finish
+  // before the next periodic flush, so the member must start an extra flush to stay within the
+  // limit.
   size_t Write(int count, server::RequestKind kind, const std::string& request) {
     const int leader = cluster_.Leader();
     size_t most = 0;

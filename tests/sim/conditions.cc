@@ -43,8 +43,8 @@ void DrawSettings(Dice& dice, server::Options* out) {
     out->watch_log_bytes = 1000;
     out->watch_chunk_bytes = 1000;
   }
-  // Allow slow readers to retain only very little memory and disk space, so that a stalled reader
-  // exceeds these limits even in a short run.
+  // A slow reader keeps old versions of the key index in memory and delays compactions. Set very
+  // low limits on both, so that a stalled reader exceeds them even in a short run.
   out->held_view_bytes_max = 8 << 10;
   out->reader_growth_bytes_max = 4 << 10;
   out->lease_checkpoint = dice.Chance(30);
@@ -79,8 +79,10 @@ void DrawNetwork(Dice& dice, NetworkQuality* out) {
   }
 }
 
-// Chooses one of three schedules: frequent overlapping faults (30 % of runs), only the
-// minimal-quorum fault "siege" (40 %), or occasional single faults (30 %).
+// Chooses one of three fault schedules:
+// - frequent overlapping faults (30 % of runs);
+// - only the "siege" fault, which keeps just a bare majority connected (40 %);
+// - occasional single faults (30 %).
 void DrawFaultSchedule(Dice& dice, const RunOptions& options, FaultOptions* out) {
   out->only = options.faults;
   const int64_t schedule = dice.Between(0, 99);

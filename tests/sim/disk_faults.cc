@@ -24,8 +24,8 @@ void Faults::FailDisk(Span length) {
 }
 
 // Makes disk reads fail for a while, on one member or on all members. Some of the affected members
-// are restarted during that time. A member may discard its store or its WAL if the errors outlast
-// its retries (DiskRetry::kRetryTimeout).
+// are restarted during that time. A member retries a failed read for DiskRetry::kRetryTimeout. If
+// the errors last longer, it may discard its store or its WAL as damaged.
 void Faults::FailReads(Span length) {
   if (DataIsMissing()) {
     return;
@@ -74,8 +74,9 @@ bool Faults::DataIsMissing() {
          (!old_members_.empty() && old_members_.back()->running());
 }
 
-// Stops a random member so that the caller can damage its files, and schedules its restart. The
-// member must then recover without help. Returns null if no member may lose data at the moment.
+// Stops a random member so that the caller can damage its files, and schedules its restart. Returns
+// null if the cluster might not survive the damage, for example because another member is still
+// recovering from lost data.
 Node* Faults::StopVictim(Span length) {
   Node& node = AnyNode();
   // Skip the fault if the member list in the member's members.copy file is outdated. A member that

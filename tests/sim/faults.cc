@@ -218,7 +218,7 @@ void Faults::StallThreadOf(Node& node, Span length) {
 }
 
 // Starts a client that requests all keys and then stops reading. The client stalls for four times
-// `length`, so that the store is likely to be compacted beyond the revision of its read.
+// `length`, so that a compaction is likely to run into the unfinished read and have to wait.
 void Faults::StallReader(Span length) {
   if (Node& node = AnyNode(); node.ready() && node.server().store_ok()) {
     StartStalledReader(world_, node, 4 * length);

@@ -75,7 +75,8 @@ class Faults {
   void DamageOneFile(Node& node, const std::string& dir);
   void DamageStore(Span length);
   // Returns true while a member has lost data and has not recovered yet. During that time an
-  // acknowledged write may exist on only one member, so faults must not destroy more data.
+  // acknowledged write may survive on only one member. Callers then skip faults that destroy data,
+  // because no cluster could recover from losing that last copy.
   bool DataIsMissing();
   // Removes a random member from the cluster and adds a new member on the same machine.
   void Replace(Span length);
@@ -101,7 +102,7 @@ class Faults {
     // If true, the trigger matches messages when they arrive. If false, it matches them when they
     // are sent.
     bool arrives;
-    Term after;      // Only messages with a term above this one match.
+    Term after;      // The trigger matches only messages whose term is above this one.
     uint64_t count;  // The trigger fires when this many messages have matched.
   };
   void KeepMinimalQuorum(Span length);
@@ -134,8 +135,8 @@ class Faults {
   bool unreadable_ = false;
   // True if Replace() adds the new member as a learner. It is reset once the learner is promoted.
   bool as_learner_ = false;
-  // The members that StartOldMember() has started on a data directory from before a restore. Only
-  // the last of them can still be running.
+  // The members that StartOldMember() has started. Each simulates an operator's mistake: a member
+  // that runs on its data from before a restore. Only the last one can still be running.
   std::vector<std::unique_ptr<OldMember>> old_members_;
   // How long FreezeThen() pauses a member during the current member replacement. Zero means no
   // pauses.

@@ -115,8 +115,8 @@ class HistoryRig {
                                      .bump_revision = bump_revision}),
               Status());
   }
-  // Removes the file that stores the history ID of member `i`. Its data directory then looks as if
-  // etcd or an older Mainstay had written it.
+  // Removes member i's history ID, which tells a cluster apart from its restored copies. The
+  // member's data directory then looks as if etcd or an older Mainstay had written it.
   void RemoveHistoryFile(int i) {
     ASSERT_EQ(node(i).disk().Remove(node(i).member_dir() + server::kHistoryFile), Status());
   }
@@ -261,8 +261,8 @@ TEST(HistoryIdTest, TwoRestoresOfOneSnapshotGetDifferentIds) {
 }
 
 // Restores all three members from a snapshot, and then gives member 2 its old data directory back.
-// Member 2 sends no history ID, like etcd or an older Mainstay. Expects that the restored cluster
-// keeps its writes.
+// Checks that the restored cluster keeps its writes. Member 2 imitates etcd or an older Mainstay,
+// so it sends no history ID that would reveal that its data predates the restore.
 void PutOldDirectoryBack(HistoryRig& rig, bool as_etcd) {
   rig.BootstrapAndSave();
   rig.AdvanceTermAndLog();
@@ -313,8 +313,9 @@ TEST(HistoryIdTest, AnEtcdMemberOfTheSameRestoreIsAdmittedHoweverLateItStarts) {
     }
     rig.cluster.network.ActAs(2, Network::Implementation::kEtcd);
     ASSERT_TRUE(rig.Serve({0, 1}));
-    // Stop member 1 while member 2, which imitates etcd, joins and becomes the leader. After its
-    // restart, member 1 must follow member 2 even though the two have never been connected.
+    // Stop member 1 while member 2 joins and becomes the leader. Member 2 imitates etcd, so it
+    // sends no history ID to prove that it comes from the same restore. After restarting, member 1
+    // must still follow member 2, although the two have never been connected.
     rig.node(1).Stop();
     ASSERT_TRUE(rig.Serve({0, 2}));
     ASSERT_GT(rig.Write(5), 0);
@@ -378,8 +379,9 @@ TEST(HistoryIdTest, AMemberThatRejoinsEmptyRefusesTheOldEtcdMemberOnceItHasCaugh
     rig.Start(2);
     ASSERT_TRUE(rig.Serve({0, 1}));
     const int64_t acknowledged = rig.Write(5);
-    // Let member 1 vote although it rejoins without data. Member 0 needs that vote for a quorum,
-    // because it refuses member 2, whose data predates the restore.
+    // Set force_vote, because a member that has lost its data normally does not vote until it has
+    // caught up. Member 0 needs member 1's vote for a quorum: the only other voter is member 2,
+    // which is refused because its data predates the restore.
     rig.node(1).options().force_vote = true;
     rig.EmptyAndRejoin(1, /*served_before=*/false);
     rig.Run(std::chrono::seconds(5));

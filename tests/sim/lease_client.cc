@@ -87,8 +87,8 @@ class LeaseClient : public Client {
   }
 
   // Called after a successful grant or renewal that was sent at time `sent`. Advances until_, the
-  // time before which the lease must not expire. The calculation shortens the TTL slightly, because
-  // a member's clock may run fast.
+  // time before which the lease must not expire. The TTL is shortened by the largest clock drift,
+  // because a leader with a fast clock may expire the lease that much earlier.
   void OnRenewed(MonoTime sent) {
     const Span ttl = std::chrono::seconds(ttl_);
     until_ = std::max(until_, sent + ttl - ttl * c_.clock_error_ppm / 1'000'000);

@@ -83,8 +83,8 @@ class Network {
   Links* Find(MemberId id) const;
   Span Delay();
   bool KnowsHistories(int node) { return implementations_[node] == Implementation::kCurrent; }
-  // Returns true if member `to` accepts requests from member `from`. A member refuses a peer with a
-  // different history ID, such as a peer whose data predates a restore.
+  // Returns true if member `to` accepts requests from member `from`. Each restore gives the cluster
+  // a new history ID, and a member refuses a peer whose history ID differs from its own.
   bool Admits(Links& to, Links& from);
   // Returns true if the peer stream between two processes is open. The stream opens only if
   // Admits() is true in both directions. After a refusal, the next attempt waits at least kRedial.

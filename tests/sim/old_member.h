@@ -14,15 +14,16 @@ namespace mainstay::sim {
 
 class OldMember {
  public:
-  // Starts a member with an outdated data directory on the network of `cluster`. The directory
-  // comes from a second cluster, which runs with the same flags in a separate World. The started
-  // member has the same ID as `current`.
+  // Starts a member that has the same ID as `current` but data from before a restore, and connects
+  // it to the network of `cluster`. To produce that data, the constructor first runs a second
+  // cluster with the same flags in a separate simulation.
   // REQUIRES: `current` is not running.
   OldMember(Cluster& cluster, Node& current);
   ~OldMember();
 
   bool running() const { return node_->running(); }
-  // Stops the member. Reports a violation if it has followed a leader or applied an entry.
+  // Stops the old member. Fails the run if it has followed a leader or applied an entry, because
+  // the cluster should have refused it.
   void Leave();
 
  private:

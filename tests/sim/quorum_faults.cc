@@ -17,17 +17,16 @@ using raft::MessageType;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-// The minimal-quorum fault normally changes the network partition when it sees a chosen Raft
-// message. If that message never comes, the partition changes after a random time between kStepMin
-// and kStepMax.
+// The minimal-quorum fault keeps only a bare majority connected. It normally switches to another
+// majority when it sees a chosen Raft message. If that message never comes, it switches after a
+// random time between kStepMin and kStepMax.
 constexpr Span kStepMin = seconds(1);
 constexpr Span kStepMax = seconds(6);
 constexpr Span kStallTimeMax = seconds(3);
 constexpr uint64_t kCountMax = 8;
-// How many append messages a new leader may send before the minimal-quorum fault isolates it. The
-// fault picks one limit at random. The smallest limit lets the leader replicate nothing, and the
-// largest lets it work normally for a while. The middle limits let it replicate some entries of
-// earlier terms.
+// One variant of the minimal-quorum fault isolates each new leader after a number of append
+// messages, picked at random from this list. With 1 the leader replicates nothing, and with 100 it
+// works normally for a while. With 2 or 6 it replicates only some entries of earlier terms.
 constexpr uint64_t kLeaderMessageLimits[] = {1, 2, 6, 100};
 
 constexpr MessageType kTriggerTypes[] = {
@@ -106,8 +105,8 @@ void Faults::OnMessage(int from, int to, const raft::Message& message, bool arri
       message.term > trigger_->after && --trigger_->count == 0) {
     trigger_.reset();
     // Inject the fault in a separate simulator event, because the fault may crash a member whose
-    // code is still on the call stack. Usually schedule that event without delay, so that the
-    // message has no further effect first.
+    // code is still on the call stack. Usually schedule that event without delay, so that the fault
+    // strikes right at the triggering message.
     const Span delay =
         isolate_leaders_ || world_.Chance(60) ? Span(0) : world_.Between(Span(0), milliseconds(2));
     world_.After(delay, [this, from, to, step = partition_changes_] {

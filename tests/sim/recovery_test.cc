@@ -145,8 +145,8 @@ TEST(RecoveryTest, DamagedMemberRecoversFromItsPeers) {
 }
 
 // A member installs a snapshot, and then loses one WAL segment before its first flush of the new
-// store. The member must recover, whichever segment is lost. This is difficult because the
-// unflushed store looks like an interrupted snapshot installation.
+// store. The member must recover, whichever segment is lost. The case is hard because, at startup,
+// a never-flushed store looks like the remains of an interrupted snapshot installation.
 TEST(RecoveryTest, RecoversFromLosingAnyWalSegmentAfterASnapshot) {
   for (const bool store_was_faulty : {false, true}) {
     for (size_t lost = 0, count = 1; lost < count; ++lost) {
@@ -166,8 +166,8 @@ TEST(RecoveryTest, RecoversFromLosingAnyWalSegmentAfterASnapshot) {
       }
       ASSERT_TRUE(rig.AllServeEverything());
       ASSERT_THAT(rig.node(0).store_dir(), HasSubstr("/store-"));
-      // Stall the timer task, which starts the store's flushes, so that the newly installed store
-      // stays unflushed during the following writes.
+      // Stall the timer task, which starts the store's periodic flushes. The following writes then
+      // exist only in the WAL, and the store from the snapshot stays unflushed.
       rig.node(0).process().Stall("timer", rig.cluster.world.now() + seconds(10));
       rig.Write(40);
       const std::vector<std::string> segments = rig.Kill(0).FilesBelow("/m0/member/wal");
@@ -180,8 +180,8 @@ TEST(RecoveryTest, RecoversFromLosingAnyWalSegmentAfterASnapshot) {
   }
 }
 
-// Commits writes on members 0 and 1 only. Then deletes the given path on member 1, and restarts
-// members 1 and 2 while member 0 stays down.
+// Commits writes on members 0 and 1 only, and then deletes the path `lost` on member 1. Restarts
+// members 1 and 2, while member 0 stays down with the only intact copy of those writes.
 void LoseTheSecondCopy(Rig& rig, const std::string& lost) {
   ASSERT_TRUE(rig.AllServeEverything());
   rig.Kill(2);
@@ -246,7 +246,7 @@ std::vector<std::string> DiscardedFiles(Rig& rig) {
   return out;
 }
 
-// Makes a member read its store, as a client request would. Returns true if the read succeeds.
+// Returns true if the member can read its store from disk. Computing HashKV forces such a read.
 bool CanHash(Node& node) {
   return node.server().View().HashKv(0).ok();
 }

@@ -77,8 +77,9 @@ void Faults::ChangeMembers(int via, server::MemberChange change, ClientNetwork::
   const bool adds = change.kind == server::MemberChange::Kind::kAdd;
   auto check = [this, adds, frozen_until, done = std::move(done)](Response response) mutable {
     if (response.ok()) {
-      // Check that a quorum of the new voters is up. A voter counts as down if this change has just
-      // added it, or if it was paused during the whole request.
+      // The cluster has accepted the membership change, so check that a majority of the resulting
+      // voters is up. A voter counts as down if this change has just added it, or if it was paused
+      // during the whole request.
       const auto& result = std::get<server::MembersResult>(response.body);
       const std::vector<MemberId> voters = result.members->Voters();
       size_t down = adds && !result.members->Find(result.changed)->is_learner ? 1 : 0;
@@ -156,9 +157,9 @@ void Faults::Join(const server::MembersResult& members) {
   FreezeThen([this, id = members.changed] { Promote(id); });
 }
 
-// Promotes the new member if it is a learner, and allows the next replacement only once the new
-// member is ready. Otherwise that replacement could remove the only member that knows about the new
-// member. The remaining members would then wait forever for the removed one.
+// Promotes the new member if it is a learner. Then waits until the new member is ready before it
+// allows another replacement. An earlier replacement could remove the only member that has heard of
+// the new member. The others would then wait forever for the removed member.
 void Faults::Promote(MemberId id) {
   if (!as_learner_) {
     if (replaced_->ready()) {

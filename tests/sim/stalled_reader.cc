@@ -47,10 +47,10 @@ class StalledReader : public std::enable_shared_from_this<StalledReader> {
 
  private:
   static constexpr Span kPollInterval = std::chrono::milliseconds(100);
-  // How far the store may grow while this reader delays a compaction, in multiples of
-  // reader_growth_bytes(). The member should abort the reader after one multiple. The test allows
-  // more, because an earlier compaction may take a multiple of its own and write batches can
-  // overshoot.
+  // The run fails if the store grows by more than this many budgets while the reader delays a
+  // compaction. One budget is reader_growth_bytes(), the growth after which a member should abort
+  // such a reader. The test tolerates several, because an earlier compaction may use up a budget of
+  // its own and write batches can overshoot.
   static constexpr int kBudgetsMax = 4;
 
   void SchedulePoll() {
@@ -135,17 +135,17 @@ class StalledReader : public std::enable_shared_from_this<StalledReader> {
   const uint64_t incarnation_;
   const uint64_t stores_installed_;
   const MonoTime until_;
-  // If true, the reader reads one key-value at each poll. If false, it reads nothing before the
-  // time `until_`.
+  // If true, the client reads slowly, one key-value per poll. If false, it reads nothing. Either
+  // way it reads the rest of the response at the time `until_`.
   const bool crawls_;
   std::optional<mvcc::RangeCursor> cursor_;
-  // Holds the same revision as `cursor_`. It simulates a second request of this client that is
-  // still waiting for a thread.
+  // Simulates a second read by this client that is still queued for a worker thread. Like
+  // `cursor_`, it keeps compactions from deleting the revision that the client reads.
   mvcc::HeldView queued_;
   BufferChain expected_, received_;
-  // The baseline for measuring the store's growth while this reader delays a compaction. Whenever
-  // the growth exceeds reader_growth_bytes(), the baseline is reset and `budgets_used_` is
-  // incremented.
+  // These two fields measure how much the store grows while this reader delays a compaction. Each
+  // time the store has grown by reader_growth_bytes() beyond `budget_start_size_`, `budgets_used_`
+  // is incremented and the measurement starts again.
   int64_t budget_start_size_ = INT64_MAX;
   int budgets_used_ = 0;
 };

@@ -1,10 +1,11 @@
 // The "reader" fault: a client requests all keys and then reads the response very slowly, or not at
 // all for a while.
 //
-// The reader uses the store as the Range handler does, and checks three things:
-// - The old index memory that readers keep alive stays within the member's budget.
-// - The read is aborted once it has delayed a compaction beyond the budget, and is never aborted
-//   without a reason.
+// Such a reader keeps old versions of the key index in memory, and keeps compactions from deleting
+// its revision. The member limits both. The simulated reader checks three things:
+// - The memory for old index versions stays within its limit.
+// - The read is aborted once the store has grown too much while a compaction waits for it. It is
+//   never aborted without a reason.
 // - A read that completes returns exactly what the store held when the read began.
 #pragma once
 

@@ -171,9 +171,8 @@ std::vector<Request> Requests::ListRevisions() const {
 void Requests::LearnAll(std::string_view response) {
   for (WireReader r(response); r.Next();) {
     if (r.field() == 1) {
-      // Set the target of the first compaction to one below the current revision. The second
-      // compaction targets the then-current revision, so the two targets differ even if nothing is
-      // written.
+      // Aim the first compaction one below the current revision, because the second compaction may
+      // target the current revision. The server would reject two compactions at the same revision.
       store_revision_ = HeaderRevision(r.bytes()) - 1;
     } else if (r.field() == 2) {
       std::string_view key;
@@ -184,9 +183,10 @@ void Requests::LearnAll(std::string_view response) {
   }
 }
 
-// Builds a write transaction for key number `slot`, as a kube-apiserver does. If the key's
-// mod_revision is unchanged, the transaction puts the key. Otherwise it reads the key. An existing
-// key with slot >= o_.keys is deleted instead of put.
+// Builds a write transaction for key number `slot`, as a kube-apiserver does. The transaction puts
+// the key if its mod_revision is unchanged, and reads the key otherwise.
+// The mixed workload creates and deletes spare keys, which have numbers from o_.keys upward. If
+// such a key exists, the transaction deletes it instead of putting it.
 Request Requests::GuardedWrite(int64_t slot) {
   const int64_t revision = revisions_[static_cast<size_t>(slot)];
   std::string compare;

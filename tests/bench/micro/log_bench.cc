@@ -64,8 +64,9 @@ void LogSync(benchmark::State& state) {
     MS_CHECK(writer->Sync().ok());
   };
   writer->PrepareNext();
-  // Fill the first segment with one huge entry. The measured writes then go to the second segment,
-  // which PrepareNext() has prepared in advance.
+  // Fill the first WAL segment with one huge entry, so that the measured writes go to the second
+  // segment. PrepareNext() has filled that segment with zeros, which makes syncs faster, as on a
+  // running member.
   write(EntryOf(LogOptions().segment_bytes));
   const raft::Entry small = EntryOf(300);
   for (auto _ : state) {

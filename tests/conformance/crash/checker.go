@@ -51,7 +51,7 @@ func describe(group []pair) string {
 type sighting struct {
 	key    string
 	mod    int64 // The key's mod revision, or 0 if the key did not exist.
-	not    bool  // If true, the read saw only that the mod revision is not `mod`.
+	not    bool  // True for a txn whose comparison failed. It shows only that the key's mod revision differed from `mod`.
 	reader string
 }
 
@@ -60,7 +60,7 @@ type checker struct {
 	sync.Mutex
 	verified  int64 // The newest revision that the checker has replayed.
 	state     map[string]pair
-	open      map[int64]*operation // Operations that were sent but have not appeared in the history yet.
+	open      map[int64]*operation // Writes that were sent but have not been matched to a replayed revision yet, by ID.
 	acked     map[int64]*operation // Acknowledged writes, by the revision in their response.
 	sightings map[int64][]sighting
 	highest   int64 // The newest revision in any response.
@@ -68,7 +68,7 @@ type checker struct {
 	// has no response.
 	leases   map[int64]string
 	revoked  map[int64]bool   // Leases whose revocation was acknowledged.
-	history  map[int64]string // Recently replayed revisions, to compare with what the live watchers saw.
+	history  map[int64]string // The events of recently replayed revisions. Watchers that ran during the load must have seen the same.
 	failures []string
 	// stragglers is true if a request that got no response may still be applied at any later time.
 	// This happens in a cluster, where the request can wait in the Raft log or in a queue of a member
@@ -198,12 +198,12 @@ func (c *checker) explain(revision int64, group []pair) *operation {
 		}
 		return o
 	}
-	// If the events delete exactly the keys of one lease, treat them as that lease's revocation or
-	// expiry. An unacknowledged delete request may match the same events. Leave such a request in
-	// c.open, because it may still be applied later.
+	// If the events delete exactly the keys of one lease, attribute them to that lease's revocation or
+	// expiry. The true cause could also be a delete request that got no response. Such a request stays
+	// in c.open, because it may still be applied later.
 	//
-	// A wrong guess is harmless. The lease has no keys left and gets no new ones, so its real
-	// revocation will produce no events.
+	// Wrongly choosing the lease causes no false failure. The lease has no keys left and gets no new
+	// ones, so its real revocation will produce no events to explain.
 	if lease := c.leaseOf(group); lease != 0 {
 		for _, o := range c.open {
 			if o.kind == "revoke" && o.lease == lease && revision > o.after && (!o.acked || o.revision == revision) {
@@ -308,8 +308,8 @@ func (c *checker) settle(revision int64, all []pair) {
 	}
 	c.acked, c.sightings = map[int64]*operation{}, map[int64][]sighting{}
 	if !c.stragglers {
-		// Forget the requests that got no response and do not appear in the history. The cluster has a
-		// single member, and killing that member has discarded them for good.
+		// Forget the requests that got no response and that match no replayed revision. The cluster has a
+		// single member, and killing that member has discarded those requests for good.
 		c.open = map[int64]*operation{}
 	}
 }
@@ -321,9 +321,9 @@ func (c *checker) settleLeases(there map[int64]bool) {
 		if kind == "long" && !there[id] {
 			c.fail("lease %x is lost", id)
 		}
-		// Forget a lease that no longer exists, unless it has a short TTL. Such a lease may have expired
-		// after the last replayed revision. The next replay then needs the lease to explain why its keys
-		// were deleted.
+		// Forget a lease that no longer exists, unless it has a short TTL. A short lease may have expired
+		// after the last replayed revision. The checker must still know that lease when it later replays
+		// the deletion of the lease's keys.
 		if !there[id] && kind != "short" {
 			delete(c.leases, id)
 		} else if kind == "revoking" && !c.stragglers {

@@ -18,7 +18,7 @@ type load struct {
 	check    *checker
 	ids      *atomic.Int64
 	acked    *atomic.Int64
-	liveNext *atomic.Int64 // The next revision that the live watcher expects. Compaction stays below it.
+	liveNext *atomic.Int64 // The next revision that the test's watcher needs. The load must not compact that revision away.
 }
 
 func keyName(n int) string { return fmt.Sprintf("k/%02d", n) }
@@ -191,9 +191,9 @@ func (l *load) revoke(ctx context.Context, lease int64) error {
 	}
 	l.check.Lock()
 	defer l.check.Unlock()
-	// Record the response without calling acknowledge, which assumes that the request created a new
-	// revision. A revocation creates one only if the lease had keys, and only the later replay can
-	// tell.
+	// Record the response without calling the checker's acknowledge method, which assumes that the
+	// request created a new revision. A revocation creates a revision only if the lease had keys, and
+	// the response does not say whether it had.
 	l.check.saw(r.Header.Revision, sent, "revoke")
 	o.acked, o.revision = true, r.Header.Revision
 	l.check.revoked[lease] = true

@@ -518,9 +518,10 @@ func (p *mixture) together(operations int64) error {
 	return p.equal()
 }
 
-// replace replaces all three members, one at a time, with members that run the given binary. It
-// calls the callback `half` when the cluster has two old and two new members. The last old member
-// is removed before its successor joins, so that the successor can reuse its ports.
+// replace replaces all three members, one at a time, with members that run the binary `by`. Each of
+// the first two new members joins before an old one leaves. Right after the second join, the
+// cluster has two old and two new members, and replace calls `half`. The last old member leaves
+// before its successor joins, so that the successor can reuse its ports.
 func (p *mixture) replace(by string, half func() error) error {
 	old := append([]*member(nil), p.c.members...)
 	for i, m := range old {

@@ -104,9 +104,9 @@ func TestNegativeLimitsAndFilters(t *testing.T) {
 	}
 }
 
-// The first compaction at revision 0 succeeds, and a second one fails. Afterward, HashKV at
-// revision 0 returns the hash that was saved at that compaction. It no longer hashes the current
-// revision.
+// Revision 0 is a valid compaction target on a store that was never compacted. Compacting at 0 a
+// second time fails. In a HashKV request, revision 0 normally means the current revision. After
+// this compaction, HashKV instead returns the hash that the compaction saved for revision 0.
 func TestCompactAtZero(t *testing.T) {
 	conn := startMember(t).rawConn()
 	kv, maintenance := pb.NewKVClient(conn), pb.NewMaintenanceClient(conn)

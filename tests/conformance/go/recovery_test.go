@@ -110,8 +110,8 @@ func TestHashIsUnaffectedByAnInterruptedCompaction(t *testing.T) {
 		}
 		wanted := hash(twin)
 		m, _ := prepare("--compaction-batch-limit", "10", "--compaction-sleep-interval", "30ms")
-		// Give the new member the same compactions as `twin`, the reference member. The first loop
-		// iteration compacted `twin` at head-15.
+		// The hash depends on earlier compactions, so m needs the same ones as the reference member
+		// `twin`. In the second loop iteration, `twin` has already been compacted at head-15.
 		if at == head {
 			if _, err := m.newClient().Compact(ctx(t), head-15, clientv3.WithCompactPhysical()); err != nil {
 				t.Fatal(err)
@@ -259,8 +259,8 @@ func checkWatch(t *testing.T, m *member, history []change, rev int64) {
 }
 
 // The member applies many Raft entries that change no key, is killed, and must restart correctly.
-// Such entries must still advance the persisted applied index. Otherwise that index would fall
-// behind the member's Raft snapshot.
+// Such entries must still advance the applied index in the store. Otherwise the member could
+// truncate its Raft log beyond that index, and the restart would not find the entries to replay.
 func TestRestartAfterEntriesThatChangeNoKey(t *testing.T) {
 	m := startMember(t, "--snapshot-count", "10")
 	c := m.newClient()

@@ -37,7 +37,8 @@ type Member struct {
 	paused  bool
 }
 
-// NewMember reserves loopback ports and creates an empty log in dir. It does not start the member.
+// NewMember reserves loopback ports and creates an empty file in dir for the server's output. It
+// does not start the member.
 func NewMember(binary, dir, name string) (*Member, error) {
 	m := &Member{Name: name, Binary: binary, DataDir: filepath.Join(dir, name), LogPath: filepath.Join(dir, name+".log"),
 		Scheme: "http", Host: "127.0.0.1"}

@@ -123,7 +123,7 @@ initial_cluster() {
 
 # ---- Functions that control background processes
 
-# spawn NAME COMMAND...: empties the log and starts the command in the background.
+# spawn NAME COMMAND...: starts the command in the background. Its output overwrites $work/NAME.log.
 spawn() {
   local name=$1
   shift

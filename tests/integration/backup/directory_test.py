@@ -229,9 +229,9 @@ class OneMemberTest(TestCase):
         with replaced(snapshot, flipped(snapshot)):
             done = c.attempt('drill', '--from', c.url)
             self.assertEqual((done.returncode, 'FAILED' in done.stdout), (1, True))
-        # Forge a manifest with a wrong hash and key count but a valid checksum. The drill command
-        # can detect the forgery only by starting a server on the backup and comparing that server's
-        # state with the manifest.
+        # Forge a backup manifest with a wrong hash and key count but a valid checksum. `mainstayutl
+        # drill` rehearses a restore by starting a server on the backup. It must notice that this
+        # server's state differs from the manifest.
         content = json.dumps({**json.loads(manifest.read_text())['content'], 'hash': 1, 'keys': 5})
         check = hashlib.sha256(f'document\n{manifest.relative_to(c.target)}\n{content}'.encode()).hexdigest()
         with replaced(manifest, f'{{"key":"","check":"{check}","content":{content}}}\n'.encode()):
@@ -372,8 +372,9 @@ class OneMemberTest(TestCase):
         foreign = shutil.copy(max(twin.target.glob('*/log/*')), self.files('log')[0])
         self.assertIn('belongs to another history', c.restore_error())
         os.remove(foreign)
-        # Stop the original member, and let its diverged copy back up to the same target. The target
-        # must then hold two separate backup histories, one for the original and one for the copy.
+        # `other` began as a copy of m's data, but has since received different writes. Stop m, and
+        # let `other` back up to m's backup target. The target must keep the backups of the two
+        # members apart, so that either state can be restored.
         m.stop()
         other.start('--backup-to', c.url)
         theirs = twin.wait_until_archived(other)
@@ -418,8 +419,9 @@ class OneMemberTest(TestCase):
         m.stop()
         lease, = self.files('duty.json')
         lease.unlink()
-        # Replace the backup lease file with a FIFO. Opening it blocks forever, as on a dead NFS
-        # server. The member must still accept writes and shut down cleanly.
+        # Replace the backup lease file, which names the member that writes backups, with a FIFO.
+        # Opening a FIFO blocks forever, like opening a file on a dead NFS server. The member must
+        # still accept writes and shut down cleanly.
         os.mkfifo(lease)
         m.start()
         m.put({'while': 'hanging'})
@@ -559,8 +561,8 @@ class ThreeMembersTest(TestCase):
         behind.stop()
         others[0].put({f'k{i}': 'v' for i in range(20)})
         # Restart the other members, so that the stopped member (`behind`) needs a snapshot to catch
-        # up. A restart drops the applied entries from a member's Raft log, although its WAL
-        # segments keep them on disk.
+        # up. After a restart, a member no longer replicates the entries that it has already
+        # applied. Those entries remain in its WAL files, so they can still be archived.
         for member in others:
             member.stop()
         away, (leader, third) = c.target.rename(c.work / 'away'), others
@@ -586,8 +588,8 @@ class ThreeMembersTest(TestCase):
         saver.stop()
         others[0].put({f'k{i}': 'v' for i in range(20)})
         # Restart the other members, so that they drop the applied entries from their Raft logs. The
-        # stopped member (`saver`) must then catch up from a snapshot, so it cannot archive the
-        # entries that it missed.
+        # stopped member (`saver`) is the only one that writes backups. It must now catch up from a
+        # snapshot, so the entries that it missed leave a gap in the archived WAL.
         for member in others:
             member.stop()
         for member in others:

@@ -143,8 +143,8 @@ class DiskFaultTest(TestCase):
         wait_until(lambda: '\netcd_debugging_mvcc_watcher_total 2\n' in follower.metrics(), follower.log)
         watch = follower.begin_call('watch', {'create_request': {'key': encode('k')}}).getresponse()
         self.assertIn(b'"created":true', watch.readline())
-        # Pause the peers, so that the follower cannot replace its faulty store before the checks
-        # below.
+        # Pause the peers before damaging the follower's store. The follower would otherwise repair
+        # itself with a snapshot from a peer before the test has seen the error.
         for member in leader, other:
             member.pause()
         zero_a_block(next(follower.dir.rglob('*.rec')))
@@ -168,12 +168,13 @@ class DiskFaultTest(TestCase):
         snapshot = follower.begin_call('maintenance/snapshot', {}).getresponse()
         self.assertIn(b'"blob"', snapshot.readline())
         stall_range(follower)
-        # Pause the peers, so that the follower cannot replace its faulty store before the checks
-        # below.
+        # Pause the peers before damaging the follower's store. The follower would otherwise repair
+        # itself with a snapshot from a peer before the test has seen the error.
         for member in leader, other:
             member.pause()
-        # Damage the value of 'first' on disk, and read it with a new request. The open snapshot and
-        # range streams are already past that value, so they cannot find the damage.
+        # Damage the value of 'first' on disk, and read it with a new request so that the follower
+        # notices. The stalled snapshot and range streams have already passed that value, but the
+        # follower must cancel them anyway.
         zero_a_block(min(follower.dir.rglob('*.rec')))
         follower.begin_call('kv/range', {'key': encode('first'), 'serializable': True}).getresponse()
         wait_until(lambda: '\nmainstay_store_faulty 1\n' in follower.metrics(), follower.log)
@@ -249,7 +250,9 @@ class DiskFaultTest(TestCase):
         self.assertTrue(old.wait_for_log('refusing a member of another history'))
         self.assertRegex(old.log(), f'{old_id}, bootstrapped.*{new_id}, restored.*--initial-cluster-state existing')
         old.stop()
-        (old.dir / 'member' / 'history').unlink()  # Imitates a directory that etcd or an older Mainstay wrote.
+        # Delete the file with the history ID, which tells a cluster apart from its restored copies.
+        # The directory then looks as if etcd or an older Mainstay had written it.
+        (old.dir / 'member' / 'history').unlink()
         old.launch()
         self.assertTrue(old.wait_for_log('but never in the history of the other'))
         wait_until(lambda: 'mainstay_history_refused_peers 1' in restored[0].metrics(), restored[0].log)
@@ -387,9 +390,9 @@ class DiskFaultTest(TestCase):
         member, = self.cluster(1).members
         member.start()
         store = member.dir / 'member' / 'store'
-        # Make the member write a checkpoint of its key index. The member does that after a certain
-        # number of index changes. A put of a 1 MB key counts as thousands of changes, so a few puts
-        # are enough.
+        # Make the member save its in-memory key index to a checkpoint file. The member does that
+        # after a certain number of index changes. A put of a 1 MB key counts as thousands of
+        # changes, so 70 puts are enough.
         for i in range(70):
             written = member.put({'k' * 1000000: str(i)})
         wait_until((store / 'key-index').exists, member.log)

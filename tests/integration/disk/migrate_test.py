@@ -137,7 +137,8 @@ class Writer(threading.Thread):
 
 class Fixture(TestCase):
     cluster_flags = ('--bcrypt-cost=4', '--heartbeat-interval=50', '--election-timeout=500')
-    etcd = None  # The binary of the source cluster, if it is not Mainstay.
+    # The etcd binary that runs the cluster to migrate from. If None, that cluster runs Mainstay.
+    etcd = None
 
     def start_source(self, size=1, *flags, prepare=lambda member: None):
         self.sources = self.cluster(size, *flags).members

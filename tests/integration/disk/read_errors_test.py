@@ -188,7 +188,8 @@ class ReadErrorTest(Fixture):
 
     def test_damage_in_a_compacted_value_does_not_matter(self):
         # Test both a clean stop and a kill. After a kill, the compaction is recorded only in the
-        # WAL, so the store on disk still refers to the damaged value.
+        # WAL, so the store on disk still refers to the damaged value. The member must keep that
+        # store anyway, because replaying the compaction makes the value obsolete.
         for end in 'stop', 'kill':
             with self.subTest(end):
                 member, = self.members_with_values_on_disk(1)

@@ -112,8 +112,9 @@ class TakeoverTest(TestCase):
         member.stop()
         member.start()
         member.log_in()
-        # Enabling a downgrade lowers the cluster version to 3.6. Canceling the downgrade must
-        # restore 3.7, even though the member now runs without --raise-cluster-version.
+        # Enabling a downgrade lowers the cluster version to 3.6, and canceling it must restore 3.7.
+        # Mainstay normally raises the cluster version only with --raise-cluster-version, but
+        # canceling a downgrade must work without that flag.
         for action, version in (('ENABLE', '3.6'), ('CANCEL', '3.7')):
             member.call('maintenance/downgrade', {'action': action, 'version': '3.6'})
             wait_until(lambda: cluster_version(member) == version, member.log)

@@ -316,7 +316,8 @@ TEST_F(ClientCertTest, RevocationListsMayBeInPem) {
       HasSubstr("expected a revocation list in DER or PEM"));
 }
 
-// Tests TlsMonitor. Poll() runs the monitor's task directly, instead of on a thread.
+// Tests TlsMonitor, the background task that watches the TLS files for changes and checks the
+// server's own certificate. The tests run the task by calling Poll(), instead of on a thread.
 class TlsMonitorTest : public ClientCertTest {
  protected:
   ~TlsMonitorTest() override { server = nullptr; }

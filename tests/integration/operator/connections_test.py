@@ -126,8 +126,8 @@ class ErrorHintTest(FastTestCase):
         stuck, healthy = self.cluster(3, *FAST_ELECTIONS).members[0], self.member()
         stuck.launch()
         self.assertTrue(stuck.wait_for_log('serving only status and health requests'))
-        # Pause the healthy member until the stuck member has rejected the put. The put can then
-        # succeed only if mainstayctl retries it on the healthy member.
+        # `stuck` has no quorum and rejects every put. Pause `healthy` until `stuck` has rejected
+        # the put once. The put can then succeed only if mainstayctl retries it on `healthy`.
         healthy.pause()
         put = stuck.spawn_ctl('--endpoints', healthy.address, '--command-timeout=60s', 'put', 'k', 'v', stdout=subprocess.PIPE)
         wait_until(lambda: any('"Put"' in line and '"Unavailable"' in line and not line.endswith(' 0')

@@ -136,8 +136,9 @@ class MemoryTest(FastTestCase):
     def test_no_kind_of_stalled_read_keeps_replaced_index_nodes_alive(self):
         member = self.member_with_large_keys()
         calls = [StalledCall(member, *read) for read in LARGE_READS.values()]
-        # Overwrite one 50 KB key 200 times. Each put replaces a 50 KB index entry, and the stalled
-        # readers must not keep all the old entries in memory.
+        # Overwrite one 50 KB key 200 times. The key index is copy-on-write, so each put leaves an
+        # outdated 50 KB copy of the key. The stalled readers must not keep all those copies in
+        # memory.
         self.put_one_at_a_time(member, 'k' * 50000, 1, 200)
         member.call('kv/deleterange', {'key': encode('large'), 'range_end': encode('largf')})
         self.assertEqual(metric(member, 'mainstay_readers_waiting'), len(calls))
@@ -151,14 +152,16 @@ class MemoryTest(FastTestCase):
         for _ in range(12):
             self.fill(member, 'one', 1, MIB)
             member.call('kv/compaction', {'revision': revision(member)})
-            # Wait until the store has shrunk. Compactions delete data in the background, and
-            # stalled readers may delay them until the store has grown by an eighth of the quota.
+            # Wait until the compactions have shrunk the store. A compaction cannot delete revisions
+            # that a stalled reader still needs. The server cancels such readers once the store has
+            # grown by an eighth of the quota.
             wait_until(lambda: int(member.call('maintenance/status', {})['dbSizeInUse']) < 12 * MIB, member.log)
         self.assertEqual(member.wait_for_entry('canceled reads that delayed a compaction for too long')['reads'], len(calls))
         self.assertEqual([call.read_rest() for call in calls], ['reset', 'reset', 'trailers', 'reset', 'reset'])
         self.assertIn('delayed a compaction', member.wait_for_entry('ended a call because its client reads too slowly')['reason'])
-        # The metric counts all calls except RangeStream. The server does not have to end that call,
-        # because it fails with the "compacted" error anyway, as in etcd.
+        # The metric counts the stalled calls that the server aborted, which is all of them except
+        # RangeStream. That call needs no abort, because it fails by itself with the "compacted"
+        # error, as in etcd.
         self.assertEqual(metric(member, 'mainstay_readers_ended_total'), len(calls) - 1)
 
     def test_previous_values_queued_after_an_unread_range_count_toward_the_client_budget(self):

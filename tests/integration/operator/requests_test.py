@@ -38,8 +38,9 @@ class ClientCostTest(FastTestCase):
         def first_of_three():
             for client in clients:
                 post_on(client, 'kv/range', ALL_KEYS if client is heavy else {'key': encode('/registry/leases/a')})
-            # Find a log line in which the most expensive client has completed a large range
-            # request. On a busy machine, not every line has one.
+            # Every second, the member logs its most expensive clients. Find such a line in which
+            # the top client has completed a large range request. On a busy machine, a second can
+            # pass without one.
             tops = [line['clients'][0] for line in member.log_entries(COSTS) if len(line['clients']) == 3]
             return next((top for top in tops if top['sent-bytes'] > 4000000 and top['requests'] > 0), None)
 

@@ -126,8 +126,8 @@ class ProxyTest(TestCase):
         self.start(3).put({'k0': 'v'})
         port = self.proxy()
         # Make a linearizable read at every member, so that all members have applied the put. The
-        # proxy shares an upstream watch only if that watch is at exactly the revision that its
-        # member reports. A lagging member could prevent the sharing.
+        # proxy lets clients share its own watch on a member only if that watch is at exactly the
+        # member's current revision. A lagging member could therefore prevent the sharing.
         for member in self.members:
             self.assertIn('k0', member.contents())
         watchers = [self.follow(port, 'watch', 'k', '--prefix', '--rev=2')]

@@ -491,8 +491,9 @@ class SlowClientTest : public HttpTest {
   }
 };
 
-// Regression test: a client that stopped reading a range response once kept its revision in use
-// forever, which blocked all later compactions.
+// A compaction cannot delete a revision while a range response is still being read from it.
+// Regression test: a client that stopped reading such a response once blocked all later compactions
+// forever.
 TEST_F(SlowClientTest, AReaderThatStopsDoesNotStopCompactions) {
   for (const std::string method : {"Range", "RangeStream"}) {
     Http stalled(member_.port());
@@ -504,8 +505,8 @@ TEST_F(SlowClientTest, AReaderThatStopsDoesNotStopCompactions) {
 
 TEST_F(SlowClientTest, ASlowReaderCannotDelayACompactionForever) {
   member_.Stop();
-  // Turn off the minimum read rate, so that only the overall time limit (slow_range_periods_max)
-  // can end the call.
+  // The server aborts a range response if its client reads too slowly or takes too long in total.
+  // Turn off the first limit, so that this test exercises the second (slow_range_periods_max).
   member_.config().services.slow_progress_bytes_min = 0;
   member_.config().services.slow_range_periods_max = 2;
   member_.Start();
@@ -516,8 +517,9 @@ TEST_F(SlowClientTest, ASlowReaderCannotDelayACompactionForever) {
   EXPECT_NE(member_.MetricsText().find("\nmainstay_readers_ended_total 1\n"), std::string::npos);
 }
 
-// The server must abort a snapshot download whose client has stopped reading, because an open
-// download keeps an old state of the store alive.
+// The server must abort a snapshot download whose client has stopped reading. An open download
+// keeps the data at its revision from being freed, and counts toward the limit on concurrent
+// snapshots.
 TEST_F(SlowClientTest, AStalledSnapshotIsAborted) {
   Http stalled(member_.port());
   stalled.SendRequest("POST", "/v3/maintenance/snapshot", "{}", "");
@@ -699,7 +701,8 @@ class AbandonedRequestTest : public RpcTest {
 };
 
 TEST_F(AbandonedRequestTest, RequestsThatStillWaitAfterTheirClientHasGoneAreLimitedInBytes) {
-  // Keep a read view open, so that the physical compaction below cannot finish.
+  // Keep a read view (a consistent snapshot of the store) open. The physical compaction below
+  // cannot delete revisions that the view can still read, so its request keeps waiting.
   mvcc::ReadView view = member_.server().View();
   pb::CompactionRequest request;
   request.set_revision(Put("k", "v").header().revision());

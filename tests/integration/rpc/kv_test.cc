@@ -139,8 +139,8 @@ TEST_F(KvTest, KubernetesCreateTxnSucceedsOnceAndThenReads) {
   EXPECT_EQ(response.responses(0).response_range().kvs(0).value(), "v1");
 }
 
-// A large range in a write transaction is read after the transaction has been applied. It must
-// still show the state at its position in the transaction.
+// The server postpones reading a large range in a write transaction until the whole transaction has
+// been applied. The range must still show only the writes that precede it in the transaction.
 TEST_F(KvTest, LargeRangesInAWriteTxnSeeTheStateAtTheirPosition) {
   constexpr int kKeys = 300;
   const auto key = [](int i) { return "long/" + std::to_string(1000 + i); };
@@ -194,7 +194,8 @@ TEST_F(KvTest, LargeRangesInAWriteTxnSeeTheStateAtTheirPosition) {
   }
 }
 
-// A member whose pool for large responses always has a full queue.
+// Runs a member that cannot build large responses, because the thread pool for that work always
+// reports a full queue.
 class FullResponsePoolTest : public RpcTest {
  protected:
   FullResponsePoolTest() : RpcTest(WithFullPool()) {}

@@ -42,8 +42,8 @@ class CountingHandler : public rpc::StreamHandler {
   size_t written_ = 0;
 };
 
-// Regression test: OnWritten() once counted gRPC's length prefixes too, so the flow control credit
-// of a watch stream grew without bound.
+// A watch stream may send as many more bytes as OnWritten() reports written. Regression test:
+// OnWritten() once counted gRPC's length prefixes too, so that allowance grew without bound.
 TEST(WrittenBytesTest, OnWrittenExcludesGrpcFraming) {
   TestMember::Config config = TestMember::DefaultConfig();
   config.snapshot_handler = [](const rpc::CallPtr& call) -> std::unique_ptr<rpc::StreamHandler> {
@@ -170,7 +170,8 @@ TEST_F(MaintenancePoolTest, BusyPoolDelaysNeitherReadsNorWatches) {
   }
 }
 
-// Regression test: a canceled snapshot once kept scanning the store and occupied a snapshot slot.
+// Regression test: a snapshot whose client had canceled it once kept scanning the store. It also
+// kept counting toward the limit on concurrent snapshots.
 TEST_F(MaintenancePoolTest, SnapshotStopsWhenItsClientCancels) {
   std::latch begun(1);
   std::latch ended(1);
@@ -369,8 +370,8 @@ TEST_F(MaintenanceTest, ReflectionFindsSymbolsAndDoesNotSearchForLongNames) {
   };
   EXPECT_TRUE(find("etcdserverpb.KV").has_file_descriptor_response());
   EXPECT_EQ(find("no.such").error_response().error_message(), "not found: no.such");
-  // The server must reject a symbol name of a million dots immediately. Looking that name up would
-  // take about an hour.
+  // The server must reject a symbol name of a million dots without looking it up. protobuf's lookup
+  // time is quadratic in the number of dots, so the lookup would take about an hour.
   EXPECT_EQ(find(std::string(1 << 20, '.')).error_response().error_code(), StatusCode::NOT_FOUND);
 }
 

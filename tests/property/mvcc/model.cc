@@ -374,8 +374,8 @@ uint32_t Model::Hash(int64_t at) const {
       continue;
     }
     if (entry.main <= compacted_ && any_alive) {
-      // This entry is at or below the compacted revision. Hash it only if it is the live version of
-      // its key at revision `at`.
+      // Match etcd's HashKV: an entry at or below the compacted revision is hashed only if it is
+      // still the current version of its key at revision `at`.
       const auto kv = Get(entry.kv.key, at);
       if (!kv || kv->mod != entry.main || entry.tombstone) {
         continue;

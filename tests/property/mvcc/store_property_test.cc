@@ -255,7 +255,8 @@ class Pair {
 
   void Batch() {
     // The store's result for each transaction, paired with the model's result as text. The two are
-    // compared only after the batch has been written.
+    // compared only after the batch has been written, because the store postpones reading large
+    // ranges until then.
     std::vector<std::pair<TxnResult, std::string>> txns;
     for (uint64_t n = 1 + generator_.Below(4); n > 0; --n) {
       log_.push_back(generator_.Next(model_.revision(), model_.compacted()));
@@ -293,7 +294,8 @@ class Pair {
     OpenStore();
   }
 
-  // Drops all unflushed data and replays it from the log, in batches of different sizes.
+  // Simulates a crash, which loses the store's unflushed changes. Then replays those changes from
+  // log_, which stands in for the Raft log, in batches of random size.
   void Crash() {
     store_ = nullptr;
     if (engine_ == Engine::kRocks) {
@@ -422,8 +424,9 @@ class Pair {
                                           .compaction_batch = 3,
                                           .txn_read_keys_max = 2,
                                           .txn_read_bytes_max = 100,
-                                          // This limit is so low that some open ranges must give up
-                                          // their old copy of the key index.
+                                          // Allow open ranges very little memory for old versions
+                                          // of the key index, so that some must switch to the
+                                          // newest one.
                                           .held_view_bytes_max = 1000,
                                           .index_checkpoint = index_checkpoint_});
     ASSERT_TRUE(opened.ok()) << opened.status().ToString();

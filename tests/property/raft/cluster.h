@@ -91,7 +91,9 @@ class RandomCluster {
   struct KnownState {
     uint64_t hash;
     EntryId id;
-    Term seen_in;  // The entry was committed in this term or an earlier one.
+    // An upper bound on the term in which the entry was committed. Every leader of a later term
+    // must have the entry.
+    Term seen_in;
   };
   std::map<std::pair<uint64_t, uint64_t>, KnownEntry> entries_;
   // states_[i] is the state that a member must have after applying index i.

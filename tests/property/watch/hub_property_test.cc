@@ -38,7 +38,8 @@ class HubProperty : public HubFixture {
   };
   struct Client {
     TestStream* stream = nullptr;
-    // The watch IDs that will be in use once the hub has handled all requests so far.
+    // The watch IDs that will be in use once the server (watch::Hub) has handled all of this
+    // client's create and cancel requests.
     std::set<int64_t> ids;
     int64_t next_id = 0;
     std::deque<ExpectedResponse>
@@ -255,7 +256,7 @@ void HubProperty::OnResponse(Client& client, const WatchResponse& r) {
     ASSERT_EQ(r.header().revision(), 0);
     ASSERT_FALSE(watch.dead);
     ASSERT_EQ(watch.open_fragment, 0);
-    // The hub may cancel a watch as compacted only if the watch needs a revision below the compact
+    // A watch may be canceled as compacted only if it still needs a revision below the compact
     // revision. A watch needs revision `watch.next`, and with prev_kv also the revision before it.
     ASSERT_LE(r.compact_revision(), store_.compacted_revision());
     ASSERT_LT(watch.next, r.compact_revision() + (watch.request.prev_kv ? 1 : 0));

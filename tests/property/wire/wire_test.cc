@@ -195,13 +195,15 @@ bool CheckLogEntry(const std::string& bytes, const Message* expected) {
   server::DecodedEntry ours;
   const bool ok = server::DecodeEntry(bytes, &ours) && ours.supported;
   if (ours.header.proposer != 0) {
-    // Skip an entry that a Mainstay member proposed. Such entries are decoded by different rules,
-    // for compatibility with old Raft logs. The test OldLogsKeepTheirMeaning covers those rules.
+    // Skip an entry whose header says that a Mainstay member proposed it. Such entries must keep
+    // the meaning that older Mainstay versions gave them, even where the protobuf library
+    // disagrees. The test OldLogsKeepTheirMeaning covers them.
     return true;
   }
   if (expected == nullptr) {
-    // The decoder must reject the entry, unless the entry's only flaw is invalid UTF-8. Older
-    // Mainstay versions wrote user names with invalid UTF-8 to the Raft log.
+    // The protobuf library rejects this entry, so Mainstay's decoder must reject it too. The
+    // exception is invalid UTF-8, which must stay readable because older Mainstay versions wrote
+    // such user names to the Raft log.
     return !ok || server::EntrySchema().Inspect(bytes) == Form::kInvalidUtf8;
   }
   const auto& theirs = static_cast<const pb::InternalRaftRequest&>(*expected);

@@ -10,7 +10,8 @@
 
 namespace mainstay::server {
 
-// The contents of a MemoryLog. A crash keeps `synced` and discards the rest of `written`.
+// The simulated disk of an in-memory WAL. `written` holds all data, and `synced` holds the data as
+// of the last sync. A crash resets `written` to `synced`.
 struct LogDisk {
   struct Content {
     std::optional<LogIdentity> identity;

@@ -317,8 +317,8 @@ TEST_F(Http1SessionTest, WorkGrowsNoFasterThanTheInput) {
       {"", get, ""}};
   for (const auto& [first, repeated, last] : shapes) {
     for (const int count : {250, 4000}) {
-      // Start with a complete request. The session then has to buffer all remaining input until it
-      // has responded to that request.
+      // Start with a complete request, so that the session has to buffer all remaining input until
+      // it has responded. Working through that backlog must not move the buffered bytes repeatedly.
       std::string input = get + first;
       for (int i = 0; i < count; ++i) {
         input += repeated;

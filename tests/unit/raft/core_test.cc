@@ -263,8 +263,9 @@ TEST(CoreReadTest, EveryReadFailsWhenLeadershipIsLost) {
 }
 
 TEST(CoreNetworkTest, ALostLeaderIsReplacedBeforeTheElectionTimeout) {
-  // When the connection to the leader breaks, the followers start elections early, in the order of
-  // their IDs. This member has the lowest ID, so it must campaign after a single tick.
+  // When the connection to the leader breaks, the followers campaign without waiting for the
+  // election timeout. To avoid split votes, they take turns in the order of their IDs. This member
+  // has the lowest ID, so it must campaign after a single tick.
   Harness member((CoreSetup()));
   member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
   member.core().ReportDisconnected(MemberId(2));
@@ -519,8 +520,8 @@ TEST(CoreRecoveryTest, RecoveringMemberFollowsOnlyALeaderElectedWithoutIt) {
   member.core().BeginRecovery();
   member.Tick(100);
   member.Step(Harness::VoteRequest(3, 4, Id(1, 1)));
-  // The member is recovering from a lost log. It must not respond to this append, because the
-  // sender might be a deposed leader.
+  // The member has lost part of its WAL, so it may have forgotten a newer term. The sender of this
+  // append might therefore be a deposed leader, and the member must not respond.
   member.Step(Harness::Append(2, 4, Id(1, 1), {4}, 2));
   EXPECT_TRUE(member.messages.empty());
 

@@ -245,7 +245,8 @@ TEST(LogTest, EntriesAreEvictedInBatches) {
     log.AppliedTo(Index(i));
     moves += log.memory_begin() != before ? 1 : 0;
   }
-  // Each eviction removes 51 entries at once, so memory_begin() has moved only 18 times.
+  // Memory holds 100 entries. When entry 101 arrives, an eviction cuts them down to 50. The 1,000
+  // appends therefore move memory_begin() only 18 times.
   EXPECT_EQ(moves, 18);
 }
 

@@ -9,7 +9,8 @@ from .cluster import encode
 from .process import wait_until
 
 LEASE = 4660
-# With this flag, etcd keeps its newest writes only in the WAL.
+# With this flag, etcd commits to its bbolt database only once an hour, so its newest writes are
+# only in the WAL.
 LAZY_DATABASE = '--backend-batch-interval=1h'
 
 

@@ -1,5 +1,6 @@
-// Tests that the per-client cost table and the slow-request log stay bounded, and that they still
-// report the most expensive clients and the slowest requests.
+// Tests CostTable, which adds up the cost of each client's requests, and the limit on log lines
+// about slow requests. Both must stay bounded, yet still report the most expensive clients and the
+// slowest requests.
 #include <chrono>
 #include <optional>
 #include <string>

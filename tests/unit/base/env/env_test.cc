@@ -57,8 +57,9 @@ TEST_F(FileSystemTest, AtomicWriteReplaces) {
   EXPECT_THAT(fs_.List(dir_).value(), testing::ElementsAre("a"));
 }
 
-// A deleted file must stay readable while it is open. This needs a test because a background thread
-// truncates large deleted files step by step.
+// A deleted file must stay readable while it is open. Mainstay frees a large deleted file by
+// truncating it step by step on a background thread. That thread must leave the file alone if a
+// reader still has it open.
 TEST_F(FileSystemTest, RemovedFileStaysReadableWhileOpen) {
   const std::string path = dir_ + "/a";
   const std::string text(40 << 20, 'x');
@@ -251,7 +252,8 @@ TEST(InlineExecutionTest, TaskMovesToItsOwnThreadAfterTheRunLimit) {
   {
     const InlineRunner inline_runner;
     EXPECT_TRUE(InlineRunner::Offer(greedy, Cost::kCpuOnly));
-    // Offering a task that is already queued succeeds, but does not add another run.
+    // Offer() queues a task to run on this thread when `inline_runner` is destroyed. Offering the
+    // same task again succeeds, but does not queue it twice.
     EXPECT_TRUE(InlineRunner::Offer(greedy, Cost::kCpuOnly));
     EXPECT_EQ(greedy->runs, 0);
   }

@@ -103,9 +103,9 @@ TEST(BackupRetentionTest, NewEmptyClusterNeverExpiresTheLastBackupOfTheOldOne) {
 }
 
 TEST(BackupRetentionTest, WritesAfterTheLastBackupOfAReplacedHistoryStay) {
-  // The cluster was restored 100 hours ago, which ended backup timeline 1 and started timeline 2.
-  // Timeline 1 has an empty base backup and one archived WAL segment with all its writes. Retention
-  // must keep both, because a restore of those writes needs both.
+  // A timeline is a gapless series of backups and archived WAL segments. Timeline 1 ended 100 hours
+  // ago with a restore. It has one backup of an empty store, and one WAL segment with all later
+  // writes. Retention must keep both, because restoring those writes needs both.
   HourlyBackups h{*ParseRetention("2h", "7h")};
   const Label backup{1, 5, h.time, 1}, writes{1, 105, h.time, 101, 6};
   h.timeline = 2;
@@ -173,8 +173,8 @@ TEST(BackupRedactionTest, RemovesAnonymousWritesOnlyWhileAuthIsKnownToBeEnabled)
   const std::vector<raft::Entry> originals = {
       put, RequestEntry(RequestKind::kAuthDisable, ""), put,
       RequestEntry(RequestKind::kPut, Field(1, "key"), "root"),
-      // This revocation has no user name, but it must not be redacted. An etcd 3.5 leader revokes
-      // expired leases in this way.
+      // This lease revocation has no user name, but it must stay in the archived WAL. An etcd 3.5
+      // leader revokes expired leases without a user name, and the cluster applies those entries.
       RequestEntry(RequestKind::kLeaseRevoke, "\x08\x01"),
       RequestEntry(RequestKind::kAuthDisable, "", "root"), put};
   std::vector<raft::Entry> entries = originals;
@@ -183,8 +183,9 @@ TEST(BackupRedactionTest, RemovesAnonymousWritesOnlyWhileAuthIsKnownToBeEnabled)
     EXPECT_EQ(entries[i] == originals[i], i > 2) << i;
   }
   EXPECT_THAT(entries[2].data.view(), Not(HasSubstr("key")));
-  // A put with an auth revision but no user name is anonymous too, so it must be redacted. Such a
-  // put comes from a client certificate without a common name.
+  // A client certificate without a common name produces a put with an auth revision but no user
+  // name. The cluster rejects that put as anonymous, so its content must be removed before the
+  // entry is archived.
   raft::Entry nameless =
       RawEntry(server::EncodeEntry({.id = 7, .auth_revision = 3},
                                    static_cast<uint32_t>(RequestKind::kPut), Field(1, "key"))
@@ -195,9 +196,10 @@ TEST(BackupRedactionTest, RemovesAnonymousWritesOnlyWhileAuthIsKnownToBeEnabled)
 
 // ---- Choosing which history to restore. Each bootstrap or restore starts a new backup history.
 
-// Returns a catalog entry for a backup history of cluster 1 (the backups between two restores). The
-// history covers the revisions `first` to `highest`, began at hour `id` and lasted 30 minutes.
-// `parent` is the history from which it was restored, or null.
+// Returns a description of one backup history of cluster 1. A backup history holds all backups from
+// one bootstrap or restore up to the next. This one covers the revisions `first` to `highest`,
+// began at hour `id` and lasted 30 minutes. `parent` is the history from which it was restored, or
+// null.
 StoredHistory Stored(uint64_t id, const StoredHistory* parent, int64_t first, int64_t highest) {
   const WallTime began = std::chrono::hours(id);
   const History history{id, parent != nullptr ? parent->id : 0,
@@ -225,8 +227,8 @@ TEST(BackupCatalogTest, FollowsTheLineageToTheHistoryThatContainsTheRestorePoint
   EXPECT_EQ(Chosen(catalog, {.time = 2h + 40min}), 2u);
   EXPECT_EQ(Chosen(catalog, {.revision = 50}), 1u);
   EXPECT_EQ(Chosen(catalog, {.revision = 1020}), 2u);
-  // Two cluster histories (2 and 3) contain revision 1085. ChooseHistory() must fail unless a
-  // filter selects one of them.
+  // Revision 1085 is ambiguous: the cluster reached it both before its second restore (history 2)
+  // and after it (history 3). ChooseHistory() must fail unless a filter selects one of the two.
   EXPECT_EQ(Chosen(catalog, {.revision = 1085}), 0u);
   EXPECT_EQ(Chosen(catalog, {.revision = 1085}, {.history = 2}), 2u);
   EXPECT_EQ(Chosen(catalog, {.backup = first.backups[0]}), 1u);
@@ -254,7 +256,8 @@ TEST(BackupCatalogTest, RevisionBumpExceedsEveryPossiblyRelatedHistory) {
   catalog[2].dir.cluster = ClusterId(2);
   EXPECT_EQ(*HighestRelatedRevision(catalog, catalog[0]), 1090);
   // Mark the other cluster as restored from an unknown snapshot file. It might now be a copy of our
-  // cluster, so HighestRelatedRevision() must include its revisions again.
+  // cluster, so our clients may have seen its revisions. HighestRelatedRevision() must therefore
+  // count those revisions again.
   catalog[2].record->history.start = HistoryStart::kRestored;
   EXPECT_EQ(*HighestRelatedRevision(catalog, catalog[0]), 7000);
   catalog[2].error = Unavailable("EIO");
@@ -447,7 +450,8 @@ TEST_F(BackupArchiveTest, RestoreWarnsIfTheLeaseOrLaterSegmentsShowNewerWrites) 
     return Rebuild(archive_, {}, dir_ + "/" + std::to_string(++files))->doubt;
   };
   EXPECT_THAT(doubt(3, 2, 5s), HasSubstr("2 Raft entries"));
-  // With log_every = 0 the cluster does not archive its WAL, so missing entries cause no warning.
+  // With log_every = 0 the cluster does not archive its WAL. The restore then expects the newest
+  // entries to be missing from the backup, and must not warn about them.
   EXPECT_EQ(doubt(3, 2, 0s), "");
   EXPECT_EQ(doubt(1, 1, 5s), "");
   ASSERT_EQ(archive_.WriteSegment(
@@ -498,17 +502,18 @@ class FakeMember : public MemberSource {
 class BackupMemberTest : public BackupArchiveTest {
  protected:
   LogHead Head() { return *FindLogHead(member_, member_.Pin(), {}, *this, {}); }
-  // Archives two WAL entries of `member_` as an older Mainstay version would. That version had no
-  // history IDs (which tell a cluster apart from its restored copies), so the entries go to the
-  // backup directory without an ID.
+  // Archives two WAL entries of `member_` into a backup directory of the kind that older Mainstay
+  // versions wrote. Such a directory is not named after a history ID, the ID that tells a cluster
+  // apart from its restored copies.
   void SetUp() override {
     member_.Append(1, 2);
     ASSERT_TRUE(archiver_.Resume(Head(), {}, false)->ready);
     member_.Append(1, 2);
     ASSERT_TRUE(*archiver_.ArchiveNextSegment(Head(), {}, 1 << 20));
   }
-  // Returns the directory on the backup target to which `member` would write its backups. Sets
-  // `waited_` to true if Placement::Find() postponed the decision and had to be called again.
+  // Returns the directory on the backup target to which `member` would write its backups.
+  // Placement::Find() may return no directory at first. In that case this method sets `waited_`,
+  // and calls Find() again a minute later.
   HistoryDir Placed(MemberSource& member) {
     Placement placement(*target_, codec_, member, ClusterId(1), *this, 1s);
     std::optional<Destination> destination = *placement.Find({});
@@ -535,9 +540,9 @@ TEST_F(BackupMemberTest, ReusingAnOlderVersionsDirectoryNeedsAnInheritedHistoryA
   member_.own_history.start = HistoryStart::kInherited;
   member_.first_index = 6;
   EXPECT_EQ(Placed(member_), own);
-  // Placement::Find() must have waited before it chose a new backup directory. This member lacks
-  // the WAL entries that would prove that the old directory belongs to its cluster, but another
-  // member might still have them.
+  // Placement::Find() must not have chosen the new backup directory on its first call. This member
+  // no longer has the WAL entries that would prove that the old directory belongs to its cluster.
+  // Find() therefore gives other members time to supply that proof.
   EXPECT_TRUE(waited_);
 }
 
@@ -620,8 +625,9 @@ TEST_F(BackupArchiveTest, RestoreRejectsATimeLongBeforeAnUntimedRequestWasArchiv
 
 TEST_F(BackupArchiveTest, LeaseMovesOnlyWhenItIsOfferedOrExpires) {
   BackupLease a(archive_, *this, 4s), b(archive_, *this, 4s);
-  // In the first round, member 1 only writes the lease file to the backup target. It holds the
-  // lease from the second round on, after it has read that file back.
+  // The backup lease is the right to write backups, and is recorded in a file on the backup target.
+  // In the first round, member 1 only writes that file. Member 1 holds the backup lease once it has
+  // read the file back in the second round.
   EXPECT_FALSE(Round(a, 1));
   for (int i = 0; i < 10; ++i) {
     EXPECT_TRUE(Round(a, 1));

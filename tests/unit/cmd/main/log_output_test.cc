@@ -94,7 +94,8 @@ TEST(LogOutputTest, RotationHonorsEverySetting) {
   std::filesystem::remove_all(dir);
 }
 
-// The log output is a pipe that fills up because its reader does not read.
+// The server log goes to a pipe that nobody reads, so the pipe fills up and writes to it block.
+// Flush() must return anyway.
 TEST(LogOutputTest, FlushReturnsEvenIfTheOutputBlocks) {
   const std::string path = ::testing::TempDir() + "log_output_pipe." + std::to_string(getpid());
   ASSERT_EQ(::mkfifo(path.c_str(), 0600), 0);

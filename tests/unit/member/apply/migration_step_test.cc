@@ -1,5 +1,6 @@
-// Tests how a member applies the steps that `mainstayctl migrate` sends, including malformed and
-// unauthorized steps.
+// `mainstayctl migrate` copies a running cluster's data into an empty Mainstay cluster through a
+// series of requests, called steps. These tests cover how a member of the receiving cluster applies
+// the steps, including malformed and unauthorized ones.
 #include <chrono>
 #include <string>
 #include <vector>
@@ -22,8 +23,8 @@ class MigrationStepTest : public MemberTest {
   std::string RejectionOf(const std::string& text) {
     return std::string(std::get<MigrateResult>(Send(text).body).refusal);
   }
-  // Starts the member, begins migration session 1 and sends it some data. Afterward the store is at
-  // revision 9 and has one key, which is attached to lease 7.
+  // Starts the member and sends it the first steps of a migration, as `mainstayctl migrate` would.
+  // Afterward the store is at revision 9 and has one key, which is attached to lease 7.
   void Fill() {
     Start();
     ASSERT_EQ(RejectionOf("action: AWAIT"), "");

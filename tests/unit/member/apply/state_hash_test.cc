@@ -122,9 +122,9 @@ TEST(StateHashTest, SummaryRoundTripsAndRejectsMalformedBytes) {
   EXPECT_FALSE(DecodeHashSummary(other));
 }
 
-// The state hash covers only the data that Raft entries write, so it misses damage to data that is
-// never written again. Members therefore also compare a hash of all key-values at each compaction.
-// A member counts as corrupt only if a quorum of voters agrees on a different hash.
+// StateHash covers only what each Raft entry writes when it is applied, so it misses later damage
+// to stored data. Members therefore also compare a hash of all key-values at each compaction. A
+// member counts as corrupt only if a quorum of voters agrees on a different hash.
 TEST(StateHashTest, CompactionHashesAreComparedByQuorum) {
   const HashSummary own{{}, {{1, 10, 20}, {5, 20, 30}}};
   const auto report = [](uint64_t member, uint32_t hash, int64_t compact_revision = 20,
@@ -170,9 +170,9 @@ TEST(StateHashTest, ContinuesFromTheStoredPositionAfterARestart) {
   EXPECT_EQ(verdict.after, Index(4096));
 }
 
-// A store that came from a snapshot, from etcd or from an older Mainstay starts its running state
-// hash afresh. That hash therefore differs from the other members' hashes, which must not count as
-// corruption. A difference in any later Raft entry must still be detected.
+// StateHash is a running sum over the applied Raft entries. In a store that came from a snapshot,
+// from etcd or from an older Mainstay, the sum omits all earlier entries. The resulting difference
+// from other members must not count as corruption, but a difference in any later entry must.
 TEST(StateHashTest, NewStoreIsComparedFromItsFirstSample) {
   StateHash old, fresh(backend::AppliedPosition{Index(777), Term(1)});
   Apply(old, 0, 900);

@@ -127,7 +127,8 @@ TEST_F(BootTest, StoreWithAuthEnabledRequiresALogin) {
   EXPECT_TRUE(server_->ready()) << "a member's own proposals need no login";
 }
 
-// The cluster has three voters and a learner, and only one voter survives.
+// Only one voter survives of a cluster with three voters and a learner. Restarting it with
+// --force-new-cluster must remove all other members and keep the committed data.
 TEST_F(BootTest, ForceNewClusterLeavesExactlyOneMemberAndTheData) {
   Start();
   const MemberId self = server_->Header().member_id;

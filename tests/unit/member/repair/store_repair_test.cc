@@ -130,9 +130,9 @@ TEST_F(StoreRepairTest, DivergedFollowerRejectsClientsUntilItIsRepaired) {
   EXPECT_FALSE(At(bad).GetHealth().serving);
   EXPECT_EQ(Metric(bad, "mainstay_store_faulty"), 1);
 
-  // Cut off the healthy follower. A write must still commit, because the faulty member keeps
-  // acknowledging Raft entries. Then cut off the leader instead. The healthy follower must win the
-  // election, not the faulty member.
+  // Cut off the healthy follower. A write must still commit, because the member with the corrupt
+  // store (`bad`) keeps acknowledging Raft entries. Then cut off the leader instead. The healthy
+  // follower must win the election, because a member with a corrupt store may vote but not lead.
   const size_t other = 3 - bad - *Leader();
   net_.Cut(Id(other));
   Put(*Leader(), "c", "1");
@@ -341,8 +341,9 @@ TEST_F(StoreRepairTest, DamagedStoreIsReplacedAtStartup) {
   EXPECT_TRUE(Faulty(bad));
   EXPECT_FALSE(At(bad).ready());
   EXPECT_EQ(At(bad).Members()->members.size(), 3u);
-  // Change the cluster while the store is still faulty. First add a learner. Then cut off the
-  // healthy follower and put a key, which can commit only if the faulty member acknowledges it.
+  // Change the cluster while member `bad` still waits for a replacement of its damaged store. First
+  // add a learner. Then cut off the healthy follower and put a key, which can commit only if `bad`
+  // acknowledges it.
   MemberChange add;
   add.kind = MemberChange::Kind::kAdd;
   add.peer_urls = {"http://127.0.0.1:9999"};
@@ -373,8 +374,9 @@ TEST_F(StoreRepairTest, DamagedStoreIsReplacedAtStartup) {
   EXPECT_EQ(Leader(), bad);
 }
 
-// The damaged member receives two snapshots for its repair while its apply thread is stalled. It
-// must install only one of them, and must end up healthy.
+// A member with a damaged store requests a snapshot from its peers to replace that store. Here two
+// snapshots arrive while its apply thread is stalled. The member must install only one of them, and
+// must end up healthy.
 TEST_F(StoreRepairTest, OnlyOneOfTwoConcurrentStoresIsInstalled) {
   StartAllWithPeerCalls();
   const size_t bad = Follower();
@@ -382,8 +384,8 @@ TEST_F(StoreRepairTest, OnlyOneOfTwoConcurrentStoresIsInstalled) {
   Pass(seconds(3));
   net_.pause_snapshots = true;
   Damage(bad);
-  // Wait with snapshot transfers paused, so that the damaged member asks its peers for a snapshot
-  // several times.
+  // Wait with snapshot transfers paused. The damaged member keeps requesting a snapshot to replace
+  // its store, so several transfers pile up.
   Pass(seconds(7));
   executor_.Hang("apply");
   net_.pause_snapshots = false;
@@ -393,8 +395,9 @@ TEST_F(StoreRepairTest, OnlyOneOfTwoConcurrentStoresIsInstalled) {
   ExpectHealthy();
 }
 
-// The leader ignores the damaged member's request for a snapshot, as an etcd leader would. The
-// damaged member must get the snapshot from the other follower instead.
+// A member with a damaged store requests a snapshot to replace that store. Here the leader ignores
+// the request, as an etcd leader would. The member must get the snapshot from the other follower
+// instead.
 TEST_F(StoreRepairTest, FollowerSendsTheStoreIfTheLeaderCannot) {
   StartAllWithPeerCalls();
   const size_t bad = Follower(1);

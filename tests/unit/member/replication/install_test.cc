@@ -104,7 +104,8 @@ TEST_F(InstallTest, LaggingFollowerCatchesUpWithoutMissedOrRepeatedEvents) {
   EXPECT_FALSE(sink->canceled || sink->failed);
   ExpectEqual();
 
-  // Existing views can still read the old store. Its directory is deleted after the last view is
+  // The snapshot has replaced the follower's store, but the read view `before` was opened earlier
+  // and must still read the old store. The old store's directory is deleted only after that view is
   // released.
   EXPECT_EQ(before.revision(), 3);
   EXPECT_FALSE((*before.Get("a", 3)).empty());
@@ -123,8 +124,8 @@ TEST_F(InstallTest, LaggingFollowerCatchesUpWithoutMissedOrRepeatedEvents) {
   ExpectEqual();
 }
 
-// A defragmentation starts at the beginning of each snapshot transfer, so it overlaps with the
-// installation.
+// A follower must install snapshots correctly while it is being defragmented. The test starts a
+// defragmentation at the beginning of each snapshot transfer.
 TEST_F(InstallTest, RepeatedSnapshotsOverlapWithDefragmentation) {
   StartAll();
   const size_t lagging = Follower();
@@ -220,16 +221,16 @@ TEST_F(InstallTest, NewMemberGetsASnapshotThatListsIt) {
   nodes_.push_back(std::make_unique<Node>());
   Start(3);
   Pass(seconds(5));
-  // The new member must become ready. It normally waits until it has applied the Raft entry that
-  // publishes its name and client URLs. In this test it never applies that entry, because the entry
-  // arrives as part of a snapshot.
+  // A new member normally becomes ready when it applies the Raft entry that publishes its name and
+  // client URLs. Here a snapshot already covers that entry, so the member never applies it. The
+  // member must become ready anyway.
   EXPECT_TRUE(At(3).ready());
   EXPECT_EQ(net_.snapshots(), 2);
   ExpectEqual();
 }
 
-// While a follower installs a snapshot, the leader keeps the Raft entries that follow the snapshot,
-// but for at most one hour.
+// While a follower installs a snapshot, the leader keeps the Raft entries after that snapshot, so
+// that the follower does not need a second one. The leader keeps them for at most one hour.
 TEST_F(InstallTest, LeaderKeepsTheLogForASlowInstallationForAtMostAnHour) {
   StartAll();
   const size_t lagging = Follower();
@@ -243,7 +244,8 @@ TEST_F(InstallTest, LeaderKeepsTheLogForASlowInstallationForAtMostAnHour) {
       Put(*Leader(), "later" + std::to_string(i), "x");
     }
     Pass(wait);
-    // These writes trigger another truncation of the Raft log.
+    // Make the leader try to truncate its Raft log again. It may drop the entries that the follower
+    // needs only if the snapshot transfer has been paused for over an hour.
     for (int i = 0; i < 30; ++i) {
       Put(*Leader(), "latest" + std::to_string(i), "x");
     }

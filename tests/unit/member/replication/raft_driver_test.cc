@@ -197,8 +197,9 @@ TEST_F(RaftDriverTest, ProposalJustBeforeAnElectionTimesOutDueToLeaderFailure) {
   PendingProposal early = Request(1);
   early.waiter.deadline = clock_.Now() + seconds(60);
   driver_->proposals().Submit({&early, 1});
-  // Let the only voter elect itself. After the election, the test simulates a hung disk by no
-  // longer calling Persist(). The proposal then never commits and must time out.
+  // Let the only voter elect itself, and then simulate a hung disk by no longer calling Persist().
+  // The proposal never commits and times out. As in etcd, the error must blame a leader failure,
+  // because the proposal was made just before the election.
   Pass(milliseconds(1500));
   for (int i = 0; i < 30 && !shared_.leadership.leads(); ++i) {
     Pass(milliseconds(100));

@@ -1,5 +1,6 @@
-// Tests that each waiter leaves the WaitTable exactly once, either by its ID or at its deadline.
-// One test compares the table with a simple model over random operations.
+// Tests WaitTable, which holds the requests that wait for their Raft entry to commit. Each request
+// must leave the table exactly once, either by its ID or at its deadline. One test compares the
+// table with a simple model over random operations.
 #include "member/request/wait_table.h"
 
 #include <gtest/gtest.h>

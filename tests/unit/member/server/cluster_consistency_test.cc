@@ -28,8 +28,8 @@ class ClusterConsistencyTest : public ClusterTest {
   }
 };
 
-// In etcd-io/etcd#18667, a transaction failed on the member that received it, but the other members
-// applied its put.
+// A transaction that fails must write nothing on any member. In etcd-io/etcd#18667, a transaction
+// failed on the member that received it, but the other members applied its put.
 TEST_F(ClusterConsistencyTest, FailedTxnWritesOnNoMember) {
   StartThree();
   for (int i = 0; i < 12; ++i) {

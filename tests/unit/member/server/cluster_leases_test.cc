@@ -52,8 +52,9 @@ TEST_F(ClusterLeasesTest, EveryMemberServesLeaseRequests) {
   EXPECT_EQ(Get(1, "a"), "<none>");
 }
 
-// A keep-alive that was forwarded to the frozen leader is sent again to the new leader. etcd 3.7.1
-// loses the lease in this situation.
+// A follower forwards a lease keep-alive to a leader that has stopped responding. The follower must
+// send the keep-alive again to the new leader, so that the lease survives. etcd 3.7.1 loses the
+// lease in this situation.
 TEST_F(ClusterLeasesTest, ShortLeaseOutlivesAStoppedLeader) {
   ASSERT_EQ(Grant(1, 4, 7).error, Error::kOk);
   ASSERT_EQ(Put(1, "k", "v", 7).error, Error::kOk);
@@ -108,9 +109,10 @@ TEST_F(ClusterLeasesTest, StalledLeaderRevokesNothingWhenItWakes) {
   }
 }
 
-// When the leader's connections close, the followers elect a new leader at once. The old leader may
-// keep accepting lease renewals for two more election timeouts. The new leader never sees those
-// renewals, but must not expire the lease before the renewed TTL has run out.
+// When the leader's connections close, the followers elect a new leader at once. The old leader
+// does not notice for up to two election timeouts, and keeps accepting lease renewals. The new
+// leader never sees those renewals, but must not expire the lease before the renewed TTL has run
+// out.
 TEST_F(ClusterLeasesTest, RenewalsByADeposedLeaderAreHonored) {
   constexpr milliseconds kStep(50);
   for (int phase = 0; phase < 10; ++phase) {

@@ -36,8 +36,8 @@ TEST_F(ClusterTest, IsolatedMemberFailsWithNoLeaderButServesStaleReads) {
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return !At(1).has_leader(); }));
   const uint64_t write = StartPut(1, "k", "w");
   const uint64_t read = Begin([&](Responder to) { At(1).ReadBarrier(std::move(to)); });
-  // Both requests must fail after one election timeout. etcd fails them only after seven seconds,
-  // which stalls a kube-apiserver that is connected to the isolated member.
+  // The isolated member must fail the write and the linearizable read after one election timeout.
+  // etcd takes seven seconds, which stalls a kube-apiserver that is connected to that member.
   Pass(seconds(1) + std::chrono::milliseconds(200));
   EXPECT_EQ(Await(write, seconds(0)).error, Error::kNoLeader);
   EXPECT_EQ(Await(read, seconds(0)).error, Error::kNoLeader);

@@ -152,8 +152,8 @@ TEST_F(ClusterWireTest, V2RequestsAreAppliedButNotAdmittedAboveVersion35) {
   Forward({version});
   EXPECT_EQ(LastEntry(1).index, before);
   const int follower = Follower();
-  // The bytes of this v2 request also parse as a v3 put. The member must not apply that put, so the
-  // revision must stay at 1.
+  // This entry is a request of etcd's v2 API whose bytes also parse as a v3 put. The member must
+  // not mistake it for a v3 put, so the revision must stay at 1.
   Append(follower, put("\x1a\x04/1/k\x22\x03\x0a\x01k"));
   Append(follower, version);
   EXPECT_EQ(At(follower).View().revision(), 1);

@@ -287,8 +287,8 @@ TEST_F(MemberComponentsTest, HashesOfCompactionsDoNotPileUpOnALargeStore) {
   std::vector<mvcc::LeaseChange> changes;
   const NoLeases leases;
   mvcc::WriteContext context{batch_, leases, changes};
-  // Use a huge key, so that a few puts make the key index large. The limit on pending hash
-  // computations depends on the size of that index.
+  // Each compaction queues a job that hashes the store. The larger the key index, the fewer such
+  // jobs may be pending. Use a huge key, so that a few puts make the index large.
   const std::string key(256 << 10, 'k');
   for (int i = 0; i < 10; ++i) {
     ASSERT_TRUE(store_->Put({.key = key}, context).ok());

@@ -208,8 +208,8 @@ TEST_F(TakeoverTest, SurvivesPowerLossAtEveryStep) {
          {sim::Survival::kNothing, sim::Survival::kEverything, sim::Survival::kRandom}) {
       SCOPED_TRACE(fmt::format("step {}, survival {}", step, static_cast<int>(survival)));
       Reset(random_.Below(2) == 0 ? "/wal" : "/data/member/wal");
-      // Cut the power twice: first at `step` of the takeover, and then at a random point while the
-      // takeover is being resumed.
+      // Cut the power twice while etcd's data directory is being converted. The first cut comes at
+      // disk operation number `step`. The second comes at a random point of the resumed conversion.
       for (const uint64_t cut : {step, 1 + random_.Below(steps + 2 - step)}) {
         disk_->PowerOffAt(disk_->steps() + cut);
         const Status status = TakeOver();
@@ -368,9 +368,9 @@ TEST_F(TakeoverTest, ATornLastRecordIsLeftOut) {
 // This test takes over a data directory in which step 3 has not happened. Mainstay must use the
 // received database only if step 2 is complete.
 TEST_F(TakeoverTest, ALeadersSnapshotCountsOnceTheHardStateCoversIt) {
-  // The snapshot's index is `ahead` entries past the commit index. With ahead = 1, the snapshot
-  // conflicts with an entry in the WAL. With ahead = 100, the snapshot lies beyond the end of the
-  // WAL.
+  // Simulate a snapshot from etcd's leader whose index is `ahead` entries past this member's commit
+  // index. With ahead = 1, the snapshot conflicts with an uncommitted entry in the WAL. With ahead
+  // = 100, the snapshot lies beyond the end of the WAL.
   for (const uint64_t ahead : {1u, 100u}) {
     Reset();
     const Index commit = Read().value().log.entries.back().index;

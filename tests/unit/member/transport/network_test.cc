@@ -103,9 +103,9 @@ TEST(NetworkTest, ReportsThatAPeerStoppedAndReturned) {
   EXPECT_EQ(a.host->CountOf(b->id, "disconnected"), 1u);
 }
 
-// A relay between members a and b stops forwarding data, but keeps the connections open. Member a
-// must notice the silence and reconnect within about an election timeout. It must not report member
-// b as disconnected.
+// A TCP proxy between members a and b stops forwarding data, but keeps the connections open. Member
+// a must notice the silence and reconnect within about an election timeout. It must not report
+// member b as disconnected, because Raft would take that as proof that b is down.
 TEST(NetworkTest, ASilentLinkIsReplaced) {
   NetworkOptions quick;
   quick.election_timeout = milliseconds(400);
@@ -139,7 +139,8 @@ TEST(NetworkTest, RejectsMessagesFromAnotherCluster) {
   Node a(1), b(2);
   a.network->Start(*a.host, kCluster, a.id, Of({&a, &b}));
   b.network->Start(*b.host, ClusterId(0xdef), b.id, Of({&a, &b}));
-  // Messages are rejected in both directions, and neither member concludes that it was removed.
+  // The two members have different cluster IDs, so each must reject the other's messages. Neither
+  // may mistake that rejection for its own removal from the cluster.
   b.network->Send({Numbered(MessageType::kHeartbeat, b, a, 1)});
   ASSERT_TRUE(b.host->WaitForEvent(a.id, "unreachable"));
   a.network->Send({Numbered(MessageType::kHeartbeat, a, b, 1)});

@@ -68,7 +68,7 @@ TEST(MsgAppV2Test, BytesMatchEtcd) {
             "1005"
             "180a"
             "0000000000000003");
-  // A message without entries only carries the commit index.
+  // An append without entries is encoded as type 1, an entry count of 0, and the commit index.
   EXPECT_EQ(Hex(Encode(*encoder, App(5, 5, 10, {}))),
             "01"
             "0000000000000000"

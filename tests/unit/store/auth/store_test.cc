@@ -14,8 +14,8 @@ const std::string kToTheEnd(1, '\0');
 
 class StoreTest : public ::testing::Test {
  protected:
-  // Applies `change` as one Raft entry and returns its error. Also checks that `change` wrote to
-  // the batch exactly if it succeeded and `expects_writes_` is true.
+  // Applies `change` as one Raft entry and returns its error. Also checks that a failed change
+  // writes nothing. A successful change must write something, unless `expects_writes_` is false.
   Error Do(const std::function<Error(backend::WriteBatch&)>& change) {
     backend::WriteBatch batch;
     const Error error = change(batch);

@@ -62,7 +62,9 @@ TEST_F(LessorTest, AdoptReplacesTheLeasesWithThoseOfASnapshot) {
     ASSERT_TRUE(loaded.LoadEntry(key, value).ok());
   });
   loaded.LoadAttachment("new", LeaseId(1));
-  MustGrant(2, 60);  // Lease 2 is not in `loaded`, so Adopt() must drop it.
+  // `loaded` stands for the leases of a snapshot. Lease 2 is not among them, so Adopt() must drop
+  // it.
+  MustGrant(2, 60);
   lessor_->Adopt(loaded);
   EXPECT_THAT(lessor_->Leases(), ElementsAre(LeaseId(1)));
   EXPECT_THAT(lessor_->Keys(LeaseId(1)), ElementsAre("new"));
@@ -141,8 +143,8 @@ TEST_F(LessorTest, TimeToLiveOfUnknownLease) {
   EXPECT_FALSE(lessor_->GetTimeToLive(LeaseId(1), true, now_, &primary).has_value());
 }
 
-// The stored leases must not depend on the clock or on which member is the leader (invariant I1 in
-// lessor.h).
+// Every member must store identical lease data, whatever its clock shows and whether or not it is
+// the leader (invariant I1 in lessor.h).
 TEST_F(LessorTest, EntriesDoNotDependOnTheClock) {
   const uint64_t seed = SystemRandom().Next64();
   SCOPED_TRACE(testing::Message() << "seed " << seed);

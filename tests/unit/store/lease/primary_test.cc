@@ -230,9 +230,9 @@ TEST_F(PrimaryTest, CheckpointsEveryIntervalForLongLeases) {
   ApplyCheckpoint(1, 700);
   now_ += seconds(300);
   EXPECT_EQ(lessor_->DueCheckpoints(now_, 1000).size(), 1U);
-  // Renew the lease as the server does: first clear the checkpointed TTL by applying a checkpoint
-  // with TTL 0, and then call Renew(). The next checkpoint must be due a full interval (300 s)
-  // after the renewal.
+  // Renew the lease as the server does. First apply a checkpoint with TTL 0, which erases the
+  // remaining TTL that the last checkpoint stored. Then call Renew(). The next checkpoint must be
+  // due a full interval (300 s) after the renewal.
   ApplyCheckpoint(1, 0);
   lessor_->Renew(LeaseId(1), now_);
   now_ += seconds(299);
@@ -290,9 +290,9 @@ TEST_F(PrimaryTest, RenewalWaitsForACheckpointInFlight) {
   ASSERT_EQ(lessor_->DueCheckpoints(now_, 1000).size(), 1U);
   RenewResult result = lessor_->Renew(LeaseId(1), now_);
   ASSERT_EQ(result.outcome, Outcome::kClearCheckpoint);
-  // A renewal must first clear the checkpointed TTL, with a checkpoint of TTL 0. In this test, the
-  // clearing checkpoint is applied before the pending checkpoint of TTL 700, which sets the TTL
-  // again. Renew() must therefore ask for a second clearing checkpoint.
+  // Before a renewal, a checkpoint with TTL 0 must erase the lease's stored remaining TTL. Here the
+  // periodic checkpoint (TTL 700) is still in flight and is applied later, so it stores a TTL
+  // again. Renew() must therefore ask for a second checkpoint with TTL 0.
   ApplyCheckpoint(1, 0);
   lessor_->OnCheckpointsProposed();
   result = lessor_->Renew(LeaseId(1), now_, result.checkpoint_round);

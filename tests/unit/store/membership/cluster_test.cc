@@ -107,7 +107,8 @@ TEST_F(ClusterTest, RemoveOfUnknownOrRemovedIsNotFound) {
   EXPECT_EQ(Remove(kA), Error::kMemberNotFound);
 }
 
-// In etcd-io/etcd#21694, updating a learner's peer URLs cleared its learner flag.
+// A learner must stay a learner when its peer URLs are updated. In etcd-io/etcd#21694, such an
+// update cleared the learner flag.
 TEST_F(ClusterTest, UpdateKeepsTheLearnerFlag) {
   Add(kA, "http://a:1", "a");
   EXPECT_EQ(Add(kB, "http://b:1", "", true), Error::kOk);

@@ -400,8 +400,8 @@ TEST_F(ManyKeysTest, RepeatedRangeIsSoonCached) {
 TEST_F(ManyKeysTest, RangesAreCorrectWithAnyMixOfCachedRecords) {
   Fill(30'000);
   ExpectAll(256 << 10);
-  // Rewrite all keys of one range and every third key of another, so that the first range is fully
-  // cached and the second is partly cached.
+  // Newly written values enter the store's cache. Rewrite all keys of one range and every third key
+  // of another, so that the first range is fully cached and the second is partly cached.
   for (int i = 0; i < 4'000; ++i) {
     Put("/objects/" + std::to_string(1'010'000 + i), 200);
     if (i % 3 == 0) {

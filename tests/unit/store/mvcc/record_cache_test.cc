@@ -73,7 +73,8 @@ TEST(RecentRecords, EvictsTheOldestFirst) {
     --oldest;
   }
   const auto kept = static_cast<size_t>(kWritten + 1 - oldest);
-  // Recently written records may use up to an eighth of the cache, and must nearly fill that share.
+  // The cache reserves an eighth of its capacity for recently written records. After this many
+  // writes, that area must be nearly full but not over its limit.
   EXPECT_GE(kept * (100 + sizeof(WrittenRecord)), kBytesMax / 8 - 200);
   EXPECT_LE(kept * 100, kBytesMax / 8);
   for (int64_t revision = 1; revision <= kWritten; ++revision) {
@@ -98,8 +99,8 @@ TEST(RecordCache, ReadPromotesARecentRecord) {
   Write(cache, 1, {1, 1, 1});
   const Buffer written = cache.recent().Get({1, 0});
   const Buffer read = cache.Get({1, 0});
-  // Get() must have copied the record into the main cache. A shared reference would keep the buffer
-  // of the record's whole write batch alive.
+  // Reading a recently written record must copy it into the main cache. Without a copy, the cached
+  // record would keep the large buffer of its whole write batch in memory.
   EXPECT_NE(read.data(), written.data());
   std::vector<Buffer> records(2);
   cache.GetAll(std::vector<Revision>{{1, 0}, {2, 0}}, records.data(), RecordCache::Recent::kLeave);
@@ -110,8 +111,8 @@ TEST(RecordCache, ReadPromotesARecentRecord) {
     Write(cache, revision, {1});
   }
   EXPECT_EQ(cache.Get({1, 0}).view(), TextOf({1, 0}));
-  // The later writes have evicted revision 2. It never entered the main cache, because it was read
-  // only with kLeave.
+  // The later writes have pushed revision 2 out of the cache's area for recent writes. It is not in
+  // the main cache either, because a read with kLeave does not copy records there.
   EXPECT_TRUE(cache.Get({2, 0}).empty());
   EXPECT_TRUE(cache.Get({3, 0}).empty());
 }

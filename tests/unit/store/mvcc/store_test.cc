@@ -111,7 +111,8 @@ TEST_F(StoreTest, HashesMatchEtcd) {
   EXPECT_EQ(Hash(4), 718558968u);
   EXPECT_EQ(store_->Compact(3, batch_), Error::kOk);
   Publish();
-  // The hash must already ignore the compacted versions, although they are not deleted yet.
+  // The hash must already ignore the versions that the compaction made obsolete, although their
+  // physical deletion happens only later.
   EXPECT_EQ(Hash(4), 1078105330u);
   // HashKvWith(revision, compact_revision) computes the hash as if the store had last been
   // compacted at `compact_revision`. Passing -1 (never compacted) must reproduce the hashes from
@@ -254,8 +255,8 @@ TEST_F(StoreTest, AViewOutlivesCompaction) {
   const ReadView old = store_->View();
   ASSERT_EQ(store_->Compact(21, batch_), Error::kOk);
   Publish();
-  // CompactSome() must not remove anything yet, because the open view `old` can still read the
-  // compacted revisions.
+  // CompactSome(), which physically deletes compacted revisions, must do nothing yet. The read view
+  // `old` was opened before the compaction and can still read those revisions.
   EXPECT_FALSE(store_->CompactSome(batch_));
   Record r;
   const Buffer bytes = *old.Get("k", 5);
@@ -339,8 +340,9 @@ TEST_F(StoreTest, RangeOverManyDeletedKeysIsNotServedInline) {
   EXPECT_EQ(Keys({.key = "a", .range_end = "k1", .revision = before}), "a=1 k0=v ");
 }
 
-// Tests slow readers, which keep a view or a cursor open while the store changes. The fixture sets
-// very low limits on the memory and disk space that such readers may retain.
+// Tests slow readers, which keep a read open while the store changes. Such a reader keeps old
+// versions of the key index in memory and delays compactions. The fixture sets very low limits on
+// both.
 class WaitingReaderTest : public StoreTest {
  protected:
   static constexpr size_t kMemoryBudget = 20'000;

@@ -113,9 +113,9 @@ TEST(BoltTest, TheLayoutIsKnownWithoutValues) {
   }
 }
 
-// Writes and reads back a bbolt database for every key count from 1 to 70. The last branch page of
-// each tree level thus occurs with every possible number of children. The keys are 1,500 bytes
-// long, so 70 keys are enough for five levels.
+// Writes and reads back a bbolt database for every key count from 1 to 70. This makes each B+tree
+// level end with every possible number of leftover children, and no branch page may get fewer than
+// two. The keys are 1,500 bytes long, so 70 keys already give five levels.
 TEST(BoltTest, BranchPagesAreWrittenEarlyAndHaveAtLeastTwoChildren) {
   Tree tree;
   for (int count = 1; count <= 70; ++count) {

@@ -150,7 +150,7 @@ TEST_F(ImportTest, UnorderedOrOversizedEntriesAreRejected) {
     std::string stream;
     EntryStreamWriter writer(&stream);
     for (const char* key : keys) {
-      // In the stream format, an entry with an empty key starts a bucket, and the entry's value is
+      // In Mainstay's streaming snapshot format, an empty key starts a new bucket, and its value is
       // the bucket's name. So each "" in `keys` starts the bucket "lease".
       writer.Add(key, "lease");
     }

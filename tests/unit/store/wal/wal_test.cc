@@ -250,8 +250,9 @@ TEST_F(WalTest, WalSwitchesEarlyFromASegmentThatIsNotZeroed) {
   ASSERT_EQ(sizes().size(), 2u);
   EXPECT_LT(sizes()[0], 8000u);  // The first segment was truncated to its used size.
   EXPECT_EQ(sizes()[1], kSegmentBytes);
-  // The writer must request a third segment only when the second segment is a quarter full. There
-  // is no hurry to switch segments, because the second one is already preallocated with zeros.
+  // The writer asks for the next segment early only to get one that is prefilled with zeros, which
+  // syncs faster. The second segment is already prefilled, so the writer must not ask for a third
+  // until the second is a quarter full.
   write(kSegmentBytes / 8);
   EXPECT_FALSE(writer->wants_next());
   write(kSegmentBytes / 8);
@@ -303,8 +304,9 @@ TEST_F(WalTest, ReadTouchesOnlyItsRangeAndSeesOverwrites) {
     EXPECT_TRUE(absl::IsNotFound(log.Read(Index(1201), Index(1202), 1).status()));
   };
   check(*writer);
-  // Damage an entry far before index 650. Reading from index 650 must still succeed, because a read
-  // skips the data far before its range. Reading from index 1 must fail.
+  // Damage an entry far before index 650. Reading from index 650 must still succeed, because Read()
+  // starts near its first index instead of at the start of the segment. Reading from index 1 must
+  // fail.
   std::string bytes = ReadWholeFile(fs_, FirstSegmentPath(), 1 << 26).value();
   std::string damaged = bytes;
   damaged[100'000] = static_cast<char>(damaged[100'000] + 1);
@@ -448,9 +450,9 @@ TEST_F(WalTest, ReleasedSegmentsAreKeptAsConfiguredAndSkippedByRecovery) {
   }
   ASSERT_TRUE(writer->Release(last_).ok());
   EXPECT_EQ(ListSegments(fs_, dir_)->size(), 11u);
-  // Release() has marked the old segments as unneeded but has kept their files. The running writer
-  // can still read them. Recovery must skip them, so garbage in the first segment must not make
-  // Reopen() fail.
+  // Release() has marked the old segments as unneeded. Their files remain, because segments_kept =
+  // 0 means no limit, and the running writer can still read them. Recovery must skip them, so
+  // garbage in the first segment must not make Reopen() fail.
   EXPECT_TRUE(writer->Read(Index(1), Index(2), 100).ok());
   ASSERT_TRUE(WriteFileAtomically(fs_, FirstSegmentPath(), "rotten").ok());
   options_.segments_kept = 5;

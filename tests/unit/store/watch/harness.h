@@ -1,5 +1,6 @@
-// HubFixture is the fixture for watch tests. It runs a Hub on the test's thread, with a fake clock
-// and a fake store, and decodes the responses of each stream.
+// HubFixture is the fixture for tests of watch::Hub, the component that implements the Watch API.
+// It runs a Hub on the test's thread, with a fake clock and a fake store, and decodes the responses
+// of each stream.
 #pragma once
 
 #include <gmock/gmock.h>
@@ -149,14 +150,15 @@ class FakeStore : public HistorySource {
   std::vector<mvcc::EventBatch> history_;  // Element i holds revision i + 2.
 };
 
-// Decodes and stores the responses that the hub sends on a stream.
+// Decodes and stores the responses that the server sends on a watch stream.
 class TestSink : public StreamSink {
  public:
   void Send(BufferChain body) override {
     const std::string bytes = body.ToString();
     WatchResponse response;
     ASSERT_TRUE(response.ParseFromString(bytes));
-    // The hub's encoding must be identical to the protobuf library's.
+    // Mainstay encodes watch responses by hand. The bytes must be identical to the protobuf
+    // library's.
     EXPECT_EQ(response.SerializeAsString(), bytes);
     sizes.push_back(bytes.size());
     unwritten += bytes.size();
@@ -203,7 +205,7 @@ class HubFixture : public testing::Test {
     bool slow = false;  // If true, Run() does not drain this stream. Only Drain() does.
   };
 
-  // Creates a new hub at the store's current revision.
+  // Creates the watch::Hub under test, starting at the store's current revision.
   void Start(HubOptions options = {}, WorkPool* pool = nullptr) {
     hub_ = nullptr;
     registry_ = std::make_unique<MetricRegistry>();
@@ -227,7 +229,7 @@ class HubFixture : public testing::Test {
   }
   void Cancel(TestStream& stream, int64_t id) { ASSERT_TRUE(hub_->Cancel(stream.id, id)); }
   void Progress(TestStream& stream) { ASSERT_TRUE(hub_->Progress(stream.id)); }
-  // Writes `ops` to the store as one revision, and publishes the events to the hub.
+  // Writes `ops` to the store as one revision, and publishes the events for delivery to watchers.
   void Write(const std::vector<Op>& ops) {
     if (auto batch = store_.Write(ops, live_prev_)) {
       const int64_t revision = batch->revision;
@@ -254,8 +256,8 @@ class HubFixture : public testing::Test {
       }
     }
   }
-  // Tells the hub that the client has read everything sent on `stream`. Returns true if there was
-  // anything to read.
+  // Simulates a client that reads everything sent on `stream`, which lets the server send more.
+  // Returns true if there was anything to read.
   bool Drain(TestStream& stream) {
     const size_t bytes = std::exchange(stream.sink->unwritten, 0);
     hub_->OnDrained(stream.id, bytes);

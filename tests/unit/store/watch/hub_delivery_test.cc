@@ -188,7 +188,7 @@ TEST_F(HubDeliveryTest, WithoutStreamsTheEventLogIsEmptyAndNothingIsLost) {
   Put("k");  // Revision 2.
   Put("k");  // Revision 3.
   TestStream& s = Open();
-  Put("k");  // Revision 4 is the first whose event the hub keeps in memory.
+  Put("k");  // Revision 4. A stream is open now, so this event is kept in memory.
   CreateOk(s, {.key = "k", .start_revision = 4});
   EXPECT_THAT(Events(Next(s)), ElementsAre("PUT k@4"));
   EXPECT_EQ(store_.reads, 0);
@@ -198,16 +198,16 @@ TEST_F(HubDeliveryTest, WithoutStreamsTheEventLogIsEmptyAndNothingIsLost) {
   EXPECT_TRUE(Quiet(s));
 }
 
-// The watch hub can miss a revision's events if a stream opens while that revision is being
-// published. The watcher must then read the events from the store, and wait if the store does not
-// show the revision yet.
+// The server keeps no events in memory while no watch stream is open. A stream that opens just as a
+// revision is published can therefore miss that revision's events. Its watcher must then read the
+// events from the store, and wait if the store does not show the revision yet.
 TEST_F(HubDeliveryTest, RevisionMissingFromTheEventLogComesFromHistory) {
   TestStream& s = Open();
   CreateOk(s, {.key = "k"});
   store_.set_visible(1);
   store_.Write({{"k", "v"}});
-  // Advance the watch hub to revision 2 without giving it that revision's event. This imitates
-  // Publish(), which drops events while no watch stream is open.
+  // Advance watch::Hub to revision 2 without giving it that revision's event. The same happens in
+  // production if no watch stream is open when the revision is published.
   hub_->Reset(2);
   Run();
   EXPECT_TRUE(Quiet(s));
@@ -328,8 +328,9 @@ TEST_F(HubDeliveryTest, ASlowStreamHoldsBoundedBytesAndLosesNothing) {
   EXPECT_EQ(Metric("etcd_debugging_mvcc_pending_events_total"), 0);
 }
 
-// When a client reads its responses, the task that sends them (the stream's shard) must be woken
-// only if it has more to send. The metrics must be updated even without a wake-up.
+// When a client reads its watch responses, the server may send more. The thread that serves the
+// stream must be woken only if it has more to send. The metrics must be updated even without a
+// wake-up.
 TEST_F(HubDeliveryTest, DrainWakesTheShardOnlyIfNeeded) {
   struct Counter : Executor {
     std::unique_ptr<TaskHandle> Start(std::string, Task&) override {
@@ -385,8 +386,9 @@ TEST_F(HubDeliveryTest, TricklingClientIsEndedWhenTheSharedBudgetIsFull) {
   late.slow = true;
   Put("k", std::string(200'000, 'x'));
   Run();
-  // The client `drip` reads one byte per second. After 8 seconds, the client `late` has unread data
-  // too. The hub must end only the stream of `drip`, whose data has been waiting much longer.
+  // The client `drip` reads one byte per second, so its unread data fills the shared memory budget.
+  // After 8 seconds, the client `late` has unread data too. The server must end only the stream of
+  // `drip`, whose data has been waiting much longer.
   for (int i = 0; i < 12; ++i) {
     if (i == 8) {
       Put("l", std::string(50'000, 'x'));
@@ -406,7 +408,7 @@ TEST_F(HubDeliveryTest, TricklingClientIsEndedWhenTheSharedBudgetIsFull) {
 }
 
 // All watch streams share one memory limit for responses that their clients have not read. When the
-// limit is reached, the hub must end some of the stalled streams with kTooManyRequests. A client
+// limit is reached, the server must end some of the stalled streams with kTooManyRequests. A client
 // that keeps reading must lose no events.
 TEST_F(HubDeliveryTest, UnreadStreamsAreBoundedTogether) {
   constexpr size_t kAllMax = 1 << 20;
@@ -421,7 +423,8 @@ TEST_F(HubDeliveryTest, UnreadStreamsAreBoundedTogether) {
   for (int i = 0; i < 50; ++i) {
     unread.push_back(&Open());
     unread.back()->slow = true;
-    // Each watch starts at a different revision, so the streams share no buffers.
+    // Start each watch at a different revision, so that the streams share no response buffers and
+    // each one uses memory of its own.
     Create(*unread.back(), {.key = "k", .start_revision = 2 + i});
     Run();
   }
@@ -432,8 +435,8 @@ TEST_F(HubDeliveryTest, UnreadStreamsAreBoundedTogether) {
     }
     return bytes;
   };
-  // The unread data may exceed the limit by one read from the store that was already in progress.
-  // Such a read returns up to 1 MiB (chunk_bytes_max) plus one value.
+  // The unread responses may exceed the memory limit (kAllMax) by one read of past events that was
+  // already in progress. Such a read returns up to 1 MiB (chunk_bytes_max) plus one value.
   EXPECT_LE(held(), kAllMax + (1 << 20) + kValue);
   for (int i = 0; i < 20; ++i) {
     Put("k", std::string(kValue, 'y'));
@@ -441,8 +444,9 @@ TEST_F(HubDeliveryTest, UnreadStreamsAreBoundedTogether) {
     Advance(std::chrono::seconds(1));
     Run();
   }
-  // The hub must have ended only a few of the 50 streams. Ended streams still hold their unread
-  // data at this point, and the hub must not count that data against the remaining streams.
+  // The server must have ended only a few of the 50 streams. An ended stream keeps its unread data
+  // until it is closed. If that data still counted toward the memory limit, the server would go on
+  // to end the other streams too.
   size_t ended = 0;
   for (TestStream* stream : unread) {
     if (stream->sink->failed != Error::kOk) {

@@ -1,6 +1,6 @@
-// Tests the watch hub on a real MVCC store. A watch that starts in the past must get the same
-// events as a live watch, and must handle compaction correctly. The hub's in-memory buffer of
-// recent events is disabled, so all past events come from the store.
+// Tests watches on a real MVCC store. A watch that starts in the past must get the same events as a
+// live watch, and must handle compaction correctly. The in-memory buffer of recent events is
+// disabled, so all past events come from the store.
 #include "store/watch/store_history.h"
 
 #include "tests/unit/store/watch/harness.h"
