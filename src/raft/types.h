@@ -152,8 +152,8 @@ enum class MessageType : uint8_t {
 // - kApp (AppendEntries): `index` and `log_term` identify the entry before `entries`. `commit` is
 //   the leader's commit index.
 // - kAppResp: `index` is the follower's last entry that matches the leader's log. If `reject` is
-//   set, `index` instead repeats the `index` of the rejected kApp. `reject_hint` and `log_term` then
-//   identify the follower's last entry that may match.
+//   set, `index` instead repeats the `index` of the rejected kApp. `reject_hint` and `log_term`
+//   then identify the follower's last entry that may match.
 // - kVote and kPreVote: `index` and `log_term` identify the candidate's last entry.
 // - kHeartbeat: `commit` is a commit index, and `context` is echoed in kHeartbeatResp.
 // - kSnap: `snapshot` is set.
