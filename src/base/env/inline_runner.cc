@@ -112,9 +112,8 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
 
   size_t AwaitAfterHandoff(Events& events) {
     const MonoTime idle_from = clock_.Now();
-    // Recompute the epoll timeout, which depends on the event loop's timers. This thread has just
-    // run a blocking task. A spare thread stood in for it meanwhile, and may have changed those
-    // timers.
+    // Recompute the epoll timeout, which depends on the event loop's timers. While this thread ran
+    // a blocking task, a spare thread ran the event loop and may have changed those timers.
     const int wait_ms = body_.ReplanSleep();
     for (;;) {
       const bool spins = wait_ms > 0 && spin_.ShouldSpin();

@@ -1,9 +1,10 @@
 // backup::Target is the interface to the storage that holds backups: a directory or an S3 bucket.
 // It stores named objects and knows nothing about their content.
 //
-// Invariants  I1 An object appears completely or not at all, and is durable when the call returns.
-//             I2 Every call returns soon after its WorkControl cancels it, even if the storage
-//                hangs.
+// Invariants  I1 An object appears completely or not at all. It is durable when Put() or
+//                Upload::Finish() returns.
+//             I2 A Target is opened with a WorkControl, through which its owner can cancel calls. A
+//                canceled call returns soon, even if the storage hangs.
 //             I3 Error messages never contain credentials.
 // Threads     A Target is not thread-safe, and its calls block.
 // Errors      NotFound means that the object does not exist, ResourceExhausted that the target is
@@ -11,7 +12,7 @@
 //             the WorkControl cancels returns the WorkControl's error. Any other code means that
 //             the target is unreachable or broken.
 // Limits      A listing has at most kNamesMax names, and one request takes at most kCallTimeMax. An
-//             upload buffers one part in memory.
+//             upload to S3 is sent in parts, and only one part is in memory at a time.
 #pragma once
 
 #include <chrono>

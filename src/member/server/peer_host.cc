@@ -65,10 +65,10 @@ void PeerHost::OnDisconnected(MemberId peer) {
   p_.driver.Report({PeerReport::Kind::kDisconnected, peer});
 }
 
-// Handles a peer's report that this member was removed from the cluster. One report is not proof.
-// The peer may have been restarted with --force-new-cluster, which drops all other members from
-// that peer's list only. This member accepts its removal only after so many voters have reported it
-// that the other voters cannot form a quorum.
+// Handles a peer's report that this member was removed from the cluster. One report is not proof,
+// because a peer that was restarted with --force-new-cluster considers all other members removed.
+// This member accepts its removal only when the voters that have not reported the removal are too
+// few to form a quorum.
 void PeerHost::OnRemoved(MemberId by) {
   if (Refuses(by)) {
     // Ignore the report, because the peer belongs to another cluster, such as the cluster before a

@@ -127,13 +127,14 @@ StatusOr<std::vector<raft::Entry>> ReadEtcdEntries(
     const std::function<bool(const raft::Entry&)>& needs_data) {
   const raft::EntryId base = log.snapshot.id();
   std::vector<raft::Entry> entries;
+  // The term of the WAL entry at the snapshot's index. If it differs from the snapshot's term when
+  // the snapshot's WAL record is read, the entries read so far are discarded.
   Term term_at_base = base.term;
   const RecordVisitor visit = [&](const wal::FrameView& record) -> Status {
     if (record.type == wal::kState) {
-      // Keep the entries read so far if this hard state commits an entry after the snapshot `base`,
-      // because they are then valid. The next branch would discard them at the snapshot's WAL
-      // record, unless `term_at_base` equals the snapshot's term. This case arises because etcd 3.5
-      // may write that record late, after entries that follow the snapshot.
+      // etcd 3.5 may write a snapshot's WAL record late, after entries that follow the snapshot. If
+      // this hard state commits such an entry, the entries read so far are valid. Reset
+      // `term_at_base`, so that the late record does not discard them.
       MS_ASSIGN_OR_RETURN(const raft::HardState state, raft::DecodeHardState(record.data));
       term_at_base = state.commit > base.index ? base.term : term_at_base;
     } else if (record.type == wal::kSnapshot) {

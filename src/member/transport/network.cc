@@ -105,9 +105,10 @@ net::ServerOptions NetworkImpl::ServerSettings(const NetworkOptions& options) {
   // Do not limit the size of request bodies, because a snapshot can be of any size. The handlers of
   // other requests enforce their own limits.
   out.body_bytes_max = SIZE_MAX;
-  // Allow sent data to stay unacknowledged for the whole --raft-write-timeout, because a busy peer
-  // may read slowly. A dead Raft stream is still replaced quickly, because the receiving member has
-  // a shorter timeout and reconnects.
+  // Let TCP wait for the whole --raft-write-timeout for sent data to be acknowledged, because a
+  // busy peer may read slowly. A dead Raft stream is still replaced quickly. The member that reads
+  // the stream also dialed it, and that member dials again when its own, shorter read timeout
+  // expires.
   out.unacked_timeout = options.write_timeout;
   out.reuse_port = options.reuse_port;
   return out;
