@@ -6,6 +6,7 @@
 //             larger key-value is sent in a transaction of its own.
 #pragma once
 
+#include "base/common/status.h"
 #include "cmd/session/session.h"
 
 namespace mainstay::cli {
