@@ -190,6 +190,21 @@ class Rocks : public Backend, public rocksdb::EventListener {
     }
   }
 
+  // Returns the settings for RocksDB's table files.
+  rocksdb::BlockBasedTableOptions TableOptions() const {
+    rocksdb::BlockBasedTableOptions table;
+    table.block_cache = rocksdb::NewLRUCache(options_.block_cache_bytes);
+    // Use large blocks, which suit scans and keep the block index at about a thousandth of the
+    // data. Point lookups, which prefer small blocks, are rare.
+    table.block_size = 32 << 10;
+    // Write no Bloom filters (0 bits per key), because point lookups are rare. A policy is set
+    // anyway, so that RocksDB can still use the filters in table files from older Mainstay
+    // versions.
+    table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(0));
+    table.format_version = 5;
+    return table;
+  }
+
   Status Open(const std::string& dir) {
     rocksdb::Options o;
     o.env = env_.get();
@@ -241,17 +256,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     // Do not compress the table files that a flush writes (level 0), because a RocksDB compaction
     // soon rewrites them. All other levels use LZ4.
     o.compression_per_level = {rocksdb::kNoCompression, rocksdb::kLZ4Compression};
-    rocksdb::BlockBasedTableOptions table;
-    table.block_cache = rocksdb::NewLRUCache(options_.block_cache_bytes);
-    // Use large blocks, which suit scans and keep the block index at about a thousandth of the
-    // data. Point lookups, which prefer small blocks, are rare.
-    table.block_size = 32 << 10;
-    // Write no Bloom filters (0 bits per key), because point lookups are rare. A policy is set
-    // anyway, so that RocksDB can still use the filters in table files from older Mainstay
-    // versions.
-    table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(0));
-    table.format_version = 5;
-    o.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
+    o.table_factory.reset(rocksdb::NewBlockBasedTableFactory(TableOptions()));
     o.statistics = nullptr;
     // Register this object as RocksDB's event listener. RocksDB requires a shared_ptr, so pass one
     // with a deleter that does nothing. That is safe, because this object outlives the database.
