@@ -11,9 +11,9 @@
 namespace mainstay::mvcc {
 namespace {
 
-class Index {
+class FilledIndex {
  public:
-  explicit Index(int64_t count) : editor_(nullptr) {
+  explicit FilledIndex(int64_t count) : editor_(nullptr) {
     std::vector<std::string> keys;
     for (int64_t i = 0; i < count; ++i) {
       keys.push_back(bench::ObjectKey(static_cast<uint64_t>(i)));
@@ -29,12 +29,12 @@ class Index {
       sample_keys_.push_back(keys[random.Below(keys.size())]);
     }
   }
-  ~Index() {
+  ~FilledIndex() {
     garbage_.Free();
     DestroyTree(editor_.root());
   }
-  Index(const Index&) = delete;
-  Index& operator=(const Index&) = delete;
+  FilledIndex(const FilledIndex&) = delete;
+  FilledIndex& operator=(const FilledIndex&) = delete;
 
   TreeEditor& editor() { return editor_; }
   Garbage& garbage() { return garbage_; }
@@ -48,7 +48,7 @@ class Index {
 };
 
 void IndexUpdate(benchmark::State& state) {
-  Index index(state.range(0));
+  FilledIndex index(state.range(0));
   int64_t revision = 3;
   for (auto _ : state) {
     const std::string& key = index.Next();
@@ -62,19 +62,19 @@ void IndexUpdate(benchmark::State& state) {
   }
 }
 void IndexLookup(benchmark::State& state) {
-  Index index(state.range(0));
+  FilledIndex index(state.range(0));
   for (auto _ : state) {
     benchmark::DoNotOptimize(FindKey(index.editor().root(), index.Next()));
   }
 }
 void IndexRank(benchmark::State& state) {
-  Index index(state.range(0));
+  FilledIndex index(state.range(0));
   for (auto _ : state) {
     benchmark::DoNotOptimize(LiveBefore(index.editor().root(), index.Next()));
   }
 }
 void IndexScan(benchmark::State& state) {
-  Index index(state.range(0));
+  FilledIndex index(state.range(0));
   TreeCursor cursor(index.editor().root());
   for (auto _ : state) {
     if (!cursor.Valid()) {
