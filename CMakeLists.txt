@@ -13,11 +13,14 @@ if(NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE RelWithDebInfo)
 endif()
 
-option(MAINSTAY_WERROR "Treat compiler warnings as errors" OFF)
+# CI sets the environment variable of the same name, so that all of its builds reject warnings.
+option(MAINSTAY_WERROR "Treat compiler warnings as errors" "$ENV{MAINSTAY_WERROR}")
 option(MAINSTAY_TESTS "Build the tests (requires GoogleTest)" ON)
 option(MAINSTAY_FUZZERS "Build the libFuzzer targets (clang only)" OFF)
 option(MAINSTAY_BENCH "Build the micro-benchmarks" OFF)
 option(MAINSTAY_PLANTED_FAULTS "Compile in deliberate bugs to check that the simulator finds them" OFF)
+option(MAINSTAY_FAILPOINTS "Compile in the failpoints, with which tests can crash or delay the server" OFF)
+option(MAINSTAY_COVERAGE "Record which lines the tests execute (Clang only)" OFF)
 # Parsing headers takes most of the compile time, so each target is compiled as one translation unit.
 # File-local names must therefore be unique within their directory. For clangd, configure with
 # -DCMAKE_UNITY_BUILD=OFF to get a compile command for each source file.

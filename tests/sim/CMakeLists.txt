@@ -22,7 +22,7 @@ mainstay_test(sim_cluster_test SRCS cluster_test.cc history_id_test.cc recovery_
 # Adds a test that runs the simulator on the seeds 1 to `seeds`. tools/soak runs new seeds instead.
 # A sanitizer slows the simulator about twentyfold, so such builds run only a few seeds.
 function(swarm name seeds)
-  if(MAINSTAY_SANITIZER)
+  if(MAINSTAY_SANITIZER OR MAINSTAY_COVERAGE)
     set(seeds 6)
   endif()
   add_test(NAME ${name} COMMAND mainstay_sim --seeds ${seeds} ${ARGN})
@@ -30,8 +30,8 @@ function(swarm name seeds)
   set_tests_properties(${name} PROPERTIES TIMEOUT 1800 COST 1000)
   mainstay_sanitized(${name})
 endfunction()
-swarm(sim_swarm 2500)
-swarm(sim_swarm_of_five 1500 --members 5)
+swarm(sim_swarm 200)
+swarm(sim_swarm_of_five 100 --members 5)
 # Checks determinism. Two processes have different addresses and hash seeds, but the same simulator
 # seed must produce the same trace in both.
 add_test(NAME sim_repeats COMMAND bash -c

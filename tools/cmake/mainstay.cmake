@@ -7,6 +7,9 @@ add_compile_options(-ffile-prefix-map=${CMAKE_SOURCE_DIR}/=)
 if(MAINSTAY_PLANTED_FAULTS)
   add_compile_definitions(MAINSTAY_PLANTED_FAULTS)
 endif()
+if(MAINSTAY_FAILPOINTS)
+  add_compile_definitions(MAINSTAY_FAILPOINTS)
+endif()
 
 find_package(Threads REQUIRED)
 find_package(absl REQUIRED)
@@ -48,10 +51,17 @@ elseif(MAINSTAY_SANITIZER STREQUAL "thread")
   add_compile_options(-fsanitize=thread -O1)
   add_link_options(-fsanitize=thread)
 endif()
+if(MAINSTAY_COVERAGE)
+  # Counter relocation lets a process keep its counters in a memory-mapped file. The counters
+  # therefore survive SIGKILL, which is how many tests end a server.
+  target_compile_options(mainstay_flags INTERFACE
+    -fprofile-instr-generate -fcoverage-mapping -fprofile-update=atomic "SHELL:-mllvm -runtime-counter-relocation")
+  add_link_options(-fprofile-instr-generate)
+endif()
 target_link_libraries(mainstay_flags INTERFACE Threads::Threads)
 
 find_program(MOLD mold)
-if(MOLD AND NOT MAINSTAY_SANITIZER AND NOT CMAKE_CROSSCOMPILING AND CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
+if(MOLD AND NOT MAINSTAY_SANITIZER AND NOT CMAKE_CROSSCOMPILING AND NOT MAINSTAY_FUZZERS)
   add_link_options(-fuse-ld=mold)
 endif()
 
@@ -99,19 +109,23 @@ function(mainstay_sanitized name)
 endfunction()
 
 # mainstay_test(<name> SRCS <file>... DEPS <Mainstay library>... LIBS <external target>...
-#               [LABELS <label>...] [TIMEOUT <seconds>])
+#               [LABELS <label>...] [TIMEOUT <seconds>] [OPTIMIZE])
 #
 # Defines a GoogleTest binary and registers it as one ctest test. The default timeout is 120 seconds.
-# Sanitizer builds multiply the timeout by ten.
+# Sanitizer and coverage builds multiply the timeout by ten.
+#
+# The test's own code is not optimized, because that would cost more compile time than it saves in run
+# time. Pass OPTIMIZE for a test that spends much time in its own code, such as a reference model.
 function(mainstay_test name)
-  cmake_parse_arguments(ARG "" "TIMEOUT" "SRCS;DEPS;LIBS;LABELS" ${ARGN})
+  cmake_parse_arguments(ARG "OPTIMIZE" "TIMEOUT" "SRCS;DEPS;LIBS;LABELS" ${ARGN})
   if(NOT ARG_TIMEOUT)
     set(ARG_TIMEOUT 120)
   endif()
   add_executable(${name} ${ARG_SRCS})
-  if(MAINSTAY_SANITIZER)
+  if(MAINSTAY_SANITIZER OR MAINSTAY_COVERAGE)
     math(EXPR ARG_TIMEOUT "${ARG_TIMEOUT} * 10")
-    # Optimizing instrumented test code costs more compile time than it saves in run time.
+  endif()
+  if(MAINSTAY_SANITIZER OR NOT ARG_OPTIMIZE)
     target_compile_options(${name} PRIVATE -O0)
   endif()
   target_link_libraries(${name} PRIVATE mainstay_flags GTest::gtest GTest::gmock GTest::gtest_main ${ARG_LIBS})

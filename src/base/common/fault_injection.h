@@ -38,6 +38,10 @@
   FAULT(kJoinEarly, "a watcher repeats a revision while it catches up")                      \
   FAULT(kProgressAhead, "a progress notification runs ahead of the events sent")             \
   FAULT(kAdmitAnyHistory, "a member of an older history is admitted")                        \
+  FAULT(kSkipValueSync, "the value log is not synced before RocksDB creates a table file")   \
+  FAULT(kCollectLiveValue, "garbage collection frees a value that is still live")            \
+  FAULT(kCheckpointAhead, "an index checkpoint that is ahead of the WAL is used")            \
+  FAULT(kArchiveSkipsEntry, "an archived WAL segment skips an entry")                        \
   FAULT(kSplitRevision, "a watch message ends in the middle of a revision")
 
 namespace mainstay {
