@@ -27,6 +27,8 @@ target_compile_options(mainstay_flags INTERFACE
   -fno-omit-frame-pointer)
 if(CMAKE_CXX_COMPILER_ID MATCHES "Clang")
   target_compile_options(mainstay_flags INTERFACE -Wthread-safety)
+  # Clang 19 reports a deprecated function inside std::stable_sort of libstdc++ 12.
+  target_compile_options(mainstay_flags INTERFACE -Wno-deprecated-declarations)
 else()
   # At -O2, GCC 12 reports false positives in inlined standard library code (GCC bugs 105329, 105651).
   target_compile_options(mainstay_flags INTERFACE -Wno-restrict -Wno-stringop-overflow)

@@ -385,8 +385,9 @@ Status CheckNotCloned(const BootContext& boot, const BootResult& out) {
   }
   MS_ASSIGN_OR_RETURN(const auto known, LastKnownMembers(boot.env.files, out.dir, *out.backend));
   const membership::Member* const self = known->Find(out.self);
-  for (const auto& [id, other] : known->members) {
-    const auto is_other = [&other = other](const InitialMember& flags) {
+  for (const auto& entry : known->members) {
+    const membership::Member& other = entry.second;
+    const auto is_other = [&other](const InitialMember& flags) {
       return flags.name == other.name && flags.peer_urls == other.peer_urls;
     };
     if (self != nullptr && self->name != options.name && other.name == options.name &&
@@ -394,7 +395,7 @@ Status CheckNotCloned(const BootContext& boot, const BootResult& out) {
       return FailedPrecondition(fmt::format(
           "{} is the directory of member {} ({:x}), but the flags are those of member {} ({:x}); "
           "empty it and start with --initial-cluster-state existing",
-          options.data_dir, self->name, out.self.value(), other.name, id.value()));
+          options.data_dir, self->name, out.self.value(), other.name, entry.first.value()));
     }
   }
   return absl::OkStatus();

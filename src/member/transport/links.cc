@@ -23,9 +23,10 @@ void Links::ScheduleHeartbeat() {
 void Links::SetMembers(const Members& members) {
   removed_ = {members.removed.begin(), members.removed.end()};
   std::erase_if(links_, [&](const auto& entry) {
-    const auto& [id, link] = entry;
+    const MemberId id = entry.first;
+    const auto& link = entry.second;
     const bool stays = std::any_of(members.members.begin(), members.members.end(),
-                                   [id = id](const PeerInfo& member) { return member.id == id; });
+                                   [id](const PeerInfo& member) { return member.id == id; });
     const bool gone = link->kind() == Link::Kind::kMember ? !stays : stays || IsRemoved(id);
     if (gone && !stays) {
       MS_LOG(kInfo, "removed remote peer").Hex("removed-remote-peer-id", id.value());
