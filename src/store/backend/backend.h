@@ -331,8 +331,12 @@ Status ForEachBucketEntry(const Backend& backend,
                           std::string_view bucket,
                           const std::function<Status(std::string_view, std::string_view)>& visit);
 
+struct RocksEnvironment;  // Defined in rocks_environment.h.
+
 // Options for OpenRocks().
 struct RocksOptions {
+  // The disk that the store uses. Null selects the real disk. Must outlive the backend.
+  const RocksEnvironment* environment = nullptr;
   size_t block_cache_bytes = 4 << 20;
   // The size of RocksDB's memtable. A flush starts when the memtable is full. A flush also starts
   // when all unflushed data, including value log records, reaches twice this size.
@@ -344,8 +348,9 @@ struct RocksOptions {
   // If the store is larger than this, CheckFiles() returns at once and verifies the files in the
   // background.
   uint64_t synchronous_check_bytes_max = 512 << 20;
+  // RocksDB compacts its table files when flushes have written this many new ones.
+  int tables_per_compaction = 24;
   int open_files_max = 512;
-  bool unsafe_no_fsync = false;
   // Called with the first fatal error. It is called at most once, and on any thread.
   std::function<void(const Status&)> on_error = nullptr;
 };
