@@ -15,13 +15,7 @@ endif()
 
 add_executable(relay relay.cc)
 
-find_package(Python3 COMPONENTS Interpreter)
-if(Python3_FOUND)
-  add_test(NAME bench_tools
-    COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/tools_test.py ${CMAKE_BINARY_DIR}/bin)
-  mainstay_sanitized(bench_tools)
-  set_tests_properties(bench_tools PROPERTIES TIMEOUT 180)
-endif()
+mainstay_script_test(bench_tools tools_test.py)
 
 # The microbenchmarks are built with -DMAINSTAY_BENCH=ON. They need Debian's libbenchmark-dev.
 if(MAINSTAY_BENCH)

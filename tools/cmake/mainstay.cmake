@@ -35,10 +35,6 @@ else()
   # A unity build includes each source file like a header, so GCC would warn about every class that
   # has a member whose type is in an unnamed namespace.
   target_compile_options(mainstay_flags INTERFACE -Wno-subobject-linkage)
-  if(MAINSTAY_SANITIZER)
-    # Sanitizer instrumentation causes false positives of this warning, as the GCC manual notes.
-    target_compile_options(mainstay_flags INTERFACE -Wno-maybe-uninitialized)
-  endif()
 endif()
 if(MAINSTAY_WERROR)
   target_compile_options(mainstay_flags INTERFACE -Werror)
@@ -47,10 +43,10 @@ if(MAINSTAY_SANITIZER STREQUAL "address" OR MAINSTAY_FUZZERS)
   add_compile_options("SHELL:-include ${CMAKE_CURRENT_LIST_DIR}/abseil_as_installed.h")
 endif()
 if(MAINSTAY_SANITIZER STREQUAL "address")
-  add_compile_options(-fsanitize=address,undefined -fno-sanitize-recover=undefined -O1)
+  add_compile_options(-fsanitize=address,undefined -fno-sanitize-recover=undefined)
   add_link_options(-fsanitize=address,undefined)
 elseif(MAINSTAY_SANITIZER STREQUAL "thread")
-  add_compile_options(-fsanitize=thread -O1)
+  add_compile_options(-fsanitize=thread)
   add_link_options(-fsanitize=thread)
 endif()
 if(MAINSTAY_COVERAGE)
@@ -63,7 +59,7 @@ endif()
 target_link_libraries(mainstay_flags INTERFACE Threads::Threads)
 
 find_program(MOLD mold)
-if(MOLD AND NOT MAINSTAY_SANITIZER AND NOT CMAKE_CROSSCOMPILING AND NOT MAINSTAY_FUZZERS)
+if(MOLD AND NOT CMAKE_CROSSCOMPILING AND NOT MAINSTAY_FUZZERS)
   add_link_options(-fuse-ld=mold)
 endif()
 
@@ -80,10 +76,10 @@ function(mainstay_library name)
     target_link_libraries(${target} PUBLIC ms_${dep})
   endforeach()
   target_link_libraries(${target} PUBLIC ${ARG_LIBS})
-  # Do not optimize these libraries in sanitizer builds. Tests spend little time in them, and
-  # optimizing instrumented code doubles the compile time.
-  if(MAINSTAY_SANITIZER AND name MATCHES "^(backup|cli|client|ctl|datadir|http|main|proxy|repair|server|session|takeover|utl)$")
-    target_compile_options(${target} PRIVATE -O0)
+  # Optimizing instrumented code doubles the compile time, so sanitizer builds optimize only the
+  # libraries in which the tests spend the most time.
+  if(MAINSTAY_SANITIZER AND name MATCHES "^(backend|common|env|mvcc|wal)$")
+    target_compile_options(${target} PRIVATE -O1)
   endif()
 
   if(NOT MAINSTAY_TESTS)
@@ -98,23 +94,45 @@ function(mainstay_library name)
   add_test(NAME ${name}_links_alone COMMAND ${name}_link_test)
 endfunction()
 
-# Sets the sanitizer options and suppression files for the ctest test `name`.
+# Does nothing. The test presets now set the sanitizer options.
 function(mainstay_sanitized name)
-  if(MAINSTAY_SANITIZER STREQUAL "thread")
-    # Debian's Abseil, Protobuf and gRPC are not instrumented, so ignore the accesses inside them.
-    set_tests_properties(${name} PROPERTIES
-      ENVIRONMENT TSAN_OPTIONS=ignore_noninstrumented_modules=1:suppressions=${CMAKE_SOURCE_DIR}/tools/cmake/foreign_races.txt)
-  elseif(MAINSTAY_SANITIZER STREQUAL "address")
-    set_tests_properties(${name} PROPERTIES
-      ENVIRONMENT LSAN_OPTIONS=print_suppressions=0:suppressions=${CMAKE_SOURCE_DIR}/tools/cmake/foreign_leaks.txt)
+endfunction()
+
+# Limits the ctest test `name` to `seconds`, or to ten times as long in a sanitizer or coverage build.
+function(mainstay_timeout name seconds)
+  if(MAINSTAY_SANITIZER OR MAINSTAY_COVERAGE)
+    math(EXPR seconds "${seconds} * 10")
   endif()
+  set_tests_properties(${name} PROPERTIES TIMEOUT ${seconds})
+endfunction()
+
+# mainstay_script_test(<name> <script> [ARGS <argument>...] [TIMEOUT <seconds>])
+#
+# Registers a shell script (*.sh) or a Python script as one ctest test. The script receives the
+# directory of the binaries and then ARGS. The default timeout is 300 seconds.
+function(mainstay_script_test name script)
+  cmake_parse_arguments(ARG "" "TIMEOUT" "ARGS" ${ARGN})
+  if(NOT ARG_TIMEOUT)
+    set(ARG_TIMEOUT 300)
+  endif()
+  set(interpreter python3 -B)
+  if(script MATCHES "\\.sh$")
+    set(interpreter bash)
+  endif()
+  add_test(NAME ${name} COMMAND ${interpreter} ${CMAKE_CURRENT_SOURCE_DIR}/${script} ${CMAKE_BINARY_DIR}/bin ${ARG_ARGS})
+  # A script that lacks a tool exits with status 77. In CI, that is a failure.
+  if("$ENV{CI}" STREQUAL "")
+    set_tests_properties(${name} PROPERTIES SKIP_RETURN_CODE 77)
+  endif()
+  # The COST makes ctest start the tests with the longest timeouts first.
+  set_tests_properties(${name} PROPERTIES LABELS integration COST ${ARG_TIMEOUT})
+  mainstay_timeout(${name} ${ARG_TIMEOUT})
 endfunction()
 
 # mainstay_test(<name> SRCS <file>... DEPS <Mainstay library>... LIBS <external target>...
 #               [LABELS <label>...] [TIMEOUT <seconds>] [OPTIMIZE])
 #
 # Defines a GoogleTest binary and registers it as one ctest test. The default timeout is 120 seconds.
-# Sanitizer and coverage builds multiply the timeout by ten.
 #
 # The test's own code is not optimized, because that would cost more compile time than it saves in run
 # time. Pass OPTIMIZE for a test that spends much time in its own code, such as a reference model.
@@ -124,9 +142,6 @@ function(mainstay_test name)
     set(ARG_TIMEOUT 120)
   endif()
   add_executable(${name} ${ARG_SRCS})
-  if(MAINSTAY_SANITIZER OR MAINSTAY_COVERAGE)
-    math(EXPR ARG_TIMEOUT "${ARG_TIMEOUT} * 10")
-  endif()
   if(MAINSTAY_SANITIZER OR NOT ARG_OPTIMIZE)
     target_compile_options(${name} PRIVATE -O0)
   endif()
@@ -136,6 +151,6 @@ function(mainstay_test name)
   endforeach()
   target_include_directories(${name} PRIVATE ${CMAKE_SOURCE_DIR})
   add_test(NAME ${name} COMMAND ${name})
-  set_tests_properties(${name} PROPERTIES TIMEOUT ${ARG_TIMEOUT} LABELS "${ARG_LABELS}")
-  mainstay_sanitized(${name})
+  set_tests_properties(${name} PROPERTIES LABELS "${ARG_LABELS}")
+  mainstay_timeout(${name} ${ARG_TIMEOUT})
 endfunction()

@@ -1,20 +1,10 @@
 add_executable(damage_store damage_store.cc)
 target_link_libraries(damage_store PRIVATE ms_datadir)
 
-find_package(Python3 COMPONENTS Interpreter)
-if(NOT Python3_FOUND)
-  return()
-endif()
 foreach(name connections requests snapshots startup tools)
-  add_test(NAME operator_${name}
-    COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/${name}_test.py ${CMAKE_BINARY_DIR}/bin)
-  mainstay_sanitized(operator_${name})
-  set_tests_properties(operator_${name} PROPERTIES TIMEOUT 300 LABELS integration)
+  mainstay_script_test(operator_${name} ${name}_test.py)
 endforeach()
 if(MAINSTAY_SANITIZER)
   set(memory_flags --no-rss --puts=3000)
 endif()
-add_test(NAME operator_memory
-  COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/memory_test.py ${CMAKE_BINARY_DIR}/bin ${memory_flags})
-mainstay_sanitized(operator_memory)
-set_tests_properties(operator_memory PROPERTIES TIMEOUT 300 LABELS integration)
+mainstay_script_test(operator_memory memory_test.py ARGS ${memory_flags})

@@ -1,6 +1,1 @@
-find_package(Python3 COMPONENTS Interpreter)
-if(Python3_FOUND)
-  add_test(NAME proxies COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/proxy_test.py ${CMAKE_BINARY_DIR}/bin)
-  mainstay_sanitized(proxies)
-  set_tests_properties(proxies PROPERTIES TIMEOUT 300 LABELS integration)
-endif()
+mainstay_script_test(proxies proxy_test.py)
