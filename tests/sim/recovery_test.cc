@@ -55,7 +55,7 @@ class Rig {
   // History class separately checks that the members agree on the content of those revisions.
   bool AllServeEverything() {
     cluster.StartAll();
-    const auto whole = [this](const std::unique_ptr<Node>& one) {
+    const auto whole = [](const std::unique_ptr<Node>& one) {
       return one->ready() && !one->server().GetHealth().log_incomplete;
     };
     for (int i = 0; i < 600 && !std::all_of(cluster.nodes.begin(), cluster.nodes.end(), whole);

@@ -24,8 +24,6 @@
 namespace mainstay::bench {
 namespace {
 
-using Clock = std::chrono::steady_clock;
-
 // The exit status of a run that printed its report but had failed requests or missing events.
 constexpr int kSomeFailed = 3;
 

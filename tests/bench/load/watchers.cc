@@ -11,8 +11,6 @@
 
 namespace mainstay::bench {
 
-using Clock = std::chrono::steady_clock;
-
 void Watchers::Open() {
   std::vector<Call*> streams;
   for (int w = 0; w < o_.watchers; ++w) {
