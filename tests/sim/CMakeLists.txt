@@ -36,3 +36,8 @@ swarm(sim_swarm_of_five 100 --members 5)
 # seed must produce the same trace in both.
 add_test(NAME sim_repeats COMMAND bash -c
   "run() { $<TARGET_FILE:mainstay_sim> --seed 7 | grep -o 'trace.*'; }; a=$(run); [ -n \"$a\" ] && [ \"$a\" = \"$(run)\" ]")
+
+# The RocksDB backend on the simulated disk.
+add_library(ms_sim_rocks STATIC rocks_disk.cc)
+target_link_libraries(ms_sim_rocks PUBLIC ms_sim_disk ms_backend)
+target_compile_options(ms_sim_rocks PRIVATE -O0)

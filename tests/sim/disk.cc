@@ -33,6 +33,13 @@ void MoveTree(Map* paths, const std::string& from, const std::string& to) {
   *paths = std::move(moved);
 }
 
+template <class Map>
+void EraseTree(Map* paths, const std::string& root) {
+  std::erase_if(*paths, [&](const auto& entry) {
+    return entry.first == root || entry.first.starts_with(root + "/");
+  });
+}
+
 }  // namespace
 
 struct Disk::Inode {
@@ -119,16 +126,28 @@ struct Disk::Inode {
 };
 
 // A directory change that has not been synced yet. `from` is empty for a creation, and `to` is
-// empty for a removal. `inode` is null when a directory is renamed.
+// empty for a removal. `inode` is null when a directory is created or renamed.
 struct Disk::DirChange {
   std::string dir;
   std::string from;
   std::string to;
   std::shared_ptr<Inode> inode;
 
+  bool creates() const { return from.empty(); }
+  bool moves_tree() const { return inode == nullptr && !creates(); }
+  bool Names(const std::string& path) const {
+    return !path.empty() && (from == path || to == path);
+  }
+  // Returns true if this change cannot survive a power loss without the earlier change `lost`.
+  bool DependsOn(const DirChange& lost) const {
+    const bool renames = !from.empty() && !to.empty();
+    return moves_tree() || lost.moves_tree() || Names(lost.from) || Names(lost.to) ||
+           (renames && lost.creates() && lost.dir == dir);
+  }
+
   void Apply(std::map<std::string, std::shared_ptr<Inode>>* names) const {
     if (inode == nullptr) {
-      return MoveTree(names, from, to);
+      return creates() ? void() : MoveTree(names, from, to);
     }
     if (!from.empty()) {
       names->erase(from);
@@ -177,7 +196,7 @@ class SimFile : public File {
     MutexLock lock(disk_.mu_);
     MS_RETURN_IF_ERROR(disk_.Alive(epoch_));
     const bool fits = Fits(offset + bytes.size());
-    const Status status = disk_.Step();
+    const Status status = disk_.Step(DiskStep::Kind::kWrite, path_);
     // Record the write even if a power loss has just interrupted it, because some of its sectors
     // may still reach the disk.
     if (fits && (status.ok() || disk_.off_)) {
@@ -190,7 +209,7 @@ class SimFile : public File {
   Status DataSync() override {
     MutexLock lock(disk_.mu_);
     MS_RETURN_IF_ERROR(disk_.Alive(epoch_));
-    MS_RETURN_IF_ERROR(disk_.Step());
+    MS_RETURN_IF_ERROR(disk_.Step(DiskStep::Kind::kSync, path_));
     inode_->Sync();
     return absl::OkStatus();
   }
@@ -221,7 +240,7 @@ class SimFile : public File {
     if (!Fits(size)) {
       return NoSpace();
     }
-    const Status status = disk_.Step();
+    const Status status = disk_.Step(DiskStep::Kind::kResize, path_);
     if ((status.ok() || disk_.off_) && (shrink || size > inode_->current.size())) {
       inode_->Resize(size);
     }
@@ -259,18 +278,18 @@ Status Disk::TryRead(const std::string& path) {
   return Readable(path);
 }
 
-Status Disk::Step() {
+Status Disk::Step(DiskStep::Kind kind, std::string_view path) {
   ++steps_;
-  if (steps_ == power_off_at_) {
+  if (steps_ == power_off_at_ || (power_off_when_ && power_off_when_({kind, path}))) {
     off_ = true;
     return PowerIsOff();
   }
-  const auto failure = failures_.find(steps_);
-  if (failure == failures_.end()) {
-    return absl::OkStatus();
+  Status status = fail_when_ ? fail_when_({kind, path}) : absl::OkStatus();
+  if (const auto failure = failures_.find(steps_); failure != failures_.end()) {
+    status.Update(failure->second);
   }
-  refusals_ += failure->second.ok() ? 0 : 1;
-  return failure->second;
+  refusals_ += status.ok() ? 0 : 1;
+  return status;
 }
 
 uint64_t Disk::Used() const {
@@ -304,7 +323,7 @@ StatusOr<std::unique_ptr<File>> Disk::Open(const std::string& path, OpenMode mod
   if (mode != OpenMode::kCreate && mode != OpenMode::kCreateOrOpen) {
     return Missing(path);
   }
-  const Status status = Step();
+  const Status status = Step(DiskStep::Kind::kCreate, path);
   if (!status.ok() && !off_) {
     return status;
   }
@@ -322,7 +341,7 @@ Status Disk::Rename(const std::string& from, const std::string& to) {
   if (it == names_.end() && !is_dir) {
     return Missing(from);
   }
-  const Status status = Step();
+  const Status status = Step(DiskStep::Kind::kRename, to);
   if (status.ok() || off_) {
     Change(Parent(to), from, to, is_dir ? nullptr : it->second);
     if (is_dir) {
@@ -339,7 +358,7 @@ Status Disk::Remove(const std::string& path) {
   if (it == names_.end()) {
     return Missing(path);
   }
-  const Status status = Step();
+  const Status status = Step(DiskStep::Kind::kRemove, path);
   if (status.ok() || off_) {
     Change(Parent(path), path, "", it->second);
   }
@@ -356,9 +375,7 @@ Status Disk::RemoveTree(const std::string& path) {
         paths.push_back(name);
       }
     }
-    std::erase_if(dirs_, [&](const auto& dir) {
-      return dir.first == path || dir.first.starts_with(path + "/");
-    });
+    EraseTree(&dirs_, path);
   }
   for (const std::string& name : paths) {
     MS_RETURN_IF_ERROR(Remove(name));
@@ -373,6 +390,23 @@ Status Disk::MakeDirs(const std::string& path) {
     dirs_[dir] = true;
   }
   return absl::OkStatus();
+}
+
+Status Disk::MakeUnsyncedDir(const std::string& path) {
+  MutexLock lock(mu_);
+  MS_RETURN_IF_ERROR(Alive(epoch_));
+  if (dirs_.contains(path)) {
+    return absl::OkStatus();
+  }
+  if (!dirs_.contains(Parent(path))) {
+    return Missing(Parent(path));
+  }
+  const Status status = Step(DiskStep::Kind::kCreate, path);
+  if (status.ok() || off_) {
+    dirs_[path] = true;
+    changes_.push_back({Parent(path), "", path, nullptr});
+  }
+  return status;
 }
 
 StatusOr<std::vector<std::string>> Disk::List(const std::string& dir) {
@@ -406,7 +440,7 @@ bool Disk::Exists(const std::string& path) {
 Status Disk::SyncDir(const std::string& dir) {
   MutexLock lock(mu_);
   MS_RETURN_IF_ERROR(Alive(epoch_));
-  MS_RETURN_IF_ERROR(Step());
+  MS_RETURN_IF_ERROR(Step(DiskStep::Kind::kSyncDir, dir));
   std::vector<DirChange> rest;
   for (DirChange& change : changes_) {
     if (change.dir == dir) {
@@ -439,6 +473,16 @@ void Disk::PowerOffAt(uint64_t step) {
   power_off_at_ = step;
 }
 
+void Disk::PowerOffWhen(std::function<bool(const DiskStep&)> decide) {
+  MutexLock lock(mu_);
+  power_off_when_ = std::move(decide);
+}
+
+void Disk::FailWhen(std::function<Status(const DiskStep&)> decide) {
+  MutexLock lock(mu_);
+  fail_when_ = std::move(decide);
+}
+
 void Disk::PowerOff() {
   MutexLock lock(mu_);
   off_ = true;
@@ -449,6 +493,20 @@ bool Disk::powered() const {
   return !off_;
 }
 
+std::vector<bool> Disk::ChooseSurvivors(Survival survival, Random& random) const {
+  std::vector<bool> survives(changes_.size(), survival == Survival::kEverything);
+  if (survival == Survival::kRandom) {
+    std::fill_n(survives.begin(), random.Below(changes_.size() + 1), true);
+  }
+  for (size_t i = 0; survival == Survival::kReordered && i < changes_.size(); ++i) {
+    survives[i] = random.Below(2) == 0;
+    for (size_t earlier = 0; earlier < i; ++earlier) {
+      survives[i] = survives[i] && (survives[earlier] || !changes_[i].DependsOn(changes_[earlier]));
+    }
+  }
+  return survives;
+}
+
 void Disk::PowerOn(Survival survival, Random& random) {
   MutexLock lock(mu_);
   ++epoch_;
@@ -456,18 +514,22 @@ void Disk::PowerOn(Survival survival, Random& random) {
   power_off_at_ = 0;
   failures_.clear();
   locks_.clear();
-  uint64_t kept = 0;
-  if (survival == Survival::kEverything) {
-    kept = changes_.size();
-  } else if (survival == Survival::kRandom) {
-    kept = random.Below(changes_.size() + 1);
+  if (survival == Survival::kUnsynced) {
+    return;
   }
-  for (uint64_t i = 0; i < kept; ++i) {
-    changes_[i].Apply(&durable_names_);
+  const std::vector<bool> survives = ChooseSurvivors(survival, random);
+  for (size_t i = 0; i < changes_.size(); ++i) {
+    if (survives[i]) {
+      changes_[i].Apply(&durable_names_);
+    }
   }
-  for (uint64_t i = changes_.size(); i-- > kept;) {
-    if (changes_[i].inode == nullptr) {
-      MoveTree(&dirs_, changes_[i].to, changes_[i].from);
+  for (size_t i = changes_.size(); i-- > 0;) {
+    const DirChange& change = changes_[i];
+    if (!survives[i] && change.moves_tree()) {
+      MoveTree(&dirs_, change.to, change.from);
+    } else if (!survives[i] && change.inode == nullptr) {
+      EraseTree(&dirs_, change.to);
+      EraseTree(&durable_names_, change.to);
     }
   }
   changes_.clear();

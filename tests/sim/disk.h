@@ -8,7 +8,7 @@
 //             I2 File data is durable after DataSync() on the file.
 //             I3 A creation, rename or removal is durable after SyncDir() on its directory. A crash
 //                preserves a prefix of the unsynced directory changes, as a journaling file system
-//                does. A rename is atomic.
+//                does, except with Survival::kReordered. A rename is atomic.
 // Threads     All methods are thread-safe. A run is repeatable if the calls come in the same order.
 // Errors      While the power is off, file operations return Unavailable("power is off").
 #pragma once
@@ -35,6 +35,19 @@ enum class Survival : uint8_t {
   kNothing,     // Only synced data survives.
   kEverything,  // All written data survives, as it does when a process is killed.
   kRandom,      // Each sector reverts to any state that it has had since the last sync.
+  // Like kRandom, but directory changes also survive out of order, as POSIX allows. This exposes a
+  // missing SyncDir() between two changes. Changes of the same name keep their order. A rename
+  // survives only with the earlier creations in its directory, which RocksDB relies on.
+  kReordered,
+  // Only the process has ended. All written data is still there, and is still not durable.
+  kUnsynced,
+};
+
+// An operation that modifies or syncs a file or a directory.
+struct DiskStep {
+  enum class Kind : uint8_t { kCreate, kWrite, kResize, kSync, kRename, kRemove, kSyncDir };
+  Kind kind;
+  std::string_view path;  // For a rename, the new path.
 };
 
 // The ways in which Damage() can corrupt a synced file.
@@ -64,6 +77,10 @@ class Disk : public FileSystem {
   Status SyncDir(const std::string& dir) override;
   StatusOr<std::unique_ptr<FileLock>> Lock(const std::string& path) override;
 
+  // Creates a directory like mkdir(). Unlike with MakeDirs(), the directory and all files in it can
+  // be lost until SyncDir() is called on its parent. Succeeds if the directory already exists.
+  Status MakeUnsyncedDir(const std::string& path);
+
   // Returns the number of steps so far. A step is an operation that modifies or syncs a file or a
   // directory. Steps are numbered from 1.
   uint64_t steps() const;
@@ -71,6 +88,12 @@ class Disk : public FileSystem {
   // write or directory change may or may not reach the disk, and an interrupted sync has no effect.
   // Passing 0 cancels the power cut.
   void PowerOffAt(uint64_t step);
+  // Calls `decide` at each step, on the thread that takes the step, and cuts the power during the
+  // step if it returns true. Calls do not overlap. `decide` must not use the disk.
+  void PowerOffWhen(std::function<bool(const DiskStep&)> decide);
+  // Makes each step fail with the status that `decide` returns for it, as FailAt() does. The rules
+  // of PowerOffWhen() apply to `decide`.
+  void FailWhen(std::function<Status(const DiskStep&)> decide);
   // Cuts the power now. File operations fail until PowerOn() is called.
   void PowerOff();
   bool powered() const;
@@ -110,7 +133,10 @@ class Disk : public FileSystem {
   struct DirChange;
   class Held;
 
-  Status Step() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  Status Step(DiskStep::Kind kind, std::string_view path) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  // Returns, for each unsynced directory change, whether it survives a power loss.
+  std::vector<bool> ChooseSurvivors(Survival survival, Random& random) const
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Status Readable(const std::string& path) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Status Alive(uint64_t epoch) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void Change(std::string dir, std::string from, std::string to, std::shared_ptr<Inode> inode)
@@ -129,6 +155,8 @@ class Disk : public FileSystem {
   uint64_t epoch_ ABSL_GUARDED_BY(mu_) = 1;  // Incremented by each PowerOn().
   bool off_ ABSL_GUARDED_BY(mu_) = false;
   uint64_t capacity_ ABSL_GUARDED_BY(mu_) = ~uint64_t{0};
+  std::function<bool(const DiskStep&)> power_off_when_ ABSL_GUARDED_BY(mu_);
+  std::function<Status(const DiskStep&)> fail_when_ ABSL_GUARDED_BY(mu_);
   std::map<uint64_t, Status> failures_ ABSL_GUARDED_BY(mu_);
   std::function<bool(const std::string&)> read_fails_ ABSL_GUARDED_BY(mu_);
 };

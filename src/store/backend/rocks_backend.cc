@@ -25,13 +25,13 @@
 #include "base/common/coding.h"
 #include "base/common/log.h"
 #include "base/common/mutex.h"
-#include "base/env/disk_errors.h"
 #include "base/env/file_system.h"
 #include "base/env/random.h"
 #include "base/env/this_thread.h"
 #include "store/backend/backend.h"
 #include "store/backend/file_checksum.h"
 #include "store/backend/memtable.h"
+#include "store/backend/rocks_environment.h"
 #include "store/backend/rocks_support.h"
 #include "store/backend/rocksdb_file_system.h"
 #include "store/backend/scrubber.h"
@@ -45,14 +45,14 @@ namespace {
 constexpr std::string_view kLastEntryKey = "e";
 constexpr size_t kLastEntryBytes = 16;
 
-// Calls `read`, and retries it for about 1.5 seconds while it returns DataLoss (a checksum
+// Calls `read`, and retries it for about three times `pause` while it returns DataLoss (a checksum
 // mismatch). A disk or a controller can return wrong bytes for a moment, so one mismatch does not
 // prove damage. Returns the status of the last attempt.
-Status RereadAfterMismatch(absl::FunctionRef<Status()> read) {
+Status RereadAfterMismatch(std::chrono::microseconds pause, absl::FunctionRef<Status()> read) {
   Status status = read();
-  for (const int pause_ms : {10, 100, 400, 1000}) {
+  for (const int percent : {2, 20, 80, 200}) {
     if (absl::IsDataLoss(status)) {
-      std::this_thread::sleep_for(std::chrono::milliseconds(pause_ms));
+      std::this_thread::sleep_for(pause * percent / 100);
       status = read();
     }
   }
@@ -230,7 +230,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     // a compaction has to rewrite only the last table file of each prefix.
     o.target_file_size_base = 8 << 20;
     o.level_compaction_dynamic_level_bytes = true;
-    o.level0_file_num_compaction_trigger = 24;
+    o.level0_file_num_compaction_trigger = options_.tables_per_compaction;
     // RocksDB slows down writes, and then stops them, when too many files pile up in level 0. Set
     // both limits high, because the slowdown can cut the write rate to a few MB/s.
     o.level0_slowdown_writes_trigger = 240;
@@ -265,8 +265,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
     // Create the directory before RocksDB opens it. Otherwise RocksDB logs a misleading warning for
     // a new store, saying that it cannot read the directory.
     MS_RETURN_IF_ERROR(Convert(o.env->CreateDirIfMissing(dir), "make " + dir));
-    MS_RETURN_IF_ERROR(CheckTablesAreListed(dir));
-    MS_RETURN_IF_ERROR(CheckNoFlushIsLost(o, dir));
+    MS_RETURN_IF_ERROR(CheckTablesAreListed(environment_.files, dir));
+    MS_RETURN_IF_ERROR(CheckNoFlushIsLost(environment_.files, o, dir));
     rocksdb::DB* db = nullptr;
     MS_RETURN_IF_ERROR(Convert(rocksdb::DB::Open(o, dir, &db), "open " + dir));
     db_.reset(db);
@@ -362,6 +362,13 @@ class Rocks : public Backend, public rocksdb::EventListener {
     flush.wait = true;
     flush.allow_write_stall = true;
     MS_RETURN_IF_ERROR(ConvertWrite(db_->Flush(flush), "flush"));
+    // Callers delete data on the strength of this flush, so confirm it from the table files. A
+    // failed read proves nothing, and is left to the scrubber.
+    if (const StatusOr<StoredPosition> durable = ReadDurablePosition(*db_); durable.ok()) {
+      MS_CHECK_GE(durable->applied.index, wanted);
+    } else {
+      CheckInBackground();
+    }
     MutexLock lock(mu_);
     if (flushed_ < wanted) {
       // Advance flushed_, because everything up to `wanted` is durable now. The callback
@@ -448,7 +455,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     Status status = read_the_rest();
     if (absl::IsDataLoss(status) && !absl::IsDataLoss(faults_.first())) {
       MS_LOG(kWarn, "a value does not match its checksum; reading it again").Error(Message(status));
-      status = RereadAfterMismatch(read_the_rest);
+      status = RereadAfterMismatch(environment_.recheck_pause, read_the_rest);
     }
     if (absl::IsDataLoss(status)) {
       faults_.Record(status);
@@ -488,7 +495,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
     SetNice(kCompactionNice);
   }
   void OnFlushCompleted(rocksdb::DB* db, const rocksdb::FlushJobInfo& info) override {
-    if (const Status written = WriteFlushedIndex(db->GetName(), AdvanceFlushed(info.largest_seqno));
+    const Index flushed = AdvanceFlushed(info.largest_seqno);
+    if (const Status written = WriteFlushedIndex(environment_.files, db->GetName(), flushed);
         !written.ok()) {
       MS_LOG(kWarn, "failed to record the flushed index").Error(Message(written));
     }
@@ -530,14 +538,9 @@ class Rocks : public Backend, public rocksdb::EventListener {
   // Opens the value log and starts its writer thread. First reads the StoredPosition from RocksDB,
   // which tells at which address the value log ends.
   Status OpenValueLog(const std::string& dir) {
-    StoredPosition position;
-    std::string bytes;
-    MS_ASSIGN_OR_RETURN(const bool found, Get(nullptr, kAppliedPositionKey, &bytes));
-    if (found) {
-      MS_ASSIGN_OR_RETURN(position, DecodePosition(bytes));
-    }
+    MS_ASSIGN_OR_RETURN(const StoredPosition position, ReadDurablePosition(*db_));
     id_ = position.store_id != 0 ? position.store_id : SystemRandom().Next64() | 1;
-    value_log_.emplace(ValueLogDir{DataFileSystem(), dir, id_}, options_.segment_bytes_min);
+    value_log_.emplace(ValueLogDir{environment_.files, dir, id_}, options_.segment_bytes_min);
     MS_RETURN_IF_ERROR(value_log_->Open(position.records_end, position.applied.index));
     records_end_ = position.records_end;
     MutexLock lock(mu_);
@@ -603,7 +606,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     const WorkControl paced([&](size_t written) -> Status {
       pace.EndStep();
       if (written > 0) {
-        MS_RETURN_IF_ERROR(CheckFreeSpace(DataFileSystem(), db_->GetName()));
+        MS_RETURN_IF_ERROR(CheckFreeSpace(environment_.files, db_->GetName()));
       }
       return job.control.Check(written);
     });
@@ -665,7 +668,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
       return absl::OkStatus();
     }
     const std::string path = file.directory + "/" + file.relative_filename;
-    const StatusOr<std::unique_ptr<File>> in = DataFileSystem().Open(path, OpenMode::kRead);
+    const StatusOr<std::unique_ptr<File>> in = environment_.files.Open(path, OpenMode::kRead);
     if (!in.ok()) {
       return Internal(fmt::format("store: {}", Message(in.status())));
     }
@@ -684,7 +687,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
       return absl::OkStatus();
     }
     // Drop the cached pages, so that a second check reads from the disk.
-    DataFileSystem().Evict(path);
+    environment_.files.Evict(path);
     return DataLoss("store: " + path + " does not match its checksum");
   }
   static const rocksdb::Snapshot* Unwrap(const Snapshot* snapshot) {
@@ -698,8 +701,10 @@ class Rocks : public Backend, public rocksdb::EventListener {
     uint64_t bytes;
   };
   const RocksOptions options_;
+  const RocksEnvironment& environment_ =
+      options_.environment != nullptr ? *options_.environment : SystemRocksEnvironment();
   const std::unique_ptr<rocksdb::Env> env_ =
-      rocksdb::NewCompositeEnv(NewRocksDbFileSystem([this] { return SyncValueLog(); }));
+      environment_.new_env(NewRocksDbFileSystem(environment_, [this] { return SyncValueLog(); }));
   std::unique_ptr<rocksdb::DB> db_;
   // True once the first Write() has turned on RocksDB's compactions.
   bool auto_compaction_enabled_ = false;
@@ -723,7 +728,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
           [this](std::span<const RecordRef> refs) {
             return value_log_->Read(nullptr, refs, [](size_t, std::string_view) {});
           },
-      .on_damage = [this](const Status& damage) { faults_.Record(damage); }}};
+      .on_damage = [this](const Status& damage) { faults_.Record(damage); },
+      .pause_after_failure = environment_.recheck_pause}};
   mutable Mutex mu_;
   CondVar work_;
   bool write_out_requested_ ABSL_GUARDED_BY(mu_) = false;

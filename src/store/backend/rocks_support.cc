@@ -65,6 +65,15 @@ Status Convert(const rocksdb::Status& s, std::string_view what) {
                           : Internal(text);
 }
 
+rocksdb::IOStatus ToIoStatus(const Status& status) {
+  using rocksdb::IOStatus;
+  const std::string text(Message(status));
+  return status.ok()                         ? IOStatus::OK()
+         : absl::IsNotFound(status)          ? IOStatus::PathNotFound(text)
+         : absl::IsResourceExhausted(status) ? IOStatus::NoSpace(text)
+                                             : IOStatus::IOError(text);
+}
+
 Status ConvertWrite(const rocksdb::Status& s, std::string_view what) {
   const Status status = Convert(s, what);
   return s.IsCorruption() || (!s.ok() && IsTransientDiskError(Message(status)))
@@ -100,9 +109,21 @@ StatusOr<StoredPosition> DecodePosition(std::string_view found) {
   return out;
 }
 
-Status WriteFlushedIndex(const std::string& dir, Index index) {
+StatusOr<StoredPosition> ReadDurablePosition(rocksdb::DB& db) {
+  rocksdb::ReadOptions options;
+  options.read_tier = rocksdb::kPersistedTier;
+  std::string bytes;
+  const rocksdb::Status read = db.Get(options, ToSlice(kAppliedPositionKey), &bytes);
+  if (read.IsNotFound()) {
+    return StoredPosition();
+  }
+  MS_RETURN_IF_ERROR(Convert(read, "read " + db.GetName()));
+  return DecodePosition(bytes);
+}
+
+Status WriteFlushedIndex(FileSystem& files, const std::string& dir, Index index) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
-                      DataFileSystem().Open(dir + kFlushedFile, OpenMode::kCreateOrOpen));
+                      files.Open(dir + kFlushedFile, OpenMode::kCreateOrOpen));
   return file->WriteAt(0, EncodeFlushedIndex(index));
 }
 
@@ -110,8 +131,8 @@ Index KnownFlushedIndex(FileSystem& files, const std::string& dir) {
   return ParseFlushedIndex(ReadWholeFile(files, dir + kFlushedFile, 16).value_or(""));
 }
 
-Status CheckTablesAreListed(const std::string& dir) {
-  MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, DataFileSystem().List(dir));
+Status CheckTablesAreListed(FileSystem& files, const std::string& dir) {
+  MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(dir));
   const auto is_table = [](const std::string& name) {
     return name.ends_with(".sst") || ValueLogSegment::ParseName(name);
   };
@@ -122,9 +143,11 @@ Status CheckTablesAreListed(const std::string& dir) {
   return absl::OkStatus();
 }
 
-Status CheckNoFlushIsLost(const rocksdb::Options& options, const std::string& dir) {
+Status CheckNoFlushIsLost(FileSystem& files,
+                          const rocksdb::Options& options,
+                          const std::string& dir) {
   const std::string path = dir + kFlushedFile;
-  const StatusOr<std::string> content = ReadWholeFile(DataFileSystem(), path, 16);
+  const StatusOr<std::string> content = ReadWholeFile(files, path, 16);
   if (IsTransientDiskError(Message(content.status()))) {
     return content.status();
   }
@@ -135,13 +158,7 @@ Status CheckNoFlushIsLost(const rocksdb::Options& options, const std::string& di
   rocksdb::DB* opened = nullptr;
   MS_RETURN_IF_ERROR(Convert(rocksdb::DB::OpenForReadOnly(options, dir, &opened), "open " + dir));
   const std::unique_ptr<rocksdb::DB> db(opened);
-  StoredPosition position;
-  std::string bytes;
-  if (const rocksdb::Status read = db->Get({}, ToSlice(kAppliedPositionKey), &bytes);
-      !read.IsNotFound()) {
-    MS_RETURN_IF_ERROR(Convert(read, "read " + dir));
-    MS_ASSIGN_OR_RETURN(position, DecodePosition(bytes));
-  }
+  MS_ASSIGN_OR_RETURN(const StoredPosition position, ReadDurablePosition(*db));
   if (position.applied.index >= flushed) {
     return absl::OkStatus();
   }

@@ -4,7 +4,9 @@
 // Threads     The functions keep no state, and any thread may call them.
 #pragma once
 
+#include <rocksdb/db.h>
 #include <rocksdb/env.h>
+#include <rocksdb/io_status.h>
 #include <rocksdb/options.h>
 #include <rocksdb/slice.h>
 #include <rocksdb/status.h>
@@ -30,6 +32,10 @@ inline std::string_view FromSlice(const rocksdb::Slice& s) {
 // Converts a RocksDB status. Corruption becomes DataLoss, a full disk ResourceExhausted, and any
 // other error Internal. `what` names the operation in the error message.
 Status Convert(const rocksdb::Status& s, std::string_view what);
+
+// Converts the status of a file operation for RocksDB. A missing path and a full disk keep their
+// meaning, and any other error becomes an I/O error.
+rocksdb::IOStatus ToIoStatus(const Status& status);
 
 // Like Convert(), for the status of a write or a flush. Corruption and transient disk errors become
 // RestartNeeded, which makes the member reopen its store.
@@ -66,14 +72,18 @@ PositionBytes EncodePosition(const StoredPosition& position);
 // fields are set to 0. Returns DataLoss if `found` has an unexpected length.
 StatusOr<StoredPosition> DecodePosition(std::string_view found);
 
+// Returns the position that is stored in the table files of `db`, and ignores unflushed writes.
+// Returns a position of all zeros if nothing has been flushed yet. Fails if the read fails.
+StatusOr<StoredPosition> ReadDurablePosition(rocksdb::DB& db);
+
 // Writes `index`, the Raft index up to which the store is flushed, to the file "flushed" in `dir`.
 // KnownFlushedIndex() reads that file. The file is not synced, so after a crash it may hold an
 // older index.
-Status WriteFlushedIndex(const std::string& dir, Index index);
+Status WriteFlushedIndex(FileSystem& files, const std::string& dir, Index index);
 
 // Returns DataLoss if `dir` has data files but lacks RocksDB's CURRENT file. Without this check,
 // RocksDB would create a new, empty database in `dir` and delete the existing table files.
-Status CheckTablesAreListed(const std::string& dir);
+Status CheckTablesAreListed(FileSystem& files, const std::string& dir);
 
 // Returns DataLoss if RocksDB has lost data that it had already flushed. The check opens the
 // database read-only. It then compares the applied Raft index with the index that
@@ -81,7 +91,9 @@ Status CheckTablesAreListed(const std::string& dir);
 //
 // Such a loss occurs if RocksDB's MANIFEST file is truncated. Call this before opening the database
 // for writing, which would delete all table files that the MANIFEST no longer lists.
-Status CheckNoFlushIsLost(const rocksdb::Options& options, const std::string& dir);
+Status CheckNoFlushIsLost(FileSystem& files,
+                          const rocksdb::Options& options,
+                          const std::string& dir);
 
 // Returns a logger that forwards RocksDB's warnings and errors to the server log. RocksDB's default
 // logger is not used, because it writes to its own file and aborts the process when the disk is

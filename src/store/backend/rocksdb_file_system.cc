@@ -1,5 +1,6 @@
 #include "store/backend/rocksdb_file_system.h"
 
+#include <rocksdb/env.h>
 #include <rocksdb/file_system.h>
 
 #include <algorithm>
@@ -7,7 +8,11 @@
 #include <utility>
 #include <vector>
 
+#include "base/common/check.h"
+#include "base/common/fault_injection.h"
 #include "base/env/disk_errors.h"
+#include "store/backend/rocks_support.h"
+#include "store/backend/value_log_segment.h"
 
 namespace mainstay::backend {
 namespace {
@@ -16,18 +21,10 @@ using rocksdb::IODebugContext;
 using rocksdb::IOOptions;
 using rocksdb::IOStatus;
 
-IOStatus ToIoStatus(const Status& status) {
-  const std::string text(Message(status));
-  return status.ok()                         ? IOStatus::OK()
-         : absl::IsNotFound(status)          ? IOStatus::PathNotFound(text)
-         : absl::IsResourceExhausted(status) ? IOStatus::NoSpace(text)
-                                             : IOStatus::IOError(text);
-}
-
 template <class Call>
-IOStatus RetryIo(const Call& call) {
+IOStatus RetryIo(DiskRetry& retry, const Call& call) {
   IOStatus result;
-  SystemDiskRetry()
+  retry
       .Run([&] {
         result = call();
         return result.ok() ? Status() : Internal(result.ToString());
@@ -38,15 +35,20 @@ IOStatus RetryIo(const Call& call) {
 
 class TableFile : public rocksdb::FSRandomAccessFileOwnerWrapper {
  public:
-  using FSRandomAccessFileOwnerWrapper::FSRandomAccessFileOwnerWrapper;
+  TableFile(std::unique_ptr<rocksdb::FSRandomAccessFile> file, DiskRetry& retry)
+      : FSRandomAccessFileOwnerWrapper(std::move(file)), retry_(retry) {}
   IOStatus Read(uint64_t offset,
                 size_t length,
                 const IOOptions& options,
                 rocksdb::Slice* result,
                 char* scratch,
                 IODebugContext* debug) const override {
-    return RetryIo([&] { return target()->Read(offset, length, options, result, scratch, debug); });
+    return RetryIo(retry_,
+                   [&] { return target()->Read(offset, length, options, result, scratch, debug); });
   }
+
+ private:
+  DiskRetry& retry_;
 };
 
 // A sequential file that repeats each read until two consecutive reads return the same bytes. This
@@ -92,10 +94,21 @@ class TwiceReadFile : public rocksdb::FSSequentialFile {
   uint64_t offset_ = 0;
 };
 
+// Returns true if RocksDB may delete or truncate the file at `path`. The value log shares RocksDB's
+// directory, but its segments are not RocksDB's files. CURRENT is only ever replaced by a rename,
+// because the store is lost without that file.
+bool IsDisposableByRocksDb(std::string_view path) {
+  const std::string_view name = path.substr(path.rfind('/') + 1);
+  return name != "CURRENT" && !ValueLogSegment::ParseName(name);
+}
+
 class RocksDbFileSystem : public rocksdb::FileSystemWrapper {
  public:
-  explicit RocksDbFileSystem(std::function<Status()> sync_values)
-      : FileSystemWrapper(rocksdb::FileSystem::Default()), sync_values_(std::move(sync_values)) {}
+  RocksDbFileSystem(const RocksEnvironment& environment, std::function<Status()> sync_values)
+      : FileSystemWrapper(environment.rocksdb_files),
+        files_(environment.files),
+        retry_(environment.retry),
+        sync_values_(std::move(sync_values)) {}
   const char* Name() const override { return "EngineFiles"; }
 
   // Creates a file for RocksDB. Before creating a table file, syncs the value log, and fails if
@@ -105,19 +118,23 @@ class RocksDbFileSystem : public rocksdb::FileSystemWrapper {
                            const rocksdb::FileOptions& options,
                            std::unique_ptr<rocksdb::FSWritableFile>* out,
                            IODebugContext* debug) override {
-    if (const Status synced = path.ends_with(".sst") ? sync_values_() : Status(); !synced.ok()) {
-      return ToIoStatus(synced);
+    // RocksDB truncates an existing file of this name.
+    MS_CHECK_MSG(IsDisposableByRocksDb(path), path);
+    if (path.ends_with(".sst") && !MS_FAULT(kSkipValueSync)) {
+      if (const Status synced = sync_values_(); !synced.ok()) {
+        return ToIoStatus(synced);
+      }
     }
-    return RetryIo([&] { return target()->NewWritableFile(path, options, out, debug); });
+    return RetryIo(retry_, [&] { return target()->NewWritableFile(path, options, out, debug); });
   }
   IOStatus NewRandomAccessFile(const std::string& path,
                                const rocksdb::FileOptions& options,
                                std::unique_ptr<rocksdb::FSRandomAccessFile>* out,
                                IODebugContext* debug) override {
     IOStatus opened =
-        RetryIo([&] { return target()->NewRandomAccessFile(path, options, out, debug); });
+        RetryIo(retry_, [&] { return target()->NewRandomAccessFile(path, options, out, debug); });
     if (opened.ok()) {
-      *out = std::make_unique<TableFile>(std::move(*out));
+      *out = std::make_unique<TableFile>(std::move(*out), retry_);
     }
     return opened;
   }
@@ -125,7 +142,7 @@ class RocksDbFileSystem : public rocksdb::FileSystemWrapper {
                              const rocksdb::FileOptions&,
                              std::unique_ptr<rocksdb::FSSequentialFile>* out,
                              IODebugContext*) override {
-    StatusOr<std::unique_ptr<File>> file = DataFileSystem().Open(path, OpenMode::kRead);
+    StatusOr<std::unique_ptr<File>> file = files_.Open(path, OpenMode::kRead);
     if (!file.ok()) {
       return ToIoStatus(file.status());
     }
@@ -133,33 +150,44 @@ class RocksDbFileSystem : public rocksdb::FileSystemWrapper {
     return IOStatus::OK();
   }
   IOStatus FileExists(const std::string& path, const IOOptions&, IODebugContext*) override {
-    const StatusOr<bool> exists = CheckExists(DataFileSystem(), path);
+    const StatusOr<bool> exists = CheckExists(files_, path);
     return exists.ok() && !*exists ? IOStatus::NotFound() : ToIoStatus(exists.status());
   }
   IOStatus GetFileSize(const std::string& path,
                        const IOOptions& options,
                        uint64_t* size,
                        IODebugContext* debug) override {
-    return RetryIo([&] { return target()->GetFileSize(path, options, size, debug); });
+    return RetryIo(retry_, [&] { return target()->GetFileSize(path, options, size, debug); });
   }
   IOStatus GetChildren(const std::string& dir,
                        const IOOptions& options,
                        std::vector<std::string>* names,
                        IODebugContext* debug) override {
-    return RetryIo([&] { return target()->GetChildren(dir, options, names, debug); });
+    return RetryIo(retry_, [&] { return target()->GetChildren(dir, options, names, debug); });
   }
   IOStatus DeleteFile(const std::string& path, const IOOptions&, IODebugContext*) override {
-    return ToIoStatus(DataFileSystem().Remove(path));
+    MS_CHECK_MSG(IsDisposableByRocksDb(path), path);
+    return ToIoStatus(files_.Remove(path));
   }
 
  private:
+  mainstay::FileSystem& files_;
+  DiskRetry& retry_;
   const std::function<Status()> sync_values_;
 };
 
 }  // namespace
 
-std::shared_ptr<rocksdb::FileSystem> NewRocksDbFileSystem(std::function<Status()> sync_values) {
-  return std::make_shared<RocksDbFileSystem>(std::move(sync_values));
+std::shared_ptr<rocksdb::FileSystem> NewRocksDbFileSystem(const RocksEnvironment& environment,
+                                                          std::function<Status()> sync_values) {
+  return std::make_shared<RocksDbFileSystem>(environment, std::move(sync_values));
+}
+
+const RocksEnvironment& SystemRocksEnvironment() {
+  static const RocksEnvironment& environment =
+      *new RocksEnvironment{DataFileSystem(), rocksdb::FileSystem::Default(), SystemDiskRetry(),
+                            rocksdb::NewCompositeEnv};
+  return environment;
 }
 
 }  // namespace mainstay::backend

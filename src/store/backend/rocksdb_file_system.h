@@ -11,17 +11,15 @@
 #include <memory>
 
 #include "base/common/status.h"
-
-namespace rocksdb {
-class FileSystem;
-}
+#include "store/backend/rocks_environment.h"
 
 namespace mainstay::backend {
 
 // Returns the file system for RocksDB to use. RocksDB's table files point to records in the value
 // log, so those records must become durable first. The file system therefore calls `sync_values`
 // before it creates a table file. The call runs on one of RocksDB's threads. If it fails, the flush
-// or compaction that needed the file fails too.
-std::shared_ptr<rocksdb::FileSystem> NewRocksDbFileSystem(std::function<Status()> sync_values);
+// or compaction that needed the file fails too. `environment` must outlive the result.
+std::shared_ptr<rocksdb::FileSystem> NewRocksDbFileSystem(const RocksEnvironment& environment,
+                                                          std::function<Status()> sync_values);
 
 }  // namespace mainstay::backend

@@ -10,7 +10,6 @@ namespace {
 
 constexpr int kScrubNice = 10;
 constexpr uint64_t kScrubBytesPerSecond = 64 << 20;
-constexpr std::chrono::milliseconds kPauseAfterFailure{500};
 // The store is declared damaged once a check has found a checksum mismatch this many times in a
 // row. One mismatch is not enough, because a disk can return wrong bytes for a moment.
 constexpr int kMismatchesForDamage = 4;
@@ -87,7 +86,7 @@ void Scrubber::Run() {
       MS_LOG(kError, "the check of the store's files failed").Error(Message(outcome.status));
       return p_.on_damage(outcome.status);
     }
-    if (!outcome.status.ok() && !Pause(kPauseAfterFailure).ok()) {
+    if (!outcome.status.ok() && !Pause(p_.pause_after_failure).ok()) {
       return;
     }
   }

@@ -47,6 +47,8 @@ class Scrubber {
     std::function<Status(std::span<const RecordRef>)> read_values;
     // Called once when damage is confirmed. The scrubber then stops.
     std::function<void(const Status&)> on_damage;
+    // The pause before a failed step is repeated.
+    std::chrono::microseconds pause_after_failure;
   };
   explicit Scrubber(Params params) : p_(std::move(params)) {}
   Scrubber(const Scrubber&) = delete;

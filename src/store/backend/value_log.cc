@@ -5,9 +5,11 @@
 #include <tuple>
 #include <utility>
 
+#include "absl/cleanup/cleanup.h"
 #include "fmt/format.h"
 
 #include "base/common/check.h"
+#include "base/common/fault_injection.h"
 
 namespace mainstay::backend {
 namespace {
@@ -111,6 +113,8 @@ struct SegmentUsage {
   uint64_t bytes = 0;
   uint64_t live_bytes = 0;
   std::string first_key{};  // Key of the first entry that refers to a record in this segment.
+  // Key of the last entry that refers to an earlier segment, or empty if there is none.
+  std::string key_before{};
 };
 
 // Sets `live_bytes` and `first_key` of each segment by scanning all backend entries. Returns
@@ -121,6 +125,7 @@ Status CountLiveBytes(const GarbageCollectionJob& job,
                       std::span<SegmentUsage> segments,
                       const WorkControl& control) {
   uint64_t previous_end = 0;
+  std::string previous_key;
   for (uint64_t count = 1; entries.Valid(); entries.Next(), ++count) {
     const std::optional<RecordRef> ref = job.decode(entries.value());
     if (!ref || ref->address < std::exchange(previous_end, ref->end())) {
@@ -128,8 +133,12 @@ Status CountLiveBytes(const GarbageCollectionJob& job,
     }
     while (!segments.empty() && ref->address >= segments.front().addresses.end) {
       segments = segments.subspan(1);
+      if (!segments.empty()) {
+        segments.front().key_before = previous_key;
+      }
     }
     if (!segments.empty()) {
+      previous_key = entries.key();
       if (segments.front().live_bytes == 0) {
         segments.front().first_key = entries.key();
       }
@@ -138,6 +147,9 @@ Status CountLiveBytes(const GarbageCollectionJob& job,
     if (count % kEntriesPerStep == 0) {
       MS_RETURN_IF_ERROR(control.Check());
     }
+  }
+  for (size_t i = 1; i < segments.size(); ++i) {
+    segments[i].key_before = previous_key;
   }
   return entries.status();
 }
@@ -198,6 +210,50 @@ std::span<const SegmentUsage> NextMergeGroup(const GarbageCollectionJob& job,
   return segments.first(count);
 }
 
+// Aborts the process if an entry refers to a record in `group` that is not within `kept`. This is
+// the precondition for replacing the group. The check scans the entries again, from the last one
+// before the group, so that it does not depend on how `kept` was computed. Returns the error of a
+// failed read.
+Status CheckNoLiveRecordIsDropped(const GarbageCollectionJob& job,
+                                  Iterator& entries,
+                                  std::span<const SegmentUsage> group,
+                                  std::span<const Extent> kept) {
+  const std::string& key_before = group.front().key_before;
+  for (entries.Seek(key_before.empty() ? job.lower : key_before); entries.Valid(); entries.Next()) {
+    const std::optional<RecordRef> ref = job.decode(entries.value());
+    MS_CHECK(ref);  // CountLiveBytes() has decoded the same entries.
+    if (entries.key() == key_before) {
+      MS_CHECK_LE(ref->end(), group.front().addresses.begin);
+      continue;
+    }
+    if (ref->address >= group.back().addresses.end) {
+      break;
+    }
+    while (!kept.empty() && kept.front().end < ref->end()) {
+      kept = kept.subspan(1);
+    }
+    MS_CHECK_MSG(!kept.empty() && kept.front().begin <= ref->address,
+                 fmt::format("garbage collection would drop the live record at {}", ref->address));
+  }
+  return entries.status();
+}
+
+// Runs CheckNoLiveRecordIsDropped() on the segments that were counted as pure garbage. Neighbors are
+// checked together, because each check has to step over the same deleted entries in RocksDB.
+Status CheckDeadSegments(const GarbageCollectionJob& job,
+                         Iterator& entries,
+                         std::span<const SegmentUsage> segments) {
+  const auto is_dead = [](const SegmentUsage& segment) { return segment.live_bytes == 0; };
+  for (auto at = segments.begin(); at != segments.end();) {
+    const auto first = std::find_if(at, segments.end(), is_dead);
+    at = std::find_if_not(first, segments.end(), is_dead);
+    if (std::any_of(first, at, [](const SegmentUsage& segment) { return segment.bytes > 0; })) {
+      MS_RETURN_IF_ERROR(CheckNoLiveRecordIsDropped(job, entries, {first, at}, {}));
+    }
+  }
+  return absl::OkStatus();
+}
+
 // Returns the address ranges of all live records in the segments of `group`, in ascending order.
 StatusOr<std::vector<Extent>> FindLiveExtents(const GarbageCollectionJob& job,
                                               Iterator& entries,
@@ -205,6 +261,11 @@ StatusOr<std::vector<Extent>> FindLiveExtents(const GarbageCollectionJob& job,
   std::vector<Extent> live;
   for (const SegmentUsage& segment : group) {
     MS_RETURN_IF_ERROR(AddLiveExtents(job, entries, segment, &live));
+  }
+  MS_RETURN_IF_ERROR(CheckNoLiveRecordIsDropped(job, entries, group, live));
+  // The planted fault comes after the check, so that a test has to notice the lost value.
+  if (MS_FAULT(kCollectLiveValue) && live.size() > 1) {
+    live.pop_back();
   }
   return live;
 }
@@ -225,12 +286,9 @@ std::vector<SegmentUsage> ListCandidates(const Segments& segments, uint64_t end)
 Status ValueLog::Open(uint64_t end, Index applied) {
   MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, dir_.files.List(dir_.path));
   std::vector<Extent> found;
-  std::vector<std::string> leftovers;
   for (const std::string& name : names) {
     if (const std::optional<Extent> named = ValueLogSegment::ParseName(name)) {
       found.push_back(*named);
-    } else if (name == ValueLogSegment::kUnfinishedName) {
-      leftovers.push_back(dir_.path + "/" + name);
     }
   }
   // Sort the segments by first address, and break ties by putting the highest end address first.
@@ -241,6 +299,7 @@ Status ValueLog::Open(uint64_t end, Index applied) {
     return std::tie(a.begin, b.end) < std::tie(b.begin, a.end);
   });
   Segments segments;
+  std::vector<std::string> beyond_end;
   uint64_t covered = 0;
   for (const Extent& named : found) {
     auto segment = std::make_shared<ValueLogSegment>(dir_, named);
@@ -248,7 +307,7 @@ Status ValueLog::Open(uint64_t end, Index applied) {
       return DataLoss("store: " + segment->path() + " is newer than the store's RocksDB entries");
     }
     if (named.begin >= end) {
-      leftovers.push_back(segment->path());
+      beyond_end.push_back(segment->path());
     } else if (named.begin < covered && segments.back()->compacted()) {
       covered_paths_.push_back(segment->path());
     } else if (named.begin < covered) {
@@ -267,21 +326,42 @@ Status ValueLog::Open(uint64_t end, Index applied) {
   }
   if (covered > end) {
     MS_RETURN_IF_ERROR(segments.back()->CutAt(end));
-  }
-  if (!leftovers.empty()) {
-    for (const std::string& path : leftovers) {
-      MS_RETURN_IF_ERROR(dir_.files.Remove(path));
-    }
-    MS_RETURN_IF_ERROR(dir_.files.SyncDir(dir_.path));
+  } else if (!segments.empty() && !segments.back()->compacted()) {
+    // An earlier startup may have been killed between the truncation and the sync in CutAt().
+    MS_RETURN_IF_ERROR(segments.back()->Sync());
   }
   if (segments.empty() || segments.back()->compacted()) {
     segments.push_back(std::make_shared<ValueLogSegment>(dir_, Extent{end, 0}));
   }
-  MutexLock lock(mu_);
-  segments_ = std::make_shared<const Segments>(std::move(segments));
-  written_ = end_ = end;
-  segment_bytes_max_ = SegmentBytesFor(BytesLocked(), segment_bytes_min_);
-  return absl::OkStatus();
+  {
+    MutexLock lock(mu_);
+    segments_ = std::make_shared<const Segments>(std::move(segments));
+    written_ = end_ = end;
+    segment_bytes_max_ = SegmentBytesFor(BytesLocked(), segment_bytes_min_);
+  }
+  for (const std::string& path : beyond_end) {
+    MS_RETURN_IF_ERROR(RemoveObsoleteSegment(path));
+  }
+  const bool unfinished =
+      std::binary_search(names.begin(), names.end(), ValueLogSegment::kUnfinishedName);
+  if (unfinished) {
+    MS_RETURN_IF_ERROR(dir_.files.Remove(dir_.path + "/" + ValueLogSegment::kUnfinishedName));
+  }
+  return unfinished || !beyond_end.empty() ? dir_.files.SyncDir(dir_.path) : absl::OkStatus();
+}
+
+Status ValueLog::RemoveObsoleteSegment(const std::string& path) {
+  const std::optional<Extent> named = ValueLogSegment::ParseName(path.substr(path.rfind('/') + 1));
+  MS_CHECK_MSG(named, path);
+  {
+    MutexLock lock(mu_);
+    // A compacted segment is never the last one, so it ends where its successor begins.
+    const auto in_use = SegmentOf(*segments_, named->begin);
+    const bool replaced =
+        in_use[0]->compacted() && in_use[0]->path() != path && named->end <= in_use[1]->begin();
+    MS_CHECK_MSG(replaced || named->begin >= end_, path + " may hold live records");
+  }
+  return dir_.files.Remove(path);
 }
 
 Status ValueLog::RemoveCoveredSegments() {
@@ -292,7 +372,7 @@ Status ValueLog::RemoveCoveredSegments() {
   // are removed.
   MS_RETURN_IF_ERROR(dir_.files.SyncDir(dir_.path));
   for (; !covered_paths_.empty(); covered_paths_.pop_back()) {
-    MS_RETURN_IF_ERROR(dir_.files.Remove(covered_paths_.back()));
+    MS_RETURN_IF_ERROR(RemoveObsoleteSegment(covered_paths_.back()));
   }
   return absl::OkStatus();
 }
@@ -471,6 +551,8 @@ Status ValueLog::Replace(Extent addresses,
     MS_CHECK_LE(addresses.end, written_);
     old.assign(SegmentOf(*segments_, addresses.begin), SegmentOf(*segments_, addresses.end));
   }
+  // The new segment must start where an old one starts. Otherwise the old one would lose its start.
+  MS_CHECK(!old.empty() && old.front()->begin() == addresses.begin);
   const auto compacted = std::make_shared<ValueLogSegment>(dir_, addresses);
   MS_RETURN_IF_ERROR(compacted->WriteCompacted(old, live, flushed, control));
   {
@@ -488,7 +570,7 @@ Status ValueLog::Replace(Extent addresses,
     if (segment->path() != compacted->path()) {
       // It is safe to remove the file while readers still use the segment, because they keep the
       // file open.
-      MS_RETURN_IF_ERROR(dir_.files.Remove(segment->path()));
+      MS_RETURN_IF_ERROR(RemoveObsoleteSegment(segment->path()));
     }
   }
   return absl::OkStatus();
@@ -499,6 +581,10 @@ Status ValueLog::CollectGarbage(const GarbageCollectionJob& job,
                                 uint64_t end,
                                 Index flushed,
                                 const WorkControl& control) {
+  // Two jobs would truncate and rename each other's unfinished segment.
+  MS_CHECK(!collecting_.exchange(true));
+  const absl::Cleanup done = [this] { collecting_ = false; };
+
   // Step 1: Count how many bytes of each segment belong to live records.
   std::vector<SegmentUsage> segments = ListCandidates(*Pin(), end);
   MS_RETURN_IF_ERROR(CountLiveBytes(job, entries, segments, control));
@@ -506,6 +592,7 @@ Status ValueLog::CollectGarbage(const GarbageCollectionJob& job,
   // Step 2: Replace each segment that holds only garbage by an empty one. (Deleting it would leave
   // a gap in the addresses, which Open() reports as data loss.) This step writes almost nothing, so
   // even on a nearly full disk it frees space for the rewrites of step 3.
+  MS_RETURN_IF_ERROR(CheckDeadSegments(job, entries, segments));
   for (SegmentUsage& segment : segments) {
     if (segment.live_bytes == 0 && segment.bytes > 0) {
       MS_RETURN_IF_ERROR(Replace(segment.addresses, {}, flushed, control));

@@ -17,6 +17,7 @@
 //             segment files are kept open.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <deque>
 #include <memory>
@@ -86,6 +87,10 @@ class ValueLog {
   void BeginSegment() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Buffer FindPending(RecordRef ref) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Status WritePending() ABSL_EXCLUSIVE_LOCKS_REQUIRED(write_mu_);
+  // Deletes the segment file at `path`. Aborts the process unless the file is
+  // obsolete: it must start at or after the end of the value log, or a compacted segment must have
+  // replaced it.
+  Status RemoveObsoleteSegment(const std::string& path);
   // Replaces the segments that cover `addresses` by one compacted segment, which holds only the
   // records in the address ranges `live`.
   Status Replace(Extent addresses,
@@ -98,6 +103,7 @@ class ValueLog {
   // Paths of the old segment files that garbage collection replaced, but did not delete before a
   // crash. Open() finds them, and RemoveCoveredSegments() deletes them.
   std::vector<std::string> covered_paths_;
+  std::atomic<bool> collecting_ = false;  // True while CollectGarbage() runs.
 
   // Serializes writes and syncs. Unlike mu_, it is held during disk I/O.
   Mutex write_mu_ ABSL_ACQUIRED_BEFORE(mu_);

@@ -135,7 +135,8 @@ std::string ValueLogSegment::EncodeTable(Index flushed) const {
 }
 
 Status ValueLogSegment::CutAt(uint64_t address) {
-  MS_CHECK(!compacted() && address >= begin());
+  MS_ASSIGN_OR_RETURN(const uint64_t bytes, file_->Size());
+  MS_CHECK_MSG(!compacted() && begin() < address && address < begin() + bytes, path_);
   MS_RETURN_IF_ERROR(file_->Truncate(address - begin()));
   // Sync the truncation. Otherwise a crash could bring back the removed bytes, and this segment
   // would then overlap the next segment's addresses.
@@ -217,6 +218,11 @@ Status ValueLogSegment::WriteCompacted(std::span<const std::shared_ptr<ValueLogS
     // read during the copy would damage the store permanently.
     MS_RETURN_IF_ERROR(VerifyCompacted(control));
     MS_RETURN_IF_ERROR(Sync());
+    // The rename makes the source segments obsolete, so this segment must hold every live range.
+    for (const Extent& extent : live) {
+      MS_CHECK_MSG(named_.begin <= extent.begin && extent.end <= named_.end && OffsetOf(extent),
+                   path_);
+    }
     return dir_.files.Rename(unfinished, path_);
   }();
   if (!made.ok()) {

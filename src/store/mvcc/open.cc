@@ -8,6 +8,8 @@
 #include <utility>
 #include <vector>
 
+#include "base/common/check.h"
+#include "base/common/fault_injection.h"
 #include "base/common/log.h"
 #include "store/mvcc/index_checkpoint.h"
 #include "store/mvcc/store_impl.h"
@@ -82,7 +84,8 @@ Status ReplaceIndexFile(const Shared& shared, const StateSource& newest) {
   const std::string unfinished = path + ".tmp";
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
                       files.Open(unfinished, OpenMode::kCreateOrOpen));
-  const uint64_t id = SystemRandom().Next64();
+  // The planted fault disables all three defenses: the ID, the flush and the check at startup.
+  const uint64_t id = MS_FAULT(kCheckpointAhead) ? 1 : SystemRandom().Next64();
   Status written = [&] {
     MS_RETURN_IF_ERROR(file->Truncate(0));
     MS_RETURN_IF_ERROR(WriteIndex(*file, id, [&] {
@@ -90,8 +93,13 @@ Status ReplaceIndexFile(const Shared& shared, const StateSource& newest) {
       return room.ok() ? newest() : room;
     }));
     MS_RETURN_IF_ERROR(file->DataSync());
+    const Index covered = shared.backend.applied().index;
     MS_RETURN_IF_ERROR(AddCheckpointId(shared.backend, id));
-    MS_RETURN_IF_ERROR(shared.backend.Flush());
+    if (!MS_FAULT(kCheckpointAhead)) {
+      MS_RETURN_IF_ERROR(shared.backend.Flush());
+      // The old checkpoint may be replaced only by one that startup can use after a crash.
+      MS_CHECK_GE(shared.backend.flushed_applied_index(), covered);
+    }
     // Keep the old checkpoint file open while the rename replaces it. Otherwise the kernel would
     // free all of the file's disk blocks at once, which can stall WAL syncs. When `last` is closed,
     // our File class frees the blocks gradually on a background thread instead.
@@ -170,8 +178,9 @@ Status Store::Impl::UseIndexCheckpoint(CheckpointPosition* from) {
   MS_ASSIGN_OR_RETURN(const LoadedIndex loaded,
                       ReadOwnCheckpoint(backend, options.index_checkpoint));
   const CheckpointPosition& position = loaded.position;
-  if (position.records_end > totals.next_address || position.removals_from < first_removal ||
-      position.removals_to > totals.next_removal) {
+  const bool ahead =
+      position.records_end > totals.next_address || position.removals_to > totals.next_removal;
+  if ((ahead && !MS_FAULT(kCheckpointAhead)) || position.removals_from < first_removal) {
     Free(loaded);
     return FailedPrecondition("the store's entries do not continue from the checkpoint");
   }
@@ -253,6 +262,8 @@ Status Store::Impl::LoadIndex() {
       MS_LOG(kWarn, "the index checkpoint is unusable; rebuilding the index from all entries")
           .Str("path", saved.path)
           .Error(Message(used));
+      // The index must be about to be rebuilt from all entries, without any part of this file.
+      MS_CHECK(from.revision == 0 && from.records_end == 0 && totals.size == 0);
       if (const Status removed = saved.files->Remove(saved.path); !removed.ok()) {
         MS_LOG(kWarn, "failed to remove the index checkpoint").Error(Message(removed));
       }

@@ -1,1 +1,2 @@
-mainstay_test(backend_test SRCS memtable_test.cc value_log_test.cc DEPS backend env sim_disk)
+mainstay_test(backend_test SRCS memtable_test.cc rocks_backend_test.cc value_log_test.cc
+  DEPS backend env sim_disk sim_rocks)

@@ -117,7 +117,7 @@ TEST(ValueLogTest, SurvivesPowerCutsAndFailedCalls) {
         }
       }
       m.disk.PowerOff();
-      m.disk.PowerOn(static_cast<sim::Survival>(m.random.Below(3)), m.random);
+      m.disk.PowerOn(static_cast<sim::Survival>(m.random.Below(5)), m.random);
     }
     m.disk.PowerOffAt(0);
     Status opened = m.Open();
@@ -127,6 +127,24 @@ TEST(ValueLogTest, SurvivesPowerCutsAndFailedCalls) {
     ASSERT_EQ(opened, absl::OkStatus());
     ASSERT_EQ(m.ReadAll(), absl::OkStatus());
   }
+}
+
+TEST(ValueLogTest, ATruncationAtStartupIsDurableEvenIfThatStartupWasKilled) {
+  ModeledLog m(1);
+  m.Append(10);
+  ASSERT_EQ(m.Flush(), absl::OkStatus());
+  m.Append(10);
+  ASSERT_EQ(m.log->Sync(), absl::OkStatus());  // No flushed entry refers to the second record.
+  m.disk.PowerOffAt(m.disk.steps() + 2);       // Open() truncates the segment and then syncs it.
+  ASSERT_FALSE(m.Open().ok());
+  m.disk.PowerOn(sim::Survival::kUnsynced, m.random);
+  ASSERT_EQ(m.Open(), absl::OkStatus());
+  m.log->Seal();
+  m.Append(10);
+  ASSERT_EQ(m.Flush(), absl::OkStatus());
+  m.disk.PowerOff();
+  m.disk.PowerOn(sim::Survival::kNothing, m.random);
+  EXPECT_EQ(m.Open(), absl::OkStatus());
 }
 
 TEST(ValueLogTest, DamageIsDetectedAndTheErrorNamesTheFile) {
@@ -173,6 +191,28 @@ TEST(ValueLogTest, CompactedSegmentOfADivergedCopyIsRejectedAndNothingIsDeleted)
   EXPECT_TRUE(absl::IsDataLoss(own.Open()));
   ASSERT_TRUE(own.disk.Remove(compacted).ok());
   EXPECT_EQ(own.Open(), absl::OkStatus());
+}
+
+TEST(ValueLogDeathTest, GarbageCollectionAbortsBeforeItDropsALiveRecord) {
+  GTEST_FLAG_SET(death_test_style, "threadsafe");
+  ModeledLog m(1);
+  m.Append(10);
+  m.log->Seal();
+  ASSERT_EQ(m.Flush(), absl::OkStatus());
+  WriteBatch batch;
+  batch.Put("r", "");
+  const auto entries = NewMemoryBackend();
+  ASSERT_EQ(entries->Write(batch, {}), absl::OkStatus());
+  // Imitate a bug in the counting: the first scan overlooks the only record.
+  const auto decode = [](std::string_view) {
+    static int calls = 0;
+    return std::optional(RecordRef{++calls == 1 ? 1000U : 0U, 10});
+  };
+  EXPECT_DEATH(m.log
+                   ->CollectGarbage({"r", "s", decode}, *entries->NewIterator(nullptr, "r", "s"),
+                                    m.model.end, m.model.index, {})
+                   .IgnoreError(),
+               "would drop the live record at 0");
 }
 
 TEST(ValueLogTest, GarbageCollectionBoundsSpaceAndSegmentCount) {
