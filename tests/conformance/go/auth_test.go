@@ -124,6 +124,7 @@ func textOf(err error) string {
 
 // User and role management returns etcd's error texts, and the auth revision increases only with actual changes.
 func TestAuthManagement(t *testing.T) {
+	t.Parallel()
 	s := newAuthServer(startMember(t, "--bcrypt-cost", "4"))
 	a, c := s.auth, ctx(t)
 	revision := uint64(1)
@@ -254,6 +255,7 @@ func TestAuthManagement(t *testing.T) {
 
 // A permission for one key or one range does not cover requests that reach beyond it.
 func TestPermissionsDoNotCoverLargerRanges(t *testing.T) {
+	t.Parallel()
 	s := startAuthServer(t, []*authpb.Permission{readwrite("k", ""), readwrite("x", "y")})
 	for _, c := range []struct {
 		key, end string
@@ -290,6 +292,7 @@ func TestPermissionsDoNotCoverLargerRanges(t *testing.T) {
 
 // A txn is denied if it touches a forbidden key, at any depth and in either branch.
 func TestPermissionsAreCheckedInNestedTxns(t *testing.T) {
+	t.Parallel()
 	s := startAuthServer(t, []*authpb.Permission{readwrite("own", "")})
 	put := func(key string) *pb.RequestOp {
 		return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte(key)}}}
@@ -348,6 +351,7 @@ func TestPermissionsAreCheckedInNestedTxns(t *testing.T) {
 
 // Calls every method anonymously, as a user who may only use the key "own", and as root.
 func TestEveryMethodChecksAuthorization(t *testing.T) {
+	t.Parallel()
 	s := startAuthServer(t, []*authpb.Permission{readwrite("own", "")})
 	kv, lease, cluster := s.kv, pb.NewLeaseClient(s.conn), pb.NewClusterClient(s.conn)
 	maintenance, watch := pb.NewMaintenanceClient(s.conn), pb.NewWatchClient(s.conn)
@@ -538,6 +542,7 @@ func keepAlive(c context.Context, leases pb.LeaseClient, id int64) error {
 // The gateway accepts tokens with and without "Bearer". It rejects an invalid token with 401 and keeps the
 // connection.
 func TestTokensOnTheGateway(t *testing.T) {
+	t.Parallel()
 	s := startAuthServer(t, []*authpb.Permission{readwrite("own", "")})
 	transport := &http.Transport{MaxConnsPerHost: 1}
 	defer transport.CloseIdleConnections()
@@ -586,7 +591,8 @@ func TestTokensOnTheGateway(t *testing.T) {
 // A simple token becomes invalid after its TTL, a password change, a restart, the deletion of its user, and when
 // authentication is disabled. Users survive the restart.
 func TestSimpleTokensAreInvalidated(t *testing.T) {
-	s := startAuthServer(t, []*authpb.Permission{readwrite("own", "")}, "--auth-token-ttl", "2")
+	t.Parallel()
+	s := startAuthServer(t, []*authpb.Permission{readwrite("own", "")}, "--auth-token-ttl", "6")
 	read := func(token string) string {
 		t.Helper()
 		_, err := s.kv.Range(as(t, token), &pb.RangeRequest{Key: []byte("own")})
@@ -596,11 +602,11 @@ func TestSimpleTokensAreInvalidated(t *testing.T) {
 	wantStatus(t, err, codes.InvalidArgument, "etcdserver: authentication failed, invalid user ID or password")
 	_, err = s.auth.Authenticate(ctx(t), &pb.AuthenticateRequest{Name: "x", Password: "wrong"})
 	wantStatus(t, err, codes.InvalidArgument, "etcdserver: authentication failed, invalid user ID or password")
-	for i := 0; i < 4; i++ { // Each use resets the TTL of the token.
-		time.Sleep(700 * time.Millisecond)
+	for i := 0; i < 8; i++ { // Each use resets the TTL of the token.
+		time.Sleep(time.Second)
 		want(t, "read", read(s.user), "")
 	}
-	time.Sleep(3200 * time.Millisecond)
+	time.Sleep(9 * time.Second)
 	want(t, "read after its time", read(s.user), invalidToken)
 
 	s.root, s.user = s.login("root", "root-pw"), s.login("u", "u-pw")
@@ -636,6 +642,7 @@ func (s *authServer) reconnect() {
 
 // A user who was created without a password cannot log in by sending a password.
 func TestUsersWithoutAPassword(t *testing.T) {
+	t.Parallel()
 	s := startAuthServer(t, nil)
 	_, err := s.auth.UserAdd(as(t, s.root), &pb.AuthUserAddRequest{Name: "c", Options: &authpb.UserAddOptions{NoPassword: true}})
 	must(t, err)
@@ -645,6 +652,7 @@ func TestUsersWithoutAPassword(t *testing.T) {
 
 // JSON web tokens survive a restart. Any change to users or roles makes them stale.
 func TestJwt(t *testing.T) {
+	t.Parallel()
 	key := filepath.Join(t.TempDir(), "key")
 	must(t, os.WriteFile(key, []byte("a secret of some length"), 0o600))
 	s := startAuthServer(t, []*authpb.Permission{readwrite("own", "")}, "--auth-token", "jwt,sign-method=HS256,priv-key="+key+",ttl=10m")
@@ -670,6 +678,7 @@ func TestJwt(t *testing.T) {
 
 // A watch keeps delivering events after its token becomes invalid, because etcd checks permissions only at creation.
 func TestWatchOutlivesItsToken(t *testing.T) {
+	t.Parallel()
 	s := startAuthServer(t, []*authpb.Permission{readwrite("own", "")})
 	w, err := pb.NewWatchClient(s.conn).Watch(as(t, s.user))
 	must(t, err)
@@ -738,6 +747,7 @@ func (a *authority) client(name string) []tls.Certificate {
 // certificate's common name identifies. The JSON gateway does not use the common name and requires
 // a token.
 func TestCertificateNamesAreUsers(t *testing.T) {
+	t.Parallel()
 	a := newAuthority(t)
 	a.sign("server", []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth})
 	m := newMember(t, "--bcrypt-cost", "4", "--peer-auto-tls", "--cert-file", a.path("server.crt"), "--key-file", a.path("server.key"),

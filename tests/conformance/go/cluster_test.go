@@ -35,7 +35,8 @@ func (c *cluster) newMember() *member {
 
 func startCluster(t *testing.T, size int, flags ...string) *cluster {
 	t.Helper()
-	c := &cluster{t: t, flags: flags}
+	// A long election timeout keeps the leader in place on a loaded machine.
+	c := &cluster{t: t, flags: append([]string{"--heartbeat-interval", "200", "--election-timeout", "3000"}, flags...)}
 	var initial []*harness.Member
 	for i := 0; i < size; i++ {
 		initial = append(initial, c.newMember().Member)
@@ -54,7 +55,8 @@ func startCluster(t *testing.T, size int, flags ...string) *cluster {
 // moves the leadership to a new member that received its state in a snapshot, and it changes root's
 // password before the leases expire.
 func TestLeasesExpireWhileAuthenticationIsEnabled(t *testing.T) {
-	const ttl = 5
+	t.Parallel()
+	const ttl = 10
 	c := startCluster(t, 3, "--bcrypt-cost", "4", "--snapshot-count", "10", "--snapshot-catchup-entries", "5")
 	s := newAuthServer(c.members[0])
 	s.setUp([]*authpb.Permission{readwrite("own", "")})
@@ -70,7 +72,7 @@ func TestLeasesExpireWhileAuthenticationIsEnabled(t *testing.T) {
 	var initial []string
 	for _, m := range list.Members {
 		if m.Name == "m2" {
-			eventually(t, "a member is removed", 20*time.Second, func() bool {
+			eventually(t, "a member is removed", func() bool {
 				_, err = members.MemberRemove(as(t, s.root), &pb.MemberRemoveRequest{ID: m.ID})
 				return err == nil
 			})
@@ -80,7 +82,7 @@ func TestLeasesExpireWhileAuthenticationIsEnabled(t *testing.T) {
 	}
 	late := c.newMember()
 	var added *pb.MemberAddResponse
-	eventually(t, "a member is added", 20*time.Second, func() bool {
+	eventually(t, "a member is added", func() bool {
 		added, err = members.MemberAdd(as(t, s.root), &pb.MemberAddRequest{PeerURLs: []string{late.PeerURL()}})
 		return err == nil
 	})
@@ -97,7 +99,7 @@ func TestLeasesExpireWhileAuthenticationIsEnabled(t *testing.T) {
 		_, err = s.kv.Put(as(t, token), &pb.PutRequest{Key: []byte(name), Lease: lease.ID})
 		must(t, err)
 	}
-	eventually(t, "the newcomer leads", 20*time.Second, func() bool {
+	eventually(t, "the newcomer leads", func() bool {
 		for _, m := range c.members {
 			one := newAuthServer(m)
 			if m == c.members[2] {
@@ -113,7 +115,7 @@ func TestLeasesExpireWhileAuthenticationIsEnabled(t *testing.T) {
 	_, err = s.auth.UserChangePassword(as(t, s.root), &pb.AuthUserChangePasswordRequest{Name: "root", Password: "new"})
 	must(t, err)
 	n.root = n.login("root", "new")
-	eventually(t, "the leases have ended", (ttl+2)*time.Second, func() bool {
+	eventually(t, "the leases have ended", func() bool {
 		r, err := n.kv.Range(as(t, n.root), &pb.RangeRequest{Key: []byte("foreign"), RangeEnd: []byte("p")})
 		must(t, err)
 		for _, kv := range r.Kvs {
@@ -124,7 +126,7 @@ func TestLeasesExpireWhileAuthenticationIsEnabled(t *testing.T) {
 		return true
 	})
 	t.Logf("gone %v after the newcomer led", time.Since(led))
-	eventually(t, "no lease is left anywhere", 5*time.Second, func() bool {
+	eventually(t, "no lease is left anywhere", func() bool {
 		// Ask the first member, with a token that the new member issued.
 		r, err := leases.LeaseLeases(as(t, n.root), &pb.LeaseLeasesRequest{})
 		must(t, err)
@@ -172,6 +174,7 @@ func (s *authServer) snapshotEntries(buckets ...string) map[string]string {
 // Users, roles and tokens are identical on all members, whichever member received the request. The stored bytes are
 // identical too.
 func TestAuthAcrossMembers(t *testing.T) {
+	t.Parallel()
 	t.Run("simple", func(t *testing.T) { authAcrossMembers(t) })
 	t.Run("jwt", func(t *testing.T) {
 		authAcrossMembers(t, "--auth-token", "jwt,sign-method=ES256,priv-key="+newAuthority(t).path("ca.key"))
@@ -200,7 +203,7 @@ func authAcrossMembers(t *testing.T, flags ...string) {
 			}
 			got := put()
 			if got == invalidToken && !binaryIsMainstay(t, other.Binary) {
-				eventually(t, "an etcd knows the token", 5*time.Second, func() bool { got = put(); return got == "" })
+				eventually(t, "an etcd knows the token", func() bool { got = put(); return got == "" })
 			}
 			want(t, fmt.Sprintf("put at %d with a token of %d", j, i), got, "")
 			_, err := other.kv.Range(as(t, token), &pb.RangeRequest{Key: []byte("foreign")})

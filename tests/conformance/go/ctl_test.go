@@ -17,7 +17,7 @@ func needCtl(t *testing.T) string {
 	t.Helper()
 	path := os.Getenv("CONFORMANCE_CTL")
 	if path == "" {
-		t.Skip("CONFORMANCE_CTL is not set: this test needs a command-line client")
+		t.Fatal("CONFORMANCE_CTL is not set: this test needs a command-line client")
 	}
 	return path
 }
@@ -73,6 +73,7 @@ func fieldsNamed(v any, name string) (out []any) {
 // With --hex, every output format must stay valid and must print the Raft term in decimal. The test
 // needs a term of at least 10, where decimal and hexadecimal differ.
 func TestHexOutputIsValidInEveryFormat(t *testing.T) {
+	t.Parallel()
 	needCtl(t)
 	m := startMember(t)
 	c := m.newClient()
@@ -219,6 +220,7 @@ func checkFields(t *testing.T, text string, term uint64, once bool) {
 // The txn command parses every comparison target, empty sections, quotes and CRLF, and reports bad input without a
 // panic.
 func TestTxnCommandParsesItsInput(t *testing.T) {
+	t.Parallel()
 	needCtl(t)
 	m := startMember(t)
 	c := m.newClient()

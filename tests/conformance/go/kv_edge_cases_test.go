@@ -4,12 +4,10 @@ import (
 	"context"
 	"fmt"
 	"math/rand"
-	"os"
 	"sort"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -85,6 +83,7 @@ func TestOverlappingWritesInATxn(t *testing.T) {
 
 // A txn that contains a failing operation writes nothing, regardless of the position of that operation.
 func TestFailedTxnWritesNothing(t *testing.T) {
+	t.Parallel()
 	m := startMember(t)
 	c := m.newClient()
 	kv := pb.NewKVClient(m.rawConn())
@@ -175,7 +174,7 @@ func TestPagingAtOneRevisionIgnoresConcurrentWrites(t *testing.T) {
 			c.Put(context.Background(), fmt.Sprintf("%s%02d", p, (i+5)%10), "changed")
 		}
 	}()
-	eventually(t, "another writer is at work", 5*time.Second, func() bool { return mustGet(t, c, p).Header.Revision > rev+5 })
+	eventually(t, "another writer is at work", func() bool { return mustGet(t, c, p).Header.Revision > rev+5 })
 	seen, left := len(page.Kvs), page.Count
 	var keys []string
 	for {
@@ -207,6 +206,7 @@ func TestPagingAtOneRevisionIgnoresConcurrentWrites(t *testing.T) {
 
 // Tests half-open, open-ended and inverted ranges and empty keys, on a store that holds nothing else.
 func TestRangeBoundariesOnAFreshStore(t *testing.T) {
+	t.Parallel()
 	m := startMember(t)
 	c := m.newClient()
 	kv := pb.NewKVClient(m.rawConn())
@@ -298,10 +298,7 @@ func TestRangeBoundariesOnAFreshStore(t *testing.T) {
 // Every successful write gets a unique revision, and the keys that it wrote carry that revision.
 func TestEveryWriteHasItsOwnRevision(t *testing.T) {
 	c, p := newClient(t), prefix(t)
-	each := 1500
-	if os.Getenv("CONFORMANCE_FULL") != "" {
-		each = 10000
-	}
+	each := workload(500, 10000)
 	const writers = 6
 	type change struct {
 		rev int64

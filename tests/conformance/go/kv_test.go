@@ -1,8 +1,6 @@
 package conformance
 
 import (
-	"io"
-	"net/http"
 	"strings"
 	"testing"
 
@@ -77,21 +75,6 @@ func TestRangeBoundaries(t *testing.T) {
 	}
 }
 
-// endpointIsMainstay reports whether the server at CONFORMANCE_ENDPOINT is Mainstay.
-func endpointIsMainstay(t *testing.T) bool {
-	t.Helper()
-	response, err := http.Get("http://" + endpoint + "/version")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return strings.Contains(string(body), `"mainstay"`)
-}
-
 func TestRangeOptions(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	var revs []int64
@@ -114,7 +97,7 @@ func TestRangeOptions(t *testing.T) {
 	want(t, "by value", keysOf(get(clientv3.WithSort(clientv3.SortByValue, clientv3.SortDescend)), p), "d c b a")
 	// etcd sorts only the first limit+1 keys if the request has no order. Mainstay sorts all keys.
 	oldest := "a"
-	if endpointIsMainstay(t) {
+	if isMainstay(t) {
 		oldest = "c"
 	}
 	want(t, "by create, no order, limit 1",

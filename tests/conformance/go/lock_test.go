@@ -53,7 +53,7 @@ func outcome(t *testing.T, done <-chan lockOutcome) lockOutcome {
 	select {
 	case o := <-done:
 		return o
-	case <-time.After(15 * time.Second):
+	case <-time.After(patience):
 		t.Fatal("the Lock call has not ended")
 		return lockOutcome{}
 	}
@@ -69,7 +69,7 @@ func awaitEvent(t *testing.T, w clientv3.WatchChan, kind mvccpb.Event_EventType)
 		}
 		want(t, "event", r.Events[0].Type, kind)
 		return r.Events[0]
-	case <-time.After(15 * time.Second):
+	case <-time.After(patience):
 		t.Fatal("no event")
 		return nil
 	}
@@ -78,7 +78,7 @@ func awaitEvent(t *testing.T, w clientv3.WatchChan, kind mvccpb.Event_EventType)
 func TestLockIsHeldByTheOldestKey(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	locks := lpb.NewLockClient(rawConn(t))
-	a, b := mustGrant(t, c, 60), mustGrant(t, c, 60)
+	a, b := mustGrant(t, c, 600), mustGrant(t, c, 600)
 	first, err := locks.Lock(ctx(t), &lpb.LockRequest{Name: []byte(p + "l"), Lease: a})
 	if err != nil {
 		t.Fatal(err)
@@ -145,7 +145,7 @@ func TestLockWithoutALeaseGetsAOneMinuteLease(t *testing.T) {
 
 func TestCanceledLockCallDeletesItsKey(t *testing.T) {
 	c, locks, p := newClient(t), lpb.NewLockClient(rawConn(t)), prefix(t)
-	a, b := mustGrant(t, c, 60), mustGrant(t, c, 60)
+	a, b := mustGrant(t, c, 600), mustGrant(t, c, 600)
 	if _, err := locks.Lock(ctx(t), &lpb.LockRequest{Name: []byte(p), Lease: a}); err != nil {
 		t.Fatal(err)
 	}
@@ -155,7 +155,9 @@ func TestCanceledLockCallDeletesItsKey(t *testing.T) {
 	awaitEvent(t, keys, mvccpb.PUT)
 	// Wait a moment, so that the cancellation does not hit the read that etcd's Lock makes right after
 	// creating its key. If canceled during that read, etcd leaves the key behind.
-	time.Sleep(200 * time.Millisecond)
+	if !isMainstay(t) {
+		time.Sleep(time.Second)
+	}
 	cancel()
 	want(t, "code", status.Code(outcome(t, done).err), codes.Canceled)
 	awaitEvent(t, keys, mvccpb.DELETE)
@@ -164,9 +166,10 @@ func TestCanceledLockCallDeletesItsKey(t *testing.T) {
 
 // A waiter whose lease has expired must not get the lock. The next waiter must get it.
 func TestWaiterWithAnExpiredLeaseDoesNotGetTheLock(t *testing.T) {
+	t.Parallel()
 	m := startMember(t)
 	c, locks := m.newClient(), lpb.NewLockClient(m.rawConn())
-	holder, forgotten, next := mustGrant(t, c, 60), mustGrant(t, c, 2), mustGrant(t, c, 60)
+	holder, forgotten, next := mustGrant(t, c, 600), mustGrant(t, c, 6), mustGrant(t, c, 600)
 	held, err := locks.Lock(ctx(t), &lpb.LockRequest{Name: []byte("l"), Lease: holder})
 	if err != nil {
 		t.Fatal(err)
@@ -192,12 +195,13 @@ func TestWaiterWithAnExpiredLeaseDoesNotGetTheLock(t *testing.T) {
 
 // A candidate whose lease has expired must not win the election. etcd lets it win.
 func TestCandidateWithAnExpiredLeaseDoesNotWin(t *testing.T) {
+	t.Parallel()
 	m := startMember(t)
 	if !isMainstay(t) {
 		t.Skip("etcd 3.7.1 lets the candidate win")
 	}
 	c, elections := m.newClient(), epb.NewElectionClient(m.rawConn())
-	leader, forgotten := mustGrant(t, c, 60), mustGrant(t, c, 2)
+	leader, forgotten := mustGrant(t, c, 600), mustGrant(t, c, 6)
 	if _, err := elections.Campaign(ctx(t), &epb.CampaignRequest{Name: []byte("e"), Lease: leader}); err != nil {
 		t.Fatal(err)
 	}
@@ -225,7 +229,7 @@ func TestElection(t *testing.T) {
 		return r
 	}
 
-	a, b := mustGrant(t, c, 60), mustGrant(t, c, 60)
+	a, b := mustGrant(t, c, 600), mustGrant(t, c, 600)
 	won, err := elections.Campaign(ctx(t), &epb.CampaignRequest{Name: name, Lease: a, Value: []byte("a1")})
 	if err != nil {
 		t.Fatal(err)
@@ -288,7 +292,6 @@ func TestElection(t *testing.T) {
 }
 
 func TestLockAndElectionOverTheGateway(t *testing.T) {
-	needEndpoint(t)
 	p := prefix(t)
 	post := func(path, body string) (int, string) {
 		t.Helper()
@@ -313,6 +316,7 @@ func TestLockAndElectionOverTheGateway(t *testing.T) {
 
 // The lock and election methods appear in the metrics only after their first use.
 func TestLockMetricsAppearWithTheFirstUse(t *testing.T) {
+	t.Parallel()
 	m := startMember(t)
 	const line = `grpc_server_handled_total{grpc_code="OK",grpc_method="Lock",grpc_service="v3lockpb.Lock",grpc_type="unary"}`
 	if _, text := m.Get("/metrics"); strings.Contains(text, "v3lockpb") || strings.Contains(text, "v3electionpb") {

@@ -1,9 +1,9 @@
 // Package conformance checks that the official Go client 3.7.4 and raw gRPC see the same behavior from etcd and
 // Mainstay.
 //
-// Most tests use the running server at CONFORMANCE_ENDPOINT (host:port, plaintext). Tests that need their own members
-// start the binary that CONFORMANCE_SERVER names. Run a new test against etcd 3.7 first: a failure there means that
-// the expectation is wrong.
+// CONFORMANCE_SERVER names the server binary, and CONFORMANCE_CTL names etcdctl or mainstayctl. The
+// tests that share one server run one at a time. The tests that start their own members run in
+// parallel. Run a new test against etcd 3.7 first: a failure there means that the expectation is wrong.
 package conformance
 
 import (
@@ -20,30 +20,57 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
+
+	"mainstay/harness"
 )
 
+// patience limits every wait for something that must happen. It is long, because no test asserts speed.
+const patience = 2 * time.Minute
+
+// endpoint is the client address (host:port) of the shared server.
 var endpoint string
 
 func TestMain(m *testing.M) {
-	endpoint = os.Getenv("CONFORMANCE_ENDPOINT")
-	if endpoint == "" && serverBinary() == "" {
-		fmt.Println("neither CONFORMANCE_ENDPOINT nor CONFORMANCE_SERVER is set: nothing to test against")
+	if err := runWithSharedServer(m); err != nil {
+		fmt.Println("cannot run the server that CONFORMANCE_SERVER must name:", err)
 		os.Exit(2)
 	}
-	os.Exit(m.Run())
 }
 
-func needEndpoint(t *testing.T) {
-	t.Helper()
-	if endpoint == "" {
-		t.Skip("CONFORMANCE_ENDPOINT is not set: this test needs a running server")
+func runWithSharedServer(m *testing.M) error {
+	dir, err := os.MkdirTemp("", "conformance")
+	if err != nil {
+		return err
 	}
+	defer os.RemoveAll(dir)
+	shared, err := harness.NewMember(serverBinary(), dir, "shared")
+	if err != nil {
+		return err
+	}
+	shared.Flags = []string{"--unsafe-no-fsync"} // No test restarts this server.
+	if err := shared.Launch(); err != nil {
+		return err
+	}
+	defer shared.Kill()
+	if err := shared.WaitReady(patience); err != nil {
+		return err
+	}
+	endpoint = shared.ClientAddr()
+	m.Run() // The test binary exits with the result of this call when TestMain returns.
+	return nil
+}
+
+// workload returns `full` if CONFORMANCE_FULL is set, and otherwise `short`.
+func workload(short, full int) int {
+	if os.Getenv("CONFORMANCE_FULL") != "" {
+		return full
+	}
+	return short
 }
 
 func newClient(t *testing.T) *clientv3.Client {
 	t.Helper()
-	needEndpoint(t)
-	c, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, DialTimeout: 5 * time.Second})
+	c, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, DialTimeout: patience})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +80,6 @@ func newClient(t *testing.T) *clientv3.Client {
 
 func rawConn(t *testing.T) *grpc.ClientConn {
 	t.Helper()
-	needEndpoint(t)
 	conn, err := grpc.NewClient(endpoint, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30)))
 	if err != nil {
@@ -65,7 +91,7 @@ func rawConn(t *testing.T) *grpc.ClientConn {
 
 func ctx(t *testing.T) context.Context {
 	t.Helper()
-	c, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	c, cancel := context.WithTimeout(context.Background(), patience)
 	t.Cleanup(cancel)
 	return c
 }

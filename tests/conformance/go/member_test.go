@@ -9,7 +9,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
@@ -46,9 +45,6 @@ func binaryIsMainstay(t *testing.T, binary string) bool {
 
 func newMember(t *testing.T, flags ...string) *member {
 	t.Helper()
-	if serverBinary() == "" {
-		t.Skip("CONFORMANCE_SERVER is not set: this test starts its own server")
-	}
 	m, err := harness.NewMember(serverBinary(), t.TempDir(), "m")
 	must(t, err)
 	return &member{Member: m, t: t, flags: flags}
@@ -70,7 +66,7 @@ func (m *member) launch() {
 
 func (m *member) waitReady() {
 	m.t.Helper()
-	must(m.t, m.WaitReady(30*time.Second))
+	must(m.t, m.WaitReady(patience))
 }
 
 func (m *member) start() {
@@ -81,7 +77,7 @@ func (m *member) start() {
 
 func (m *member) stop() {
 	m.t.Helper()
-	must(m.t, m.Stop(syscall.SIGTERM, 20*time.Second))
+	must(m.t, m.Stop(syscall.SIGTERM, patience))
 }
 
 func (m *member) restart() {
@@ -92,7 +88,7 @@ func (m *member) restart() {
 
 func (m *member) newClient() *clientv3.Client {
 	m.t.Helper()
-	config := clientv3.Config{Endpoints: []string{m.ClientAddr()}, DialTimeout: 5 * time.Second,
+	config := clientv3.Config{Endpoints: []string{m.ClientAddr()}, DialTimeout: patience,
 		MaxCallRecvMsgSize: 1 << 30, MaxCallSendMsgSize: 1 << 30}
 	if m.Scheme == "https" {
 		config.TLS = anyServer()
@@ -163,10 +159,10 @@ func (m *member) residentMiB() int {
 	return 0
 }
 
-// eventually fails the test unless the condition becomes true within the limit.
-func eventually(t *testing.T, what string, limit time.Duration, holds func() bool) {
+// eventually fails the test unless the condition becomes true in time.
+func eventually(t *testing.T, what string, holds func() bool) {
 	t.Helper()
-	must(t, harness.Eventually(limit, func() error {
+	must(t, harness.Eventually(patience, func() error {
 		if !holds() {
 			return errors.New(what)
 		}

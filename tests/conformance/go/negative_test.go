@@ -17,6 +17,7 @@ const (
 // Tests requests with a negative revision. A range reads the current revision. A range inside a txn
 // fails with a "compacted" error. HashKV hashes no keys.
 func TestNegativeRevisions(t *testing.T) {
+	t.Parallel()
 	m := startMember(t)
 	conn := m.rawConn()
 	kv, maintenance := pb.NewKVClient(conn), pb.NewMaintenanceClient(conn)
@@ -75,6 +76,7 @@ func TestNegativeRevisions(t *testing.T) {
 
 // Tests negative values in the other numeric fields of a range request.
 func TestNegativeLimitsAndFilters(t *testing.T) {
+	t.Parallel()
 	kv := pb.NewKVClient(startMember(t).rawConn())
 	for _, key := range []string{"a", "b", "c"} {
 		if _, err := kv.Put(ctx(t), &pb.PutRequest{Key: []byte(key)}); err != nil {
@@ -108,6 +110,7 @@ func TestNegativeLimitsAndFilters(t *testing.T) {
 // second time fails. In a HashKV request, revision 0 normally means the current revision. After
 // this compaction, HashKV instead returns the hash that the compaction saved for revision 0.
 func TestCompactAtZero(t *testing.T) {
+	t.Parallel()
 	conn := startMember(t).rawConn()
 	kv, maintenance := pb.NewKVClient(conn), pb.NewMaintenanceClient(conn)
 	if _, err := kv.Put(ctx(t), &pb.PutRequest{Key: []byte("a")}); err != nil {

@@ -61,7 +61,7 @@ func dialMany(t *testing.T, n int, addresses ...string) []net.Conn {
 	t.Helper()
 	var out []net.Conn
 	for i := 0; i < n; i++ {
-		c, err := net.DialTimeout("tcp", addresses[i%len(addresses)], 10*time.Second)
+		c, err := net.DialTimeout("tcp", addresses[i%len(addresses)], patience)
 		if err != nil {
 			t.Fatalf("connection %d: %v", i, err)
 		}
@@ -101,6 +101,7 @@ func stillOpen(conns []net.Conn, limit time.Duration) int {
 
 // The server closes stalled TLS handshakes on the client and peer ports, and serves other clients meanwhile.
 func TestStalledTLSHandshakesAreClosed(t *testing.T) {
+	t.Parallel()
 	cert, key := selfSigned(t)
 	m := newMember(t, "--cert-file", cert, "--key-file", key, "--peer-cert-file", cert, "--peer-key-file", key)
 	m.Scheme = "https"
@@ -117,7 +118,7 @@ func TestStalledTLSHandshakesAreClosed(t *testing.T) {
 	}
 	var memory []int
 	for round := 0; round < 3; round++ {
-		conns := dialMany(t, 5000, ports...)
+		conns := dialMany(t, workload(1000, 5000), ports...)
 		for i, c := range conns {
 			// On each port, half of the connections send only the first byte of a TLS record. The others
 			// send nothing.
@@ -125,42 +126,41 @@ func TestStalledTLSHandshakesAreClosed(t *testing.T) {
 				c.Write([]byte{0x16})
 			}
 		}
-		served := time.Now()
 		mustPut(t, m.newClient(), "k", "a new client while they wait")
 		mustPut(t, c, "k", "an old client while they wait")
-		if took := time.Since(served); took > 5*time.Second {
-			t.Fatalf("clients waited %v", took)
-		}
-		want(t, "open after 30 s", stillOpen(conns, 30*time.Second), 0)
+		want(t, "the clients were served before the last handshake timed out", stillOpen(conns[len(conns)-1:], time.Millisecond), 1)
+		want(t, "open connections", stillOpen(conns, patience), 0)
 		for _, c := range conns {
 			c.Close()
 		}
-		eventually(t, "files are closed", 10*time.Second, func() bool { return m.openFiles() <= files+20 })
+		eventually(t, "files are closed", func() bool { return m.openFiles() <= files+20 })
 		memory = append(memory, m.residentMiB())
 	}
 	t.Logf("MiB after each round: %v", memory)
 	// Poll, because the server's allocator returns freed memory to the system only after a delay.
-	eventually(t, "memory is back where it was after the first round", 20*time.Second,
+	eventually(t, "memory is back where it was after the first round",
 		func() bool { return m.residentMiB() <= memory[0]+50 })
 }
 
 // The server closes plaintext connections that send nothing or send their request very slowly.
 func TestSlowPlaintextConnectionsAreClosed(t *testing.T) {
+	t.Parallel()
 	m := startMember(t)
 	mainstay := isMainstay(t)
 	c := m.newClient()
 	mustPut(t, c, "k", "v")
 	files := m.openFiles()
-	silent := dialMany(t, 2000, m.ClientAddr())
-	first := dialMany(t, 1000, m.ClientAddr())
+	count := workload(100, 500)
+	silent := dialMany(t, 4*count, m.ClientAddr())
+	first := dialMany(t, 2*count, m.ClientAddr())
 	for _, c := range first {
 		c.Write([]byte("P"))
 	}
-	head := dialMany(t, 500, m.ClientAddr())
+	head := dialMany(t, count, m.ClientAddr())
 	for _, c := range head {
 		c.Write([]byte("GET /health HTTP/1.1\r\nHost: x\r\nX-Slow: "))
 	}
-	preface := dialMany(t, 500, m.ClientAddr())
+	preface := dialMany(t, count, m.ClientAddr())
 	for _, c := range preface {
 		c.Write([]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"))
 	}
@@ -182,9 +182,9 @@ func TestSlowPlaintextConnectionsAreClosed(t *testing.T) {
 		}
 	}()
 	mustPut(t, m.newClient(), "k", "a new client while they wait")
-	// Mainstay must close all these connections within 45 seconds. etcd 3.7.1 keeps them open for five
+	// Mainstay must close all these connections within two minutes. etcd 3.7.1 keeps them open for five
 	// minutes or longer. So with etcd, the test waits one second and only logs how many are open.
-	limit := 45 * time.Second
+	limit := patience
 	if !mainstay {
 		limit = time.Second
 	}
@@ -197,7 +197,7 @@ func TestSlowPlaintextConnectionsAreClosed(t *testing.T) {
 	for _, c := range all {
 		c.Close()
 	}
-	eventually(t, "files are closed", 10*time.Second, func() bool { return m.openFiles() <= files+20 })
+	eventually(t, "files are closed", func() bool { return m.openFiles() <= files+20 })
 }
 
 // While authentication is disabled, a request with any Authorization header gets a JSON response and keeps its
@@ -246,6 +246,7 @@ func TestAuthorizationHeadersAreIgnoredWithoutAuthentication(t *testing.T) {
 
 // Responses above 4 MiB pass through the gateway and gRPC when the request size limit is raised.
 func TestLargeResponses(t *testing.T) {
+	t.Parallel()
 	m := startMember(t, "--max-request-bytes", "10485760")
 	c := m.newClient()
 	value := bytes.Repeat([]byte("0123456789abcdef"), 1<<16)

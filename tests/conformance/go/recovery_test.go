@@ -19,6 +19,7 @@ import (
 // compacts at the current revision right after some deletes, so the compaction removes entries of
 // the newest revisions.
 func TestRevisionSurvivesAKillDuringCompaction(t *testing.T) {
+	t.Parallel()
 	for round := 0; round < 6; round++ {
 		t.Run(fmt.Sprint(round), func(t *testing.T) {
 			// Small batches with pauses make the compaction last about a second.
@@ -78,6 +79,7 @@ func TestRevisionSurvivesAKillDuringCompaction(t *testing.T) {
 // compaction. The test checks the hash both while the restarted member resumes the compaction and
 // after it has finished.
 func TestHashIsUnaffectedByAnInterruptedCompaction(t *testing.T) {
+	t.Parallel()
 	prepare := func(flags ...string) (*member, int64) {
 		m := startMember(t, flags...)
 		c := m.newClient()
@@ -147,6 +149,7 @@ type change struct {
 
 // Deleted keys stay deleted after any compaction, and a watch from any retained revision delivers the exact history.
 func TestDeletedKeysStayDeleted(t *testing.T) {
+	t.Parallel()
 	m := startMember(t)
 	c := m.newClient()
 	var history []change
@@ -262,6 +265,7 @@ func checkWatch(t *testing.T, m *member, history []change, rev int64) {
 // Such entries must still advance the applied index in the store. Otherwise the member could
 // truncate its Raft log beyond that index, and the restart would not find the entries to replay.
 func TestRestartAfterEntriesThatChangeNoKey(t *testing.T) {
+	t.Parallel()
 	m := startMember(t, "--snapshot-count", "10")
 	c := m.newClient()
 	rev := mustPut(t, c, "k", "v").Header.Revision
@@ -315,6 +319,7 @@ func fill(t *testing.T, c *clientv3.Client) int {
 }
 
 func TestRecoveryFromTheNoSpaceAlarm(t *testing.T) {
+	t.Parallel()
 	const quota = "16777216"
 	t.Run("only requests that need space fail", func(t *testing.T) {
 		m := startMember(t, "--quota-backend-bytes", quota)
@@ -423,9 +428,8 @@ func TestRecoveryFromTheNoSpaceAlarm(t *testing.T) {
 		if !isMainstay(t) {
 			t.Skip("etcd 3.7.1 keeps the alarm until it is disarmed")
 		}
-		// Wait up to 90 seconds, because Mainstay clears the alarm only after the store has stayed below
-		// 90% of the quota for a minute.
-		eventually(t, "the alarm clears after a compaction, without defragmentation and disarm", 90*time.Second, func() bool {
+		// Mainstay clears the alarm only after the store has stayed below 90% of the quota for a minute.
+		eventually(t, "the alarm clears after a compaction, without defragmentation and disarm", func() bool {
 			a, err := c.AlarmList(ctx(t))
 			if err != nil {
 				t.Fatal(err)
@@ -453,6 +457,7 @@ var watchGauges = []string{"etcd_debugging_mvcc_watcher_total", "etcd_debugging_
 
 // Watches on a compacted revision that are canceled or closed immediately must leave the watcher gauges at 0.
 func TestWatcherGaugesAreNeverNegative(t *testing.T) {
+	t.Parallel()
 	m := startMember(t)
 	c := m.newClient()
 	for i := 0; i < 100; i++ {
@@ -478,7 +483,7 @@ func TestWatcherGaugesAreNeverNegative(t *testing.T) {
 			}
 		}
 	}()
-	const workers, each = 8, 1250
+	workers, each := 8, workload(250, 1250)
 	var group sync.WaitGroup
 	for n := 0; n < workers; n++ {
 		group.Add(1)
@@ -486,7 +491,7 @@ func TestWatcherGaugesAreNeverNegative(t *testing.T) {
 			defer group.Done()
 			watch := pb.NewWatchClient(m.rawConn())
 			for i := 0; i < each; i++ {
-				life, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+				life, cancel := context.WithTimeout(context.Background(), patience)
 				stream, err := watch.Watch(life)
 				if err != nil {
 					t.Error(err)
@@ -524,7 +529,7 @@ func TestWatcherGaugesAreNeverNegative(t *testing.T) {
 		t.Fatal(bad)
 	}
 	for _, g := range watchGauges {
-		eventually(t, g+" is 0 at rest", 15*time.Second, func() bool {
+		eventually(t, g+" is 0 at rest", func() bool {
 			v, ok := m.metric(g)
 			if !ok || v < 0 {
 				t.Fatalf("%s is %v (there: %v)", g, v, ok)

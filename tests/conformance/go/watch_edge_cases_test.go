@@ -18,7 +18,7 @@ import (
 
 func openWatchOn(t *testing.T, conn *grpc.ClientConn) *rawWatch {
 	t.Helper()
-	c, cancel := context.WithTimeout(context.Background(), 60*time.Second)
+	c, cancel := context.WithTimeout(context.Background(), patience)
 	t.Cleanup(cancel)
 	stream, err := pb.NewWatchClient(conn).Watch(c)
 	if err != nil {
@@ -71,6 +71,7 @@ func writeUntil(c *clientv3.Client, p string) (stop func() int64) {
 
 // A progress notification for revision N arrives only after every event up to N, for all watches on the stream.
 func TestProgressNeverOvertakesEventsOfAnyWatch(t *testing.T) {
+	t.Parallel()
 	m := startMember(t)
 	mainstay := isMainstay(t)
 	c, p := m.newClient(), "p/"
@@ -126,11 +127,11 @@ func TestProgressNeverOvertakesEventsOfAnyWatch(t *testing.T) {
 			reach[m.WatchId] = e.Kv.ModRevision
 		}
 	}
-	deadline := time.Now().Add(20 * time.Second)
+	deadline := time.Now().Add(patience)
 	asked := time.Now()
 	for responses < 20 {
 		if time.Now().After(deadline) {
-			t.Fatalf("%d responses within 20 s", responses)
+			t.Fatalf("only %d progress responses", responses)
 		}
 		// Repeat the progress request every 50 ms, because etcd 3.7.1 drops such requests while a watch
 		// is catching up. Mainstay must not drop them, so with Mainstay the repetition starts only after
@@ -154,6 +155,7 @@ func TestProgressNeverOvertakesEventsOfAnyWatch(t *testing.T) {
 // The server must respond to a progress request that arrives while a watch is still catching up,
 // even if the watched key never changes.
 func TestEarlyProgressRequestOnAnIdleWatch(t *testing.T) {
+	t.Parallel()
 	m := startMember(t)
 	mainstay := isMainstay(t)
 	c := m.newClient()
@@ -177,7 +179,7 @@ func TestEarlyProgressRequestOnAnIdleWatch(t *testing.T) {
 			if mainstay {
 				want(t, "created", w.recv().Created, true)
 			}
-			deadline := time.After(2 * time.Second)
+			deadline := time.After(patience)
 			for {
 				select {
 				case m := <-w.in:
@@ -195,7 +197,7 @@ func TestEarlyProgressRequestOnAnIdleWatch(t *testing.T) {
 						w.progress()
 					}
 				case <-deadline:
-					t.Fatal("no response within 2 s")
+					t.Fatal("no progress response")
 				}
 			}
 		})
@@ -205,6 +207,7 @@ func TestEarlyProgressRequestOnAnIdleWatch(t *testing.T) {
 // A watch that starts at the compact revision must still get a delete event of that revision, also
 // after a restart.
 func TestDeleteEventAtTheCompactRevisionSurvivesRestarts(t *testing.T) {
+	t.Parallel()
 	check := func(t *testing.T, conn *grpc.ClientConn, k string, at int64) {
 		t.Helper()
 		w := openWatchOn(t, conn)
@@ -252,6 +255,7 @@ func TestDeleteEventAtTheCompactRevisionSurvivesRestarts(t *testing.T) {
 
 // A negative start revision is rejected on a store that was never compacted, and does not affect other watches.
 func TestNegativeStartRevisionOnAFreshStore(t *testing.T) {
+	t.Parallel()
 	m := startMember(t)
 	c := m.newClient()
 	const n = 1000
@@ -293,6 +297,7 @@ func TestNegativeStartRevisionOnAFreshStore(t *testing.T) {
 // A slow client requests prev_kv, and a previous value is compacted before its event is delivered.
 // The server must either still send the previous value or cancel the watch.
 func TestPrevKvIsNotSilentlyLostToCompaction(t *testing.T) {
+	t.Parallel()
 	m := startMember(t)
 	mainstay := isMainstay(t)
 	c := m.newClient()
@@ -355,6 +360,7 @@ func TestPrevKvIsNotSilentlyLostToCompaction(t *testing.T) {
 // A watch that starts below the compact revision gets a "created" response and then a "canceled"
 // response, but no events. The stream stays usable.
 func TestWatchBelowTheCompactRevision(t *testing.T) {
+	t.Parallel()
 	m := startMember(t)
 	c := m.newClient()
 	for i := 0; i < 100; i++ {

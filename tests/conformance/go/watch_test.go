@@ -11,7 +11,6 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 )
 
 type rawWatch struct {
@@ -21,26 +20,10 @@ type rawWatch struct {
 	fail   chan error
 }
 
-func openWatch(t *testing.T, md ...string) *rawWatch {
+// openWatch opens a watch stream to the shared server.
+func openWatch(t *testing.T) *rawWatch {
 	t.Helper()
-	c, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-	t.Cleanup(cancel)
-	stream, err := pb.NewWatchClient(rawConn(t)).Watch(metadata.AppendToOutgoingContext(c, md...))
-	if err != nil {
-		t.Fatal(err)
-	}
-	w := &rawWatch{t, stream, make(chan *pb.WatchResponse, 100000), make(chan error, 1)}
-	go func() {
-		for {
-			m, err := stream.Recv()
-			if err != nil {
-				w.fail <- err
-				return
-			}
-			w.in <- m
-		}
-	}()
-	return w
+	return openWatchOn(t, rawConn(t))
 }
 
 func (w *rawWatch) send(r *pb.WatchRequest) {
@@ -68,8 +51,8 @@ func (w *rawWatch) recv() *pb.WatchResponse {
 		return m
 	case err := <-w.fail:
 		w.t.Fatal(err)
-	case <-time.After(10 * time.Second):
-		w.t.Fatal("no message within 10 s")
+	case <-time.After(patience):
+		w.t.Fatal("no watch response")
 	}
 	return nil
 }
@@ -252,7 +235,7 @@ func TestProgressRequestWhileCatchingUp(t *testing.T) {
 	}
 	last, answered := int64(0), false
 	asked := time.Now()
-	deadline := time.After(20 * time.Second)
+	deadline := time.After(patience)
 	for !answered {
 		if time.Since(asked) > 200*time.Millisecond {
 			w.progress() // etcd drops progress requests while a watcher is catching up.

@@ -221,7 +221,7 @@ func (m *Member) logTail() string {
 // Get requests a page from the client port and returns the HTTP status and the body.
 // If the request fails, it returns status 0 and the error text. It does not verify the server's certificate.
 func (m *Member) Get(path string) (int, string) {
-	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true,
+	client := http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{DisableKeepAlives: true,
 		TLSClientConfig: &tls.Config{InsecureSkipVerify: true, Certificates: m.Certificates}}}
 	response, err := client.Get(m.ClientURL() + path)
 	if err != nil {
