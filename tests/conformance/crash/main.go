@@ -242,6 +242,7 @@ func run() error {
 	every := flag.Duration("every", 10*time.Second, "with -hold: time between faults")
 	other := flag.String("other", "", "run this binary on every second member, to mix Mainstay and etcd")
 	mixed := flag.Int64("mixed", 0, "replace -other by -server and back during this many operations; see mixed.go")
+	short := flag.Bool("short", false, "with -mixed: use a light load, and do not change back")
 	extra := flag.String("flags", "", "additional flags for every member, separated by spaces")
 	flag.Parse()
 	if *dir == "" {
@@ -278,7 +279,7 @@ func run() error {
 		if *hold != "" {
 			err = runHold(c, *hold, *span, *every, *seed)
 		} else if *mixed > 0 {
-			err = runMixed(c, *other, *binary, *mixed, *seed)
+			err = runMixed(c, *other, *binary, *mixed, *seed, *short)
 		} else if *gap != "" {
 			signals := map[string]syscall.Signal{"KILL": syscall.SIGKILL, "TERM": syscall.SIGTERM, "STOP": syscall.SIGSTOP}
 			err = runGap(c, *rounds, signals[*gap])
@@ -314,6 +315,9 @@ func run() error {
 			fmt.Printf("%d kills: %d writes acknowledged, %d revisions replayed; ready after %s\n", round, p.acked.Load(),
 				p.check.checked, spread(p.restarts[max(0, len(p.restarts)-50):]))
 		}
+	}
+	if p.acked.Load() == 0 {
+		return errors.New("no write was acknowledged, so the kills proved nothing")
 	}
 	fmt.Printf("%d kills passed: %d writes acknowledged, %d revisions replayed\n", *rounds, p.acked.Load(), p.check.checked)
 	n := min(50, len(p.restarts))

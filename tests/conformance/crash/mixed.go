@@ -22,7 +22,8 @@ type mixture struct {
 	etcd, mainstay string
 	rng            *rand.Rand
 	names          int
-	logKept        int // The number of Raft entries that a member retains for slow followers.
+	logKept        int   // The number of Raft entries that a member retains for slow followers.
+	turns          int64 // How often the leadership changes sides in together.
 	load           *mixedLoad
 	began          time.Time
 }
@@ -215,18 +216,43 @@ func (p *mixture) serves(m *member) error {
 	return nil
 }
 
-// install makes `leader` send a snapshot to member m. It keeps m stopped until the other members
-// have discarded the Raft entries that m needs.
+// install makes `leader` send a snapshot to member m.
 func (p *mixture) install(m, leader *member) error {
+	// A Mainstay leader retains its Raft log for 30 seconds after it has sent a snapshot, for example to
+	// a member that has just joined. A restart ends that retention.
+	if leader.Binary == p.mainstay {
+		if err := p.restart(leader); err != nil {
+			return err
+		}
+	}
+	// An attempt can fail, because the leader truncates its log in the background and can lose an election.
+	const attempts = 10
+	for range attempts {
+		logSize := len(m.Log())
+		if err := p.fallBehind(m, leader); err != nil {
+			return err
+		}
+		// m has served a linearizable read, so it has caught up in one way or the other.
+		if strings.Contains(m.Log()[logSize:], `"applying snapshot"`) && p.c.leader() == leader {
+			p.say("%s of %s installed a snapshot from %s of %s", m.Name, p.kind(m), leader.Name, p.kind(leader))
+			return p.equal()
+		}
+		p.say("%s caught up without a snapshot from %s", m.Name, leader.Name)
+	}
+	return fmt.Errorf("%s sent no snapshot to %s in %d attempts", leader.Name, m.Name, attempts)
+}
+
+// fallBehind keeps m stopped until `leader` can discard the Raft entries that m needs. It then starts m
+// and waits until m has caught up.
+func (p *mixture) fallBehind(m, leader *member) error {
 	if err := p.lead(leader); err != nil {
 		return err
 	}
-	logSize := len(m.Log())
 	p.load.follow(p.c.others(m))
 	if err := m.Stop(syscall.SIGTERM, time.Minute); err != nil {
 		return err
 	}
-	if err := p.load.more(int64(4 * p.logKept)); err != nil {
+	if err := p.load.more(int64(2 * p.logKept)); err != nil {
 		return err
 	}
 	// Defragment the leader, so that a Mainstay leader can truncate its Raft log. Mainstay truncates
@@ -243,23 +269,7 @@ func (p *mixture) install(m, leader *member) error {
 	if err := p.load.more(int64(p.logKept)); err != nil {
 		return err
 	}
-	if now := p.c.leader(); now != leader {
-		return fmt.Errorf("%s is no longer the leader", leader.Name)
-	}
-	if err := p.startAgain(m); err != nil {
-		return err
-	}
-	err = eventually(time.Minute, func(context.Context) error {
-		if !strings.Contains(m.Log()[logSize:], `"applied snapshot"`) {
-			return errors.New("no snapshot was installed")
-		}
-		return nil
-	})
-	if err != nil {
-		return fmt.Errorf("%s behind %s: %w", m.Name, leader.Name, err)
-	}
-	p.say("%s of %s installed a snapshot from %s of %s", m.Name, p.kind(m), leader.Name, p.kind(leader))
-	return p.equal()
+	return p.startAgain(m)
 }
 
 // memberState is the part of a member's state that a client can read.
@@ -377,17 +387,18 @@ func (p *mixture) leases(follower, leader *member) error {
 		if _, err := cl.Put(ctx, "leased", "v", clientv3.WithLease(l.ID)); err != nil {
 			return err
 		}
+		var renewed time.Time
 		for began := time.Now(); time.Since(began) < (ttl+2)*time.Second; time.Sleep(time.Second) {
+			renewed = time.Now()
 			r, err := cl.KeepAliveOnce(ctx, l.ID)
 			if err != nil || r.TTL != ttl {
 				return fmt.Errorf("keep-alive through %s: TTL %+v, %w", follower.Name, r, err)
 			}
 		}
 		t, err := cl.TimeToLive(ctx, l.ID, clientv3.WithAttachedKeys())
-		if err != nil || t.GrantedTTL != ttl || t.TTL < ttl-3 || len(t.Keys) != 1 || string(t.Keys[0]) != "leased" {
+		if err != nil || t.GrantedTTL != ttl || t.TTL > ttl || len(t.Keys) != 1 || string(t.Keys[0]) != "leased" {
 			return fmt.Errorf("time to live through %s: %+v, %v", follower.Name, t, err)
 		}
-		left := time.Now()
 		var readErr error
 		err = harness.Eventually(time.Minute, func() error {
 			g, err := cl.Get(ctx, "leased")
@@ -400,7 +411,7 @@ func (p *mixture) leases(follower, leader *member) error {
 		if err = errors.Join(err, readErr); err != nil {
 			return err
 		}
-		if took := time.Since(left); took < (ttl-4)*time.Second {
+		if took := time.Since(renewed); took < (ttl-1)*time.Second {
 			return fmt.Errorf("a lease of %d s, renewed through %s, ended after %v", ttl, follower.Name, took)
 		}
 		p.say("a lease was kept alive through %s of %s to %s of %s", follower.Name, p.kind(follower), leader.Name, p.kind(leader))
@@ -498,14 +509,13 @@ func (p *mixture) together(operations int64) error {
 	if err := p.auth(); err != nil {
 		return err
 	}
-	const turns = 10
-	for turn := int64(1); turn <= turns; turn++ {
+	for turn := int64(1); turn <= p.turns; turn++ {
 		leader := p.oneOf([]string{p.etcd, p.mainstay}[turn%2])
 		if err := p.lead(leader); err != nil {
 			return err
 		}
 		p.say("%s of %s leads", leader.Name, p.kind(leader))
-		if err := p.load.until(operations * turn / turns); err != nil {
+		if err := p.load.until(operations * turn / p.turns); err != nil {
 			return err
 		}
 		if err := p.equal(); err != nil {
@@ -554,15 +564,15 @@ func (p *mixture) replace(by string, half func() error) error {
 
 // runMixed replaces three etcd members with Mainstay and back, one member at a time and under load.
 // While the cluster is mixed, it sends `operations` requests and tests every interaction between
-// etcd and Mainstay members.
-func runMixed(c *cluster, etcd, mainstay string, operations, seed int64) error {
+// etcd and Mainstay members. With `short`, it uses a light load and does not change back to etcd.
+func runMixed(c *cluster, etcd, mainstay string, operations, seed int64, short bool) error {
 	const count, catchup = 500, 200
 	c.extra = append(c.extra, fmt.Sprintf("--snapshot-count=%d", count), fmt.Sprintf("--snapshot-catchup-entries=%d", catchup),
 		// Enable the members' own corruption checks, and lease checkpoints in the Raft log.
 		"--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true,LeaseCheckpoint=true,LeaseCheckpointPersist=true",
 		"--corrupt-check-time=5s", "--compact-hash-check-time=5s")
 	p := &mixture{c: c, etcd: etcd, mainstay: mainstay, rng: rand.New(rand.NewSource(seed)), names: len(c.members),
-		logKept: count + catchup, began: time.Now()}
+		logKept: count + catchup, turns: 10, began: time.Now()}
 	for _, m := range c.members {
 		m.Binary = etcd
 	}
@@ -572,17 +582,21 @@ func runMixed(c *cluster, etcd, mainstay string, operations, seed int64) error {
 	if err := c.agree(time.Minute); err != nil {
 		return err
 	}
-	p.load = newMixedLoad(c, seed)
+	workers, idlePause, directions := 100, time.Duration(0), []string{mainstay, etcd}
+	if short {
+		workers, idlePause, directions, p.turns = 16, 200*time.Millisecond, []string{mainstay}, 4
+	}
+	p.load = newMixedLoad(c, seed, workers, idlePause)
 	defer p.load.stop()
 	p.load.follow(c.members)
 	if err := p.load.more(1000); err != nil {
 		return err
 	}
-	if err := p.replace(mainstay, func() error { return p.together(operations / 2) }); err != nil {
-		return err
-	}
-	if err := p.replace(etcd, func() error { return p.together(operations) }); err != nil {
-		return err
+	for i, binary := range directions {
+		goal := operations * int64(i+1) / int64(len(directions))
+		if err := p.replace(binary, func() error { return p.together(goal) }); err != nil {
+			return err
+		}
 	}
 	p.say("done; %s", p.load.summary())
 	return nil

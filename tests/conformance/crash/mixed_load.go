@@ -14,10 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-const (
-	mixedWorkers = 100
-	mixedKeys    = 300
-)
+const mixedKeys = 300
 
 // expectedErrors lists the error texts that the load tolerates. They occur when the store's state
 // forbids a request, or when a member is down or has no leader. Any other error fails the test.
@@ -34,6 +31,7 @@ var expectedErrors = []string{
 type mixedLoad struct {
 	c      *cluster
 	done   atomic.Int64 // The number of requests that have succeeded.
+	goal   atomic.Int64 // The value of `done` that the test is waiting for.
 	gate   sync.RWMutex // Each request holds the read lock, so pause can stop the load by taking the write lock.
 	cancel context.CancelFunc
 	group  sync.WaitGroup
@@ -46,13 +44,15 @@ type mixedLoad struct {
 	leases  []clientv3.LeaseID // Some recently granted leases.
 }
 
-func newMixedLoad(c *cluster, seed int64) *mixedLoad {
+// newMixedLoad starts the workers. While the test is not waiting for requests, each worker sleeps
+// for `idlePause` after every request, which saves processor time.
+func newMixedLoad(c *cluster, seed int64, workers int, idlePause time.Duration) *mixedLoad {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &mixedLoad{c: c, cancel: cancel, clients: map[*member]*clientv3.Client{}, kinds: map[string]int{}}
-	for i := int64(0); i < mixedWorkers; i++ {
+	for i := range int64(workers) {
 		rng := rand.New(rand.NewSource(seed*1000 + i))
 		l.group.Add(1)
-		go func() { defer l.group.Done(); l.work(ctx, rng) }()
+		go func() { defer l.group.Done(); l.work(ctx, rng, idlePause) }()
 	}
 	return l
 }
@@ -84,6 +84,7 @@ func (l *mixedLoad) follow(members []*member) {
 }
 
 func (l *mixedLoad) until(count int64) error {
+	l.goal.Store(count)
 	for last, since := l.done.Load(), time.Now(); l.done.Load() < count; time.Sleep(5 * time.Millisecond) {
 		l.mu.Lock()
 		fault := l.fault
@@ -130,7 +131,7 @@ func (l *mixedLoad) client(rng *rand.Rand) (*clientv3.Client, error) {
 	return l.clients[m], nil
 }
 
-func (l *mixedLoad) work(ctx context.Context, rng *rand.Rand) {
+func (l *mixedLoad) work(ctx context.Context, rng *rand.Rand, idlePause time.Duration) {
 	for ctx.Err() == nil {
 		l.gate.RLock()
 		cl, err := l.client(rng)
@@ -144,6 +145,9 @@ func (l *mixedLoad) work(ctx context.Context, rng *rand.Rand) {
 		l.gate.RUnlock()
 		if cl == nil || err != nil {
 			time.Sleep(time.Millisecond)
+		}
+		if l.done.Load() >= l.goal.Load() {
+			time.Sleep(idlePause)
 		}
 	}
 }
