@@ -24,7 +24,7 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
 from harness import wait_until  # noqa: E402
-from kube import Api, Checks, config_map, eventually  # noqa: E402
+from kube import RUN_APISERVER, Api, Checks, config_map, eventually  # noqa: E402
 
 
 class Writer(threading.Thread):
@@ -117,9 +117,8 @@ def main():
             sys.exit("the cluster did not start")
         with open(where, encoding="utf-8") as f:
             at = json.load(f)
-        run = os.environ.get("APISERVER_RUN", os.path.join(a.apiserver_dir, "run-apiserver.sh"))
-        started = subprocess.run([run, a.apiserver_dir, os.path.join(a.work, "api"), at["endpoints"], str(a.port)],
-                                 env=dict(os.environ, ETCD_CA=at["ca"], ETCD_CERT=at["cert"], ETCD_KEY=at["key"], READY_SECONDS="300"),
+        started = subprocess.run([RUN_APISERVER, a.apiserver_dir, os.path.join(a.work, "api"), at["endpoints"], str(a.port)],
+                                 env=dict(os.environ, ETCD_CA=at["ca"], ETCD_CERT=at["cert"], ETCD_KEY=at["key"]),
                                  stdout=subprocess.PIPE, text=True, check=True)
         apiserver = int(started.stdout)
         api = Api(os.path.join(a.work, "api"), a.port)

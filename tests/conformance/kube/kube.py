@@ -3,9 +3,9 @@
 
 Usage: kube.py --apiserver-dir DIR --etcd URL --work DIR [--port N] [--scale F]
 
-The apiserver directory contains the kube-apiserver binary and run-apiserver.sh, unless APISERVER_RUN names that
-script. For TLS to the store, set ETCD_CA, ETCD_CERT and ETCD_KEY. --scale 0.1 creates a tenth of the objects, for a
-quick run. The script prints one line per check and exits with status 1 if any check fails.
+The apiserver directory contains the kube-apiserver binary. For TLS to the store, set ETCD_CA, ETCD_CERT and ETCD_KEY.
+--scale 0.1 creates a tenth of the objects, for a quick run. The script prints one line per check and exits with status 1
+if any check fails.
 """
 import argparse
 import http.client
@@ -23,6 +23,8 @@ import urllib.parse
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
 from harness import wait_until  # noqa: E402
+
+RUN_APISERVER = pathlib.Path(__file__).resolve().with_name("run-apiserver.sh")
 
 
 def eventually(condition, seconds):
@@ -282,12 +284,11 @@ def main():
     parser.add_argument("--port", type=int, default=16443)
     parser.add_argument("--scale", type=float, default=1.0)
     args = parser.parse_args()
-    script = os.environ.get("APISERVER_RUN", os.path.join(args.apiserver_dir, "run-apiserver.sh"))
     c = Checks()
     ttl = 10
 
     def start():
-        out = subprocess.run([script, args.apiserver_dir, args.work, args.etcd, str(args.port), "--event-ttl=%ds" % ttl,
+        out = subprocess.run([RUN_APISERVER, args.apiserver_dir, args.work, args.etcd, str(args.port), "--event-ttl=%ds" % ttl,
                               "--feature-gates=ListFromCacheSnapshot=false"],
                              stdout=subprocess.PIPE, check=False, text=True)
         return int(out.stdout.strip()) if out.returncode == 0 else None
