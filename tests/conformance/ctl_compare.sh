@@ -12,26 +12,27 @@ set -u
 # shellcheck source-path=SCRIPTDIR
 . "$(dirname "$0")/../harness/shell/harness.sh"
 ctl_a=${1:-} ctl_b=${2:-} server_a=${3:-} server_b=${4:-${3:-}}
-require "$ctl_a" "$ctl_b" "$server_a" "$server_b"
+require "$ctl_a" "$ctl_b" "$server_a" "$server_b" pgrep
 unset "${!ETCDCTL_@}" 2>/dev/null
 port=$(client_port 1)
 
 # t ARGUMENT...: runs one command with $IN as its input, and appends the normalized result to the transcript $out.
 t() {
-  printf '%s' "${IN-}" | timeout 30 "$client" "$@" >"$work/o" 2>"$work/e"
+  printf '%s' "${IN-}" >"$work/i"
+  timeout 60 "$client" "$@" <"$work/i" >"$work/o" 2>"$work/e"
   local rc=$?
   {
-    printf '$ %s\n' "$*" | norm
+    printf '$ %s\n' "$*"
     [ -n "${IN-}" ] && printf '%s\n' "stdin: ${IN@Q}"
     echo "exit $rc"
-    norm <"$work/o"
+    [ ! -s "$work/o" ] || cat "$work/o"
     echo "-- stderr"
-    grep -v -e '^{"level":' -e '^Hint: ' "$work/e" | usage_cut | norm
-  } >>"$out"
+    [ ! -s "$work/e" ] || error_text
+  } | norm >>"$out"
 }
-# usage_cut: removes the usage text from error output. mainstayctl words its usage texts differently
-# from etcdctl, so they are not compared.
-usage_cut() { awk '/^Usage:/ { skip = 1 } /^Error:/ { skip = 0 } !skip'; }
+# error_text: prints the last command's error output without log lines, hints and the usage text.
+# mainstayctl words its usage texts differently from etcdctl, so they are not compared.
+error_text() { awk '/^Usage:/ { skip = 1 } /^Error:/ { skip = 0 } !skip && !/^(\{"level":|Hint: )/' "$work/e"; }
 norm() {
   sed -E -e "s/(took[= \":]*)[0-9.]+(ns|µs|ms|s|m[0-9.]+s)/\1T/g" -e 's/("Took" : )[0-9.]+(µs|ms|s)/\1T/' \
     -e "s/${lease:-nolease}/LEASE/g; s/${lease_decimal:-nolease}/LEASE/g" \
@@ -221,7 +222,7 @@ cluster() {
   t endpoint hashkv --rev 99999
   t endpoint health --endpoints 127.0.0.1:1 --command-timeout 500ms
   t endpoint status --endpoints 127.0.0.1:1 --command-timeout 500ms
-  t endpoint status --endpoints "127.0.0.1:1,$ETCDCTL_ENDPOINTS" --command-timeout 500ms
+  t endpoint status --endpoints "127.0.0.1:1,$ETCDCTL_ENDPOINTS"
   t member list --consistency s
   t member add
   t member add n
@@ -299,24 +300,42 @@ watches() {
   local from
   from=$("$client" get w/1 -w json | sed -E 's/.*"mod_revision":([0-9]+).*/\1/')
   for w in $formats; do
-    t_watch "$w" watch w --rev $((from - 3)) -w "$w"
-    t_watch "$w" watch w --prefix --prev-kv --rev $((from - 3)) -w "$w"
-    t_watch "$w" watch w w0 --rev $((from - 3)) -w "$w" --hex
+    t_watch watch w --rev $((from - 3)) -w "$w"
+    t_watch watch w --prefix --prev-kv --rev $((from - 3)) -w "$w"
+    t_watch watch w w0 --rev $((from - 3)) -w "$w" --hex
   done
-  t_watch exec watch w --rev $((from - 3)) -- sh -c 'env | grep ETCD_WATCH_ | sort'
-  t_watch execenv watch --rev $((from - 3)) -- echo got
-  t_watch fail watch w --rev $((from - 3)) -- false
-  IN=$'watch w --rev '$((from - 3))$'\n' t_watch inter watch -i
+  t_watch watch w --rev $((from - 3)) -- sh -c 'env | grep ETCD_WATCH_ | sort'
+  t_watch watch --rev $((from - 3)) -- echo got
+  t_watch watch w --rev $((from - 3)) -- false
+  IN=$'watch w --rev '$((from - 3))$'\n' t_watch watch -i
   IN=$'foo\n\nwatch\nwatch a b --prefix\n' t watch -i
 }
-# t_watch LABEL ARGUMENT...: runs a watch command and appends the result to the transcript $out. It
-# stops the command after 0.7 seconds, because a watch never exits by itself. LABEL only documents
-# the call and is ignored.
+# t_watch ARGUMENT...: runs a watch command with $IN as its input, and appends the result to the
+# transcript $out. A watch never exits by itself, so it is stopped once it has printed its events.
 t_watch() {
-  shift
-  { printf '%s' "${IN-}"; sleep 1; } | timeout 0.7 "$client" "$@" >"$work/o" 2>"$work/e"
-  { rc=$?; printf '$ %s\nexit %s\n' "$*" $rc; norm <"$work/o"; echo "-- stderr"
-    grep -v -e '^{"level":' -e '^Hint: ' "$work/e" | norm; } >>"$out"
+  local input pid result=running
+  [ -p "$work/input" ] || mkfifo "$work/input"
+  exec {input}<>"$work/input"  # The input stays open, because an interactive watch exits at its end.
+  printf '%s' "${IN-}" >&"$input"
+  : >"$work/o"
+  "$client" "$@" <"$work/input" >"$work/o" 2>"$work/e" &
+  pid=$!
+  wait_until 60 has_printed_events "$pid" || fail "the command '$*' neither printed events nor exited"
+  if kill -KILL "$pid" 2>/dev/null; then wait "$pid" 2>/dev/null; else wait "$pid"; result=$?; fi
+  exec {input}>&-
+  { printf '$ %s\nexit %s\n' "$*" "$result"; cat "$work/o"; echo "-- stderr"; error_text; } | norm >>"$out"
+}
+# has_printed_events PID: succeeds if the watch command has exited, or if it has printed something and
+# stays idle. All events arrive in one response, so an idle command has nothing left to print.
+# shellcheck disable=SC2317  # This function is called through wait_until.
+has_printed_events() {
+  local _
+  [ -e "/proc/$1" ] || return 0
+  [ -s "$work/o" ] || return 1
+  for _ in 1 2 3; do
+    # An idle process has no children, and all of its threads sleep.
+    ! pgrep -P "$1" >/dev/null && ! grep -qs '^State:\s[^S]' "/proc/$1"/task/*/status || return 1
+  done
 }
 
 auth() {

@@ -27,7 +27,7 @@ run_interop() {
   local name=$1
   shift
   for one in $cases; do
-    if ! timeout 30 "$interop" --test_case="$one" --server_host=127.0.0.1 --server_port="$port" "$@" \
+    if ! timeout 120 "$interop" --test_case="$one" --server_host=127.0.0.1 --server_port="$port" "$@" \
       >"$work/out" 2>&1; then
       echo "FAILED $name $one"
       tail -3 "$work/out"
@@ -39,8 +39,8 @@ run_interop() {
 run_h2spec() {
   local name=$1
   shift
-  timeout 300 "$h2spec" -h 127.0.0.1 -p "$port" "$@" >"$work/out" 2>&1 || failed=1
-  echo "$name: h2spec: $(grep -E '[0-9]+ tests,' "$work/out" || tail -3 "$work/out")"
+  "$h2spec" --timeout 30 -h 127.0.0.1 -p "$port" "$@" >"$work/out" 2>&1 || cat "$work/out"
+  check "$name: h2spec" "$(grep -E '[0-9]+ tests,' "$work/out")" "145 tests, 145 passed, 0 skipped, 0 failed"
 }
 
 start_test_server
@@ -53,13 +53,14 @@ run_h2spec TLS -t -k
 stop grpc
 
 if [ -n "$server" ]; then
-  start_member 1
+  # h2spec cannot test the limit on concurrent streams unless the server has one.
+  start_member 1 --max-concurrent-streams 100
   port=$(client_port 1)
   run_h2spec "mainstay, plaintext"
   stop m1
   port=$(client_port 2)
   start_member 2 --listen-client-urls "https://127.0.0.1:$port" --advertise-client-urls "https://127.0.0.1:$port" \
-    --cert-file "$work/cert.pem" --key-file "$work/key.pem"
+    --cert-file "$work/cert.pem" --key-file "$work/key.pem" --max-concurrent-streams 100
   run_h2spec "mainstay, TLS" -t -k
 fi
 finish

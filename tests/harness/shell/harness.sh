@@ -91,11 +91,15 @@ wait_until() {
 is_listening() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
 # choose_ports: selects 16 consecutive ports on which nothing listens. A shell cannot bind port 0, so the block is chosen at
-# random below the kernel's range of ephemeral ports.
+# random below the kernel's range of ephemeral ports. The script holds a file lock on the block until it exits, so that a
+# script that runs in parallel cannot choose the same block before this one listens.
 choose_ports() {
-  local i
+  local i lock locks=/tmp/mainstay-test-ports-$UID
+  mkdir -p "$locks"
   while :; do
     first_port=$((20000 + RANDOM % 750 * 16))
+    exec {lock}>"$locks/$first_port" || exit 1
+    flock --nonblock "$lock" || continue
     for i in {0..15}; do ! is_listening $((first_port + i)) || continue 2; done
     return 0
   done
