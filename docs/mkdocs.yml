@@ -102,6 +102,7 @@ nav:
       - internals/backup-format.md
       - internals/peer-protocol.md
       - internals/testing.md
+      - internals/interoperability.md
       - internals/simulator.md
       - internals/fault-testing.md
       - internals/dependencies.md

@@ -130,14 +130,16 @@ function(mainstay_script_test name script)
 endfunction()
 
 # mainstay_test(<name> SRCS <file>... DEPS <Mainstay library>... LIBS <external target>...
-#               [LABELS <label>...] [TIMEOUT <seconds>] [OPTIMIZE])
+#               [LABELS <label>...] [TIMEOUT <seconds>] [OPTIMIZE] [ON_DEMAND])
 #
 # Defines a GoogleTest binary and registers it as one ctest test. The default timeout is 120 seconds.
 #
 # The test's own code is not optimized, because that would cost more compile time than it saves in run
 # time. Pass OPTIMIZE for a test that spends much time in its own code, such as a reference model.
+#
+# Pass ON_DEMAND for a test that needs other software. The default build and ctest leave it out.
 function(mainstay_test name)
-  cmake_parse_arguments(ARG "OPTIMIZE" "TIMEOUT" "SRCS;DEPS;LIBS;LABELS" ${ARGN})
+  cmake_parse_arguments(ARG "OPTIMIZE;ON_DEMAND" "TIMEOUT" "SRCS;DEPS;LIBS;LABELS" ${ARGN})
   if(NOT ARG_TIMEOUT)
     set(ARG_TIMEOUT 120)
   endif()
@@ -150,6 +152,10 @@ function(mainstay_test name)
     target_link_libraries(${name} PRIVATE ms_${dep})
   endforeach()
   target_include_directories(${name} PRIVATE ${CMAKE_SOURCE_DIR})
+  if(ARG_ON_DEMAND)
+    set_target_properties(${name} PROPERTIES EXCLUDE_FROM_ALL ON)
+    return()
+  endif()
   add_test(NAME ${name} COMMAND ${name})
   set_tests_properties(${name} PROPERTIES LABELS "${ARG_LABELS}")
   mainstay_timeout(${name} ${ARG_TIMEOUT})

@@ -1,5 +1,6 @@
 """A cluster that writes backups, and helpers that read and restore them with mainstayutl."""
 import contextlib
+import ctypes
 import datetime
 import json
 import pathlib
@@ -99,3 +100,21 @@ class BackupCluster(Cluster):
     def restored_state(self, *flags):
         with self.restored(*flags) as member:
             return state(member)
+
+
+def decompressed(path):
+    source, out = path.read_bytes(), ctypes.create_string_buffer(1 << 20)
+    size = ctypes.CDLL('libzstd.so.1').ZSTD_decompress(out, ctypes.c_size_t(len(out)), source, ctypes.c_size_t(len(source)))
+    assert size > 0, path
+    return out.raw[:size]
+
+
+def enable_auth(member):
+    """Enables authentication and logs in as root. Returns the part of the token that is stored in the Raft log."""
+    member.enable_auth('hunter2')
+    return member.log_in('hunter2').split('.')[0].encode()
+
+
+def everything_on(target):
+    return b''.join(decompressed(path) if path.suffix in ('.log', '.zst') else path.read_bytes()
+                    for pattern in ('*/duty.json', '*/log/*', '*/snapshots/*') for path in target.glob(pattern))

@@ -1,11 +1,9 @@
 #!/usr/bin/env python3
 """Usage: directory_test.py BIN_DIR [TEST...]
 
-Real members write backups to a directory, and mainstayutl reads them. Set MAINSTAY_ETCD to a stock etcd binary with
-etcdutl in the same directory. Without it, two tests are skipped.
+Real members write backups to a directory, and mainstayutl reads them.
 """
 import contextlib
-import ctypes
 import hashlib
 import json
 import os
@@ -18,10 +16,8 @@ import unittest.mock
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from backups import BackupCluster, metric, now, state  # noqa: E402
-from harness import ALL_KEYS, Cluster, TestCase, check_output, encode, main, run, wait_until  # noqa: E402
-
-ETCD = os.environ.get('MAINSTAY_ETCD')
+from backups import BackupCluster, enable_auth, everything_on, metric, now, state  # noqa: E402
+from harness import ALL_KEYS, Cluster, TestCase, encode, main, run, wait_until  # noqa: E402
 
 
 @contextlib.contextmanager
@@ -37,24 +33,6 @@ def flipped(path):
     content = bytearray(path.read_bytes())
     content[-3] ^= 1
     return content
-
-
-def decompressed(path):
-    source, out = path.read_bytes(), ctypes.create_string_buffer(1 << 20)
-    size = ctypes.CDLL('libzstd.so.1').ZSTD_decompress(out, ctypes.c_size_t(len(out)), source, ctypes.c_size_t(len(source)))
-    assert size > 0, path
-    return out.raw[:size]
-
-
-def enable_auth(member):
-    """Enables authentication and logs in as root. Returns the part of the token that is stored in the Raft log."""
-    member.enable_auth('hunter2')
-    return member.log_in('hunter2').split('.')[0].encode()
-
-
-def everything_on(target):
-    return b''.join(decompressed(path) if path.suffix in ('.log', '.zst') else path.read_bytes()
-                    for pattern in ('*/duty.json', '*/log/*', '*/snapshots/*') for path in target.glob(pattern))
 
 
 class OneMemberTest(TestCase):
@@ -497,25 +475,6 @@ class OneMemberTest(TestCase):
         self.assertIn('p/lock', m.contents())
         self.assertIn('no such key', c.attempt(*get, 'never').stderr)
 
-    @unittest.skipUnless(ETCD and shutil.which('zstd'), 'needs MAINSTAY_ETCD and zstd')
-    def test_stock_etcd_restores_an_unpacked_backup(self):
-        m, c = self.m, self.c
-        m.start('--backup-to=')
-        m.put({f'k{i}': 'v' * 500000 for i in range(10)})
-        m.stop()
-        states = {'zstd.db': self.start(), 'unpacked.db': self.save({'k': 'from the log'})}
-        m.stop()
-        subprocess.run(['zstd', '-qd', *self.files('snapshots/*.zst'), '-o', c.work / 'zstd.db'], check=True)
-        c.utl('snapshot', 'unpack', c.url, c.work / 'unpacked.db')
-        c.flags, m.binary = [], pathlib.Path(ETCD)
-        for name, expected in states.items():
-            shutil.rmtree(m.dir)
-            check_output(m.binary.with_name('etcdutl'), 'snapshot', 'restore', c.work / name, *m.identity_flags())
-            m.start()
-            self.assertEqual(state(m), expected)
-            m.stop()
-        self.assertEqual(c.utl('snapshot', 'get', m.dir, 'k', '--print-value-only'), 'from the log\n')
-
 
 class ThreeMembersTest(TestCase):
     def setUp(self):
@@ -602,36 +561,6 @@ class ThreeMembersTest(TestCase):
         self.assertEqual(c.wait_until_archived(saver), c.restored_state())
         self.assertIn(f'the last state before that is --revision {before[0]},', c.restore_error('--revision', before[0] + 5))
         self.assertIn('does not reach the backup', c.restore_error('--backup', c.backups()[0], '--at', 'latest'))
-
-    @unittest.skipUnless(ETCD, 'needs MAINSTAY_ETCD')
-    def test_backups_work_in_a_cluster_with_etcd_members(self):
-        c = self.c
-        (saver, *others), flags, c.flags = c.members, c.flags, []
-        for member in others:
-            member.binary = pathlib.Path(ETCD)
-            member.launch()
-        self.assertTrue(all(member.wait_ready() for member in others))
-        saver.start(*flags)
-        c.wait_until_archived(saver)
-        others[0].put({'by': 'etcd'})
-        c.wait_until_archived(saver)
-        early, early_time = state(others[0]), now()
-        others[1].call('lease/grant', {'ID': 7, 'TTL': 3})
-        others[1].call('kv/put', {'key': encode('expires'), 'value': encode('v'), 'lease': 7})
-        wait_until(lambda: 'expires' not in saver.contents(), c.logs)
-        self.assertEqual(c.wait_until_archived(others[0]), c.restored_state())
-        self.assertEqual(c.restored_state('--at', early_time), early)
-        token = enable_auth(others[0])
-        saver.log_in('hunter2')
-        others[0].put({'with': 'a token'})
-        c.wait_until_archived(saver)
-        self.assertIn('user name is empty', others[1].post('kv/put', {'key': encode('anonymous')})[1])
-        others[0].put({'k': 'archived'})
-        last = c.wait_until_archived(saver)
-        saver.stop()
-        stored = everything_on(c.target)
-        self.assertEqual([text for text in (token, b'hunter2', b'anonymous', b'archived') if text in stored], [b'archived'])
-        self.assertIn(f'hash {last[2]},', c.utl('snapshot', 'unpack', c.url, c.work / 'db'))
 
 
 if __name__ == '__main__':
