@@ -4,12 +4,17 @@
 #include <rocksdb/file_system.h>
 
 #include <algorithm>
+#include <bit>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
 
 #include "base/common/check.h"
+#include "base/common/coding.h"
+#include "base/common/crc32c.h"
 #include "base/common/fault_injection.h"
+#include "base/common/log.h"
 #include "base/env/disk_errors.h"
 #include "store/backend/rocks_support.h"
 #include "store/backend/value_log_segment.h"
@@ -94,6 +99,69 @@ class TwiceReadFile : public rocksdb::FSSequentialFile {
   uint64_t offset_ = 0;
 };
 
+// RocksDB's MANIFEST consists of blocks, and no record crosses the end of a block. A record starts
+// with a masked CRC-32C (4 bytes), the length of its payload (2 bytes) and its type (1 byte).
+constexpr size_t kManifestBlockBytes = 32 << 10;
+constexpr size_t kManifestHeaderBytes = 7;
+constexpr size_t kDiskSectorBytes = 512;
+
+// Returns true if `record`, which includes its header, matches its checksum.
+bool IsIntactManifestRecord(std::string_view record) {
+  constexpr uint32_t kMaskDelta = 0xa282ead8;
+  const uint32_t crc = Crc32c(record.substr(kManifestHeaderBytes - 1));
+  return LoadLE<uint32_t>(record.data()) == std::rotr(crc, 15) + kMaskDelta;
+}
+
+// Returns the offset of the first bad record in a MANIFEST block, if that record looks torn. A torn
+// record has a sector that never reached the disk, and that therefore reads as zeros. Returns
+// nullopt if the block is intact or is damaged in another way.
+std::optional<size_t> FindTornRecord(std::string_view block) {
+  const auto is_unwritten_from = [block](size_t from) {
+    return block.substr(from, kDiskSectorBytes - from % kDiskSectorBytes).find_first_not_of('\0') ==
+           std::string_view::npos;
+  };
+  for (size_t at = 0, end = 0; at + kManifestHeaderBytes <= block.size(); at = end) {
+    end =
+        std::min(block.size(), at + kManifestHeaderBytes + LoadLE<uint16_t>(block.data() + at + 4));
+    if (IsIntactManifestRecord(block.substr(at, end - at))) {
+      continue;
+    }
+    for (size_t from = at; from < end; from += kDiskSectorBytes - from % kDiskSectorBytes) {
+      if (is_unwritten_from(from)) {
+        return at;
+      }
+    }
+    break;
+  }
+  return std::nullopt;
+}
+
+// Reads a MANIFEST up to its first torn record. A power cut during an append can extend the file
+// without writing all new sectors. RocksDB tolerates a record that is cut short, but reports a
+// record with a hole as corruption.
+//
+// A synced record whose sector was zeroed later looks the same. The MANIFEST then appears to be
+// truncated, which CheckNoFlushIsLost() detects before RocksDB deletes any table file.
+class ManifestFile : public rocksdb::FSSequentialFileOwnerWrapper {
+ public:
+  using FSSequentialFileOwnerWrapper::FSSequentialFileOwnerWrapper;
+  IOStatus Read(size_t length,
+                const IOOptions& options,
+                rocksdb::Slice* result,
+                char* scratch,
+                IODebugContext* debug) override {
+    // RocksDB reads one block at a time, and takes a short read as the end of the file.
+    IOStatus read = target()->Read(length, options, result, scratch, debug);
+    if (const auto torn = read.ok() && length == kManifestBlockBytes
+                              ? FindTornRecord(FromSlice(*result))
+                              : std::nullopt) {
+      MS_LOG(kWarn, "ignoring a partly written record in RocksDB's MANIFEST");
+      *result = {result->data(), *torn};
+    }
+    return read;
+  }
+};
+
 // Returns true if RocksDB may delete or truncate the file at `path`. The value log shares RocksDB's
 // directory, but its segments are not RocksDB's files. CURRENT is only ever replaced by a rename,
 // because the store is lost without that file.
@@ -147,6 +215,9 @@ class RocksDbFileSystem : public rocksdb::FileSystemWrapper {
       return ToIoStatus(file.status());
     }
     *out = std::make_unique<TwiceReadFile>(*std::move(file));
+    if (path.substr(path.rfind('/') + 1).starts_with("MANIFEST-")) {
+      *out = std::make_unique<ManifestFile>(std::move(*out));
+    }
     return IOStatus::OK();
   }
   IOStatus FileExists(const std::string& path, const IOOptions&, IODebugContext*) override {

@@ -1,9 +1,10 @@
-// The file system that RocksDB uses to access the disk. It differs from RocksDB's default in four
+// The file system that RocksDB uses to access the disk. It differs from RocksDB's default in five
 // ways:
 //
 // - The value log is synced before a table file is created, because tables point to its records.
 // - Opens and reads that fail with a transient error are retried (base/env/disk_errors.h).
 // - MANIFEST and other sequentially read files are read twice, to detect a bad read.
+// - MANIFEST ends before a record that a power cut has torn. RocksDB would report corruption.
 // - The disk space of deleted files is freed gradually. Freeing it at once can stall WAL syncs.
 #pragma once
 

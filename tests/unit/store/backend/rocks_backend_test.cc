@@ -247,6 +247,30 @@ TEST_F(RocksBackendTest, ATruncatedManifestIsReportedAndNoTableIsDeleted) {
   EXPECT_EQ(Files(".sst").size(), 2U);
 }
 
+TEST_F(RocksBackendTest, AManifestRecordWithAnUnwrittenSectorIsIgnoredUnlessItWasSynced) {
+  ASSERT_EQ(PutAndFlush(), absl::OkStatus());
+  ASSERT_EQ(Open(), absl::OkStatus());
+  const std::string flushed_before = disk.Content("/member/store/flushed");
+  WriteBatch batch;
+  batch.Put(std::string(3000, 'a'), "");  // The MANIFEST record holds the table's first key.
+  ASSERT_EQ(Write(batch), absl::OkStatus());
+  ASSERT_EQ(store->Flush(), absl::OkStatus());
+  store.reset();
+  const std::string manifest = Files("MANIFEST").back();
+  std::string torn = disk.Content(manifest);
+  torn.replace((torn.size() / sim::kSectorBytes - 2) * sim::kSectorBytes, sim::kSectorBytes,
+               sim::kSectorBytes, '\0');
+  disk.SetContent(manifest, torn);
+  EXPECT_TRUE(absl::IsDataLoss(Open()));
+  EXPECT_EQ(Files(".sst").size(), 2U);
+
+  // After a power cut during the append, the second flush would never have been recorded.
+  disk.SetContent("/member/store/flushed", flushed_before);
+  ASSERT_EQ(Open(), absl::OkStatus());
+  EXPECT_EQ(store->applied().index, Index(1));
+  EXPECT_EQ(ReadLast(), absl::OkStatus());
+}
+
 TEST_F(RocksBackendTest, ADamagedManifestOrAMissingCurrentFileIsReportedAndNoTableIsDeleted) {
   ASSERT_EQ(PutAndFlush(), absl::OkStatus());
   store.reset();
