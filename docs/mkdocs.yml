@@ -105,6 +105,7 @@ nav:
       - internals/interoperability.md
       - internals/simulator.md
       - internals/fault-testing.md
+      - internals/rejoin-model.md
       - internals/dependencies.md
       - Design decisions:
           - internals/decisions/index.md
