@@ -5,9 +5,28 @@
 #include <vector>
 
 namespace mainstay {
+namespace {
+
+// The number of SingleThreadedScope objects that exist on this thread.
+thread_local int single_threaded_scopes = 0;
+
+}  // namespace
+
+SingleThreadedScope::SingleThreadedScope() {
+  ++single_threaded_scopes;
+}
+
+SingleThreadedScope::~SingleThreadedScope() {
+  --single_threaded_scopes;
+}
 
 size_t LoadingThreads() {
-  return std::clamp<size_t>(std::thread::hardware_concurrency(), 1, 4);
+  return single_threaded_scopes > 0 ? 1
+                                    : std::clamp<size_t>(std::thread::hardware_concurrency(), 1, 4);
+}
+
+std::launch HelperThreadPolicy() {
+  return single_threaded_scopes > 0 ? std::launch::deferred : std::launch::async;
 }
 
 void RunOnThreads(size_t count, const std::function<void()>& work) {

@@ -143,7 +143,8 @@ Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& o
   MS_ASSIGN_OR_RETURN(
       out.store, mvcc::Store::Open(
                      *out.backend,
-                     {.compaction_batch = static_cast<size_t>(boot.options.compaction_batch_limit),
+                     {.record_cache_bytes = boot.options.record_cache_bytes,
+                      .compaction_batch = static_cast<size_t>(boot.options.compaction_batch_limit),
                       .held_view_bytes_max = boot.options.held_view_bytes_max,
                       .reader_growth_bytes_max = boot.options.reader_growth_bytes(),
                       .index_checkpoint = {&boot.env.files, index_checkpoint},

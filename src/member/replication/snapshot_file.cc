@@ -41,7 +41,8 @@ Status LoadImported(const PrepareParams& params,
       out->store,
       mvcc::Store::Open(
           *out->backend,
-          {.compaction_batch = static_cast<size_t>(params.options.compaction_batch_limit),
+          {.record_cache_bytes = params.options.record_cache_bytes,
+           .compaction_batch = static_cast<size_t>(params.options.compaction_batch_limit),
            .held_view_bytes_max = params.options.held_view_bytes_max,
            .reader_growth_bytes_max = params.options.reader_growth_bytes(),
            .index_checkpoint = {&params.files, out->dir + kIndexCheckpointFile}}));

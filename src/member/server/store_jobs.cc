@@ -11,10 +11,9 @@ namespace mainstay::server {
 namespace {
 
 // The in-memory key index is saved to disk (checkpointed) once its number of unsaved changes
-// reaches both kIndexChangesMin and (index size / kIndexPart). This bounds the work at startup, and
-// keeps the checkpoint cost per write independent of the store's size.
+// reaches both Options::index_changes_min and (index size / kIndexPart). This bounds the work at
+// startup, and keeps the checkpoint cost per write independent of the store's size.
 constexpr int64_t kIndexPart = 8;
-constexpr int64_t kIndexChangesMin = 200'000;
 // At shutdown, the in-memory key index is saved to disk if it has more than (index size /
 // kIndexPartAtStop) unsaved changes. With fewer changes, saving would barely speed up the next
 // startup.
@@ -22,9 +21,6 @@ constexpr int64_t kIndexPartAtStop = 64;
 // Time limit for saving the key index at shutdown. Supervisors commonly kill a process that takes
 // ten seconds to stop.
 constexpr std::chrono::seconds kShutdownCheckpointTimeMax(5);
-// Garbage collection of the value log (the files that hold values) starts only when there are at
-// least this many bytes to reclaim.
-constexpr int64_t kGarbageBytesMin = 64 << 20;
 constexpr std::chrono::minutes kBackgroundJobRetry(1);
 // Limits the backlog of hashes that are computed at compactions for the corruption check. The
 // backlog is measured in entries of the in-memory key index that remain to be read. At this limit,
@@ -143,11 +139,11 @@ void StoreJobs::Tick(MonoTime now) {
     return;
   }
   if (const mvcc::Store::IndexLag lag = p_.store.index_lag();
-      lag.changes >= std::max(kIndexChangesMin, lag.size / kIndexPart)) {
+      lag.changes >= std::max(p_.options.index_changes_min, lag.size / kIndexPart)) {
     StartBackgroundJob(next_index_checkpoint_, now,
                        "failed to write the index checkpoint; startup will be slower",
                        [this](Canceled& canceled) {
-                         return p_.store.WriteIndexCheckpoint(WorkControl(canceled));
+                         return p_.store.WriteIndexCheckpoint(WorkControl(canceled), p_.random);
                        });
   }
   // Garbage collect the value log (the files that hold values) when its garbage reaches half the
@@ -155,8 +151,8 @@ void StoreJobs::Tick(MonoTime now) {
   // earlier would needlessly copy values that the compaction is about to delete.
   const auto stored = static_cast<int64_t>(p_.stores.backend()->ValueLogBytes());
   const int64_t live = p_.store.published_logical_bytes();
-  if (stored - live >=
-      std::max(kGarbageBytesMin, live / 4 * (p_.store.published_compacting() ? 3 : 2))) {
+  if (stored - live >= std::max(p_.options.garbage_bytes_min,
+                                live / 4 * (p_.store.published_compacting() ? 3 : 2))) {
     StartBackgroundJob(next_garbage_collection_, now, "failed to garbage collect the value log",
                        [this](Canceled& canceled) {
                          return mvcc::CollectGarbage(*p_.stores.backend(), /*everything=*/false,
@@ -172,7 +168,7 @@ void StoreJobs::CheckpointIndexAtShutdown() {
   }
   const MonoTime end = p_.clock.Now() + kShutdownCheckpointTimeMax;
   const WorkControl in_time = WorkControl::While([&] { return p_.clock.Now() < end; });
-  if (const Status saved = p_.store.WriteIndexCheckpoint(in_time); !saved.ok()) {
+  if (const Status saved = p_.store.WriteIndexCheckpoint(in_time, p_.random); !saved.ok()) {
     MS_LOG(kInfo, "did not write the index checkpoint; the next startup will be slower")
         .Error(Message(saved));
   }

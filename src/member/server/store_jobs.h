@@ -24,6 +24,7 @@
 #include "member/apply/compaction_hashes.h"
 #include "member/datadir/store_registry.h"
 #include "member/request/reply.h"
+#include "member/state/options.h"
 #include "member/state/shared_state.h"
 #include "member/state/tracked_pool.h"
 
@@ -32,7 +33,9 @@ namespace mainstay::server {
 class StoreJobs {
  public:
   struct Params {
+    const Options& options;
     Clock& clock;
+    Random& random;
     MetricRegistry& metrics;
     const SharedState& shared;
     StoreRegistry& stores;

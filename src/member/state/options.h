@@ -136,6 +136,11 @@ struct Options {
   // A compaction waits for slow readers that still need the old revisions. If the store grows by
   // this many bytes during that wait, their reads fail and the compaction proceeds.
   int64_t reader_growth_bytes_max = 256 << 20;
+  size_t record_cache_bytes = 64 << 20;  // Capacity of the store's cache for encoded key-values.
+  // Garbage collection of the value log starts only when it can reclaim at least this many bytes.
+  int64_t garbage_bytes_min = 64 << 20;
+  // An index checkpoint is written only when the key index has at least this many unsaved changes.
+  int64_t index_changes_min = 200'000;
 
   // Returns the timeout of every proposal and every linearizable read, computed as in etcd.
   std::chrono::nanoseconds request_timeout() const {

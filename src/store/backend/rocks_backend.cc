@@ -36,6 +36,7 @@
 #include "store/backend/rocksdb_file_system.h"
 #include "store/backend/scrubber.h"
 #include "store/backend/value_log.h"
+#include "store/backend/value_log_jobs.h"
 
 namespace mainstay::backend {
 namespace {
@@ -65,8 +66,6 @@ Status RereadAfterMismatch(std::chrono::microseconds pause, absl::FunctionRef<St
 constexpr int kCompactionNice = 10;
 // CheckFiles() reads RocksDB's table files in chunks of this size.
 constexpr size_t kCheckedBytes = 256 << 10;
-// CheckFiles() verifies value log records in chunks of about this size.
-constexpr size_t kCheckedValueBytes = 2 << 20;
 // When this many bytes of value log records are buffered in memory, Write() wakes the background
 // "records" thread, which writes them to the files.
 constexpr uint64_t kPendingWakeBytes = 256 << 10;
@@ -542,6 +541,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     id_ = position.store_id != 0 ? position.store_id : SystemRandom().Next64() | 1;
     value_log_.emplace(ValueLogDir{environment_.files, dir, id_}, options_.segment_bytes_min);
     MS_RETURN_IF_ERROR(value_log_->Open(position.records_end, position.applied.index));
+    value_log_jobs_.emplace(*this, *value_log_, [this] { return SyncValueLog(); });
     records_end_ = position.records_end;
     MutexLock lock(mu_);
     applied_ = position.applied;
@@ -590,60 +590,20 @@ class Rocks : public Backend, public rocksdb::EventListener {
       write_out_requested_ = false;
     }
   }
-  // Removes the value log records that no entry refers to any more.
-  //
-  // A record may be removed only after the deletion of its entry is durable. Otherwise a crash
-  // could bring back an entry without its record. So this method creates its iterator first and
-  // calls Flush() second, which makes every deletion that the iterator sees durable.
+  // Runs garbage collection, and slows it down while other threads need the core.
   Status CollectValueLogGarbage(const GarbageCollectionJob& job) {
-    MutexLock one_at_a_time(garbage_collection_mu_);
-    value_log_->Seal(job.everything ? 0 : options_.segment_bytes_min / 8);
-    MS_RETURN_IF_ERROR(SyncValueLog());
-    const uint64_t end = records_end();
-    const std::unique_ptr<Iterator> entries = NewIterator(nullptr, job.lower, job.upper);
-    MS_RETURN_IF_ERROR(Flush());
     YieldWhenPreempted pace;
-    const WorkControl paced([&](size_t written) -> Status {
-      pace.EndStep();
-      if (written > 0) {
-        MS_RETURN_IF_ERROR(CheckFreeSpace(environment_.files, db_->GetName()));
-      }
-      return job.control.Check(written);
-    });
-    return value_log_->CollectGarbage(job, *entries, end, flushed_applied_index(), paced);
+    return value_log_jobs_->CollectGarbage(
+        {job.lower, job.upper, job.decode, job.everything, WorkControl([&](size_t written) {
+           pace.EndStep();
+           return job.control.Check(written);
+         })});
   }
-  // Verifies the next chunk of value log records, and advances `scan` past them. Each record is
-  // compared with the checksum in the RocksDB entry that points to it.
+  // Verifies the next chunk of value log records, and advances `scan` past them.
   Status CheckValues(const CheckJob& job, ValueScan* scan, const WorkControl& control) {
     const RocksSnapshot snapshot(db_.get(), *value_log_);
     RocksIterator entries([] {}, db_.get(), snapshot.get(), scan->next_key, job.upper);
-    std::vector<RecordRef> refs;
-    size_t bytes = 0;
-    for (; entries.Valid() && bytes < kCheckedValueBytes; entries.Next()) {
-      const std::optional<RecordRef> ref = job.decode(entries.value());
-      if (!ref) {
-        return DataLoss("store: an entry has an invalid value log reference");
-      }
-      refs.push_back(*ref);
-      bytes += ref->end() - ref->address;
-    }
-    MS_RETURN_IF_ERROR(entries.status());
-    const Status read =
-        value_log_->Read(snapshot.segments(), refs, [](size_t, std::string_view) {});
-    if (absl::IsNotFound(read)) {
-      return DataLoss(fmt::format("{} in {}", Message(read), db_->GetName()));
-    }
-    MS_RETURN_IF_ERROR(read);
-    if (entries.Valid() && refs.back().end() < scan->end_address) {
-      scan->next_key = entries.key();
-      return control.Check(bytes);
-    }
-    scan->done = true;
-    MutexLock no_garbage_collection(garbage_collection_mu_);
-    if (const Status removed = value_log_->RemoveCoveredSegments(); !removed.ok()) {
-      MS_LOG(kWarn, "failed to remove an obsolete value log segment").Error(Message(removed));
-    }
-    return absl::OkStatus();
+    return value_log_jobs_->VerifyChunk(job, entries, snapshot.segments(), scan, control);
   }
   // Verifies the whole-file checksum of each of RocksDB's live table files.
   Status CheckTables(const WorkControl& control) const {
@@ -712,11 +672,11 @@ class Rocks : public Backend, public rocksdb::EventListener {
   std::atomic<bool> records_failed_ = false;
   uint64_t id_ = 0;
   std::optional<ValueLog> value_log_;
+  std::optional<ValueLogJobs> value_log_jobs_;
   // The end address of the value log. Write() advances it only after the entries that refer to the
   // new records are in RocksDB.
   std::atomic<uint64_t> records_end_ = 0;
   std::thread writer_;
-  Mutex garbage_collection_mu_;
   mutable Faults faults_;
   mutable Scrubber scrubber_{Scrubber::Params{
       .check_tables = [this](const WorkControl& control) { return CheckTables(control); },

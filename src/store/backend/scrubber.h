@@ -22,18 +22,9 @@
 #include "base/common/status.h"
 #include "base/common/work_control.h"
 #include "store/backend/backend.h"
-#include "store/backend/value_log_segment.h"
+#include "store/backend/value_log_jobs.h"
 
 namespace mainstay::backend {
-
-// The progress of a scan that verifies value log records against the entries that refer to them.
-struct ValueScan {
-  std::string next_key;  // Key of the first entry that has not been checked yet.
-  // The value log address at which the scan stops. Records beyond it were written after the scan
-  // was requested.
-  uint64_t end_address = 0;
-  bool done = false;
-};
 
 class Scrubber {
  public:

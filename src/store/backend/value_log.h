@@ -66,6 +66,8 @@ class ValueLog {
   Buffer ReadCached(RecordRef ref) const;
   // Returns the total size of all stored records, including their headers and garbage.
   uint64_t bytes() const;
+  const ValueLogDir& dir() const { return dir_; }
+  uint64_t segment_bytes_min() const { return segment_bytes_min_; }
 
   // Ends ("seals") the current segment and starts a new one, if the current segment is larger than
   // `bytes_min`. Call this before CollectGarbage(), which skips the current segment.

@@ -4,13 +4,13 @@
 // Building the index reads no values.
 #include <algorithm>
 #include <future>
-#include <thread>
 #include <utility>
 #include <vector>
 
 #include "base/common/check.h"
 #include "base/common/fault_injection.h"
 #include "base/common/log.h"
+#include "base/common/parallel.h"
 #include "store/mvcc/index_checkpoint.h"
 #include "store/mvcc/store_impl.h"
 
@@ -78,14 +78,14 @@ bool CompactionPending(const backend::Backend& backend, Index last_compaction_en
 // Writes a new index checkpoint to a temporary file and renames it into place. The backend is
 // flushed before the rename. Otherwise, after a crash, the checkpoint could list versions that the
 // backend has lost.
-Status ReplaceIndexFile(const Shared& shared, const StateSource& newest) {
+Status ReplaceIndexFile(const Shared& shared, Random& random, const StateSource& newest) {
   FileSystem& files = *shared.index_file.files;
   const std::string& path = shared.index_file.path;
   const std::string unfinished = path + ".tmp";
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
                       files.Open(unfinished, OpenMode::kCreateOrOpen));
   // The planted fault disables all three defenses: the ID, the flush and the check at startup.
-  const uint64_t id = MS_FAULT(kCheckpointAhead) ? 1 : SystemRandom().Next64();
+  const uint64_t id = MS_FAULT(kCheckpointAhead) ? 1 : random.Next64();
   Status written = [&] {
     MS_RETURN_IF_ERROR(file->Truncate(0));
     MS_RETURN_IF_ERROR(WriteIndex(*file, id, [&] {
@@ -139,7 +139,7 @@ struct RevisionEntryBatch {
 
 }  // namespace
 
-Status Store::WriteIndexCheckpoint(const WorkControl& control) const {
+Status Store::WriteIndexCheckpoint(const WorkControl& control, Random& random) const {
   ReadView first = View();
   const std::shared_ptr<const Shared> shared = first.published_->shared;
   const std::shared_ptr<const void> worker = shared->workers;
@@ -151,7 +151,7 @@ Status Store::WriteIndexCheckpoint(const WorkControl& control) const {
   shared->removals_needed_from = 0;
   std::optional<IndexTotals> saved;
   const Status status =
-      ReplaceIndexFile(*shared, [&]() -> StatusOr<std::shared_ptr<const PublishedState>> {
+      ReplaceIndexFile(*shared, random, [&]() -> StatusOr<std::shared_ptr<const PublishedState>> {
         MS_RETURN_IF_ERROR(control.Check());
         const std::shared_ptr<const PublishedState> state = View().published_;
         if (state == nullptr || state->shared != shared) {
@@ -223,7 +223,7 @@ Status Store::Impl::ReplayRevisions(const CheckpointPosition& from) {
   MS_RETURN_IF_ERROR(batch.Read(*entries));
   for (; !batch.entries.empty(); std::swap(batch, next)) {
     std::future<Status> read =
-        std::async(entries->Valid() ? std::launch::async : std::launch::deferred,
+        std::async(entries->Valid() ? HelperThreadPolicy() : std::launch::deferred,
                    [&] { return next.Read(*entries); });
     std::string_view keys = batch.keys;
     for (const auto& [version, key_bytes] : batch.entries) {
@@ -300,22 +300,20 @@ StatusOr<std::unique_ptr<Store>> Store::Open(backend::Backend& backend, Options 
   // backend holds a newer write. The stored writes alone are not enough: if the last writes were
   // deletes, compaction may have removed their tombstones.
   impl->revision = std::max(int64_t{1}, impl->compact_revision);
-  Status checked;
-  std::thread checks;
+  std::future<Status> checked;
   if (backend.id() != 0) {
     const auto pending = [&backend, entry = options.last_compaction_entry] {
       return CompactionPending(backend, entry);
     };
-    checks = std::thread([&, pending] {
-      checked = backend.CheckFiles({kRevisionEntries, kRevisionEntriesEnd, RecordOfRevisionEntry,
-                                    pending, options.check_files_synchronously});
+    checked = std::async(HelperThreadPolicy(), [&, pending] {
+      return backend.CheckFiles({kRevisionEntries, kRevisionEntriesEnd, RecordOfRevisionEntry,
+                                 pending, options.check_files_synchronously});
     });
   }
   const Status loaded = impl->LoadIndex();
-  if (checks.joinable()) {
-    checks.join();
+  if (checked.valid()) {
+    MS_RETURN_IF_ERROR(checked.get());
   }
-  MS_RETURN_IF_ERROR(checked);
   MS_RETURN_IF_ERROR(loaded);
   return std::unique_ptr<Store>(new Store(std::move(impl)));
 }

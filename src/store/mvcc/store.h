@@ -40,6 +40,7 @@
 #include "base/common/types.h"
 #include "base/common/work_control.h"
 #include "base/env/file_system.h"
+#include "base/env/random.h"
 #include "store/backend/backend.h"
 #include "store/mvcc/event.h"
 #include "store/mvcc/request.h"
@@ -506,8 +507,9 @@ class Store {
   // Writes a checkpoint of the key index to the file Options::index_checkpoint, and flushes the
   // backend. Writes to the store can continue meanwhile. Does nothing if no file is configured or
   // the backend is in memory. `control` can cancel the work. After any error, the previous
-  // checkpoint file is unchanged.
-  Status WriteIndexCheckpoint(const WorkControl& control = {}) const;
+  // checkpoint file is unchanged. `random` supplies the ID of the checkpoint.
+  Status WriteIndexCheckpoint(const WorkControl& control = {},
+                              Random& random = SystemRandom()) const;
 
   // Returns a count of the users of this store: ReadViews, HeldViews and long-running jobs such as
   // hashes, plus 1 for the store itself. A result of 1 means that the store has no other user and

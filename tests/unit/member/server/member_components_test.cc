@@ -16,6 +16,7 @@
 #include "member/server/store_jobs.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "proto/membershippb/membership.pb.h"
+#include "tests/sim/disk.h"
 #include "tests/support/file_backend.h"
 #include "tests/support/manual_executor.h"
 #include "tests/support/silent_peers.h"
@@ -63,8 +64,10 @@ class NoLeases : public mvcc::LeaseLookup {
 // collection has been canceled.
 class InterruptedBackend : public testing::FileBackend {
  public:
-  explicit InterruptedBackend(std::function<void()> meanwhile)
-      : FileBackend(PosixFileSystem(), ""), meanwhile_(std::move(meanwhile)) {}
+  InterruptedBackend(sim::Disk& disk, std::function<void()> meanwhile)
+      : FileBackend(disk, "/store", {}), meanwhile_(std::move(meanwhile)) {
+    EXPECT_EQ(Load(), Status());
+  }
   Status CollectGarbage(const backend::GarbageCollectionJob& job) override {
     meanwhile_();
     was_canceled = !job.control.Check().ok();
@@ -107,6 +110,8 @@ class MemberComponentsTest : public ::testing::Test {
 
   Options options_;
   testing::FakeClock clock_;
+  SeededRandom random_{1};
+  sim::Disk disk_;
   testing::SilentPeers peers_;
   testing::ManualPool pool_;
   MetricRegistry metrics_;
@@ -188,7 +193,7 @@ TEST_F(MemberComponentsTest, DowngradeIsProposedOnlyToThePreviousVersion) {
 }
 
 TEST_F(MemberComponentsTest, StopFailsJobsThatHaveNotStarted) {
-  StoreJobs jobs({clock_, metrics_, shared_, stores_, *store_, pool_});
+  StoreJobs jobs({options_, clock_, random_, metrics_, shared_, stores_, *store_, pool_});
   jobs.HashKv(99, Client());
   pool_.Run();
   EXPECT_EQ(Outcome(), Error::kFutureRev);
@@ -199,10 +204,10 @@ TEST_F(MemberComponentsTest, StopFailsJobsThatHaveNotStarted) {
 }
 
 TEST_F(MemberComponentsTest, JobRestartsWhenItsStoreIsReplaced) {
-  StoreJobs jobs({clock_, metrics_, shared_, stores_, *store_, pool_});
+  StoreJobs jobs({options_, clock_, random_, metrics_, shared_, stores_, *store_, pool_});
   int collections_of_next = 0;
-  const auto next = std::make_shared<InterruptedBackend>([&] { ++collections_of_next; });
-  const auto old = std::make_shared<InterruptedBackend>([&] {
+  const auto next = std::make_shared<InterruptedBackend>(disk_, [&] { ++collections_of_next; });
+  const auto old = std::make_shared<InterruptedBackend>(disk_, [&] {
     stores_.Replace("next", next, nullptr, nullptr);
     ++shared_.installs;
     jobs.Tick(clock_.Now());
@@ -217,8 +222,8 @@ TEST_F(MemberComponentsTest, JobRestartsWhenItsStoreIsReplaced) {
 }
 
 TEST_F(MemberComponentsTest, JobsFailWhenTheStoreBecomesFaulty) {
-  StoreJobs jobs({clock_, metrics_, shared_, stores_, *store_, pool_});
-  const auto faulty = std::make_shared<InterruptedBackend>([&] {
+  StoreJobs jobs({options_, clock_, random_, metrics_, shared_, stores_, *store_, pool_});
+  const auto faulty = std::make_shared<InterruptedBackend>(disk_, [&] {
     shared_.repair.Advance(RepairEvent::kStoreDiverged);
     jobs.Tick(clock_.Now());
   });
@@ -283,7 +288,7 @@ TEST_F(MemberComponentsTest, LargeStoreKeepsALogOfASixteenthOfItsSize) {
 }
 
 TEST_F(MemberComponentsTest, HashesOfCompactionsDoNotPileUpOnALargeStore) {
-  StoreJobs jobs({clock_, metrics_, shared_, stores_, *store_, pool_});
+  StoreJobs jobs({options_, clock_, random_, metrics_, shared_, stores_, *store_, pool_});
   std::vector<mvcc::LeaseChange> changes;
   const NoLeases leases;
   mvcc::WriteContext context{batch_, leases, changes};
