@@ -1,6 +1,7 @@
-# The simulated disk is a library of its own because unit tests use it too.
-add_library(ms_sim_disk STATIC disk.cc)
-target_link_libraries(ms_sim_disk PUBLIC mainstay_flags ms_common ms_env)
+# The simulated disk and the backend that runs on it are a separate library, because unit tests use
+# them too.
+add_library(ms_sim_disk STATIC disk.cc ../support/file_backend.cc)
+target_link_libraries(ms_sim_disk PUBLIC mainstay_flags ms_backend ms_common ms_env)
 target_include_directories(ms_sim_disk PUBLIC ${CMAKE_SOURCE_DIR})
 
 # The deterministic cluster simulator. See docs/internals/simulator.md.
@@ -18,24 +19,26 @@ add_executable(mainstay_sim sim_main.cc)
 target_link_libraries(mainstay_sim PRIVATE ms_sim)
 
 mainstay_test(sim_cluster_test SRCS cluster_test.cc history_id_test.cc recovery_test.cc DEPS sim TIMEOUT 900)
+# The number of seeds depends on the speed of the libraries, and not on how the tests are compiled.
+target_compile_definitions(sim_cluster_test PRIVATE
+  MAINSTAY_SLOW_BUILD=$<OR:$<CONFIG:Debug>,$<BOOL:${MAINSTAY_SANITIZER}>>)
 
-# Adds a test that runs the simulator on the seeds 1 to `seeds`. tools/soak runs new seeds instead.
+# Adds a test that runs the simulator on `seeds` seeds, which swarm.sh chooses.
 # A sanitizer slows the simulator about twentyfold, so such builds run only a few seeds.
 function(swarm name seeds)
   if(MAINSTAY_SANITIZER OR MAINSTAY_COVERAGE)
     set(seeds 6)
   endif()
-  add_test(NAME ${name} COMMAND mainstay_sim --seeds ${seeds} ${ARGN})
-  # A high COST makes ctest start this long test first.
-  set_tests_properties(${name} PROPERTIES TIMEOUT 1800 COST 1000)
-  mainstay_sanitized(${name})
+  mainstay_script_test(${name} swarm.sh ARGS --seeds ${seeds} ${ARGN} TIMEOUT 1800)
 endfunction()
 swarm(sim_swarm 200)
 swarm(sim_swarm_of_five 100 --members 5)
 # Checks determinism. Two processes have different addresses and hash seeds, but the same simulator
 # seed must produce the same trace in both.
 add_test(NAME sim_repeats COMMAND bash -c
-  "run() { $<TARGET_FILE:mainstay_sim> --seed 7 | grep -o 'trace.*'; }; a=$(run); [ -n \"$a\" ] && [ \"$a\" = \"$(run)\" ]")
+  "run() { $<TARGET_FILE:mainstay_sim> --seed 7 --seeds 6 | grep -o 'trace.*'; }; a=$(run); [ -n \"$a\" ] && [ \"$a\" = \"$(run)\" ]")
+add_test(NAME sim_rejects_an_unknown_workload
+  COMMAND bash -c "$<TARGET_FILE:mainstay_sim> --workload typo; [ $? = 2 ]")
 
 # The RocksDB backend on the simulated disk.
 add_library(ms_sim_rocks STATIC rocks_disk.cc)

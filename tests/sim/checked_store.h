@@ -1,6 +1,7 @@
 // CheckedStore wraps the storage backend of a simulated member. It passes every write batch to the
-// History, which compares the batch with those of the other members. It also makes reads fail while
-// the simulated disk is unreadable.
+// History, which compares the batch with those of the other members. It reports corrupt or missing
+// data to the Node before the member can repair it. It also makes reads of the entries, which are
+// in memory, fail while the simulated disk is unreadable.
 #pragma once
 
 #include <functional>
@@ -10,6 +11,7 @@
 
 #include "store/backend/backend.h"
 #include "tests/sim/history.h"
+#include "tests/sim/store_counts.h"
 
 namespace mainstay::sim {
 
@@ -30,24 +32,31 @@ class FailedIterator : public backend::Iterator {
 
 class CheckedStore : public backend::Backend {
  public:
-  // `powered` reports whether the machine has power. Writes after a power loss are not checked.
-  // `read_disk` is called before each read and returns the error that a real disk read would get.
+  // The connections to the machine on which the store runs.
+  struct Host {
+    // Reports whether the machine has power. Writes after a power loss are not checked.
+    std::function<bool()> powered;
+    // Returns the error that a read of the entries from disk would get.
+    std::function<Status()> read_disk;
+    std::function<void(const Status&)> on_data_loss;
+    // Called before a garbage collection, and before an index checkpoint is made durable.
+    std::function<void()> on_job;
+    StoreCounts& counts;
+  };
   CheckedStore(std::unique_ptr<backend::Backend> inner,
                History& history,
                History::Replica replica,
-               std::function<bool()> powered,
-               std::function<Status()> read_disk)
+               Host host)
       : inner_(std::move(inner)),
         history_(history),
         replica_(std::move(replica)),
-        powered_(std::move(powered)),
-        read_disk_(std::move(read_disk)) {
+        host_(std::move(host)) {
     history_.Register(replica_);
   }
   ~CheckedStore() override { history_.Unregister(replica_); }
 
   Status Write(const backend::WriteBatch& batch, backend::AppliedPosition position) override {
-    if (powered_() && batch.status().ok()) {
+    if (host_.powered() && batch.status().ok()) {
       history_.OnWrite(batch, position, &replica_);
     }
     return inner_->Write(batch, position);
@@ -57,6 +66,20 @@ class CheckedStore : public backend::Backend {
   void RequestFlush() override { inner_->RequestFlush(); }
   Status Flush() override { return inner_->Flush(); }
   uint64_t unflushed_bytes() const override { return inner_->unflushed_bytes(); }
+  Status failure() const override { return inner_->failure(); }
+  uint64_t id() const override { return inner_->id(); }
+  Status CheckFiles(const backend::CheckJob& job) override {
+    return ReportDataLoss(inner_->CheckFiles(job));
+  }
+  StatusOr<std::optional<backend::EntryChecksum>> LastEntry() const override {
+    return inner_->LastEntry();
+  }
+  // Stores the ID of a new index checkpoint, which is the only local entry.
+  Status PutLocalEntry(std::string_view key, std::string_view value) override {
+    ++host_.counts.begun_checkpoints;
+    host_.on_job();
+    return inner_->PutLocalEntry(key, value);
+  }
   std::shared_ptr<const backend::Snapshot> NewSnapshot() const override {
     return inner_->NewSnapshot();
   }
@@ -75,21 +98,37 @@ class CheckedStore : public backend::Backend {
     return inner_->NewIterator(snapshot, lower, upper);
   }
   uint64_t FilesBytes() const override { return inner_->FilesBytes(); }
+  uint64_t ValueLogBytes() const override { return inner_->ValueLogBytes(); }
   Status CollectGarbage(const backend::GarbageCollectionJob& job) override {
-    return inner_->CollectGarbage(job);
+    host_.on_job();
+    const Status collected = inner_->CollectGarbage(job);
+    ++host_.counts.collections;
+    host_.counts.failed_collections += collected.ok() ? 0 : 1;
+    return ReportDataLoss(collected);
   }
   uint64_t records_end() const override { return inner_->records_end(); }
   Status ReadRecords(const backend::Snapshot* snapshot,
                      std::span<const backend::RecordRef> refs,
                      backend::RecordVisitor visit) const override {
-    MS_RETURN_IF_ERROR(ReadDisk());
-    return inner_->ReadRecords(snapshot, refs, visit);
+    const Status read = inner_->ReadRecords(snapshot, refs, visit);
+    read_failed_ = read_failed_ || absl::IsInternal(read);
+    return ReportDataLoss(read);
+  }
+  Buffer ReadCachedRecord(backend::RecordRef ref) const override {
+    return inner_->ReadCachedRecord(ref);
   }
   Status read_error() const override { return read_failed_ ? ReadDisk() : Status(); }
 
  private:
+  // Passes `status` to the Host if it says that a record is corrupt or missing, and returns it.
+  Status ReportDataLoss(Status status) const {
+    if (absl::IsDataLoss(status) || absl::IsNotFound(status)) {
+      host_.on_data_loss(status);
+    }
+    return status;
+  }
   Status ReadDisk() const {
-    const Status read = read_disk_();
+    const Status read = host_.read_disk();
     read_failed_ = !read.ok();
     return read;
   }
@@ -97,8 +136,7 @@ class CheckedStore : public backend::Backend {
   const std::unique_ptr<backend::Backend> inner_;
   History& history_;
   History::Replica replica_;
-  const std::function<bool()> powered_;
-  const std::function<Status()> read_disk_;
+  const Host host_;
   mutable bool read_failed_ = false;
 };
 

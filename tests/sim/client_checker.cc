@@ -81,15 +81,6 @@ bool ClientChecker::CheckKnown(std::string_view what, const Response& response) 
   return true;
 }
 
-bool ClientChecker::Same(const Buffer& record, const History::Version& version) const {
-  mvcc::Record found;
-  return mvcc::DecodeRecord(record.view(), &found) && version.live() &&
-         found.key == version.change->key && found.value == version.change->value &&
-         found.mod_revision == version.revision &&
-         found.create_revision == version.change->create &&
-         found.version == version.change->version && found.lease.value() == version.change->lease;
-}
-
 void ClientChecker::CheckRange(std::string_view key,
                                std::string_view end,
                                int64_t at,
@@ -104,7 +95,7 @@ void ClientChecker::CheckRange(std::string_view key,
               response.range.count == static_cast<int64_t>(expected.size()) &&
               response.range.more == (shown < expected.size());
   for (size_t i = 0; same && i < shown; ++i) {
-    same = Same(kvs[i], expected[i]);
+    same = expected[i].Matches(kvs[i]);
   }
   if (!same) {
     world_.Violation(fmt::format(

@@ -44,8 +44,6 @@ class ClientChecker {
                   int64_t at,
                   int64_t limit,
                   const Response& response);
-  // Returns true if the encoded key-value `record` equals `version`.
-  bool Same(const Buffer& record, const History::Version& version) const;
 
   // Counts of acknowledged writes and checked reads, for the summary of a run.
   uint64_t acknowledged = 0;

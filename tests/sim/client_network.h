@@ -40,6 +40,8 @@ struct Response {
 class ClientNetwork {
  public:
   using Done = absl::AnyInvocable<void(Response)>;
+  static constexpr Span kDelayMin = std::chrono::microseconds(50);
+  static constexpr Span kDelayMax = std::chrono::microseconds(500);
 
   ClientNetwork(World& world, std::vector<std::unique_ptr<Node>>& nodes);
 
@@ -57,15 +59,14 @@ class ClientNetwork {
   // Requests the HashKV of the member on `node` at `revision`.
   void HashKv(int node, int64_t revision, Span timeout, Done done);
 
-  // Sets the shortest and longest one-way delay between a client and a member, and the percentage
-  // of messages that are lost. By default no messages are lost.
-  void SetDelays(Span min, Span max, double lost_percent) {
-    delay_min_ = min;
+  // Sets the longest one-way delay between a client and a member, and the percentage of messages
+  // that are lost. By default the longest delay is kDelayMax, and no messages are lost.
+  void SetDelays(Span max, double lost_percent) {
     delay_max_ = max;
     lost_percent_ = lost_percent;
   }
   // Returns a random one-way delay between a client and a member.
-  Span Delay() { return world_.Between(delay_min_, delay_max_); }
+  Span Delay() { return world_.Between(kDelayMin, delay_max_); }
   // Returns the server that runs on `node`. Returns null if that server is not ready, if its
   // machine has lost power, or if the member has restarted since startup number `incarnation`.
   server::Server* Serving(int node, uint64_t incarnation) const;
@@ -107,8 +108,7 @@ class ClientNetwork {
   uint64_t refusable_ = 0;
   uint64_t next_call_ = 1;
   std::map<uint64_t, Call> calls_;
-  Span delay_min_ = std::chrono::microseconds(50);
-  Span delay_max_ = std::chrono::microseconds(500);
+  Span delay_max_ = kDelayMax;
   double lost_percent_ = 0;
 };
 

@@ -48,7 +48,7 @@ std::vector<std::unique_ptr<Node>> Cluster::MakeNodes(const ClusterOptions& opti
     const Machine machine = number < options.machines.size() ? options.machines[number] : Machine();
     out.push_back(std::make_unique<Node>(
         Node::Params{world, network, options.one_history ? &history : nullptr, i, server,
-                     machine.latencies, machine.drift_ppm}));
+                     machine.latencies, machine.drift_ppm, options.store}));
   }
   return out;
 }

@@ -34,6 +34,7 @@ struct ClusterOptions {
   bool one_history = true;
   // The options of every member. Cluster fills in the name, the data directory and the URLs.
   server::Options server;
+  testing::FileBackendOptions store;
 };
 
 class Cluster {

@@ -2,12 +2,14 @@
 // reconfiguration check, and the determinism of the simulator.
 #include "tests/sim/cluster.h"
 
+#include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include <algorithm>
 
 #include "base/common/coding.h"
 #include "tests/sim/faults.h"
+#include "tests/sim/run.h"
 
 namespace mainstay::sim {
 namespace {
@@ -164,6 +166,55 @@ TEST(Cluster, StrictReconfigCheckPreventsQuorumLoss) {
   EXPECT_EQ(FirstViolationWithFrozenMembers(true), "");
   const std::string found = FirstViolationWithFrozenMembers(false);
   EXPECT_NE(found.find("an accepted membership change leaves"), std::string::npos) << found;
+}
+
+TEST(Cluster, RunsReachEveryPartOfTheStorageEngine) {
+  StoreCounts all;
+  const auto reached_all = [&all] {
+    return all.sealed_segments > 0 && all.compacted_segments > 0 && all.failed_collections > 0 &&
+           all.collections > all.failed_collections && all.begun_checkpoints > all.checkpoints &&
+           all.starts_from_checkpoint > 0 && all.damaged_stores > 0 && all.comparisons > 0;
+  };
+  for (uint64_t seed = 1; seed <= 40 && !reached_all(); ++seed) {
+    const RunOptions options{.seed = seed, .faults = {"job", "kill", "rot"}};
+    const RunResult result = sim::Run(options);
+    ASSERT_THAT(result.violations, ::testing::IsEmpty()) << "mainstay_sim " << FlagsOf(options);
+    all += result.store;
+  }
+  EXPECT_TRUE(reached_all()) << "see mainstay_sim --faults job,kill,rot --seeds 40";
+}
+
+TEST(Cluster, ALostValueIsAViolationAlthoughTheMemberCouldRepairIt) {
+  Cluster cluster(1, {});
+  cluster.StartAll();
+  cluster.world.RunFor(seconds(10));
+  cluster.client_network.Write(0, server::RequestKind::kPut, PutRequest("k", "v"), seconds(5),
+                               [](const Response&) {});
+  cluster.world.RunFor(seconds(1));
+  Node& node = *cluster.nodes[0];
+  node.Stop();
+  node.disk().FlipBit(node.store_dir() + "/0000000000000000.rec", backend::kRecordHeaderBytes, 0);
+  cluster.StartAll();
+  EXPECT_THAT(cluster.world.violations(),
+              ::testing::Contains(::testing::HasSubstr("member 0 has lost data")));
+}
+
+TEST(Cluster, TheClientNetworkDelaysAndLosesMessages) {
+  Cluster cluster(1, {});
+  cluster.StartAll();
+  cluster.world.RunFor(seconds(10));
+  cluster.client_network.SetDelays(seconds(1), /*lost_percent=*/30);
+  int served = 0, lost = 0;
+  for (int i = 0; i < 50; ++i) {
+    cluster.client_network.Range(0, RangeRequest("k"), seconds(5), [&](const Response& response) {
+      ++(response.ok() ? served : lost);
+    });
+  }
+  cluster.world.RunFor(std::chrono::milliseconds(500));
+  const int served_early = served;
+  cluster.world.RunFor(seconds(5));
+  EXPECT_GT(served, served_early);
+  EXPECT_GT(lost, 0);
 }
 
 uint64_t TraceOf(uint64_t seed) {

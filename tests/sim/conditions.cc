@@ -50,6 +50,26 @@ void DrawSettings(Dice& dice, server::Options* out) {
   out->lease_checkpoint = dice.Chance(30);
 }
 
+// In most runs, makes the storage engine's limits so small that it seals segments, collects garbage
+// and writes index checkpoints every few seconds. A small cache makes reads go to the value log.
+void DrawStorage(Dice& dice, ClusterOptions* out) {
+  if (dice.Chance(85)) {
+    out->store.segment_bytes_min = uint64_t{1} << dice.Between(10, 15);
+    out->store.write_out_bytes = uint64_t{1} << dice.Between(0, 14);
+    out->server.garbage_bytes_min = int64_t{1} << dice.Between(8, 14);
+  }
+  if (dice.Chance(75)) {
+    out->server.index_changes_min = int64_t{1} << dice.Between(3, 8);
+  }
+  if (dice.Chance(75)) {
+    out->server.record_cache_bytes = dice.Chance(50) ? 0 : 32 << 10;
+  }
+  if (dice.Chance(50)) {
+    // Split each compaction into many steps, so that crashes and checkpoints fall between them.
+    out->server.compaction_batch_limit = dice.Between(5, 50);
+  }
+}
+
 // Gives some machines a slow disk or a drifting clock. The drift is usually within 200 ppm, like
 // that of a poor quartz oscillator, and occasionally within 1 %.
 void DrawMachines(Dice& dice, int members, Conditions* out) {
@@ -108,6 +128,11 @@ Conditions DrawConditions(const RunOptions& options) {
   DrawFaultSchedule(dice, options, &out.faults);
   out.fragment_bytes = dice.Chance(50) ? 500 : 2'000'000;
   out.client_pause_max = milliseconds(dice.Between(10, 500));
+  DrawStorage(dice, &out.cluster);
+  if (dice.Chance(30)) {
+    out.client_delay_max = milliseconds(dice.Between(1, 50));
+    out.client_lost_percent = dice.Chance(50) ? 0.5 : 0;
+  }
   return out;
 }
 

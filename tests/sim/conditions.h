@@ -14,6 +14,10 @@ struct Conditions {
   int64_t clock_error_ppm = 0;  // The largest clock drift of any member.
   size_t fragment_bytes = 0;    // The size at which watch responses are fragmented.
   Span client_pause_max{0};     // The longest pause between a client's requests in a busy period.
+  // The longest one-way delay between a client and a member.
+  Span client_delay_max = ClientNetwork::kDelayMax;
+  double client_lost_percent =
+      0;  // The share of requests and responses that are lost until healing.
 };
 
 // Returns the conditions for `options.seed`. The same options always give the same conditions.

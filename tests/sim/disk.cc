@@ -304,6 +304,14 @@ void Disk::Change(std::string dir, std::string from, std::string to, std::shared
   const DirChange change{std::move(dir), std::move(from), std::move(to), std::move(inode)};
   change.Apply(&names_);
   changes_.push_back(change);
+  if (on_new_path_ && !off_ && !change.to.empty()) {
+    on_new_path_(change.to, !change.from.empty());
+  }
+}
+
+void Disk::OnNewPath(std::function<void(const std::string&, bool)> then) {
+  MutexLock lock(mu_);
+  on_new_path_ = std::move(then);
 }
 
 StatusOr<std::unique_ptr<File>> Disk::Open(const std::string& path, OpenMode mode) {

@@ -108,6 +108,9 @@ class Disk : public FileSystem {
   void FailReadsWhile(std::function<bool(const std::string& path)> fails);
   // Returns the error that FailReadsWhile() currently injects for `path`, or OK if there is none.
   Status TryRead(const std::string& path);
+  // Sets a callback that is told each path that a creation or a rename gives to a file. The callback
+  // must not use the disk.
+  void OnNewPath(std::function<void(const std::string& path, bool renamed)> then);
   // Returns how many operations have failed because of FailAt(), FailReadsWhile() or a full disk.
   uint64_t refusals() const;
   // Limits the total size of all files. A write that exceeds the limit fails with ResourceExhausted
@@ -159,6 +162,7 @@ class Disk : public FileSystem {
   std::function<Status(const DiskStep&)> fail_when_ ABSL_GUARDED_BY(mu_);
   std::map<uint64_t, Status> failures_ ABSL_GUARDED_BY(mu_);
   std::function<bool(const std::string&)> read_fails_ ABSL_GUARDED_BY(mu_);
+  std::function<void(const std::string&, bool)> on_new_path_ ABSL_GUARDED_BY(mu_);
 };
 
 }  // namespace mainstay::sim

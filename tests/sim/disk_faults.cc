@@ -14,10 +14,12 @@ namespace mainstay::sim {
 // Makes one of a member's next 20 disk operations fail. If the operation belongs to the WAL, the
 // member exits and is restarted later.
 void Faults::FailDisk(Span length) {
-  Node& node = AnyNode();
-  if (!node.running()) {
-    return;
+  if (Node& node = AnyNode(); node.running()) {
+    FailDiskSoon(node, length);
   }
+}
+
+void Faults::FailDiskSoon(Node& node, Span length) {
   node.disk().FailAt(node.disk().steps() + 1 + world_.random().Below(20),
                      Internal("input/output error"));
   StartLater(node, length);
@@ -48,14 +50,43 @@ void Faults::FailReads(Span length) {
 }
 
 void Faults::FillDisk(Span length) {
-  Node& node = AnyNode();
-  if (!node.running()) {
-    return;
+  if (Node& node = AnyNode(); node.running()) {
+    LimitDisk(node, 1, length);
   }
-  node.disk().SetCapacity(1);
+}
+
+void Faults::LimitDisk(Node& node, uint64_t capacity, Span length) {
+  node.disk().SetCapacity(capacity);
   world_.After(length, [this, &node] {
     node.disk().SetCapacity(~uint64_t{0});
     StartNow(node);
+  });
+}
+
+// Requests a defragmentation, which collects all garbage in the value log.
+void Faults::Defragment(Span) {
+  if (Node& node = AnyNode(); node.ready()) {
+    node.server().Defragment(server::Responder::Calling([](server::Reply&&) {}));
+  }
+}
+
+// Lets a power loss, an I/O error or a full disk interrupt a member's next garbage collection or
+// index checkpoint. These jobs take no simulated time, so other faults rarely hit them.
+void Faults::InterruptStoreJob(Span length) {
+  Node& node = AnyNode();
+  node.OnNextStoreJob([this, &node, length] {
+    const uint64_t dice = world_.random().Below(100);
+    if (dice < 60) {
+      LosePowerSoon(node, length);
+    } else if (dice < 80) {
+      FailDiskSoon(node, length);
+    } else {
+      uint64_t capacity = world_.random().Below(32 << 10);
+      for (const std::string& path : node.disk().FilesBelow(node.member_dir())) {
+        capacity += node.disk().Content(path).size();
+      }
+      LimitDisk(node, capacity, length);
+    }
   });
 }
 
@@ -115,6 +146,7 @@ void Faults::DamageLog(Span length) {
 // Damages a file of the store or, less often, any file in the member directory.
 void Faults::DamageStore(Span length) {
   if (Node* node = StopVictim(length)) {
+    node->ExpectStoreDamage();
     DamageOneFile(*node, world_.Chance(60) ? node->store_dir() : node->member_dir());
   }
 }

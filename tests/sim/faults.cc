@@ -30,6 +30,8 @@ const std::vector<Faults::Kind>& Faults::Kinds() {
       {"eio", &Faults::FailDisk},
       {"unreadable", &Faults::FailReads},
       {"full", &Faults::FillDisk},
+      {"defrag", &Faults::Defragment},
+      {"job", &Faults::InterruptStoreJob},
       {"damage", &Faults::DamageLog},
       {"rot", &Faults::DamageStore},
       {"empty", &Faults::EmptyDirectory},
@@ -94,6 +96,7 @@ void Faults::End() {
       node->LosePower(AnySurvival());
     }
     node->disk().PowerOffAt(0);
+    node->OnNextStoreJob(nullptr);
     node->FailReads(Span(0));
     node->disk().SetCapacity(~uint64_t{0});
     // Cancel any error that FailDisk() has scheduled for one of the next 20 disk operations.
@@ -169,10 +172,12 @@ void Faults::LosePower(Span length) {
 
 // Cuts the power during one of a member's next 20 disk operations.
 void Faults::LosePowerInSync(Span length) {
-  Node& node = AnyNode();
-  if (!node.running()) {
-    return;
+  if (Node& node = AnyNode(); node.running()) {
+    LosePowerSoon(node, length);
   }
+}
+
+void Faults::LosePowerSoon(Node& node, Span length) {
   node.disk().PowerOffAt(node.disk().steps() + 1 + world_.random().Below(20));
   world_.After(length / 2, [this, &node, incarnation = node.incarnation(), length] {
     if (ended_) {

@@ -68,6 +68,8 @@ class Faults {
   void FailDisk(Span length);
   void FailReads(Span length);
   void FillDisk(Span length);
+  void Defragment(Span length);
+  void InterruptStoreJob(Span length);
   void DamageLog(Span length);
   void EmptyDirectory(Span length);
   void StartOldMember(Span length);
@@ -113,6 +115,11 @@ class Faults {
   void OnTriggered(int from, int to);
   void CrashOrStall(Node& node);
 
+  // The next three methods inject the fault of LosePowerInSync(), FailDisk() and FillDisk() on
+  // `node`.
+  void LosePowerSoon(Node& node, Span length);
+  void FailDiskSoon(Node& node, Span length);
+  void LimitDisk(Node& node, uint64_t capacity, Span length);
   void StallThreadOf(Node& node, Span length);
   void DegradeNetwork();
   void CutOff(int node);

@@ -237,6 +237,45 @@ History::Replica History::OnOpen(int node, const backend::Backend& store, bool f
   return out;
 }
 
+void History::CheckStore(int node, const mvcc::ReadView& view) {
+  const std::string_view all("\0", 1);
+  const int64_t oldest = std::max<int64_t>(view.compact_revision(), 1);
+  CheckRange(node, view, all, all, oldest);
+  CheckRange(node, view, all, all, view.revision());
+  for (int64_t at = oldest + 1; at <= view.revision() && !world_.failed(); ++at) {
+    for (const Change& change : commit(at).changes) {
+      CheckRange(node, view, change.key, "", at);
+    }
+  }
+}
+
+void History::CheckRange(
+    int node, const mvcc::ReadView& view, std::string_view key, std::string_view end, int64_t at) {
+  mvcc::RangeRequest request;
+  request.key = key;
+  request.range_end = end;
+  request.revision = at;
+  const StatusOr<ErrorOr<mvcc::RangeResult>> found = view.Range(request);
+  const auto matches = [](const Version& version, const Buffer& record) {
+    return version.Matches(record);
+  };
+  if (at > revision() || !found.ok() || !found->ok() ||
+      !std::ranges::equal(Range(key, end, at), (*found)->kvs, matches)) {
+    world_.Violation(
+        fmt::format("the store of member {} differs from the history at revision {} in {}: {}",
+                    node, at, end.empty() ? key : "the range of all keys",
+                    found.ok() ? "wrong content" : Message(found.status())));
+  }
+}
+
+bool History::Version::Matches(const Buffer& record) const {
+  mvcc::Record found;
+  return mvcc::DecodeRecord(record.view(), &found) && live() && found.key == change->key &&
+         found.value == change->value && found.mod_revision == revision &&
+         found.create_revision == change->create && found.version == change->version &&
+         found.lease.value() == change->lease;
+}
+
 void History::Add(int64_t revision, Commit&& commit) {
   commit.first_seen = world_.now();
   world_.AddToTrace(commit.hash);

@@ -18,6 +18,7 @@
 
 #include "base/common/types.h"
 #include "store/backend/backend.h"
+#include "store/mvcc/store.h"
 #include "tests/sim/world.h"
 
 namespace mainstay::sim {
@@ -65,6 +66,9 @@ class History {
   // that was recorded at the same applied index. `from_snapshot` is true if an empty store is about
   // to be filled from a snapshot.
   Replica OnOpen(int node, const backend::Backend& store, bool from_snapshot);
+  // Reads every version that has not been compacted from the store of member `node`. Reports a
+  // violation if a version is unreadable, missing or different.
+  void CheckStore(int node, const mvcc::ReadView& view);
 
   // Registers `replica` until Unregister() is called. When stores diverge, the History compares the
   // registered replicas so that its error message can name the differing entries.
@@ -90,6 +94,8 @@ class History {
     int64_t revision = 0;
     const Change* change = nullptr;
     bool live() const { return change != nullptr && !change->tombstone; }
+    // Returns true if this version is a put, and the encoded key-value `record` equals it.
+    bool Matches(const Buffer& record) const;
   };
   // Returns the newest change of `key` at or before revision `at`.
   Version Find(std::string_view key, int64_t at) const;
@@ -107,6 +113,9 @@ class History {
     int64_t revision = 0;
     uint64_t state = 0;
   };
+  // Checks one range of CheckStore() at revision `at`.
+  void CheckRange(
+      int node, const mvcc::ReadView& view, std::string_view key, std::string_view end, int64_t at);
   void Add(int64_t revision, Commit&& commit);
   // Checks that `replica` has the same state as the first member that reached the same applied
   // index.

@@ -18,11 +18,8 @@
 namespace mainstay::sim {
 namespace {
 
-#if defined(__OPTIMIZE__) && !defined(__SANITIZE_ADDRESS__) && !defined(__SANITIZE_THREAD__)
-constexpr uint64_t kHistorySeeds = 100;
-#else
-constexpr uint64_t kHistorySeeds = 8;
-#endif
+// Unoptimized and sanitized builds run fewer seeds.
+constexpr uint64_t kHistorySeeds = MAINSTAY_SLOW_BUILD ? 8 : 100;
 
 // A cluster of three members that a test can snapshot, restore and restart.
 class HistoryRig {

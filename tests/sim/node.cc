@@ -5,27 +5,104 @@
 #include "fmt/format.h"
 
 #include "base/common/check.h"
-#include "tests/support/file_backend.h"
+#include "member/datadir/data_dir.h"
 
 namespace mainstay::sim {
 
-Node::Node(Params params) : p_(std::move(params)), clock_(p_.world, p_.drift_ppm) {}
+Node::Node(Params params) : p_(std::move(params)), clock_(p_.world, p_.drift_ppm) {
+  disk_.OnNewPath([this](const std::string& path, bool renamed) { CountNewPath(path, renamed); });
+}
 
 Node::~Node() {
   MS_CHECK(!running());
 }
 
 StatusOr<std::unique_ptr<backend::Backend>> Node::OpenStore(const std::string& dir) {
-  store_dir_ = dir;
-  MS_ASSIGN_OR_RETURN(std::unique_ptr<backend::Backend> files,
-                      testing::FileBackend::Open(*files_, dir));
-  if (p_.history == nullptr) {
-    return files;
+  if (incarnation_->server != nullptr) {
+    CheckStoreHealth();  // The new store may be about to replace a faulty one.
   }
-  History::Replica replica = p_.history->OnOpen(p_.number, *files, !dir.ends_with("/store"));
+  store_dir_ = dir;
+  had_checkpoint_ = disk_.Exists(dir + server::kIndexCheckpointFile);
+  testing::FileBackendOptions options = p_.store;
+  options.new_store_id = incarnation_->random.Next64() | 1;
+  StatusOr<std::unique_ptr<backend::Backend>> opened =
+      testing::FileBackend::Open(*files_, dir, options);
+  if (absl::IsDataLoss(opened.status())) {
+    OnDataLoss(opened.status());
+  }
+  if (!opened.ok() || p_.history == nullptr) {
+    return opened;
+  }
+  History::Replica replica = p_.history->OnOpen(p_.number, **opened, !dir.ends_with("/store"));
   return std::make_unique<CheckedStore>(
-      std::move(files), *p_.history, std::move(replica), [this] { return disk_.powered(); },
-      [this, path = dir + "/rows"] { return retry_.Run([&] { return disk_.TryRead(path); }); });
+      *std::move(opened), *p_.history, std::move(replica),
+      CheckedStore::Host{.powered = [this] { return disk_.powered(); },
+                         .read_disk =
+                             [this, path = dir + "/rows"] {
+                               return retry_.Run([&] { return disk_.TryRead(path); });
+                             },
+                         .on_data_loss = [this](const Status& status) { OnDataLoss(status); },
+                         .on_job =
+                             [this] {
+                               if (auto then = std::exchange(on_store_job_, nullptr)) {
+                                 then();
+                               }
+                             },
+                         .counts = store_counts_});
+}
+
+void Node::OnDataLoss(const Status& status) {
+  if (!store_damaged_) {
+    p_.world.Violation(
+        fmt::format("member {} has lost data although no fault damaged its store: {}", p_.number,
+                    Message(status)));
+  }
+}
+
+// Fails the run if the member regards its store as faulty and no injected fault explains that.
+// Otherwise the member's self-repair could hide a bug. The check runs after startup, and before the
+// two events that end a fault: a replacement of the store and the exit of the process.
+void Node::CheckStoreHealth() {
+  if (server().store_ok()) {
+    // Startup has verified all records, so earlier damage cannot show up later.
+    store_damaged_ = false;
+    store_unreadable_ = reads_fail();
+  } else if (!store_damaged_ && !store_unreadable_ && disk_.powered()) {
+    p_.world.Violation(
+        fmt::format("member {} finds its store faulty although no fault damaged it", p_.number));
+  }
+}
+
+void Node::CheckStoreAfterStart() {
+  CheckStoreHealth();
+  if (!server().store_ok()) {
+    ++store_counts_.damaged_stores;
+    return;
+  }
+  // Startup removes a checkpoint that it cannot use.
+  if (had_checkpoint_ && disk_.Exists(store_dir_ + server::kIndexCheckpointFile)) {
+    ++store_counts_.starts_from_checkpoint;
+  }
+  if (!reads_fail() && disk_.powered()) {
+    CompareStore();
+  }
+}
+
+void Node::CompareStore() {
+  if (p_.history != nullptr) {
+    ++store_counts_.comparisons;
+    p_.history->CheckStore(p_.number, server().View());
+  }
+}
+
+void Node::CountNewPath(const std::string& path, bool renamed) {
+  const std::string_view name = std::string_view(path).substr(path.rfind('/') + 1);
+  if (const std::optional<backend::Extent> segment = backend::ValueLogSegment::ParseName(name)) {
+    store_counts_.compacted_segments += renamed ? 1 : 0;
+    store_counts_.sealed_segments += !renamed && segment->begin > 0 ? 1 : 0;
+  } else if (path.ends_with(server::kIndexCheckpointFile)) {
+    ++store_counts_.checkpoints;
+  }
 }
 
 Status Node::Start() {
@@ -56,6 +133,7 @@ Status Node::Start() {
       OnFatal(status);
     }
   });
+  CheckStoreAfterStart();
   incarnation_->server->Start();
   return absl::OkStatus();
 }
@@ -70,11 +148,16 @@ void Node::OnFatal(const Status& status) {
     return;
   }
   p_.world.After(Span(0), [this, incarnation = incarnations_, status] {
-    if (running() && incarnation == incarnations_) {
-      Kill();
-      if (IsTransientDiskError(Message(status))) {
-        RestartAfterDiskError();
-      }
+    if (!running() || incarnation != incarnations_) {
+      return;
+    }
+    if (!disk_.powered()) {
+      // The error comes from a power loss during a disk operation. Unsynced data is therefore at risk.
+      return LosePower(Survival::kRandom);
+    }
+    Kill();
+    if (!server::WasRemoved(status)) {
+      RestartAfterDiskError();
     }
   });
 }
@@ -91,6 +174,7 @@ void Node::RestartAfterDiskError() {
 
 void Node::FailReads(Span span, std::string part) {
   reads_fail_until_ = p_.world.now() + span;
+  store_unreadable_ = store_unreadable_ || reads_fail();
   disk_.FailReadsWhile([this, part = std::move(part)](const std::string& path) {
     return reads_fail() && path.find(part) != std::string::npos;
   });
@@ -136,6 +220,7 @@ void Node::EraseDataDir() {
 void Node::End(bool crash, bool reset) {
   MS_CHECK(running());
   incarnation_->server->CheckInvariants();
+  CheckStoreHealth();
   if (on_end_) {
     on_end_(reset);
   }

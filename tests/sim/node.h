@@ -15,6 +15,7 @@
 #include "tests/sim/machine.h"
 #include "tests/sim/network.h"
 #include "tests/sim/world.h"
+#include "tests/support/file_backend.h"
 
 namespace mainstay::sim {
 
@@ -28,6 +29,7 @@ class Node {
     server::Options options;
     Latencies latencies;
     int64_t drift_ppm = 0;
+    testing::FileBackendOptions store = {};
   };
   explicit Node(Params params);
   ~Node();
@@ -47,6 +49,15 @@ class Node {
   // the effect of the previous one.
   void FailReads(Span span, std::string part = "");
   bool reads_fail() const { return p_.world.now() < reads_fail_until_; }
+  // Allows the member to find its store damaged, until it next has an intact store. Without this
+  // call, damage fails the run, even if the member could repair it.
+  void ExpectStoreDamage() { store_damaged_ = true; }
+  // Sets a callback that runs once, just before the next garbage collection or before the next
+  // index checkpoint is made durable.
+  void OnNextStoreJob(absl::AnyInvocable<void()> then) { on_store_job_ = std::move(then); }
+  // Compares the whole store with the History. REQUIRES: running().
+  void CompareStore();
+  const StoreCounts& store_counts() const { return store_counts_; }
   // Removes the data directory durably. REQUIRES: !running().
   void EraseDataDir();
   // Erases the data directory and makes the next startup join `cluster`. REQUIRES: !running().
@@ -91,6 +102,10 @@ class Node {
     std::unique_ptr<server::Server> server;
   };
   StatusOr<std::unique_ptr<backend::Backend>> OpenStore(const std::string& dir);
+  void OnDataLoss(const Status& status);
+  void CheckStoreAfterStart();
+  void CheckStoreHealth();
+  void CountNewPath(const std::string& path, bool renamed);
   void OnFatal(const Status& status);
   void RestartAfterDiskError();
   void End(bool crash, bool reset);
@@ -110,6 +125,12 @@ class Node {
   MemberId id_;
   ClusterId cluster_id_;
   std::string store_dir_;
+  bool had_checkpoint_ = false;  // True if `store_dir_` had an index checkpoint when it was opened.
+  // These two fields are true if a fault has damaged the store or has made it unreadable, and the
+  // member has not been seen with an intact store since.
+  bool store_damaged_ = false, store_unreadable_ = false;
+  StoreCounts store_counts_;
+  absl::AnyInvocable<void()> on_store_job_;
   // The value of Disk::refusals() at the last startup. If the disk's count is higher, a disk
   // operation has failed since then.
   uint64_t refusals_ = 0;

@@ -92,8 +92,7 @@ class ObjectClient : public Client {
       c_.world.Violation(
           fmt::format("a comparison on {} failed at revision {}, but it is true", key, revision));
     }
-    if (found.kvs.size() != (now.live() ? 1U : 0U) ||
-        (now.live() && !c_.checker.Same(found.kvs[0], now))) {
+    if (found.kvs.size() != (now.live() ? 1U : 0U) || (now.live() && !now.Matches(found.kvs[0]))) {
       c_.world.Violation(
           fmt::format("a failed transaction returns the wrong {} for revision {}", key, revision));
     }

@@ -20,11 +20,7 @@ using ::testing::HasSubstr;
 using ::testing::IsEmpty;
 
 // Unoptimized and sanitized builds run only every twentieth seed.
-#if defined(__OPTIMIZE__) && !defined(__SANITIZE_ADDRESS__) && !defined(__SANITIZE_THREAD__)
-constexpr uint64_t kSeedStep = 1;
-#else
-constexpr uint64_t kSeedStep = 20;
-#endif
+constexpr uint64_t kSeedStep = MAINSTAY_SLOW_BUILD ? 20 : 1;
 
 // A simulated cluster with helpers that write to it and damage its files.
 class Rig {
@@ -84,6 +80,7 @@ class Rig {
     Disk& disk = Kill(0);
     const std::vector<std::string> paths = disk.FilesBelow("/m0");
     const std::string& path = paths[random().Below(paths.size())];
+    node(0).ExpectStoreDamage();
     disk.Damage(path, static_cast<DamageKind>(random().Below(kDamageKindCount)), random());
     return path;
   }
@@ -99,6 +96,8 @@ class Rig {
     out.server.wal_segment_bytes = 16 << 10;
     out.server.snapshot_count = 20;
     out.server.snapshot_catchup_entries = 5;
+    out.store.segment_bytes_min = 16 << 10;
+    out.store.write_out_bytes = 2 << 10;
     return out;
   }
 };
@@ -156,6 +155,7 @@ TEST(RecoveryTest, RecoversFromLosingAnyWalSegmentAfterASnapshot) {
       Disk& disk = rig.Kill(0);
       rig.node(0).options().max_wals = 1;
       if (store_was_faulty) {
+        rig.node(0).ExpectStoreDamage();
         ASSERT_TRUE(disk.RemoveTree(rig.node(0).store_dir()).ok());
       } else {
         rig.Run(seconds(5));
@@ -315,6 +315,7 @@ TEST(RecoveryTest, AStoreThatIsMarkedAsDivergedIsNotUsedAgain) {
   rig.Run(seconds(5));
   rig.Kill(0).SetContent("/m0/member/store.faulty",
                          "store another state than the majority's since entries after index 4");
+  rig.node(0).ExpectStoreDamage();
   ASSERT_TRUE(rig.AllServeEverything());
   EXPECT_THAT(rig.node(0).store_dir(), HasSubstr("/store-"));
 }

@@ -30,6 +30,8 @@ class Runner {
         faults_(cluster_, load_, conditions_.faults) {}
 
   RunResult Run() {
+    cluster_.client_network.SetDelays(conditions_.client_delay_max,
+                                      conditions_.client_lost_percent);
     cluster_.StartAll();
     AddClients();
     for (const std::unique_ptr<Client>& client : clients_) {
@@ -44,6 +46,13 @@ class Runner {
     if (!world.failed()) {
       Compare();
     }
+    StoreCounts store;
+    for (const std::unique_ptr<Node>& node : cluster_.nodes) {
+      if (!world.failed()) {
+        CompareStoreAndRestart(*node);
+      }
+      store += node->store_counts();
+    }
     return {.violations = world.violations(),
             .trace = world.trace(),
             .simulated = world.now(),
@@ -51,7 +60,8 @@ class Runner {
             .acknowledged = checker_.acknowledged,
             .reads = checker_.reads,
             .faults = faults_.count(),
-            .revision = cluster_.history.revision()};
+            .revision = cluster_.history.revision(),
+            .store = store};
   }
 
  private:
@@ -87,6 +97,7 @@ class Runner {
   // each client's final checks.
   void Heal() {
     faults_.End();
+    cluster_.client_network.SetDelays(conditions_.client_delay_max, /*lost_percent=*/0);
     load_.MakeSteady();
     cluster_.world.RunFor(kHealing);
     std::vector<uint64_t> before;
@@ -143,6 +154,18 @@ class Runner {
     }
   }
 
+  // Compares a member's store with the History, and restarts the member. The startup verifies the
+  // files and repeats the comparison without any cached value.
+  void CompareStoreAndRestart(Node& node) {
+    if (!node.server().store_ok()) {
+      return cluster_.world.Violation(
+          fmt::format("member {} has a faulty store at the end of the run", node.number()));
+    }
+    node.CompareStore();
+    node.Stop();
+    cluster_.StartAll();
+  }
+
   const RunOptions options_;
   const Conditions conditions_;
   Cluster cluster_;
@@ -158,9 +181,9 @@ RunResult Run(const RunOptions& options) {
   return Runner(options).Run();
 }
 
-std::string CommandOf(const RunOptions& options) {
+std::string FlagsOf(const RunOptions& options) {
   std::string out =
-      fmt::format("mainstay_sim --seed {} --seconds {} --members {} --workload {}", options.seed,
+      fmt::format("--seed {} --seconds {} --members {} --workload {}", options.seed,
                   std::chrono::duration_cast<std::chrono::seconds>(options.length).count(),
                   options.members, options.workload);
   if (!options.faults.empty()) {

@@ -4,18 +4,21 @@
 
 #include <cstdint>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "tests/sim/faults.h"
 
 namespace mainstay::sim {
 
+inline constexpr std::string_view kWorkloads[] = {"mixed", "kv", "objects", "watch", "lease"};
+
 struct RunOptions {
   uint64_t seed = 1;
   int members = 3;
   // How long faults are injected, in simulated time. A recovery phase of 75 seconds follows.
   Span length = std::chrono::seconds(60);
-  std::string workload = "mixed";  // One of "kv", "objects", "watch", "lease" and "mixed".
+  std::string workload = "mixed";  // One of kWorkloads.
   // The names of the enabled faults. An empty list enables all faults, and "none" disables all.
   std::vector<std::string> faults = {};
 };
@@ -30,11 +33,12 @@ struct RunResult {
   uint64_t reads = 0;
   uint64_t faults = 0;
   int64_t revision = 0;
+  StoreCounts store;
 };
 
 // Runs a simulation until it ends or a check fails.
 RunResult Run(const RunOptions& options);
-// Returns the command line that reproduces a run.
-std::string CommandOf(const RunOptions& options);
+// Returns the flags of mainstay_sim that reproduce a run.
+std::string FlagsOf(const RunOptions& options);
 
 }  // namespace mainstay::sim

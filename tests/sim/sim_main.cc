@@ -34,7 +34,26 @@ struct Command {
   uint64_t seeds = 1;
   double core_seconds = 0;  // No new seed starts after this much CPU time. Zero means no limit.
   bool log = false;
+  std::string plant;  // The name of the planted fault, if there is one.
 };
+
+// Returns the command line that reproduces the current run.
+std::string CommandOf(const Command& command) {
+  return "mainstay_sim " + (command.plant.empty() ? "" : "--plant " + command.plant + " ") +
+         FlagsOf(command.run);
+}
+
+void PrintStoreCounts(const StoreCounts& counts) {
+  fmt::print(
+      "value log: {} segments sealed, {} compacted, {} garbage collections ({} interrupted)\n",
+      counts.sealed_segments, counts.compacted_segments, counts.collections,
+      counts.failed_collections);
+  fmt::print("index checkpoints: {} written, {} interrupted, {} used at startup\n",
+             counts.checkpoints, counts.begun_checkpoints - counts.checkpoints,
+             counts.starts_from_checkpoint);
+  fmt::print("stores: {} compared with the history, {} found damaged at startup\n",
+             counts.comparisons, counts.damaged_stores);
+}
 
 // Prints log lines with their simulated time. After a fatal line it also prints the command that
 // reproduces the run, because the process is about to abort.
@@ -48,7 +67,7 @@ class SeedSink : public LogSink {
     }
     if (level >= LogLevel::kFatal) {
       std::fprintf(stderr, "FOUND a failed assertion, after %.1f s of a core; repeat with\n  %s\n",
-                   CoreSeconds(), CommandOf(command_.run).c_str());
+                   CoreSeconds(), CommandOf(command_).c_str());
     }
   }
   void Flush() override { std::fflush(stderr); }
@@ -107,7 +126,7 @@ bool Parse(int argc, char** argv, Command* out) {
       return false;
     }
   }
-  return out->run.members > 0;
+  return out->run.members > 0 && std::ranges::count(kWorkloads, out->run.workload) > 0;
 }
 
 #ifdef MAINSTAY_PLANTED_FAULTS
@@ -142,6 +161,7 @@ int ListPlanted() {
 #endif
 
 int Main(int argc, char** argv) {
+  Command command;
 #ifdef MAINSTAY_PLANTED_FAULTS
   if (argc == 2 && std::string_view(argv[1]) == "--list-planted") {
     return ListPlanted();
@@ -151,11 +171,11 @@ int Main(int argc, char** argv) {
       std::fputs("unknown planted fault; run --list-planted to list them\n", stderr);
       return 2;
     }
+    command.plant = argv[2];
     argc -= 2;
     argv += 2;
   }
 #endif
-  Command command;
   if (!Parse(argc, argv, &command)) {
     std::fputs(kUsage, stderr);
     return 2;
@@ -174,13 +194,14 @@ int Main(int argc, char** argv) {
     all.acknowledged += result.acknowledged;
     all.reads += result.reads;
     all.faults += result.faults;
+    all.store += result.store;
     all.trace = all.trace * 31 + result.trace;
     if (!result.violations.empty()) {
       std::fprintf(stderr,
                    "FOUND %s\nafter %.3f simulated seconds, %.1f s of a core; repeat with\n  %s\n",
                    result.violations.front().c_str(),
                    std::chrono::duration<double>(result.simulated).count(), CoreSeconds(),
-                   CommandOf(command.run).c_str());
+                   CommandOf(command).c_str());
       return 1;
     }
   }
@@ -191,6 +212,7 @@ int Main(int argc, char** argv) {
       "%lu faults, %lu events, trace %016lx\n",
       seeds, hours, hours / (CoreSeconds() / 3600), all.acknowledged, all.reads, all.faults,
       all.events, all.trace);
+  PrintStoreCounts(all.store);
   return 0;
 }
 

@@ -15,6 +15,7 @@
 
 #include "absl/functional/any_invocable.h"
 
+#include "base/common/parallel.h"
 #include "base/env/clock.h"
 #include "base/env/random.h"
 
@@ -106,6 +107,7 @@ class World {
   static inline const World* current_ = nullptr;
 
   const World* const outer_;
+  SingleThreadedScope single_threaded_;
   SeededRandom random_;
   MonoTime now_{0};
   uint64_t next_number_ = 0;
