@@ -6,6 +6,7 @@
 #include "api/rpc/handler_util.h"
 #include "api/rpc/kv.h"
 #include "api/rpc/response_streamer.h"
+#include "base/common/failpoint.h"
 
 namespace mainstay::rpc::kv {
 namespace {
@@ -259,6 +260,7 @@ class RangeStreamHandler : public StreamHandler {
                                           const Buffer& tail,
                                           size_t bytes_max) {
     ResponseStreamer::Step step;
+    MS_FAILPOINT(beforeRangeStreamChunk);
     // End the stream once its revision has been compacted, as etcd does. The cursor could still
     // read that revision, but a slow client could then delay the compaction indefinitely.
     if (server.View().compact_revision() > job.cursor->revision()) {

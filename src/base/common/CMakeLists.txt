@@ -5,5 +5,8 @@ find_path(UTFCPP_INCLUDE_DIR utf8.h PATH_SUFFIXES utf8cpp REQUIRED)
 mainstay_library(common
   SRCS buffer.cc coding.cc crc32c.cc go_text.cc json.cc log.cc metrics.cc parallel.cc sha256.cc status.cc text.cc url.cc utf8.cc
   LIBS absl::status absl::statusor absl::strings absl::inlined_vector absl::core_headers fmt::fmt)
+if(MAINSTAY_FAILPOINTS)
+  target_sources(ms_common PRIVATE failpoint.cc)
+endif()
 target_link_libraries(ms_common PRIVATE Boost::json OpenSSL::Crypto)
 target_include_directories(ms_common SYSTEM PRIVATE ${UTFCPP_INCLUDE_DIR})

@@ -13,6 +13,9 @@ mainstay_library(main
 
 add_executable(mainstay main.cc)
 target_link_libraries(mainstay PRIVATE ms_main)
+if(MAINSTAY_FAILPOINTS)
+  target_sources(mainstay PRIVATE disk_failpoints.cc failpoint_server.cc)
+endif()
 # Link jemalloc if it is available, because the network code spends about 40% of its time in glibc's
 # allocator. Sanitizer builds need their own allocator.
 if(JEMALLOC_FOUND AND NOT MAINSTAY_SANITIZER)

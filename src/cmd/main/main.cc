@@ -11,6 +11,7 @@
 
 #include "base/common/log.h"
 #include "cmd/main/config.h"
+#include "cmd/main/failpoint_server.h"
 #include "cmd/main/log_output.h"
 #include "cmd/main/process.h"
 
@@ -41,6 +42,19 @@ int ExecProxy(char** argv) {
   ::execvp(path.c_str(), argv);
   std::perror(path.c_str());
   return 1;
+}
+
+// Runs the member and returns the exit status. Starts the failpoints first, if the build has them.
+int RunWithFailpoints(const Config& config, const std::vector<std::string>& command_line) {
+#ifdef MAINSTAY_FAILPOINTS
+  const auto failpoint_server = StartFailpoints();
+  if (!failpoint_server.ok()) {
+    MS_LOG(kFatal, "failed to start the failpoints; check GOFAIL_FAILPOINTS and GOFAIL_HTTP")
+        .Error(Message(failpoint_server.status()));
+    return 1;
+  }
+#endif
+  return RunProcess(config, command_line);
 }
 
 int Main(int argc, char** argv) {
@@ -85,7 +99,7 @@ int Main(int argc, char** argv) {
           (joined ? flag + "=" : "") + "(hidden)";
     }
   }
-  const int code = RunProcess(config, command_line);
+  const int code = RunWithFailpoints(config, command_line);
   FlushLog();
   SetLogSink(nullptr);
   return code;

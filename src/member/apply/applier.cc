@@ -6,6 +6,7 @@
 
 #include "base/common/check.h"
 #include "base/common/crc32c.h"
+#include "base/common/failpoint.h"
 #include "base/common/fault_injection.h"
 #include "base/common/log.h"
 #include "base/wire/describe.h"
@@ -154,9 +155,11 @@ void Applier::HandleEntry(ApplyItem&& item) {
   const size_t changes_before = batch_.count();
   if (item.entry.is_conf_change()) {
     Commit();
+    MS_FAILPOINT(beforeApplyOneConfChange);
     BeginConf(std::move(item));
     return;
   }
+  MS_FAILPOINT(beforeApplyOneEntryNormal);
   bool forget_hash = false;
   if (item.entry.data.empty()) {
     StartOfTerm(item.entry.term);
@@ -284,8 +287,16 @@ void Applier::WarnOfSlowApply(const DecodedEntry& entry,
 void Applier::Commit() {
   if (last_.index != written_.index || !batch_.empty()) {
     const MonoTime start = p_.clock.Now();
+    if (!compactions_begun_.empty()) {
+      MS_FAILPOINT(compactBeforeCommitScheduledCompact);
+    }
+    MS_FAILPOINT(beforeCommit);
     if (!Write(last_)) {
       return;
+    }
+    MS_FAILPOINT(afterCommit);
+    if (!compactions_begun_.empty()) {
+      MS_FAILPOINT(compactAfterCommitScheduledCompact);
     }
     metrics_.backend_commit.Observe(Seconds(p_.clock.Now() - start));
     batch_.Clear();
@@ -306,6 +317,7 @@ bool Applier::Write(raft::EntryId at) {
 }
 
 void Applier::Publish() {
+  MS_FAILPOINT(beforeWritebackBuf);
   {
     MutexLock lock(pin_mu_);
     p_.state.store.Publish([this](std::vector<mvcc::EventBatch>&& events) {
@@ -322,6 +334,7 @@ void Applier::Publish() {
       conf_state_changed_ = false;
     }
   }
+  MS_FAILPOINT(afterWritebackBuf);
   for (CompactionBegun& begun : compactions_begun_) {
     begun.after = p_.state.store.View();
     p_.compaction_begun(std::move(begun));
@@ -394,8 +407,16 @@ void Applier::CompactStep(MonoTime now) {
   metrics_.compaction_keys.Add(
       static_cast<double>(p_.state.store.entries_removed() - removed_before));
   if (done_something) {
+    if (!p_.state.store.compacting()) {
+      MS_FAILPOINT(compactBeforeSetFinishedCompact);
+    }
+    MS_FAILPOINT(compactBeforeCommitBatch);
     if (!Write(written_)) {
       return;
+    }
+    MS_FAILPOINT(compactAfterCommitBatch);
+    if (!p_.state.store.compacting()) {
+      MS_FAILPOINT(compactAfterSetFinishedCompact);
     }
     batch_.Clear();
     Publish();

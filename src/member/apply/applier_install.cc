@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/common/check.h"
+#include "base/common/failpoint.h"
 #include "base/common/log.h"
 #include "member/apply/applier.h"
 #include "member/replication/snapshot_file.h"
@@ -82,6 +83,7 @@ void Applier::Install(PreparedStore& prepared) {
   if (p_.shared.fatal.raised()) {
     return;
   }
+  MS_FAILPOINT(applyBeforeOpenSnapshot);
   const bool was_faulty = !p_.shared.repair.store_ok();
   const int64_t old_revision = p_.state.store.revision();
   const raft::SnapshotMeta& meta = prepared.meta;
@@ -126,6 +128,7 @@ void Applier::Install(PreparedStore& prepared) {
       return;
     }
   }
+  MS_FAILPOINT(applyAfterOpenSnapshot);
   last_ = written_ = meta.id();
   conf_state_ = meta.conf_state;
   conf_state_changed_ = false;

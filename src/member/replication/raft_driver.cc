@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/common/check.h"
+#include "base/common/failpoint.h"
 #include "base/common/log.h"
 #include "base/env/disk_errors.h"
 
@@ -206,6 +207,7 @@ bool RaftDriver::PollPersisted() {
   // make the Raft core hand out the entries after the snapshot, and the applier must get the
   // snapshot first.
   snapshots_.OnPersisted(seq);
+  MS_FAILPOINT(raftBeforeAdvance);
   c_.core.Persisted(seq);
   return true;
 }
@@ -328,6 +330,12 @@ void RaftDriver::HandleOutput(raft::Output output) {
   c_.shared.commit_index.store(c_.core.commit_index().value(), std::memory_order_release);
   if (output.soft_state) {
     HandleSoftState(*output.soft_state);
+  }
+  if (c_.core.role() == raft::Role::kLeader) {
+    MS_FAILPOINT(raftBeforeLeaderSend);
+  }
+  if (c_.core.role() != raft::Role::kLeader) {
+    MS_FAILPOINT(raftBeforeFollowerSend);
   }
   snapshots_.SendSnapshots(&output.messages);
   if (!output.messages.empty() && c_.peers != nullptr) {

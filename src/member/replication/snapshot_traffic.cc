@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/common/check.h"
+#include "base/common/failpoint.h"
 #include "base/common/log.h"
 #include "member/replication/snapshot_file.h"
 
@@ -143,7 +144,9 @@ WalItem::Install SnapshotTraffic::OnAccepted(const raft::SnapshotMeta& meta, uin
 
 void SnapshotTraffic::OnPersisted(uint64_t seq) {
   while (!installing_.empty() && installing_.front().seq <= seq) {
+    MS_FAILPOINT(raftBeforeApplySnap);
     PassToApply(std::move(installing_.front().prepared));
+    MS_FAILPOINT(raftAfterApplySnap);
     installing_.pop_front();
   }
 }

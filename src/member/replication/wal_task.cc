@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/common/check.h"
+#include "base/common/failpoint.h"
 #include "member/datadir/data_dir.h"
 
 namespace mainstay::server {
@@ -31,6 +32,7 @@ Status WalTask::Write(const WalItem& item, bool* must_sync) {
     MS_RETURN_IF_ERROR(p_.log.Append(item.entries, item.hard_state));
   }
   if (item.snapshot_record) {
+    MS_FAILPOINT(raftBeforeWALSaveSnaphot);
     MS_RETURN_IF_ERROR(p_.log.MarkSnapshot(*item.snapshot_record));
   }
   if (item.release_below != Index(0)) {
@@ -43,9 +45,13 @@ Status WalTask::Write(const WalItem& item, bool* must_sync) {
 // the WAL's old entries are discarded. If the process crashes between the steps, the next startup
 // performs the second step (see FinishInstall() in member/datadir/boot.cc).
 Status WalTask::Install(const WalItem::Install& install, const raft::HardState& state) {
+  MS_FAILPOINT(raftBeforeSaveSnap);
   MS_RETURN_IF_ERROR(
       SetCurrentStore(p_.files, p_.member_dir, install.store_dir, install.meta.id()));
-  return p_.log.Restart(install.meta, state);
+  MS_FAILPOINT(raftAfterSaveSnap);
+  MS_RETURN_IF_ERROR(p_.log.Restart(install.meta, state));
+  MS_FAILPOINT(raftAfterWALRelease);
+  return absl::OkStatus();
 }
 
 // Tells the executor which thread may call RunOnce(). If only one write is in flight, returns
@@ -62,6 +68,7 @@ bool WalTask::RunOnce() {
   if (p_.shared.fatal.raised() || !p_.shared.wal_queue.PopAll(&popped_)) {
     return false;
   }
+  MS_FAILPOINT(raftBeforeSave);
   uint64_t seq = 0;
   uint64_t bytes = 0;
   Index last = last_index();
@@ -89,6 +96,7 @@ bool WalTask::RunOnce() {
     p_.shared.fatal.Raise(status);
     return false;
   }
+  MS_FAILPOINT(raftAfterSave);
   log_bytes_.fetch_add(bytes, std::memory_order_relaxed);
   last_index_.store(last.value(), std::memory_order_release);
   if (unreported_bytes_ += bytes; unreported_bytes_ >= p_.growth_bytes) {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/common/failpoint.h"
 #include "base/common/fault_injection.h"
 #include "base/common/log.h"
 #include "base/common/utf8.h"
@@ -269,6 +270,7 @@ void Housekeeper::Publish(MonoTime now) {
   if (now < publish_.repeat_at) {
     return;
   }
+  MS_FAILPOINT(beforePublishing);
   ProposeForTask(PeriodicTask::kPublish, RequestKind::kClusterMemberAttrSet,
                  AttributesRequest(p_.self, p_.options), 0, now, Term(0));
   publish_.pause =

@@ -4,6 +4,7 @@
 #include <string>
 #include <utility>
 
+#include "base/common/failpoint.h"
 #include "base/common/http_status.h"
 #include "base/wire/parse.h"
 #include "proto/leasepb/lease.pb.h"
@@ -168,6 +169,7 @@ Sequence LeaseRouter::TimeToLive(LeaseId id, bool keys, From from, Responder res
     }
   }
   Reply reply = CurrentReply(p_.shared, LeaseTimeToLiveResult{});
+  MS_FAILPOINT(beforeLookupWhenLeaseTimeToLive);
   bool primary = false;
   std::optional<lease::TimeToLive> found =
       p_.lessor.GetTimeToLive(id, keys, p_.clock.Now(), &primary);

@@ -4,6 +4,7 @@
 #include <string>
 #include <utility>
 
+#include "base/common/failpoint.h"
 #include "base/common/log.h"
 #include "member/server/sequence.h"
 
@@ -189,6 +190,7 @@ void StoreJobs::Defragment(Responder responder) {
     defrag_inflight_.Set(1);
     const std::string dir = p_.stores.dir();
     MS_LOG(kInfo, "defragmenting").Str("path", dir);
+    MS_FAILPOINT(defragBeforeCopy);
     const Status status =
         mvcc::CollectGarbage(*p_.stores.backend(), /*everything=*/true, WorkControl(canceled));
     if (defragmenting_.fetch_sub(1) == 1) {

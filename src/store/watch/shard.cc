@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/common/check.h"
+#include "base/common/failpoint.h"
 #include "base/common/fault_injection.h"
 #include "base/common/log.h"
 
@@ -535,6 +536,7 @@ void Shard::Post(Stream& stream, BufferChain body, size_t events) {
   idle_at_ = now_ + kIdleDelay;
   p_.stats->pending_events += static_cast<int64_t>(events);
   p_.stats->events += static_cast<int64_t>(events);
+  MS_FAILPOINT(beforeSendWatchResponse);
   stream.sink->Send(std::move(body));
   UpdateBlocked(stream);
   if (stalled_check_at_ == kNever && OverByteLimit()) {

@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "base/common/check.h"
+#include "base/common/failpoint.h"
 #include "base/common/fault_injection.h"
 #include "base/common/log.h"
 #include "store/watch/shard.h"
@@ -98,6 +99,7 @@ bool Shard::CatchUp() {
     retry_at_ = p_.clock.Now() + kRetryOverByteLimit;
     return false;
   }
+  MS_FAILPOINT(beforeSyncWatchers);
   // Choose a watcher, and read past events starting at the next revision that it needs. Other
   // watchers that need the same revisions share the result.
   Watcher& chosen = catch_up_.TakeTurn();
@@ -330,6 +332,7 @@ bool Shard::RespondToProgressRequests() {
   bool did = false;
   for (auto at = progress_wanted_.begin(); at != progress_wanted_.end();) {
     Stream& stream = *Find(*at);
+    MS_FAILPOINT(beforeProgressIfSync);
     const bool unwatched = stream.stopped || stream.live_watchers == 0;
     const std::optional<int64_t> revision = ProgressRevision(stream);
     if (!unwatched && !revision.has_value()) {

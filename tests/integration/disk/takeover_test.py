@@ -6,25 +6,20 @@ contains such a directory and the last state that etcd reported. `tests/conforma
 archives.
 """
 import fcntl
-import json
 import pathlib
-import shutil
 import socket
 import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
 from harness import TestCase, check_output, main, wait_until  # noqa: E402
-from harness.member_state import cluster_version, describe, disarm, files  # noqa: E402
+from harness.member_state import cluster_version, describe, disarm, files, unpack_etcd_member  # noqa: E402
 
 
 class TakeoverTest(TestCase):
     def unpack(self, version):
         cluster = self.cluster(1)
-        shutil.unpack_archive(pathlib.Path(__file__).with_name(f'etcd-{version}.tar.gz'), cluster.work)
-        for path in cluster.work.rglob('*'):
-            shutil.chown(path, cluster.work.stat().st_uid)
-        return cluster.members[0], json.loads((cluster.work / 'state.json').read_text())
+        return cluster.members[0], unpack_etcd_member(cluster, version)
 
     def export(self, member, version, *flags):
         out = member.dir.with_name(member.dir.name + '.out')

@@ -40,6 +40,11 @@ def http_get(port, path, tls=None, timeout=TIMEOUT_S):
     return _exchange(_connection(port, tls, timeout), 'GET', path)
 
 
+def http_request(port, method, path, body=None):
+    """Sends a plain HTTP request to a loopback port. Returns the HTTP status and the body."""
+    return _exchange(_connection(port), method, path, body)
+
+
 def self_signed_certificate(directory, name, subject=None):
     """Creates a certificate for 127.0.0.1. Returns the path of one PEM file that contains the certificate and its key."""
     path = directory / f'{name}.pem'

@@ -3,10 +3,12 @@
 The migration tests check that this state is identical before and after a member switches between etcd and Mainstay.
 """
 import hashlib
+import json
 import os
+import shutil
 
 from .cluster import encode
-from .process import wait_until
+from .process import ROOT, wait_until
 
 LEASE = 4660
 # With this flag, etcd commits to its bbolt database only once an hour, so its newest writes are
@@ -45,6 +47,14 @@ def write_history(member, *flags):
     member.call('kv/put', {'key': encode('leased'), 'value': encode('x'), 'lease': LEASE})
     member.put({'key0': 'only in the log', 'large': 'v' * 5000})
     member.call('maintenance/alarm', {'action': 'ACTIVATE', 'alarm': 'NOSPACE', 'memberID': learner})
+
+
+def unpack_etcd_member(cluster, version):
+    """Gives the cluster's first member a data directory that this etcd version wrote. Returns its describe() result."""
+    shutil.unpack_archive(ROOT / f'tests/integration/disk/etcd-{version}.tar.gz', cluster.work)
+    for path in cluster.work.rglob('*'):
+        shutil.chown(path, cluster.work.stat().st_uid)
+    return json.loads((cluster.work / 'state.json').read_text())
 
 
 def revision(member):

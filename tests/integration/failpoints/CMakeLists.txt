@@ -1,0 +1,6 @@
+if(MAINSTAY_FAILPOINTS)
+  mainstay_script_test(failpoints_protocol protocol_test.py)
+  mainstay_script_test(failpoints_crash crash_test.py TIMEOUT 900)
+else()
+  mainstay_script_test(failpoints_absent absent_test.py)
+endif()

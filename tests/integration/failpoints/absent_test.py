@@ -1,0 +1,30 @@
+#!/usr/bin/env python3
+"""Usage: absent_test.py BIN_DIR [TEST...]
+
+Tests that a server that was built without MAINSTAY_FAILPOINTS has no failpoints.
+"""
+import pathlib
+import re
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import FastTestCase, binary, main  # noqa: E402
+from harness.failpoints import Failpoints  # noqa: E402
+
+
+class AbsentTest(FastTestCase):
+    def test_the_binary_contains_neither_failpoints_nor_their_variables(self):
+        self.assertEqual(re.findall(b'GOFAIL_|raftBeforeSave|garbageCollection\0|failpoint panic', binary('mainstay').read_bytes()), [])
+
+    def test_the_server_ignores_the_variables(self):
+        member, = self.cluster(1).members
+        failpoints = Failpoints(member)
+        failpoints.launch('raftBeforeSave=panic;walNewSegmentBeforeSync=panic')
+        self.assertTrue(member.wait_ready(), member.log())
+        written = member.put({'key': 'value'})
+        self.assertEqual(member.contents(), written)
+        self.assertRaises(ConnectionRefusedError, failpoints.names)
+
+
+if __name__ == '__main__':
+    main()
