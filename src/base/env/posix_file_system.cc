@@ -16,6 +16,7 @@
 #include <system_error>
 #include <thread>
 
+#include "base/common/check.h"
 #include "base/common/mutex.h"
 #include "base/env/file_system.h"
 #include "base/env/this_thread.h"
@@ -294,6 +295,10 @@ class Posix : public FileSystem {
     return error == 0 ? absl::OkStatus() : ErrnoStatus("remove " + path, error);
   }
   Status RemoveTree(const std::string& path) override {
+    // The path must end in a name. This rules out the root directory, and a path that was built as
+    // `dir + "/" + name` from an empty name, which would remove all of `dir`.
+    const std::string name = path.substr(path.rfind('/') + 1);
+    MS_CHECK_MSG(!name.empty() && name != "." && name != "..", "cannot remove \"" + path + "\"");
     std::error_code error;
     std::filesystem::remove_all(path, error);
     return error ? ErrnoStatus("remove " + path, error.value()) : absl::OkStatus();

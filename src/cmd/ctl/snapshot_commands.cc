@@ -54,6 +54,11 @@ class AtomicFile {
     if (::fsync(fd_) != 0) {
       return Failed("fsync", part_);
     }
+    // The rename may replace an older snapshot. Check that PATH.part holds exactly the bytes that
+    // were appended, because a second command that saves to the same path truncates that file.
+    if (struct stat info{}; ::stat(part_.c_str(), &info) != 0 || info.st_size != size_) {
+      return absl::AbortedError(part_ + " was changed by another process");
+    }
     if (::rename(part_.c_str(), path_.c_str()) != 0) {
       return Failed("rename", part_);
     }

@@ -122,6 +122,12 @@ Status RotatingLog::Append(std::string_view line) {
 
 Status RotatingLog::Rotate() {
   last_backup_ = std::max(clock_.WallNow(), last_backup_ + std::chrono::milliseconds(1));
+  // Never overwrite an older file. Its name can be in use if the clock was set back.
+  for (std::error_code ignored;
+       std::filesystem::exists(BackupPath(last_backup_), ignored) ||
+       std::filesystem::exists(BackupPath(last_backup_) + ".gz", ignored);) {
+    last_backup_ += std::chrono::milliseconds(1);
+  }
   if (std::rename(path_.c_str(), BackupPath(last_backup_).c_str()) != 0 && errno != ENOENT) {
     return ErrnoStatus("rename " + path_.string(), errno);
   }

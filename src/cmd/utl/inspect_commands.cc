@@ -351,6 +351,9 @@ Status RunUnpack(const Invocation& in) {
   MS_ASSIGN_OR_RETURN(const RebuiltState rebuilt, RebuildFrom(in.flags, in.args[0], part));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(part, OpenMode::kReadWrite));
   MS_RETURN_IF_ERROR(file->DataSync());
+  if (files.Exists(path)) {  // The download takes time, and the rename would overwrite the file.
+    return FailedPrecondition(path + " exists");
+  }
   MS_RETURN_IF_ERROR(files.Rename(part, path));
   MS_RETURN_IF_ERROR(files.SyncDir(output_dir));
   Out(fmt::format("Unpacked {}\n", Describe(rebuilt)));

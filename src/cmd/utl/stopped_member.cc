@@ -217,6 +217,9 @@ Status SnapshotStoppedMember(const MemberDirectory& member,
         "--source-wal-dir");
   }
   const std::string work_dir = output + ".member";
+  if (files.Exists(work_dir)) {  // The directory is deleted below, so it must be a new one.
+    return FailedPrecondition(work_dir + " exists");
+  }
   MS_RETURN_IF_ERROR(files.MakeDirs(work_dir));
   MS_ASSIGN_OR_RETURN(StoreAndLog read, member.of_etcd
                                             ? ReadEtcdMember(member.path, wal_dir, work_dir)

@@ -6,6 +6,7 @@
 
 #include "fmt/format.h"
 
+#include "base/common/check.h"
 #include "base/common/coding.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
@@ -110,11 +111,43 @@ Status ReadCurrentStore(FileSystem& files, DataDir* dir) {
   return absl::OkStatus();
 }
 
+// Returns the last component of `store_dir`. Aborts unless that is the name of a store.
+std::string NameOfStore(const std::string& store_dir) {
+  std::string name = store_dir.substr(store_dir.rfind('/') + 1);
+  MS_CHECK_MSG(IsStoreName(name), store_dir + " is not a store");
+  return name;
+}
+
+// Returns true if the next startup would use `store_dir`. The result comes from the disk, so it does
+// not depend on the caller's own record of the current store. If store.current is damaged, no store
+// is current.
+StatusOr<bool> IsCurrentStore(FileSystem& files, const std::string& store_dir) {
+  DataDir dir;
+  dir.member = store_dir.substr(0, store_dir.size() - NameOfStore(store_dir).size() - 1);
+  dir.store = dir.member + "/store";
+  const Status read = ReadCurrentStore(files, &dir);
+  if (absl::IsDataLoss(read) || absl::IsResourceExhausted(read)) {
+    return false;
+  }
+  MS_RETURN_IF_ERROR(read);
+  return dir.store == store_dir;
+}
+
+// Returns an error if `store_dir` must not be deleted because it is the current store.
+Status CheckStoreIsRetired(FileSystem& files, const std::string& store_dir) {
+  MS_ASSIGN_OR_RETURN(const bool is_current, IsCurrentStore(files, store_dir));
+  return is_current
+             ? FailedPrecondition(store_dir + " was not deleted, because it is the current store")
+             : absl::OkStatus();
+}
+
 struct FaultyStore {
   // The directory name of the store that is marked as faulty, or empty if there is none.
   std::string name;
   std::string fault{};
   Status disk_error{};  // If not OK, the marker file could not be read.
+
+  bool diverged() const { return fault.starts_with(kDivergedFaultPrefix); }
 };
 // Reads the file store.faulty, which names a store that must not be used. A damaged file is treated
 // as absent. That is safe, because the store's fault will simply be detected again.
@@ -139,6 +172,7 @@ FaultyStore ReadFaultyStore(FileSystem& files, const std::string& member_dir) {
 // `confirmed` as true once the current store is known to match the WAL. Until then, stores that
 // were once in use (those with a member.id file) are also kept, because the operator may need them.
 Status RemoveUnusedStores(FileSystem& files, const DataDir& dir, bool confirmed) {
+  MS_CHECK(dir.lock != nullptr);  // Another process could be building one of the stores.
   const FaultyStore kept = ReadFaultyStore(files, dir.member);
   MS_RETURN_IF_ERROR(kept.disk_error);
   MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, dir.member));
@@ -146,6 +180,10 @@ Status RemoveUnusedStores(FileSystem& files, const DataDir& dir, bool confirmed)
     const std::string path = dir.member + "/" + name;
     if (IsStoreName(name) && path != dir.store && name != kept.name &&
         (confirmed || !CheckExists(files, path + kMemberIdFile).value_or(true))) {
+      MS_RETURN_IF_ERROR(CheckStoreIsRetired(files, path));
+      if (!HasFile(names, dir.store)) {
+        return FailedPrecondition(path + " was not deleted, because " + dir.store + " is missing");
+      }
       MS_LOG(kInfo, "removing a store that is not in use").Str("path", path);
       MS_RETURN_IF_ERROR(files.RemoveTree(path));
     }
@@ -156,6 +194,7 @@ Status RemoveUnusedStores(FileSystem& files, const DataDir& dir, bool confirmed)
 // Deletes temporary files and unfinished stores, to free space before startup writes anything. It
 // uses RemoveTree() and not Remove(), because only RemoveTree() frees the space immediately.
 Status RemoveLeftovers(FileSystem& files, const DataDir& dir) {
+  MS_CHECK(dir.lock != nullptr);  // Another process could be writing the temporary files.
   for (const std::string& directory : {dir.wal, dir.member, dir.store}) {
     const StatusOr<Names> names = NamesIn(files, directory);
     if (!names.ok() &&
@@ -249,7 +288,7 @@ Status FindStore(FileSystem& files, DataDir* dir) {
   MS_RETURN_IF_ERROR(faulty.disk_error);
   if (dir->store == dir->member + "/" + faulty.name) {
     dir->fault = faulty.fault;
-    dir->fault_may_have_passed = !faulty.fault.starts_with(kDivergedFaultPrefix);
+    dir->fault_may_have_passed = !faulty.diverged();
   }
   MS_ASSIGN_OR_RETURN(const std::optional<LogIdentity> owner, ReadMemberId(files, dir->store));
   if (owner) {
@@ -410,7 +449,12 @@ Status MarkStoreFaulty(FileSystem& files,
                        const std::string& store_dir,
                        std::string_view fault) {
   const FaultyStore before = ReadFaultyStore(files, member_dir);
-  const std::string name = store_dir.substr(store_dir.rfind('/') + 1);
+  const std::string name = NameOfStore(store_dir);
+  if (before.name == name && before.diverged()) {
+    // Keep the marker. With any other fault in it, startup would verify the store's files, find
+    // them intact, and use the diverged store again.
+    return files.SyncDir(member_dir);
+  }
   MS_RETURN_IF_ERROR(WriteFileAtomically(
       files, member_dir + kFaultyFile,
       name + " " + std::string(fault.substr(0, kCurrentBytesMax - name.size() - 1))));
@@ -420,6 +464,10 @@ Status MarkStoreFaulty(FileSystem& files,
 }
 
 Status UnmarkStoreFaulty(FileSystem& files, const std::string& member_dir) {
+  if (ReadFaultyStore(files, member_dir).diverged()) {
+    return FailedPrecondition(member_dir + kFaultyFile +
+                              " was not removed, because it marks a diverged store");
+  }
   MS_RETURN_IF_ERROR(files.Remove(member_dir + kFaultyFile));
   return files.SyncDir(member_dir);
 }
@@ -459,6 +507,7 @@ StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
 }
 
 Status RemoveStore(FileSystem& files, const std::string& store_dir) {
+  MS_RETURN_IF_ERROR(CheckStoreIsRetired(files, store_dir));
   MS_ASSIGN_OR_RETURN(const Names paths, ValueLogSegmentsIn(files, store_dir));
   for (const std::string& path : paths) {
     MS_RETURN_IF_ERROR(files.Remove(path));
@@ -526,7 +575,8 @@ StatusOr<std::string> NewStoreDir(FileSystem& files, const std::string& member_d
     // Skip names that are already in use. If building the new store fails, the caller deletes the
     // returned directory, so the directory must not belong to an existing store.
     MS_ASSIGN_OR_RETURN(const bool exists, CheckExists(files, path));
-    if (!exists && name != faulty.name) {
+    // The current store's name is in use even if its directory is missing.
+    if (!exists && name != faulty.name && !IsCurrentStore(files, path).value_or(false)) {
       return path;
     }
   }
@@ -536,7 +586,13 @@ Status SetCurrentStore(FileSystem& files,
                        const std::string& member_dir,
                        const std::string& store_dir,
                        raft::EntryId at) {
-  const std::string name = store_dir.substr(store_dir.rfind('/') + 1);
+  const std::string name = NameOfStore(store_dir);
+  MS_CHECK_EQ(store_dir, member_dir + "/" + name);
+  MS_ASSIGN_OR_RETURN(const bool exists, CheckExists(files, store_dir));
+  if (!exists || name == ReadFaultyStore(files, member_dir).name) {
+    return FailedPrecondition(store_dir + " cannot become the current store, because it is " +
+                              (exists ? "marked as faulty" : "missing"));
+  }
   MS_ASSIGN_OR_RETURN(const std::optional<LogIdentity> identity, ReadMemberId(files, member_dir));
   if (identity) {
     MS_RETURN_IF_ERROR(WriteMemberId(files, store_dir, *identity));

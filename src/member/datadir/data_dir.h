@@ -115,13 +115,14 @@ Status MarkLogComplete(FileSystem& files, const std::string& member_dir);
 
 // Marks the store in `store_dir` as faulty, by durably writing the file store.faulty. A faulty
 // store is not used, but is kept for analysis. Only one such store is kept, so a previously marked
-// store is deleted.
+// store is deleted. If the store is already marked as diverged, that marker is kept.
 Status MarkStoreFaulty(FileSystem& files,
                        const std::string& member_dir,
                        const std::string& store_dir,
                        std::string_view fault);
 
-// Durably removes the marker that MarkStoreFaulty() wrote.
+// Durably removes the marker that MarkStoreFaulty() wrote. Returns FailedPrecondition if the store
+// has diverged.
 Status UnmarkStoreFaulty(FileSystem& files, const std::string& member_dir);
 // The prefix that identifies a diverged store (one whose data differs from the other members') in
 // the marker file store.faulty. That file describes the fault in words, and for a diverged store
@@ -147,7 +148,8 @@ StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
                                      ShrinkGoal goal);
 
 // Deletes a store while the member is running. It frees the disk space gradually, because freeing
-// gigabytes at once can keep the file system busy and delay WAL syncs.
+// gigabytes at once can keep the file system busy and delay WAL syncs. Returns FailedPrecondition
+// if `store_dir` is the current store.
 Status RemoveStore(FileSystem& files, const std::string& store_dir);
 
 // Returns repair advice for the operator. It is meant for a member whose store is unusable and that
@@ -169,7 +171,8 @@ Status LoadMembersCopy(FileSystem& files,
 // not create the directory.
 StatusOr<std::string> NewStoreDir(FileSystem& files, const std::string& member_dir, Index index);
 // Atomically and durably makes `store_dir` the current store. `at` is the last Raft entry that this
-// store has applied. The store's own files must already be durable.
+// store has applied. The store's own files must already be durable. Returns FailedPrecondition if
+// the store is missing or marked as faulty.
 Status SetCurrentStore(FileSystem& files,
                        const std::string& member_dir,
                        const std::string& store_dir,

@@ -5,6 +5,7 @@
 
 #include "fmt/format.h"
 
+#include "base/common/check.h"
 #include "base/common/log.h"
 #include "member/datadir/non_key_state.h"
 
@@ -115,6 +116,7 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
 }
 
 Status RebuildLog(FileSystem& files, const Options& options, const LogSalvage& plan) {
+  MS_CHECK_MSG(!plan.damage.empty(), "an intact WAL must not be replaced");
   if (plan.has_other_voters) {
     MS_RETURN_IF_ERROR(MarkLogIncomplete(files, plan.member_dir, plan.damage));
   }

@@ -10,6 +10,7 @@
 #include "base/common/coding.h"
 #include "base/common/go_text.h"
 #include "base/common/log.h"
+#include "base/env/disk_errors.h"
 #include "member/datadir/conf_state_json.h"
 #include "member/datadir/data_dir.h"
 #include "member/datadir/etcd_guard.h"
@@ -77,7 +78,11 @@ StatusOr<RestorePaths> FindRestorePaths(FileSystem& files, const Options& member
   }
   for (std::string dir : {out.wal, out.data_dir}) {
     while (!dir.empty() && absl::IsNotFound(files.List(dir).status())) {
-      out.new_dirs.push_back(dir);
+      // Skip other spellings of a directory, such as "data/" and "data/.".
+      if (const std::string name = dir.substr(dir.rfind('/') + 1);
+          !name.empty() && name != "." && name != "..") {
+        out.new_dirs.push_back(dir);
+      }
       dir.resize(dir.find('/') == std::string::npos ? 0 : dir.rfind('/'));
     }
   }
@@ -88,6 +93,12 @@ StatusOr<RestorePaths> FindRestorePaths(FileSystem& files, const Options& member
 // member.part, which marks the restore as unfinished. Without that marker, a server could start on
 // the data directory as a new, empty member.
 Status ClearAttempt(FileSystem& files, const RestorePaths& paths) {
+  // Once member/ exists, a separate WAL directory holds that member's WAL. Another process may have
+  // created member/, or this restore's final rename may have taken effect despite an error.
+  MS_ASSIGN_OR_RETURN(const bool has_member, CheckExists(files, paths.member));
+  if (has_member) {
+    return FailedPrecondition(paths.member + " exists, so the restore deletes no files");
+  }
   if (files.Exists(paths.wal)) {
     MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(paths.wal));
     for (const std::string& name : names) {

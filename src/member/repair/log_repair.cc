@@ -6,6 +6,7 @@
 
 #include "fmt/format.h"
 
+#include "base/common/check.h"
 #include "base/common/http_status.h"
 #include "base/common/log.h"
 #include "member/datadir/data_dir.h"
@@ -52,6 +53,8 @@ void LogRepair::Tick(MonoTime now) {
   }
   unmarking_.store(true);
   const bool taken = p_.pool.TrySubmit([this] {
+    // Without the marker, the member may vote after a restart, so its log must have caught up.
+    MS_CHECK(p_.shared.repair.log() == LogPhase::kCaughtUp);
     if (const Status status = MarkLogComplete(p_.files, p_.member_dir); status.ok()) {
       MS_LOG(kInfo, "the Raft log is complete again; this member can vote");
       incomplete_.Set(0);

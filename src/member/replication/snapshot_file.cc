@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/common/check.h"
 #include "base/common/log.h"
 #include "member/datadir/conf_state_json.h"
 #include "member/datadir/data_dir.h"
@@ -167,6 +168,8 @@ StatusOr<std::unique_ptr<PreparedStore>> ArrivingStore::Finish() {
   MS_ASSIGN_OR_RETURN(const snapshot::Imported imported, import_->Finish());
   import_.reset();
   MS_RETURN_IF_ERROR(LoadImported(params_, imported, v2_store_.view(), made_.get()));
+  // Installing this store discards the old store and the WAL, so it must be durable by now.
+  MS_CHECK_EQ(made_->backend->flushed_applied_index(), made_->meta.index);
   return std::move(made_);
 }
 

@@ -18,6 +18,10 @@ constexpr size_t kFewItems = 2;
 
 Status WalTask::Write(const WalItem& item, bool* must_sync) {
   *must_sync = *must_sync || item.must_sync;
+  if (item.install) {
+    // The old store is deleted after the installation, so the new store must not be behind it.
+    MS_CHECK_GE(item.install->meta.index.value(), p_.shared.applied_index.load());
+  }
   if (item.install && item.install->keeps_log) {
     MS_RETURN_IF_ERROR(
         SetCurrentStore(p_.files, p_.member_dir, item.install->store_dir, item.install->meta.id()));
@@ -36,6 +40,8 @@ Status WalTask::Write(const WalItem& item, bool* must_sync) {
     MS_RETURN_IF_ERROR(p_.log.MarkSnapshot(*item.snapshot_record));
   }
   if (item.release_below != Index(0)) {
+    // A restart replays the entries that the store has not flushed, so they must stay in the WAL.
+    MS_CHECK_LE(item.release_below, p_.flushed_index());
     MS_RETURN_IF_ERROR(p_.log.Release(item.release_below));
   }
   return absl::OkStatus();

@@ -38,6 +38,8 @@ class WalTask : public Task {
     // Called on the wal thread each time the WAL has grown by `growth_bytes`. Must not block.
     std::function<void()> on_growth;
     uint64_t growth_bytes = 0;
+    // Returns the Raft index up to which the current store is durable. Must not block.
+    std::function<Index()> flushed_index;
   };
   explicit WalTask(Params params) : p_(std::move(params)) {}
   bool RunOnce() override;

@@ -284,7 +284,7 @@ void PeerCalls::Renew(std::string_view body, Done done) {
     response.set_ttl(ttl_s);
     return {kHttpOk, kProtobuf, response.SerializeAsString()};
   };
-MS_FAILPOINT(beforeServeHTTPLeaseRenew);
+  MS_FAILPOINT(beforeServeHTTPLeaseRenew);
   member_.lease_router().Renew(id, LeaseRouter::From::kMember, RespondWith(std::move(done), write));
 }
 
@@ -306,7 +306,7 @@ void PeerCalls::TimeToLive(std::string_view body, Done done) {
     return result.ttl_s < 0 ? TextResponse(kHttpNotFound, "lease not found")
                             : CallResponse{kHttpOk, kProtobuf, TimeToLiveBytes(id, result)};
   };
-MS_FAILPOINT(beforeLookupWhenForwardLeaseTimeToLive);
+  MS_FAILPOINT(beforeLookupWhenForwardLeaseTimeToLive);
   member_.lease_router().TimeToLive(id, keys, LeaseRouter::From::kMember,
                                     RespondWith(std::move(done), write));
 }

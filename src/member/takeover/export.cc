@@ -8,6 +8,7 @@
 
 #include "fmt/format.h"
 
+#include "base/common/check.h"
 #include "base/common/log.h"
 #include "base/env/disk_errors.h"
 #include "base/wire/parse.h"
@@ -185,6 +186,9 @@ Status WriteEtcdMember(FileSystem& files,
 }
 
 Status RemoveParts(FileSystem& files, const std::string& part, const std::string& wal_dir) {
+  // Both directories must be temporary ones, and not the member's own.
+  MS_CHECK(part.ends_with(".part") &&
+           (wal_dir == part + "/wal" || wal_dir.ends_with(kWaitingLogDir)));
   MS_RETURN_IF_ERROR(files.RemoveTree(wal_dir));
   return files.RemoveTree(part);
 }
@@ -304,6 +308,9 @@ Status FinishExport(FileSystem& files, const server::Options& member) {
   if (own ? *own != found : !is_swapped) {
     return FailedPrecondition(wal_dir + " is not as the export left it; check --wal-dir");
   }
+  // The steps below retire Mainstay's files and let etcd start, so etcd's database must exist.
+  MS_RETURN_IF_ERROR(
+      CheckHasEtcdDatabase(files, (is_swapped ? member_dir : ready) + server::kSnapDir));
   if (!is_swapped) {
     MS_RETURN_IF_ERROR(SwapLogs(files, wal_dir, wal_dir + kOwnLogDir));
     MS_RETURN_IF_ERROR(PutOwnFilesAside(files, member_dir, wal_dir));

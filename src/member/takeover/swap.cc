@@ -1,5 +1,7 @@
 #include "member/takeover/swap.h"
 
+#include "base/env/disk_errors.h"
+#include "member/takeover/etcd_dir.h"
 #include "member/takeover/etcd_log.h"
 
 namespace mainstay::takeover {
@@ -8,9 +10,18 @@ Status MoveDurably(FileSystem& files,
                    const std::string& name,
                    const std::string& from,
                    const std::string& to) {
+  MS_ASSIGN_OR_RETURN(const bool is_taken, CheckExists(files, to + name));
+  if (is_taken) {
+    return FailedPrecondition(from + name + " would overwrite " + to + name + "; move that away");
+  }
   MS_RETURN_IF_ERROR(files.Rename(from + name, to + name));
   MS_RETURN_IF_ERROR(files.SyncDir(to));
   return files.SyncDir(from);
+}
+
+Status CheckHasEtcdDatabase(FileSystem& files, const std::string& snap_dir) {
+  MS_ASSIGN_OR_RETURN(const bool exists, CheckExists(files, snap_dir + kEtcdDatabase));
+  return exists ? absl::OkStatus() : FailedPrecondition(snap_dir + kEtcdDatabase + " is missing");
 }
 
 StatusOr<wal::Metadata> IdentityOfNewLog(FileSystem& files, const std::string& wal_dir) {
@@ -25,6 +36,10 @@ StatusOr<wal::Metadata> IdentityOfNewLog(FileSystem& files, const std::string& w
 Status SwapLogs(FileSystem& files, const std::string& wal_dir, const std::string& kept) {
   const std::string aside = wal_dir + kWaitingLogDir;
   MS_ASSIGN_OR_RETURN(const auto waiting, wal::ListSegments(files, aside));
+  if (waiting.size() > 1) {
+    // Only one segment is moved, and the others would be deleted with the subdirectory.
+    return FailedPrecondition(aside + " holds more than the one segment that was written there");
+  }
   if (!waiting.empty()) {
     MS_ASSIGN_OR_RETURN(const auto old, wal::ListSegments(files, wal_dir));
     for (const wal::Segment& segment : old) {

@@ -17,11 +17,13 @@ namespace mainstay::takeover {
 inline constexpr char kWaitingLogDir[] = "/wal.part";
 
 // Moves `name`, which begins with a slash, from directory `from` to directory `to`, and syncs both
-// directories.
+// directories. Returns FailedPrecondition if `to` already holds that name.
 Status MoveDurably(FileSystem& files,
                    const std::string& name,
                    const std::string& from,
                    const std::string& to);
+// Returns FailedPrecondition unless `snap_dir` holds etcd's database file.
+Status CheckHasEtcdDatabase(FileSystem& files, const std::string& snap_dir);
 // Returns the member and cluster IDs in the new WAL that a conversion between etcd and Mainstay
 // wrote. Works both before and after SwapLogs() has moved the new WAL into place.
 StatusOr<wal::Metadata> IdentityOfNewLog(FileSystem& files, const std::string& wal_dir);

@@ -7,6 +7,7 @@
 
 #include "fmt/format.h"
 
+#include "base/common/check.h"
 #include "base/common/log.h"
 #include "base/env/disk_errors.h"
 #include "member/datadir/conf_state_json.h"
@@ -87,7 +88,8 @@ class Takeover {
     if (guard_waits) {
       // Move the regular file `snap` into member/, where it keeps etcd from starting. First remove
       // any directory of that name. etcd creates such a directory if someone tries to start it
-      // after Convert().
+      // after Convert(). etcd's real database must be the one in `kept_snap_`.
+      MS_RETURN_IF_ERROR(CheckHasEtcdDatabase(files_, kept_snap_));
       MS_RETURN_IF_ERROR(files_.RemoveTree(snap_));
       MS_RETURN_IF_ERROR(MoveDurably(files_, server::kSnapDir, new_member_, dir_.member));
     }
@@ -95,6 +97,10 @@ class Takeover {
     MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files_.List(new_member_));
     for (const std::string& name : names) {
       MS_RETURN_IF_ERROR(MoveDurably(files_, "/" + name, new_member_, dir_.member));
+    }
+    MS_ASSIGN_OR_RETURN(const std::vector<std::string> unmoved, files_.List(new_member_));
+    if (!unmoved.empty()) {
+      return FailedPrecondition(new_member_ + " still holds " + unmoved.front());
     }
     MS_RETURN_IF_ERROR(files_.RemoveTree(new_member_));
     MS_RETURN_IF_ERROR(files_.SyncDir(dir_.member));
@@ -149,9 +155,10 @@ class Takeover {
   }
 
   // Removes the files that a failed or interrupted Convert() left behind. This includes
-  // `kept_log_`, the directory in which a finished conversion preserves etcd's WAL segments. Call
-  // CheckNothingIsKept() first, to make sure that no such segments would be lost.
+  // `kept_log_`, the directory in which a finished conversion preserves etcd's WAL segments. Fails
+  // if that directory holds segments, or if the conversion has passed the point of no return.
   Status Clear() {
+    MS_RETURN_IF_ERROR(CheckNothingIsKept());
     for (const std::string& path : {fence_, kept_log_, new_log_, new_member_}) {
       MS_RETURN_IF_ERROR(files_.RemoveTree(path));
     }
@@ -178,6 +185,8 @@ class Takeover {
     MS_RETURN_IF_ERROR(files_.MakeDirs(kept_log_));
     MS_RETURN_IF_ERROR(files_.MakeDirs(fence_));
     MS_RETURN_IF_ERROR(files_.SyncDir(dir_.wal));
+    // Read the new WAL and member.id back. After the rename, Finish() cannot do without them.
+    MS_RETURN_IF_ERROR(CheckWalDir());
     return files_.Rename(snap_, kept_snap_);
   }
 
@@ -200,7 +209,10 @@ class Takeover {
     MS_LOG(kInfo, "checking the converted database")
         .Unsigned("records", imported.records)
         .Num("revision", imported.revision);
-    return TryStore(*backend);
+    MS_RETURN_IF_ERROR(TryStore(*backend));
+    // etcd's files are moved aside next, so the converted copy must be durable.
+    MS_CHECK_EQ(backend->flushed_applied_index(), at.index);
+    return absl::OkStatus();
   }
 
   // Reads the database file sequentially to load it into the page cache, as etcd does at startup.

@@ -5,6 +5,7 @@
 
 #include "fmt/format.h"
 
+#include "base/common/check.h"
 #include "base/common/coding.h"
 #include "base/common/log.h"
 #include "raft/codec.h"
@@ -247,6 +248,7 @@ class Recovery {
     const size_t unneeded = options_.segments_kept == 0 ? 0 : FirstNeededSegment();
     for (const Segment& segment : std::span(segments_).first(unneeded)) {
       const std::string path = dir_ + "/" + segment.name;
+      MS_CHECK_NE(path, path_);  // Never delete the newest segment.
       // Delete the segment, and truncate it through an open handle to free its disk space
       // immediately. Remove() alone frees a large file's blocks only gradually, in the background.
       MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, fs_.Open(path, OpenMode::kReadWrite));
@@ -257,11 +259,21 @@ class Recovery {
     }
     MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> newest, fs_.Open(path_, OpenMode::kReadWrite));
     MS_ASSIGN_OR_RETURN(const uint64_t data_end, EndOfData(*newest, end_));
+    CheckTailIsUnsynced(data_end);
     MS_RETURN_IF_ERROR(newest->Truncate(data_end));
     return newest->DataSync();
   }
 
  private:
+  // Aborts unless the bytes of the segment `path_` from `offset` on may be discarded. The segment
+  // must be the newest one, and the sync mark must not lie beyond `offset`.
+  void CheckTailIsUnsynced(uint64_t offset) const {
+    const Segment& newest = segments_.back();
+    MS_CHECK_EQ(path_, dir_ + "/" + newest.name);
+    MS_CHECK(!mark_ ||
+             std::pair(mark_->sequence, mark_->offset) <= std::pair(newest.sequence, offset));
+  }
+
   size_t FirstNeededSegment() const {
     size_t first = segments_.size() - 1;
     while (first > 0 && segments_[first].first > after_) {
@@ -440,6 +452,7 @@ class Recovery {
           .Str("path", path_)
           .Unsigned("offset", end_)
           .Str("kept-as", kept.ok() ? path_ + ".broken" : "nothing: " + std::string(Message(kept)));
+      CheckTailIsUnsynced(end_);
       MS_RETURN_IF_ERROR(Zero(file, end_, data_end));
     }
     MS_ASSIGN_OR_RETURN(const uint64_t size, file.Size());

@@ -65,9 +65,18 @@ Status Writer::Rebuild(FileSystem& fs,
                        std::string dir,
                        const Contents& contents,
                        LogOptions options) {
+  if (!contents.entries.empty()) {
+    MS_CHECK_EQ(contents.entries.front().index, contents.snapshot.index.Next());
+  }
   MS_RETURN_IF_ERROR(fs.MakeDirs(dir));
   MS_ASSIGN_OR_RETURN(const std::vector<Segment> old, ListSegments(fs, dir));
   const std::optional<SyncMark> mark = ReadSyncMark(fs, options.marks_dir);
+  if (mark && mark->metadata != contents.metadata) {
+    return FailedPrecondition(
+        fmt::format("wal: {} was not replaced, because it belongs to {} and not to {}; check "
+                    "--wal-dir and --data-dir",
+                    dir, mark->metadata.ToString(), contents.metadata.ToString()));
+  }
   const uint64_t sequence =
       1 + std::max(old.empty() ? 0 : old.back().sequence, mark ? mark->sequence : 0);
   Writer writer(fs, dir, contents.metadata, std::move(options));
@@ -221,6 +230,9 @@ Status Writer::Restart(const raft::SnapshotMeta& meta, const raft::HardState& st
   // The snapshot's index must be positive. Recovery ignores a snapshot record for index 0, and
   // would keep the entries that this call should discard.
   MS_CHECK_GT(meta.index, Index(0));
+  // The old segments are deleted below, so the new segment must carry the term forward. With a
+  // lower term, the member could vote twice in one term.
+  MS_CHECK_GE(state.term, state_.term);
   // Write and sync any buffered records to the old segment first. Each record's checksum continues
   // from the previous record's. The new segment will start from crc_, which already covers the
   // buffered records, so they must come before it.
@@ -312,6 +324,7 @@ Status Writer::CutEarly() {
   const std::unique_ptr<File> left = std::move(file_);
   const uint64_t end = offset_;
   MS_RETURN_IF_ERROR(Cut());
+  MS_CHECK_NE(left->path(), file_->path());  // Never truncate the segment that is being written.
   if (const Status s = left->Truncate(end); !s.ok()) {
     // Only log the failure, because an untruncated segment merely wastes disk space.
     MS_LOG(kWarn, "failed to truncate a WAL segment").Error(s.ToString());
@@ -406,6 +419,7 @@ Status Writer::RemoveOldest(size_t count, uint64_t kept) {
   }
   for (; count > 0 && segments_.size() > kept; --count) {
     const std::string path = dir_ + "/" + segments_.front().name;
+    MS_CHECK_NE(path, file_->path());  // Never delete the segment that is being written.
     // A missing file is not an error, because an operator may have moved it away.
     if (Status s = fs_.Remove(path); !s.ok() && !absl::IsNotFound(s)) {
       return s;

@@ -96,6 +96,13 @@ TEST(ThisThreadTest, ShortTimeSliceKeepsThePriority) {
   }).join();
 }
 
+TEST_F(FileSystemTest, RemoveTreeAbortsUnlessThePathEndsInAName) {
+  ASSERT_TRUE(fs_.MakeDirs(dir_ + "/a/b").ok());
+  for (const std::string& path : {std::string(), dir_ + "/a/", dir_ + "/a/.", dir_ + "/a/b/.."}) {
+    EXPECT_DEATH(fs_.RemoveTree(path).IgnoreError(), "cannot remove") << path;
+  }
+}
+
 TEST_F(FileSystemTest, LockIsExclusive) {
   auto first = fs_.Lock(dir_ + "/lock");
   ASSERT_TRUE(first.ok());

@@ -80,6 +80,9 @@ TEST(LogOutputTest, RotationHonorsEverySetting) {
   std::ofstream(dir + "m1-1970-01-02T00-00-00.000.log.gz").close();
   EXPECT_EQ(write(R"({"MaxSize": 1, "maxage": 7})", 1),
             (Files{"m1.log", other, "m1-1970-01-20T00-00-00.000.log"}));
+  EXPECT_EQ(write(R"({"maxsize": 1})", 1), (Files{"m1.log", other, "m1-1970-01-20T00-00-00.000.log",
+                                                  "m1-1970-01-20T00-00-00.001.log"}))
+      << "a rotated file is not overwritten, although the clock stands still";
   ::setenv("TZ", "EAST-3", 1);
   ::tzset();
   const std::string compressed = "m1-1970-01-20T03-00-00.001.log.gz";

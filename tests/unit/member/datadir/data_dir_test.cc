@@ -152,9 +152,72 @@ TEST_F(DataDirTest, OnlyAFaultyStoreIsShrunkAndOnlyAsFarAsRequested) {
   EXPECT_EQ(ShrinkFaultyStore(files_, member, "", {.free_bytes = kMoreThanAnyDisk}).value(), 0u);
   EXPECT_EQ(ReadWholeFile(files_, newer, 10).value(), "");
   EXPECT_EQ(ReadWholeFile(files_, store + "/000007.sst", 10).value(), "x");
-  ASSERT_TRUE(RemoveStore(files_, store).ok());
+  ASSERT_TRUE(files_.RemoveTree(store).ok());
   EXPECT_TRUE(ShrinkFaultyStore(files_, member, "", {.kept_bytes_max = 0}).ok())
       << "the store no longer exists";
+}
+
+TEST_F(DataDirTest, OnlyAStoreThatIsNotCurrentIsRemoved) {
+  const std::string member = options_.data_dir + "/member";
+  const std::string first = member + "/store", second = member + "/store-0000000000000050-1";
+  Touch(first + "/0000000000000000.rec");
+  Touch(second + "/0000000000000000.rec");
+  EXPECT_TRUE(absl::IsFailedPrecondition(RemoveStore(files_, first)));
+  EXPECT_TRUE(files_.Exists(first + "/0000000000000000.rec"));
+  ASSERT_EQ(SetCurrentStore(files_, member, second, {Term(3), Index(0x50)}), Status());
+  EXPECT_TRUE(absl::IsFailedPrecondition(RemoveStore(files_, second)));
+  EXPECT_TRUE(files_.Exists(second + "/0000000000000000.rec"));
+  EXPECT_EQ(RemoveStore(files_, first), Status());
+  EXPECT_FALSE(files_.Exists(first));
+  EXPECT_DEATH(RemoveStore(files_, member + "/wal").IgnoreError(), "is not a store");
+}
+
+TEST_F(DataDirTest, OldStoresAreRemovedOnlyUnderTheLockAndBesideTheCurrentStore) {
+  const std::string member = options_.data_dir + "/member";
+  const std::string other = member + "/store-0000000000000050-1";
+  Touch(member + "/store/CURRENT");
+  Touch(other + kMemberIdFile);
+  const DataDir unlocked = SurveyDataDir(files_, options_).value();
+  EXPECT_DEATH(ConfirmDataDir(files_, unlocked, {}).IgnoreError(), "dir.lock");
+  const DataDir dir = OpenDataDir(files_, options_).value();
+  ASSERT_TRUE(files_.RemoveTree(dir.store).ok());
+  EXPECT_TRUE(absl::IsFailedPrecondition(ConfirmDataDir(files_, dir, {})));
+  EXPECT_TRUE(files_.Exists(other));
+}
+
+TEST_F(DataDirTest, AMissingOrFaultyStoreDoesNotBecomeCurrent) {
+  const std::string member = options_.data_dir + "/member";
+  const std::string store = member + "/store-0000000000000050-1";
+  Touch(member + "/store/CURRENT");
+  EXPECT_TRUE(Message(SetCurrentStore(files_, member, store, {})).ends_with("missing"));
+  Touch(store + "/CURRENT");
+  ASSERT_EQ(MarkStoreFaulty(files_, member, store, "rotten"), Status());
+  EXPECT_TRUE(Message(SetCurrentStore(files_, member, store, {})).ends_with("marked as faulty"));
+  EXPECT_EQ(OpenDataDir(files_, options_).value().store, member + "/store");
+}
+
+TEST_F(DataDirTest, ANewStoreDoesNotGetTheNameOfAMissingCurrentStore) {
+  const std::string member = options_.data_dir + "/member";
+  const std::string store = member + "/store-0000000000000050-1";
+  Touch(store + "/CURRENT");
+  ASSERT_EQ(SetCurrentStore(files_, member, store, {Term(3), Index(0x50)}), Status());
+  ASSERT_TRUE(files_.RemoveTree(store).ok());
+  EXPECT_EQ(NewStoreDir(files_, member, Index(0x50)).value(), member + "/store-0000000000000050-2");
+}
+
+TEST_F(DataDirTest, TheMarkerOfADivergedStoreIsNeitherOverwrittenNorRemoved) {
+  const std::string member = options_.data_dir + "/member";
+  Touch(member + "/store/CURRENT");
+  ASSERT_EQ(MarkStoreFaulty(files_, member, member + "/store", "another state"), Status());
+  EXPECT_EQ(MarkStoreFaulty(files_, member, member + "/store", "rotten"), Status());
+  EXPECT_TRUE(absl::IsFailedPrecondition(UnmarkStoreFaulty(files_, member)));
+  EXPECT_EQ(OpenDataDir(files_, options_).value().fault, "another state");
+}
+
+TEST_F(DataDirTest, RebuildingAnIntactWalAborts) {
+  LogSalvage plan;
+  plan.member_dir = plan.wal_dir = root_;
+  EXPECT_DEATH(RebuildLog(files_, options_, plan).IgnoreError(), "an intact WAL");
 }
 
 TEST_F(DataDirTest, NewerFormatIsRejected) {

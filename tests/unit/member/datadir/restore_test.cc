@@ -109,6 +109,26 @@ TEST_F(RestoreTest, NoMemberStartsWhileTheSnapshotIsStillFetched) {
   EXPECT_FALSE(files_.Exists(options_.member.data_dir));
 }
 
+TEST_F(RestoreTest, AFailedRestoreKeepsTheWalOfAMemberThatAppearedMeanwhile) {
+  options_.member.wal_dir = root_ + "/wal";
+  const std::string segment = root_ + "/wal/0000000000000000-0000000000000000.wal";
+  options_.make_snapshot = [&] {
+    MS_RETURN_IF_ERROR(files_.MakeDirs(root_ + "/m1/member"));
+    MS_RETURN_IF_ERROR(files_.MakeDirs(root_ + "/wal"));
+    MS_RETURN_IF_ERROR(WriteFileAtomically(files_, segment, "entries"));
+    return Unavailable("the download failed");
+  };
+  EXPECT_EQ(RestoreError(), "the download failed");
+  EXPECT_TRUE(files_.Exists(segment));
+}
+
+TEST_F(RestoreTest, AFailedRestoreRemovesADirectoryThatWasGivenWithATrailingSlash) {
+  options_.member.data_dir += "/";
+  options_.make_snapshot = [] { return Unavailable("the download failed"); };
+  EXPECT_EQ(RestoreError(), "the download failed");
+  EXPECT_FALSE(files_.Exists(root_ + "/m1"));
+}
+
 TEST_F(RestoreTest, OneMemberStartsWithTheData) {
   ASSERT_EQ(RestoreError(), "");
   EXPECT_TRUE(files_.Exists(root_ + "/m1/member/snap")) << "etcd would serve an empty store";

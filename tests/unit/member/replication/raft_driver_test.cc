@@ -8,6 +8,7 @@
 #include <map>
 
 #include "member/replication/snapshot_file.h"
+#include "member/replication/wal_task.h"
 #include "member/request/entry_codec.h"
 #include "member/request/reply.h"
 #include "raft/codec.h"
@@ -410,6 +411,36 @@ TEST_F(RaftDriverTest, LargeForwardedProposalsAreLimitedInBytes) {
   Run();
   EXPECT_EQ(driver_->proposals().size(), 64U) << "held while there is no leader";
   EXPECT_TRUE(driver_->Step(forwarded));
+}
+
+// Passes `item` to the WalTask of a member whose store has applied index 20 and flushed index 10.
+bool WriteToWal(WalItem item) {
+  SharedState shared;
+  shared.applied_index.store(20);
+  LogDisk disk;
+  MemoryLog log(disk);
+  WalTask task({.shared = shared,
+                .log = log,
+                .files = PosixFileSystem(),
+                .member_dir = "/nonexistent",
+                .on_growth = [] {},
+                .flushed_index = [] { return Index(10); }});
+  shared.wal_queue.Push(std::move(item));
+  return task.RunOnce();
+}
+
+TEST(WalTaskTest, ReleasingEntriesThatTheStoreHasNotFlushedAborts) {
+  WalItem item;
+  item.release_below = Index(10);
+  EXPECT_TRUE(WriteToWal(item));
+  item.release_below = Index(11);
+  EXPECT_DEATH(WriteToWal(item), "11 vs 10");
+}
+
+TEST(WalTaskTest, InstallingAStoreThatIsBehindTheCurrentStoreAborts) {
+  WalItem item;
+  item.install = WalItem::Install{{{}, Index(19), Term(1)}, "/nonexistent/store", true};
+  EXPECT_DEATH(WriteToWal(item), "19 vs 20");
 }
 
 }  // namespace

@@ -22,6 +22,7 @@
 #include "member/takeover/etcd_dir.h"
 #include "member/takeover/etcd_log.h"
 #include "member/takeover/export.h"
+#include "member/takeover/swap.h"
 #include "raft/codec.h"
 #include "store/snapshot/bolt_reader.h"
 #include "store/snapshot/bolt_writer.h"
@@ -266,6 +267,46 @@ TEST_F(TakeoverTest, EtcdMayBeStartedAfterAnInterruption) {
   EXPECT_THAT(TakeOver().ToString(), HasSubstr("check --wal-dir"));
   options_.wal_dir = right;
   ExpectServes();
+}
+
+TEST_F(TakeoverTest, EtcdsOnlyDatabaseIsNotDeleted) {
+  // Interrupt the takeover just before it renames etcd's snap directory.
+  for (uint64_t step = 1; !disk_->Exists(options_.wal_dir + kLogFence); ++step) {
+    Reset();
+    disk_->PowerOffAt(step);
+    ASSERT_FALSE(TakeOver().ok());
+    disk_->PowerOn(sim::Survival::kEverything, random_);
+  }
+  // An empty snap.etcd makes it look as if the rename had happened.
+  ASSERT_EQ(disk_->MakeDirs(std::string("/data/member") + kKeptSnapDir), Status());
+  EXPECT_THAT(TakeOver().ToString(), HasSubstr("snap.etcd/db is missing"));
+  EXPECT_TRUE(disk_->Exists(kDatabase));
+}
+
+TEST_F(TakeoverTest, SwappingTheWalsOverwritesAndDeletesNoSegment) {
+  const std::string first = "/" + wal::SegmentName(0, Index(0));
+  const std::string second = "/" + wal::SegmentName(1, Index(0));
+  disk_->SetContent(options_.wal_dir + kWaitingLogDir + second, "new");
+  disk_->SetContent("/kept" + first, "older");
+  EXPECT_THAT(SwapLogs(*disk_, options_.wal_dir, "/kept").ToString(), HasSubstr("would overwrite"));
+  EXPECT_EQ(disk_->Content("/kept" + first), "older");
+  disk_->SetContent(options_.wal_dir + kWaitingLogDir + first, "unexpected");
+  EXPECT_THAT(SwapLogs(*disk_, options_.wal_dir, "/kept").ToString(),
+              HasSubstr("more than the one"));
+}
+
+TEST_F(TakeoverTest, AnExportThatLostItsDatabaseLeavesMainstaysFilesInPlace) {
+  ASSERT_EQ(TakeOver(), Status());
+  {
+    const server::DataDir dir = server::OpenDataDir(*disk_, options_).value();
+    ASSERT_EQ(ExportEtcdDir(*disk_, dir, *Stores()(dir.store).value(), {"", server::kEtcd35}),
+              Status());
+  }
+  ASSERT_EQ(disk_->Remove(std::string("/data/member") + server::kExportedDir + "/snap/db"),
+            Status());
+  const Files before = Below("/data");
+  EXPECT_THAT(FinishExport(*disk_, options_).ToString(), HasSubstr("snap/db is missing"));
+  EXPECT_TRUE(Below("/data") == before);
 }
 
 TEST_F(TakeoverTest, DamagedDirectoryIsRejected) {

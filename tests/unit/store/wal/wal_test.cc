@@ -460,6 +460,28 @@ TEST_F(WalTest, ReleasedSegmentsAreKeptAsConfiguredAndSkippedByRecovery) {
   EXPECT_EQ(ListSegments(fs_, dir_)->size(), 5u);
 }
 
+TEST_F(WalTest, RebuildKeepsTheWalOfAnotherMember) {
+  WriteOne(*Make({.segment_bytes = 4 << 10, .marks_dir = dir_}), 10);
+  Contents foreign = Reopen().value();
+  foreign.metadata.member = MemberId(0x4321);
+  EXPECT_THAT(Writer::Rebuild(fs_, dir_, foreign, options_).ToString(),
+              HasSubstr("was not replaced"));
+  EXPECT_EQ(Reopen().value().metadata.member, MemberId(0x1234));
+}
+
+TEST_F(WalTest, RebuildAbortsIfEntriesAreMissingAfterTheSnapshot) {
+  Contents contents;
+  contents.entries = {MakeEntry(1, 2, "x")};
+  EXPECT_DEATH(Writer::Rebuild(fs_, dir_, contents, options_).IgnoreError(), "snapshot.index");
+}
+
+TEST_F(WalTest, RestartAbortsIfItWouldLowerTheTerm) {
+  const std::unique_ptr<Writer> writer = Make();
+  ASSERT_TRUE(writer->Append({}, raft::HardState{Term(5), MemberId(1), Index(0)}).ok());
+  const raft::HardState older{Term(4), MemberId(2), Index(9)};
+  EXPECT_DEATH(writer->Restart({{}, Index(9), Term(4)}, older).IgnoreError(), "4 vs 5");
+}
+
 TEST_F(WalTest, RecoveryUsesTheLastCommittedSnapshotRecord) {
   {
     auto writer = Make();
