@@ -5,9 +5,11 @@
 #include <atomic>
 #include <ctime>
 #include <mutex>
+#include <optional>
 #include <thread>
 #include <utility>
 
+#include "base/env/background_task.h"
 #include "base/env/executor.h"
 #include "base/env/this_thread.h"
 
@@ -46,11 +48,12 @@ class Flag {
 // stays awake.
 class Runner : public InlineTask, public std::enable_shared_from_this<Runner> {
  public:
-  Runner(Task& task, Clock& clock) : task_(&task), clock_(clock) {}
+  Runner(Task& task, const Clock& clock) : task_(&task), clock_(clock) {}
 
   void Wake();
-  // The main loop of the task's thread. Returns after Stop().
-  void Run();
+  // The main loop of the task's thread. Returns after Stop(). If `runs_others` is true, the
+  // thread may also run the tasks that its own task wakes, after RunOnce() has returned.
+  void Run(bool runs_others);
   void Stop() {
     stop_.store(true);
     work_.Raise();
@@ -71,7 +74,7 @@ class Runner : public InlineTask, public std::enable_shared_from_this<Runner> {
 
   std::mutex running_;  // Held while any method of `task_` runs, except for Task::cost().
   Task* task_;          // Only changed while `running_` is held.
-  Clock& clock_;
+  const Clock& clock_;
   std::atomic<bool> stop_{false};
   std::atomic<bool> sleeps_{false};
   std::atomic<MonoTime> sleeps_until_{kNever};
@@ -113,12 +116,15 @@ void Runner::RunInline() {
   RunOnOwnThread();
 }
 
-void Runner::Run() {
+void Runner::Run(bool runs_others) {
   while (!stop_.load()) {
     bool again;
     MonoTime next{0};
     {
-      const InlineRunner inline_runner;
+      std::optional<InlineRunner> inline_runner;
+      if (runs_others) {
+        inline_runner.emplace();
+      }
       std::lock_guard running(running_);
       work_.Lower();
       again = task_->RunOnce() && task_->HasMore();
@@ -141,12 +147,17 @@ void Runner::Sleep(MonoTime until) {
 
 class ThreadTask : public TaskHandle {
  public:
-  ThreadTask(std::string name, Task& task, Clock& clock)
+  // `nice` is set for a background task, and unset for a latency-critical task.
+  ThreadTask(std::string name, std::optional<int> nice, Task& task, const Clock& clock)
       : runner_(std::make_shared<Runner>(task, clock)),
-        thread_([runner = runner_, name = std::move(name)] {
+        thread_([runner = runner_, name = std::move(name), nice] {
           NameThisThread(name);
-          UseShortTimeSlice();
-          runner->Run();
+          if (nice) {
+            SetNice(*nice);
+          } else {
+            UseShortTimeSlice();
+          }
+          runner->Run(/*runs_others=*/!nice);
         }) {}
   ~ThreadTask() override {
     runner_->Stop();
@@ -164,7 +175,7 @@ class ThreadExecutor : public Executor {
  public:
   explicit ThreadExecutor(Clock& clock) : clock_(clock) {}
   std::unique_ptr<TaskHandle> Start(std::string name, Task& task) override {
-    return std::make_unique<ThreadTask>(std::move(name), task, clock_);
+    return std::make_unique<ThreadTask>(std::move(name), std::nullopt, task, clock_);
   }
 
  private:
@@ -175,6 +186,13 @@ class ThreadExecutor : public Executor {
 
 std::unique_ptr<Executor> NewThreadExecutor(Clock& clock) {
   return std::make_unique<ThreadExecutor>(clock);
+}
+
+std::unique_ptr<TaskHandle> StartBackgroundTask(std::string name,
+                                                int nice,
+                                                Task& task,
+                                                const Clock& clock) {
+  return std::make_unique<ThreadTask>(std::move(name), nice, task, clock);
 }
 
 }  // namespace mainstay

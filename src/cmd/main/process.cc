@@ -36,7 +36,6 @@
 #include "base/env/systemd.h"
 #include "base/profile/heap.h"
 #include "base/release/release.h"
-#include "cmd/main/backup_source.h"
 #include "cmd/main/component_options.h"
 #include "cmd/main/first_boot.h"
 #include "cmd/main/listen.h"
@@ -50,6 +49,7 @@
 #include "cmd/main/process_metrics.h"
 #include "cmd/main/start_checks.h"
 #include "member/backup/scheduler.h"
+#include "member/backup/server_source.h"
 #include "member/datadir/data_dir.h"
 #include "member/datadir/etcd_guard.h"
 #include "member/datadir/initial_cluster.h"
@@ -558,10 +558,11 @@ class Process {
 
   Status OpenBackups() {
     const server::HeaderInfo ids = server_->Header();
+    const backup::Environment env = backup::SystemEnvironment();
     MS_ASSIGN_OR_RETURN(
-        backups_, backup::Scheduler::Open({config_.backups, NewBackupSource(*server_),
-                                           SystemClock(), *metrics_, ids.cluster_id, ids.member_id,
-                                           std::string(release::kVersion)}));
+        backups_, backup::Scheduler::Open(
+                      {config_.backups, backup::NewServerSource(*server_, env.sleep), env,
+                       *metrics_, ids.cluster_id, ids.member_id, std::string(release::kVersion)}));
     return absl::OkStatus();
   }
 

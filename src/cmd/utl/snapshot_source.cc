@@ -133,7 +133,8 @@ StatusOr<RebuiltState> RebuildQuietly(const FlagSet& flags,
   MS_ASSIGN_OR_RETURN(const backup::HistoryChoice choice,
                       backup::ChooseHistory(backups.catalog, filter, moment));
   backup::Archive archive = backups.archive(*choice.history);
-  const StatusOr<backup::Rebuilt> rebuilt = backup::Rebuild(archive, moment, path);
+  const StatusOr<backup::Rebuilt> rebuilt =
+      backup::Rebuild(backup::SystemEnvironment(), archive, moment, path);
   if (!rebuilt.ok() && backups.catalog.size() > 1) {
     return Status(rebuilt.status().code(),
                   fmt::format("in history {}: {}", backup::HistoryName(choice.history->id),

@@ -143,7 +143,8 @@ StatusOr<StoreAndLog> ReadEtcdMember(const std::string& member_dir,
 }
 
 Status ReplayAndExport(StoreAndLog member, const std::string& output) {
-  MS_ASSIGN_OR_RETURN(const auto replay, backup::Replay::Open(std::move(member.store)));
+  MS_ASSIGN_OR_RETURN(const auto replay,
+                      backup::Replay::Open(backup::SystemEnvironment(), std::move(member.store)));
   const std::vector<raft::Entry>& entries = member.log.entries;
   for (const raft::Entry& entry : entries) {
     MS_RETURN_IF_ERROR(replay->Apply(entry));

@@ -12,7 +12,6 @@
 
 #include "base/common/check.h"
 #include "base/common/text.h"
-#include "base/env/random.h"
 
 namespace mainstay::backup {
 namespace {
@@ -74,11 +73,11 @@ StatusOr<BackupLeaseRecord> ReadBackupLease(Archive& archive) {
   return ParseBackupLease(archive, document);
 }
 
-BackupLease::BackupLease(Archive& archive, const Clock& clock, std::chrono::nanoseconds round)
-    : archive_(archive), clock_(clock), round_(round) {}
+BackupLease::BackupLease(Archive& archive, const Environment& env, std::chrono::nanoseconds round)
+    : archive_(archive), env_(env), round_(round) {}
 
 Status BackupLease::Read() {
-  read_began_ = clock_.Now();
+  read_began_ = env_.clock.Now();
   StatusOr<std::string> document =
       archive_.target().Get(LeaseObjectName(archive_), 0, kDocumentBytesMax);
   if (absl::IsNotFound(document.status())) {
@@ -99,7 +98,7 @@ Status BackupLease::Read() {
   changed_ = seen_ != *document;
   if (changed_) {
     seen_ = *std::move(document);
-    seen_since_ = clock_.Now();
+    seen_since_ = env_.clock.Now();
     const StatusOr<BackupLeaseRecord> parsed = ParseBackupLease(archive_, *seen_);
     record_ = parsed.ok() ? std::optional(*parsed) : std::nullopt;
   }
@@ -107,14 +106,14 @@ Status BackupLease::Read() {
   // intervals. The holder makes about four requests to the backup target per interval, so a slow
   // target lengthens each interval beyond `round_`. Assume that each request takes as long as the
   // read above.
-  validity_ = kValidityRounds * (round_ + 4 * (clock_.Now() - read_began_)) + kValidityExtra;
+  validity_ = kValidityRounds * (round_ + 4 * (env_.clock.Now() - read_began_)) + kValidityExtra;
   return absl::OkStatus();
 }
 
 Status BackupLease::Write(const BackupLeaseRecord& own,
                           const std::function<bool(const LogPoint&)>& is_own) {
   MS_CHECK(seen_.has_value());
-  if (clock_.Now() - read_began_ > validity_) {
+  if (env_.clock.Now() - read_began_ > validity_) {
     // Skip the write, because the last Read() was too long ago. Another member may have taken over
     // the backup lease (the right to write backups) since then, and the write would overwrite its
     // record.
@@ -145,7 +144,7 @@ Status BackupLease::Write(const BackupLeaseRecord& own,
                   own.member.value(), own.offered, own.point.index, own.point.fingerprint,
                   TimeText(own.as_of), own.timeline, own.saved, own.log_failing, own.gap,
                   own.revision, own.keys, own.log_every.count(), HistoryToJson(own.history),
-                  SystemRandom().Next64()));
+                  env_.random.Next64()));
   Status status = archive_.target().Put(name, last_written_);
   if (absl::IsResourceExhausted(status) && !held_) {
     // The backup target is full, so the write failed. Free space by deleting unfinished uploads,

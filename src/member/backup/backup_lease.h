@@ -20,6 +20,7 @@
 #include <string>
 
 #include "member/backup/archive.h"
+#include "member/backup/environment.h"
 
 namespace mainstay::backup {
 
@@ -53,9 +54,9 @@ StatusOr<BackupLeaseRecord> ReadBackupLease(Archive& archive);
 
 class BackupLease {
  public:
-  // `archive` and `clock` must outlive this object. `round` is the time between two calls of
+  // `archive` and `env` must outlive this object. `round` is the time between two calls of
   // Read().
-  BackupLease(Archive& archive, const Clock& clock, std::chrono::nanoseconds round);
+  BackupLease(Archive& archive, const Environment& env, std::chrono::nanoseconds round);
 
   // Reads the backup lease from the backup target. Call this periodically, before each Write().
   // Afterward, held() says whether this member holds the lease.
@@ -77,7 +78,7 @@ class BackupLease {
 
  private:
   Archive& archive_;
-  const Clock& clock_;
+  const Environment& env_;
   const std::chrono::nanoseconds round_;
   bool held_ = false;
   std::string last_written_, last_held_;

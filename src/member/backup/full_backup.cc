@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <cstdint>
 #include <functional>
-#include <future>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -226,9 +226,33 @@ StatusOr<uint32_t> HashSnapshot(const File& file,
   return any_alive ? hash : hash_of_all;
 }
 
+// Computes the HashKV of a read view once.
+class HashTask : public Task {
+ public:
+  HashTask(mvcc::ReadView view, const WorkControl& control)
+      : view_(std::move(view)), control_(control) {}
+  bool RunOnce() override {
+    Result();
+    return false;
+  }
+  // Returns the hash, and first computes it if the task has not run.
+  const StatusOr<ErrorOr<mvcc::ReadView::KvHash>>& Result() {
+    if (!result_) {
+      result_.emplace(std::move(view_).HashKv(0, control_));
+    }
+    return *result_;
+  }
+
+ private:
+  mvcc::ReadView view_;
+  const WorkControl& control_;
+  std::optional<StatusOr<ErrorOr<mvcc::ReadView::KvHash>>> result_;
+};
+
 }  // namespace
 
-Status WriteBackup(Archive& archive,
+Status WriteBackup(const Environment& env,
+                   Archive& archive,
                    server::PinnedState state,
                    const WorkControl& control,
                    const WorkControl& hash_control,
@@ -239,11 +263,11 @@ Status WriteBackup(Archive& archive,
   // Both steps start from the same read view of the store, and an open view keeps outdated parts of
   // the key index in memory. Each step releases its view early and then does a long scan. If the
   // steps ran in sequence, the second step's view would stay open during the first step's scan.
-  auto hashing = std::async(std::launch::async, [view = state.view, &hash_control]() mutable {
-    return std::move(view).HashKv(0, hash_control);
-  });
+  HashTask hashing(state.view, hash_control);
+  std::unique_ptr<TaskHandle> hash_thread = env.start_task("backup-hash", kBackupNice, hashing);
   auto stream = server::OpenSnapshot(std::move(state), control);
-  MS_ASSIGN_OR_RETURN(const auto of_store, hashing.get());
+  hash_thread.reset();
+  MS_ASSIGN_OR_RETURN(const auto of_store, hashing.Result());
   MS_CHECK(of_store.ok());
   manifest->hash = of_store->hash;
   manifest->compact_revision = of_store->compact_revision;

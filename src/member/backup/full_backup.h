@@ -11,15 +11,20 @@
 #pragma once
 
 #include "member/backup/archive.h"
+#include "member/backup/environment.h"
 #include "member/datadir/pinned_state.h"
 
 namespace mainstay::backup {
+
+// The nice value of the threads that make a full backup.
+inline constexpr int kBackupNice = 10;
 
 // Writes and verifies a full backup of `state`. The caller sets the label, fingerprint, member,
 // version, keys, auth_enabled and history of `manifest`, and this function fills in the rest.
 // `hash_control` cancels the hashing of the store, which runs on a second thread. `control` cancels
 // all other steps.
-Status WriteBackup(Archive& archive,
+Status WriteBackup(const Environment& env,
+                   Archive& archive,
                    server::PinnedState state,
                    const WorkControl& control,
                    const WorkControl& hash_control,

@@ -6,7 +6,6 @@
 #include <optional>
 #include <string>
 #include <string_view>
-#include <thread>
 #include <vector>
 
 namespace mainstay::backup {
@@ -63,13 +62,13 @@ int64_t CountKeys(const mvcc::ReadView& view) {
 StatusOr<LogHead> FindLogHead(const MemberSource& member,
                               const server::PinnedState& state,
                               const LogHead& last,
-                              const Clock& clock,
+                              const Environment& env,
                               const WorkControl& control) {
   const uint64_t index = state.applied_index.value();
   LogHead out{.point = {.index = index},
               .revision = state.view.revision(),
               .keys = CountKeys(state.view),
-              .time = std::chrono::ceil<std::chrono::milliseconds>(clock.WallNow())};
+              .time = std::chrono::ceil<std::chrono::milliseconds>(env.clock.WallNow())};
   if (!ParseTimeText(TimeText(out.time))) {
     return FailedPrecondition("the clock of this machine is not between 1970 and 2200");
   }
@@ -94,7 +93,7 @@ StatusOr<LogHead> FindLogHead(const MemberSource& member,
       break;
     }
     MS_RETURN_IF_ERROR(control.Check());
-    std::this_thread::sleep_for(kControlCheckPeriod);
+    env.sleep(kControlCheckPeriod);
   }
   return out;
 }

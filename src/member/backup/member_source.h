@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "member/backup/archive.h"
+#include "member/backup/environment.h"
 #include "member/datadir/pinned_state.h"
 
 namespace mainstay::backup {
@@ -63,7 +64,7 @@ int64_t CountKeys(const mvcc::ReadView& view);
 StatusOr<LogHead> FindLogHead(const MemberSource& member,
                               const server::PinnedState& state,
                               const LogHead& last,
-                              const Clock& clock,
+                              const Environment& env,
                               const WorkControl& control);
 
 // Returns the Raft log position (index and identifying hash) of the entry at `index` in the

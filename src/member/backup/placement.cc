@@ -42,13 +42,13 @@ Placement::Placement(Target& target,
                      const FrameCodec& codec,
                      MemberSource& member,
                      ClusterId cluster,
-                     const Clock& clock,
+                     const Environment& env,
                      std::chrono::nanoseconds round)
     : target_(target),
       codec_(codec),
       member_(member),
       cluster_(cluster),
-      clock_(clock),
+      env_(env),
       round_(round) {}
 
 StatusOr<std::optional<Destination>> Placement::Find(const WorkControl& control) {
@@ -60,7 +60,7 @@ StatusOr<std::optional<Destination>> Placement::Find(const WorkControl& control)
   if (!member_.CatchUp(control).ok()) {
     return std::nullopt;
   }
-  MS_ASSIGN_OR_RETURN(head_, FindLogHead(member_, member_.Pin(), head_, clock_, control));
+  MS_ASSIGN_OR_RETURN(head_, FindLogHead(member_, member_.Pin(), head_, env_, control));
   for (Candidate& candidate : candidates) {
     MS_ASSIGN_OR_RETURN(candidate.relation, Classify(candidate, history));
   }
@@ -153,7 +153,7 @@ const Placement::Candidate* Placement::Choose(const std::vector<Candidate>& cand
 }
 
 bool Placement::ShouldWait(const std::vector<Candidate>& candidates, const History& history) {
-  const MonoTime now = clock_.Now();
+  const MonoTime now = env_.clock.Now();
   waiting_since_ = waiting_since_.value_or(now);
   std::chrono::nanoseconds wait = history.id == 0 ? kHistoryIdWait : std::chrono::seconds(0);
   for (const Candidate& candidate : candidates) {

@@ -42,7 +42,7 @@ class Placement {
             const FrameCodec& codec,
             MemberSource& member,
             ClusterId cluster,
-            const Clock& clock,
+            const Environment& env,
             std::chrono::nanoseconds round);
 
   // Returns the directory to write backups to, or nullopt if the caller should try again later.
@@ -90,7 +90,7 @@ class Placement {
   const FrameCodec& codec_;
   MemberSource& member_;
   const ClusterId cluster_;
-  const Clock& clock_;
+  const Environment& env_;
   const std::chrono::nanoseconds round_;
   LogHead head_;
   std::optional<HistoryDir> confirmed_;

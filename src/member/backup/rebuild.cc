@@ -9,7 +9,6 @@
 #include <optional>
 #include <string>
 #include <string_view>
-#include <thread>
 #include <utility>
 #include <vector>
 
@@ -17,7 +16,6 @@
 
 #include "base/common/check.h"
 #include "base/common/log.h"
-#include "base/env/file_system.h"
 #include "member/backup/backup_lease.h"
 #include "member/backup/member_source.h"
 #include "member/backup/replay.h"
@@ -152,8 +150,8 @@ std::optional<WallTime> TimeOfRequest(const ArchivedSegment& segment, const raft
 // Holds the state of one attempt of Rebuild().
 class Rebuilder {
  public:
-  Rebuilder(Archive& archive, const Moment& moment, const std::string& path)
-      : archive_(archive), moment_(moment), path_(path) {}
+  Rebuilder(const Environment& env, Archive& archive, const Moment& moment, const std::string& path)
+      : env_(env), archive_(archive), moment_(moment), path_(path) {}
 
   bool base_is_gone() const { return base_is_gone_; }
   StatusOr<Rebuilt> Run() {
@@ -195,7 +193,7 @@ class Rebuilder {
       MS_RETURN_IF_ERROR(Measure());
       MS_RETURN_IF_ERROR(replay_->Export(path_));
       replay_.reset();
-      MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(path_ + ".store"));
+      MS_RETURN_IF_ERROR(env_.files.RemoveTree(path_ + ".store"));
     }
     return out_;
   }
@@ -211,7 +209,7 @@ class Rebuilder {
     point_ = manifest.point();
     known_until_ = base.time;
     MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
-                        PosixFileSystem().Open(path_, OpenMode::kCreate));
+                        env_.files.Open(path_, OpenMode::kCreate));
     uint64_t size = 0;
     return archive_.ReadSnapshot(manifest, [&](std::string_view bytes) {
       return file->WriteAt(std::exchange(size, size + bytes.size()), bytes);
@@ -258,14 +256,14 @@ class Rebuilder {
   // entries. `lease` is the status file on the backup target. A running cluster records its applied
   // index there shortly before it archives those entries.
   Status AwaitAnnouncedEntries(const BackupLeaseRecord& lease) {
-    const Clock& clock = SystemClock();
+    const Clock& clock = env_.clock;
     const auto wait =
         kAnnouncedRounds * std::min(lease.log_every, kAnnouncedRoundMax) + kAnnouncedWaitExtra;
     const bool may_come = !lease.log_failing && lease.saved <= point_.index &&
                           lease.as_of + wait + kTimeDoubtMax > clock.WallNow();
     const MonoTime end = clock.Now() + wait;
     while (may_come && Lacks(lease) && obstacle_.ok() && !later_timeline_ && clock.Now() < end) {
-      std::this_thread::sleep_for(kAnnouncedPollPeriod);
+      env_.sleep(kAnnouncedPollPeriod);
       MS_RETURN_IF_ERROR(FollowLog());
     }
     return absl::OkStatus();
@@ -356,14 +354,14 @@ class Rebuilder {
   }
 
   Status OpenReplay() {
-    MS_ASSIGN_OR_RETURN(replay_, Replay::Open(path_, path_ + ".store"));
+    MS_ASSIGN_OR_RETURN(replay_, Replay::Open(env_, path_, path_ + ".store"));
     MS_RETURN_IF_ERROR(Measure());
     if (out_.hash != out_.base.hash || replay_->applied().value() != out_.index ||
         replay_->revision() != out_.revision) {
       return DataLoss(fmt::format("backup {} does not hold the state that its manifest says",
                                   out_.base.label.Text()));
     }
-    return PosixFileSystem().Remove(path_);
+    return env_.files.Remove(path_);
   }
 
   // Stores the hash and the number of keys of the replayed state in `out_`.
@@ -418,6 +416,7 @@ class Rebuilder {
                     out_.revision, TimeText(std::max(known_until_, out_.time))));
   }
 
+  const Environment& env_;
   Archive& archive_;
   const Moment& moment_;
   const std::string& path_;
@@ -436,15 +435,18 @@ class Rebuilder {
 
 }  // namespace
 
-StatusOr<Rebuilt> Rebuild(Archive& archive, const Moment& moment, const std::string& path) {
-  Rebuilder first(archive, moment, path);
+StatusOr<Rebuilt> Rebuild(const Environment& env,
+                          Archive& archive,
+                          const Moment& moment,
+                          const std::string& path) {
+  Rebuilder first(env, archive, moment, path);
   if (StatusOr<Rebuilt> rebuilt = first.Run(); !first.base_is_gone()) {
     return rebuilt;
   }
   // Try once more with another full backup. The chosen backup has disappeared since it was listed,
   // probably because the running cluster deleted it as expired.
-  MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(path));
-  return Rebuilder(archive, moment, path).Run();
+  MS_RETURN_IF_ERROR(env.files.RemoveTree(path));
+  return Rebuilder(env, archive, moment, path).Run();
 }
 
 }  // namespace mainstay::backup

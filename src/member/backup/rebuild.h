@@ -16,6 +16,7 @@
 #include <string>
 
 #include "member/backup/archive.h"
+#include "member/backup/environment.h"
 
 namespace mainstay::backup {
 
@@ -48,6 +49,9 @@ struct Rebuilt {
 // Writes the state at `moment` to the new snapshot file `path`, using `path` + ".store" as a
 // scratch directory. If the newest state is requested and a running cluster is about to archive
 // more entries, waits a short time for those entries.
-StatusOr<Rebuilt> Rebuild(Archive& archive, const Moment& moment, const std::string& path);
+StatusOr<Rebuilt> Rebuild(const Environment& env,
+                          Archive& archive,
+                          const Moment& moment,
+                          const std::string& path);
 
 }  // namespace mainstay::backup

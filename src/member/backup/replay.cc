@@ -26,8 +26,33 @@ namespace {
 
 constexpr size_t kReplayBatchBytes = 1 << 20;
 
+// Writes the store to the new snapshot file `path`, and appends the snapshot's SHA-256. `view` must
+// be the store's newest view.
+Status WriteSnapshotFile(FileSystem& files,
+                         const backend::Backend& backend,
+                         const mvcc::ReadView& view,
+                         const std::string& path) {
+  const backend::AppliedPosition position = backend.applied();
+  MS_ASSIGN_OR_RETURN(snapshot::BucketEntries buckets,
+                      server::LoadNonKeyBuckets(backend, nullptr, {position.term, position.index}));
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<ByteStream> stream,
+                      snapshot::OpenSnapshot(view, std::move(buckets)));
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kCreate));
+  RunningSha256 sha;
+  std::string bytes;
+  for (uint64_t offset = 0; offset < stream->size(); offset += bytes.size()) {
+    MS_RETURN_IF_ERROR(stream->Read(kReplayBatchBytes, &bytes));
+    MS_CHECK(!bytes.empty());
+    sha.Add(bytes);
+    MS_RETURN_IF_ERROR(file->WriteAt(offset, bytes));
+  }
+  return file->WriteAt(stream->size(), sha.Digest());
+}
+
 class StoreReplay : public Replay {
  public:
+  explicit StoreReplay(Environment env) : env_(std::move(env)) {}
+
   Status Load(std::unique_ptr<backend::Backend> store) {
     // The flags of the original cluster are unknown, so choose options that cannot make the replay
     // differ from the original. Allow any number of learners, so that no membership change is
@@ -44,7 +69,7 @@ class StoreReplay : public Replay {
     MS_ASSIGN_OR_RETURN(lessor_, server::LoadLessor(*backend_, *store_, options_, metrics_));
     MS_ASSIGN_OR_RETURN(auth::View users, server::LoadUsers(*backend_));
     users_.emplace(std::move(users));
-    logins_.emplace(options_, *users_, SystemClock(), SystemRandom());
+    logins_.emplace(options_, *users_, env_.clock, env_.random);
     authorizer_.emplace(*users_, *lessor_);
     MS_ASSIGN_OR_RETURN(const std::vector<std::string> alarms, server::LoadAlarmKeys(*backend_));
     for (const std::string& key : alarms) {
@@ -89,7 +114,7 @@ class StoreReplay : public Replay {
 
   Status Export(const std::string& path) override {
     MS_RETURN_IF_ERROR(Commit());
-    return WriteSnapshotFile(*backend_, store_->View(), path);
+    return WriteSnapshotFile(env_.files, *backend_, store_->View(), path);
   }
 
  private:
@@ -130,6 +155,7 @@ class StoreReplay : public Replay {
     return absl::OkStatus();
   }
 
+  const Environment env_;
   server::Options options_;
   MetricRegistry metrics_;
   std::unique_ptr<backend::Backend> backend_;
@@ -147,39 +173,19 @@ class StoreReplay : public Replay {
 
 }  // namespace
 
-StatusOr<std::unique_ptr<Replay>> Replay::Open(const std::string& snapshot,
+StatusOr<std::unique_ptr<Replay>> Replay::Open(const Environment& env,
+                                               const std::string& snapshot,
                                                const std::string& dir) {
-  MS_ASSIGN_OR_RETURN(std::unique_ptr<backend::Backend> store, backend::OpenRocks(dir, {}));
-  MS_RETURN_IF_ERROR(
-      snapshot::ImportSnapshotFile(PosixFileSystem(), snapshot, *store, {}).status());
-  return Open(std::move(store));
+  MS_ASSIGN_OR_RETURN(std::unique_ptr<backend::Backend> store, env.open_store(dir));
+  MS_RETURN_IF_ERROR(snapshot::ImportSnapshotFile(env.files, snapshot, *store, {}).status());
+  return Open(env, std::move(store));
 }
 
-StatusOr<std::unique_ptr<Replay>> Replay::Open(std::unique_ptr<backend::Backend> store) {
-  auto replay = std::make_unique<StoreReplay>();
+StatusOr<std::unique_ptr<Replay>> Replay::Open(const Environment& env,
+                                               std::unique_ptr<backend::Backend> store) {
+  auto replay = std::make_unique<StoreReplay>(env);
   MS_RETURN_IF_ERROR(replay->Load(std::move(store)));
   return replay;
-}
-
-Status WriteSnapshotFile(const backend::Backend& backend,
-                         const mvcc::ReadView& view,
-                         const std::string& path) {
-  const backend::AppliedPosition position = backend.applied();
-  MS_ASSIGN_OR_RETURN(snapshot::BucketEntries buckets,
-                      server::LoadNonKeyBuckets(backend, nullptr, {position.term, position.index}));
-  MS_ASSIGN_OR_RETURN(const std::unique_ptr<ByteStream> stream,
-                      snapshot::OpenSnapshot(view, std::move(buckets)));
-  MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
-                      PosixFileSystem().Open(path, OpenMode::kCreate));
-  RunningSha256 sha;
-  std::string bytes;
-  for (uint64_t offset = 0; offset < stream->size(); offset += bytes.size()) {
-    MS_RETURN_IF_ERROR(stream->Read(kReplayBatchBytes, &bytes));
-    MS_CHECK(!bytes.empty());
-    sha.Add(bytes);
-    MS_RETURN_IF_ERROR(file->WriteAt(offset, bytes));
-  }
-  return file->WriteAt(stream->size(), sha.Digest());
 }
 
 }  // namespace mainstay::backup

@@ -12,18 +12,22 @@
 #include <string>
 
 #include "base/common/status.h"
+#include "member/backup/environment.h"
 #include "raft/types.h"
 #include "store/mvcc/store.h"
 
 namespace mainstay::backup {
 
+// Reads and writes all files through the Environment that Open() was given.
 class Replay {
  public:
   // Imports the snapshot file into a new store in `dir`. The caller deletes `dir` afterward.
-  static StatusOr<std::unique_ptr<Replay>> Open(const std::string& snapshot,
+  static StatusOr<std::unique_ptr<Replay>> Open(const Environment& env,
+                                                const std::string& snapshot,
                                                 const std::string& dir);
   // Replays directly into an existing `store`, continuing from its applied index.
-  static StatusOr<std::unique_ptr<Replay>> Open(std::unique_ptr<backend::Backend> store);
+  static StatusOr<std::unique_ptr<Replay>> Open(const Environment& env,
+                                                std::unique_ptr<backend::Backend> store);
   virtual ~Replay() = default;
 
   virtual Index applied() const = 0;
@@ -36,11 +40,5 @@ class Replay {
   // Writes the current state to the new snapshot file `path`.
   virtual Status Export(const std::string& path) = 0;
 };
-
-// Writes the store to the new snapshot file `path`, and appends the snapshot's SHA-256. `view` must
-// be the store's newest view.
-Status WriteSnapshotFile(const backend::Backend& backend,
-                         const mvcc::ReadView& view,
-                         const std::string& path);
 
 }  // namespace mainstay::backup

@@ -9,14 +9,11 @@
 #include <memory>
 #include <optional>
 #include <string_view>
-#include <thread>
 #include <utility>
-#include <vector>
 
 #include "base/common/coding.h"
 #include "base/common/log.h"
 #include "base/common/mutex.h"
-#include "base/env/this_thread.h"
 #include "member/backup/backup_lease.h"
 #include "member/backup/full_backup.h"
 #include "member/backup/placement.h"
@@ -27,7 +24,6 @@ namespace mainstay::backup {
 namespace {
 
 constexpr int kLogNice = 5;
-constexpr int kBackupNice = 10;
 constexpr std::chrono::milliseconds kLastRoundTimeMax{500};
 constexpr std::chrono::minutes kRepeatedErrorPause{1};
 constexpr size_t kAdaptiveSegmentBytesMin = 256 << 10;
@@ -68,7 +64,7 @@ std::string_view AdviceFor(const Status& status) {
 class AgeGauge {
  public:
   AgeGauge(const SchedulerParams& p, std::string_view name, std::string_view help) {
-    p.metrics.AddGaugeFn(name, help, [&clock = p.clock, at = at_] {
+    p.metrics.AddGaugeFn(name, help, [&clock = p.env.clock, at = at_] {
       const MonoTime then = at->load();
       return then == kNever ? std::numeric_limits<double>::infinity() : Seconds(clock.Now() - then);
     });
@@ -133,7 +129,7 @@ struct BackupMetrics {
   AgeGauge age, log_age;
 };
 
-// The state that the "backup-log" thread keeps for one directory on the backup target. A new
+// The state that the "backup-log" task keeps for one directory on the backup target. A new
 // Session starts when the member switches to another directory.
 struct Session {
   Session(Target& target,
@@ -141,7 +137,7 @@ struct Session {
           const SchedulerParams& p,
           const Destination& destination)
       : archive(target, codec, destination.dir),
-        backup_lease(archive, p.clock, p.settings.log_every),
+        backup_lease(archive, p.env, p.settings.log_every),
         archiver(archive, *p.member),
         history(destination.record) {}
 
@@ -155,6 +151,21 @@ struct Session {
   // The time since which this member has held the backup lease but could not archive, because its
   // WAL lacks the next entries. Unset at all other times.
   std::optional<MonoTime> gap_since;
+};
+
+// A task that calls a function when it is woken, and at the time that the last call has returned.
+class TimedTask : public Task {
+ public:
+  explicit TimedTask(std::function<MonoTime()> run) : run_(std::move(run)) {}
+  bool RunOnce() override {
+    next_ = run_();
+    return false;
+  }
+  MonoTime NextWake() const override { return next_; }
+
+ private:
+  const std::function<MonoTime()> run_;
+  MonoTime next_ = kNever;
 };
 
 class RunningScheduler : public Scheduler {
@@ -172,33 +183,34 @@ class RunningScheduler : public Scheduler {
   }
 
   ~RunningScheduler() override {
-    {
-      MutexLock lock(mu_);
-      stop_at_ =
-          p_.clock.Now() + (timeline_ != 0 && round_succeeded_ ? kLastRoundTimeMax : MonoTime(0));
-      stopping_ = true;
-      wake_.notify_all();
+    stop_at_ = Now() + (timeline_ != 0 && round_succeeded_ ? kLastRoundTimeMax : MonoTime(0));
+    stopping_ = true;
+    if (log_handle_ != nullptr) {
+      log_handle_.reset();
+      RunRound();  // Archive the last entries on this thread.
     }
-    for (std::thread& thread : threads_) {
-      thread.join();
-    }
+    backup_handle_.reset();
   }
 
   Status OpenTargets() {
     const Settings& s = p_.settings;
-    MS_ASSIGN_OR_RETURN(log_target_, OpenTarget(s.url, s.credentials_file, log_control_));
-    MS_ASSIGN_OR_RETURN(backup_target_, OpenTarget(s.url, s.credentials_file, backup_control_));
+    MS_ASSIGN_OR_RETURN(log_target_, p_.env.open_target(s.url, s.credentials_file, log_control_));
+    placement_.emplace(*log_target_, codec_, *p_.member, p_.cluster, p_.env, s.log_every);
+    MS_ASSIGN_OR_RETURN(backup_target_,
+                        p_.env.open_target(s.url, s.credentials_file, backup_control_));
     return absl::OkStatus();
   }
 
   void Start() override {
-    threads_.emplace_back([this] { RunLog(); });
-    threads_.emplace_back([this] { RunBackups(); });
+    // Start the "backup" task first, because the "backup-log" task wakes it.
+    backup_handle_ = p_.env.start_task("backup", kBackupNice, backup_task_);
+    log_handle_ = p_.env.start_task("backup-log", kLogNice, log_task_);
   }
 
  private:
   bool archives_wal() const { return retention_.log.count() > 0; }
   bool stopping() const { return stopping_; }
+  MonoTime Now() const { return p_.env.clock.Now(); }
 
   void LogFailure(std::string_view message, const Status& status) const {
     MS_LOG(kError, message)
@@ -207,7 +219,7 @@ class RunningScheduler : public Scheduler {
         .Str("advice", AdviceFor(status));
   }
 
-  // ---- The "backup-log" thread
+  // ---- The "backup-log" task
 
   // The result of CatchUpWithCluster().
   struct CatchUpResult {
@@ -216,31 +228,27 @@ class RunningScheduler : public Scheduler {
     bool current;    // True if the member has applied every entry that was committed by `began`.
   };
 
-  // The main loop of the "backup-log" thread. Calls Round() once per --backup-log-every, and once
-  // more at shutdown.
-  void RunLog() {
-    NameThisThread("backup-log");
-    SetNice(kLogNice);
-    Placement placement(*log_target_, codec_, *p_.member, p_.cluster, p_.clock,
-                        p_.settings.log_every);
-    uint64_t rounds = 0;
-    for (bool last = false; !last;) {
-      last = stopping();
-      const MonoTime began = p_.clock.Now();
-      Status status = Round(placement);
-      if (status.ok() && session_ && ++rounds % kRoundsPerRecheck == 0) {
-        status = RecheckNewest(session_->archive);
-      }
-      RecordRoundResult(status, began);
-      // Schedule the next round. The holder of the backup lease (the right to write backups) starts
-      // its rounds at fixed intervals. Any other member waits a full interval from now, because it
-      // may have just competed for the backup lease by writing the lease file. The last writer
-      // wins, so the member must let its rivals finish before it reads the file again.
-      const bool held = session_ && session_->backup_lease.held();
-      const MonoTime next = (held && status.ok() ? began : p_.clock.Now()) + p_.settings.log_every;
-      MutexLock lock(mu_);
-      wake_.wait_for(mu_, next - p_.clock.Now(), [this] { return stopping(); });
+  // Calls Round() once per --backup-log-every. Returns the time of the next round.
+  MonoTime RunRoundIfDue() {
+    if (Now() >= next_round_) {
+      RunRound();
     }
+    return next_round_;
+  }
+
+  void RunRound() {
+    const MonoTime began = Now();
+    Status status = Round();
+    if (status.ok() && session_ && ++rounds_ % kRoundsPerRecheck == 0) {
+      status = RecheckNewest(session_->archive);
+    }
+    RecordRoundResult(status, began);
+    // Schedule the next round. The holder of the backup lease (the right to write backups) starts
+    // its rounds at fixed intervals. Any other member waits a full interval from now, because it
+    // may have just competed for the backup lease by writing the lease file. The last writer wins,
+    // so the member must let its rivals finish before it reads the file again.
+    const bool held = session_ && session_->backup_lease.held();
+    next_round_ = (held && status.ok() ? began : Now()) + p_.settings.log_every;
   }
 
   // If `status` is an error, counts it in the metrics and logs it. Repeated errors with the same
@@ -261,8 +269,8 @@ class RunningScheduler : public Scheduler {
   // Does one round of the periodic work. First reads the backup lease, which elects the member that
   // writes backups. Then catches up with the cluster, and renews or tries to take the backup lease.
   // If this member holds the backup lease, it also archives the new WAL entries.
-  Status Round(Placement& placement) {
-    MS_RETURN_IF_ERROR(session_ ? absl::OkStatus() : FindDestination(placement));
+  Status Round() {
+    MS_RETURN_IF_ERROR(session_ ? absl::OkStatus() : FindDestination());
     if (!session_) {
       return absl::OkStatus();
     }
@@ -275,7 +283,7 @@ class RunningScheduler : public Scheduler {
     // member that has lost its quorum lets the backup lease expire, so that a connected member can
     // take over. Until then, it still archives the entries that it has applied.
     if (catch_up.current) {
-      MS_ASSIGN_OR_RETURN(const bool stays, CheckDestination(placement));
+      MS_ASSIGN_OR_RETURN(const bool stays, CheckDestination());
       if (!stays) {
         return absl::OkStatus();
       }
@@ -300,22 +308,23 @@ class RunningScheduler : public Scheduler {
   // Waits until this member has applied all committed entries. Then sets `head_` to the member's
   // last applied entry, even if the wait failed.
   StatusOr<CatchUpResult> CatchUpWithCluster() {
-    const MonoTime began = p_.clock.Now();
-    const WallTime as_of = p_.clock.WallNow();
+    const MonoTime began = Now();
+    const WallTime as_of = p_.env.clock.WallNow();
     const bool current = !stopping() && p_.member->CatchUp(until_stop_).ok();
     MS_ASSIGN_OR_RETURN(head_,
-                        FindLogHead(*p_.member, p_.member->Pin(), head_, p_.clock, log_control_));
+                        FindLogHead(*p_.member, p_.member->Pin(), head_, p_.env, log_control_));
     return CatchUpResult{began, as_of, current};
   }
 
   // Finds the directory on the backup target that this member should write to. Starts a new Session
   // if the directory has changed. Clears `session_` if the directory is not known yet.
-  Status FindDestination(Placement& placement) {
+  Status FindDestination() {
     if (stopping() || !p_.member->condition().healthy) {
       return absl::OkStatus();
     }
     const uint64_t history_id = p_.member->history().id;
-    MS_ASSIGN_OR_RETURN(const std::optional<Destination> destination, placement.Find(until_stop_));
+    MS_ASSIGN_OR_RETURN(const std::optional<Destination> destination,
+                        placement_->Find(until_stop_));
     placed_history_id_ = history_id;
     if (destination && session_ && destination->dir == session_->archive.dir()) {
       HistoryRecord record = destination->record;
@@ -340,7 +349,7 @@ class RunningScheduler : public Scheduler {
   // member writes the backups, or has the writer's last Raft entry in its own WAL. Otherwise the
   // method searches for the right directory again. Returns false if the caller must end the round,
   // usually because the directory has changed.
-  StatusOr<bool> CheckDestination(Placement& placement) {
+  StatusOr<bool> CheckDestination() {
     const std::optional<BackupLeaseRecord>& lease = session_->backup_lease.record();
     MS_ASSIGN_OR_RETURN(lease_relation_,
                         RelationOf(*p_.member, head_, lease ? lease->point : LogPoint{}));
@@ -349,11 +358,11 @@ class RunningScheduler : public Scheduler {
     const bool recognized =
         lease_relation_ == Relation::kOwn && (leased_id == 0 || leased_id == history_id);
     if ((session_->backup_lease.held() || recognized) && history_id == placed_history_id_) {
-      placement.Confirm(session_->archive.dir());
+      placement_->Confirm(session_->archive.dir());
       return true;
     }
     const uint64_t number = session_number_;
-    MS_RETURN_IF_ERROR(FindDestination(placement));
+    MS_RETURN_IF_ERROR(FindDestination());
     return number == session_number_ && !stopping() && p_.member->condition().healthy;
   }
 
@@ -375,7 +384,7 @@ class RunningScheduler : public Scheduler {
     const BackupLeaseRecord own{.member = p_.self,
                                 .offered = gap ||
                                            (condition.leads_others && backup_timeline_ == 0) ||
-                                           p_.clock.Now() < offer_lease_until_.load(),
+                                           Now() < offer_lease_until_.load(),
                                 .point = head_.point,
                                 .as_of = as_of,
                                 .timeline = looked ? s.archiver.timeline() : previous.timeline,
@@ -415,7 +424,7 @@ class RunningScheduler : public Scheduler {
       return absl::OkStatus();
     }
     Session& s = *session_;
-    const MonoTime now = p_.clock.Now();
+    const MonoTime now = Now();
     const bool accept_gap =
         !archives_wal() || (s.gap_since && now - *s.gap_since > 2 * s.backup_lease.validity());
     const BackupLeaseRecord lease = s.backup_lease.record().value_or(BackupLeaseRecord{});
@@ -452,7 +461,7 @@ class RunningScheduler : public Scheduler {
       // round call ResumeArchive(), which handles the gap. A running full backup is not affected.
       timeline_ = 0;
     } else if (archive_failures_ == kFailuresBeforeOffer) {
-      offer_lease_until_ = p_.clock.Now() + kRepeatedErrorPause;
+      offer_lease_until_ = Now() + kRepeatedErrorPause;
     } else if (complete.value_or(false) && current) {
       metrics_.log_revision.Set(static_cast<double>(head_.revision));
       metrics_.log_age.Set(began);
@@ -463,20 +472,20 @@ class RunningScheduler : public Scheduler {
   // Archives WAL segments until the archive reaches the last applied entry (`head_`), or until the
   // deadline `end`. Returns true if the archive has reached `head_`.
   //
-  // Uses smaller segments on a slow backup target, because this thread cannot renew the backup
+  // Uses smaller segments on a slow backup target, because this task cannot renew the backup
   // lease (the right to write backups) during an upload. Losing the backup lease would cancel any
   // running full backup.
   StatusOr<bool> ArchiveUntil(MonoTime end, WalArchiver& archiver, WallTime as_of) {
     while (true) {
-      const MonoTime began = p_.clock.Now();
+      const MonoTime began = Now();
       StatusOr<bool> complete = archiver.ArchiveNextSegment(head_, as_of, segment_bytes_);
       const bool more = complete.ok() && !*complete;
-      if (p_.clock.Now() - began > kFastSegmentTime + p_.settings.log_every / 2) {
+      if (Now() - began > kFastSegmentTime + p_.settings.log_every / 2) {
         segment_bytes_ = std::max(segment_bytes_ / 4, kAdaptiveSegmentBytesMin);
       } else if (more) {
         segment_bytes_ = std::min(segment_bytes_ * 2, kAdaptiveSegmentBytesMax);
       }
-      if (!more || p_.clock.Now() >= end) {
+      if (!more || Now() >= end) {
         return complete;
       }
     }
@@ -515,10 +524,10 @@ class RunningScheduler : public Scheduler {
     MutexLock lock(mu_);
     destination_ = {session_->archive.dir(), session_->history};
     newest_ = newest ? std::optional(newest->label) : std::nullopt;
-    due_ = p_.clock.Now();
+    due_ = Now();
     // Schedule the next backup relative to the newest one. If the newest backup's time is in the
     // future, its age is unknown, so the next backup stays due now.
-    if (const WallTime now = p_.clock.WallNow(); newest && newest->label.time <= now) {
+    if (const WallTime now = p_.env.clock.WallNow(); newest && newest->label.time <= now) {
       const MonoTime taken = due_ - (now - newest->label.time);
       metrics_.Show(*newest, taken);
       due_ = taken + p_.settings.every;
@@ -526,7 +535,7 @@ class RunningScheduler : public Scheduler {
     timeline_ = timeline;
     holds_lease_ = true;
     metrics_.holds_lease.Set(1);
-    wake_.notify_all();
+    backup_handle_->Wake();
   }
 
   void StopBeingLeaseHolder() {
@@ -538,79 +547,71 @@ class RunningScheduler : public Scheduler {
     metrics_.holds_lease.Set(0);
   }
 
-  // ---- The "backup" thread
+  // ---- The "backup" task
 
-  void RunBackups() {
-    NameThisThread("backup");
-    SetNice(kBackupNice);
-    // `pause` is the minimum time between two backups. It keeps repeated failures, or repeated gaps
-    // in the archived WAL, from triggering backups nonstop. It doubles after each attempt, and is
-    // reset when a backup starts on schedule.
-    MonoTime pause = p_.settings.log_every;
-    MonoTime earliest(0);
-    int failures = 0;
-    while (const std::optional<Destination> destination = WaitForNextBackup(earliest)) {
-      Archive archive(*backup_target_, codec_, destination->dir);
-      const MonoTime began = p_.clock.Now();
-      if (failures == 0 && began >= last_began_ + p_.settings.every) {
-        pause = p_.settings.log_every;
+  // Makes a full backup if one is due. Returns the time at which to check again. That time is
+  // kNever while this member does not write backups, because BecomeLeaseHolder() wakes the task.
+  MonoTime RunBackupIfDue() {
+    Destination destination;
+    {
+      MutexLock lock(mu_);
+      backup_session_number_ = session_number_;
+      const uint32_t timeline = timeline_;
+      if (timeline == 0 || stopping()) {
+        return kNever;
       }
-      last_began_ = began;
-      const Status status = BackUp(archive, destination->record);
-      if (status.ok()) {
-        failures = 0;
-      } else if (!absl::IsCancelled(status)) {
-        metrics_.backup_failures.Add();
-        LogFailure("failed to make a backup", status);
-        failures = std::min(failures + 1, kFailuresBeforeOffer);
-        if (failures == kFailuresBeforeOffer) {
-          offer_lease_until_ = p_.clock.Now() + p_.settings.every;
-        }
-        RunCleanup([&] { return RemoveLeftovers(archive, attempted_); });
-      } else if (!stopping()) {
-        metrics_.backup_failures.Add();
-        MS_LOG(kWarn,
-               "gave up a backup, because the backup lease has moved to another member; if this "
-               "repeats, raise --backup-log-every");
+      if (const MonoTime start = std::max(due_, earliest_backup_); Now() < start) {
+        return start;
       }
-      backup_timeline_ = 0;
-      earliest = p_.clock.Now() + std::min(pause, p_.settings.every / 2);
-      pause = std::min(2 * pause, p_.settings.every);
+      backup_timeline_ = timeline;
+      destination = destination_;
     }
+    RunBackup(destination);
+    backup_timeline_ = 0;
+    earliest_backup_ = Now() + std::min(backup_pause_, p_.settings.every / 2);
+    backup_pause_ = std::min(2 * backup_pause_, p_.settings.every);
+    return earliest_backup_;
   }
 
-  // Waits until a full backup is due and the time is at least `earliest`. Returns the directory to
-  // write the backup to, or nullopt at shutdown.
-  std::optional<Destination> WaitForNextBackup(MonoTime earliest) {
-    MutexLock lock(mu_);
-    while (!stopping()) {
-      const MonoTime left = std::max(due_, earliest) - p_.clock.Now();
-      backup_session_number_ = session_number_;
-      if (const uint32_t timeline = timeline_; timeline == 0) {
-        wake_.wait(mu_);
-      } else if (left > MonoTime(0)) {
-        wake_.wait_for(mu_, left);
-      } else {
-        backup_timeline_ = timeline;
-        return destination_;
-      }
+  // Attempts one full backup, and logs and counts a failure.
+  void RunBackup(const Destination& destination) {
+    Archive archive(*backup_target_, codec_, destination.dir);
+    const MonoTime began = Now();
+    if (backup_failures_ == 0 && began >= last_began_ + p_.settings.every) {
+      backup_pause_ = p_.settings.log_every;
     }
-    return std::nullopt;
+    last_began_ = began;
+    const Status status = BackUp(archive, destination.record);
+    if (status.ok()) {
+      backup_failures_ = 0;
+    } else if (!absl::IsCancelled(status)) {
+      metrics_.backup_failures.Add();
+      LogFailure("failed to make a backup", status);
+      backup_failures_ = std::min(backup_failures_ + 1, kFailuresBeforeOffer);
+      if (backup_failures_ == kFailuresBeforeOffer) {
+        offer_lease_until_ = Now() + p_.settings.every;
+      }
+      RunCleanup([&] { return RemoveLeftovers(archive, attempted_); });
+    } else if (!stopping()) {
+      metrics_.backup_failures.Add();
+      MS_LOG(kWarn,
+             "gave up a backup, because the backup lease has moved to another member; if this "
+             "repeats, raise --backup-log-every");
+    }
   }
 
   Status CheckBackupMayContinue() const {
     if (stopping() || !holds_lease_ || backup_session_number_ != session_number_) {
       return absl::CancelledError("this member no longer holds the backup lease");
     }
-    return p_.clock.Now() < deadline_
-               ? absl::OkStatus()
-               : absl::DeadlineExceededError("it took longer than --backup-timeout");
+    return Now() < deadline_ ? absl::OkStatus()
+                             : absl::DeadlineExceededError("it took longer than --backup-timeout");
   }
 
   // Writes and verifies one full backup, and then deletes the expired backups and WAL segments.
   Status BackUp(Archive& archive, const HistoryRecord& history) {
     RunCleanup([&] { return RemoveLeftovers(archive, attempted_); });
-    const MonoTime began = p_.clock.Now();
+    const MonoTime began = Now();
     deadline_ = began + p_.settings.timeout;
     MS_RETURN_IF_ERROR(p_.member->CatchUp(backup_control_));
     server::PinnedState state = p_.member->Pin();
@@ -620,7 +621,7 @@ class RunningScheduler : public Scheduler {
           "the store is in doubt, because it is faulty or the CORRUPT alarm is raised");
     }
     MS_ASSIGN_OR_RETURN(const LogHead head,
-                        FindLogHead(*p_.member, state, {}, p_.clock, backup_control_));
+                        FindLogHead(*p_.member, state, {}, p_.env, backup_control_));
     Manifest manifest{.label = {backup_timeline_, head.point.index, head.time, head.revision},
                       .fingerprint = head.point.fingerprint,
                       .member = HexId(p_.self.value()),
@@ -629,10 +630,10 @@ class RunningScheduler : public Scheduler {
                       .auth_enabled = head.auth_enabled,
                       .history = history};
     attempted_ = manifest.label;
-    MS_RETURN_IF_ERROR(
-        WriteBackup(archive, std::move(state), backup_control_, WorkControl(stopping_), &manifest));
+    MS_RETURN_IF_ERROR(WriteBackup(p_.env, archive, std::move(state), backup_control_,
+                                   WorkControl(stopping_), &manifest));
     attempted_ = {};
-    const MonoTime took = p_.clock.Now() - began;
+    const MonoTime took = Now() - began;
     MS_LOG(kInfo, "made and verified a backup")
         .Str("name", manifest.label.Text())
         .Num("revision", head.revision)
@@ -653,7 +654,7 @@ class RunningScheduler : public Scheduler {
   // Runs a cleanup step. A failure is logged but does not fail the backup, so that backups still
   // work on a backup target that forbids deletion.
   void RunCleanup(const std::function<Status()>& work) {
-    deadline_ = p_.clock.Now() + p_.settings.timeout;
+    deadline_ = Now() + p_.settings.timeout;
     const Status status = work();
     if (absl::IsAborted(status)) {
       // Another member has written newer backups in the meantime, so this member's knowledge of the
@@ -671,17 +672,22 @@ class RunningScheduler : public Scheduler {
   const FrameCodec codec_;
   const Retention retention_;
   const WorkControl log_control_{[this](size_t) {
-    return p_.clock.Now() < stop_at_.load() ? absl::OkStatus() : absl::CancelledError();
+    return Now() < stop_at_.load() ? absl::OkStatus() : absl::CancelledError();
   }};
   const WorkControl until_stop_{
       [this](size_t) { return stopping() ? absl::CancelledError() : absl::OkStatus(); }};
   const WorkControl backup_control_{[this](size_t) { return CheckBackupMayContinue(); }};
   BackupMetrics metrics_;
-  std::vector<std::thread> threads_;
+  TimedTask log_task_{[this] { return RunRoundIfDue(); }};
+  TimedTask backup_task_{[this] { return RunBackupIfDue(); }};
+  std::unique_ptr<TaskHandle> log_handle_, backup_handle_;
 
-  // These fields are used only by the "backup-log" thread.
+  // These fields are used only by the "backup-log" task.
   std::unique_ptr<Target> log_target_;
+  std::optional<Placement> placement_;
   std::optional<Session> session_;
+  MonoTime next_round_{0};
+  uint64_t rounds_ = 0;  // Number of successful rounds.
   // The member's history ID (a cluster identifier that changes with each restore) when
   // FindDestination() last chose a backup directory. The directory's name depends on the ID, so the
   // choice is repeated if the member learns its ID later.
@@ -697,17 +703,22 @@ class RunningScheduler : public Scheduler {
   absl::StatusCode logged_code_ = absl::StatusCode::kOk;
   MonoTime logged_at_{0};
 
-  // These fields are used only by the "backup" thread.
+  // These fields are used only by the "backup" task.
   std::unique_ptr<Target> backup_target_;
   MonoTime deadline_{0};
   MonoTime last_began_{0};
+  // The minimum time between two backups. It keeps repeated failures, or repeated gaps in the
+  // archived WAL, from triggering backups nonstop. It doubles after each attempt, and is reset when
+  // a backup starts on schedule.
+  MonoTime backup_pause_ = p_.settings.log_every;
+  MonoTime earliest_backup_{0};
+  int backup_failures_ = 0;  // Number of consecutive failed backups.
   uint64_t backup_session_number_ = 0;
   // The last attempted backup, if that attempt failed. Its leftover snapshot may be deleted.
   Label attempted_;
 
-  // These fields are shared between the threads.
+  // These fields are shared between the tasks.
   Mutex mu_;
-  CondVar wake_;
   Destination destination_ ABSL_GUARDED_BY(mu_);
   std::optional<Label> newest_ ABSL_GUARDED_BY(mu_);
   MonoTime due_ ABSL_GUARDED_BY(mu_){0};

@@ -6,10 +6,11 @@
 //             backups do not change keys or revisions.
 // Invariants  I1 Old backups are deleted only right after a new backup was verified.
 //             I2 The schedule follows the monotonic clock.
-// Threads     The scheduler runs two low-priority threads of its own and uses none of the member's
-//             pools. The "backup-log" thread maintains the backup lease and archives the WAL. The
-//             "backup" thread makes the full backups.
-// Ownership   The clock and the metric registry must outlive the scheduler.
+// Threads     The scheduler runs two low-priority tasks and uses none of the member's pools. The
+//             "backup-log" task maintains the backup lease and archives the WAL. The "backup" task
+//             makes the full backups. Both tasks block while they wait for the backup target.
+// Ownership   The metric registry and everything that the Environment refers to must outlive the
+//             scheduler.
 // Errors      Failures are logged with advice, counted in metrics and retried. They never stop the
 //             member.
 // Limits      Only one full backup runs at a time, for at most Settings::timeout.
@@ -19,6 +20,7 @@
 #include <string>
 
 #include "base/common/metrics.h"
+#include "member/backup/environment.h"
 #include "member/backup/member_source.h"
 #include "member/backup/settings.h"
 
@@ -27,7 +29,7 @@ namespace mainstay::backup {
 struct SchedulerParams {
   Settings settings;
   std::unique_ptr<MemberSource> member;
-  const Clock& clock;
+  Environment env;
   MetricRegistry& metrics;
   ClusterId cluster;
   MemberId self;
@@ -39,10 +41,10 @@ class Scheduler {
   // Creates a scheduler without contacting the backup target. Fails if the key file or the CA file
   // is unusable. If no backup URL is configured, only registers the metrics and returns null.
   static StatusOr<std::unique_ptr<Scheduler>> Open(SchedulerParams params);
-  // Cancels any running full backup and stops the threads. Before that, spends up to half a second
-  // on archiving the last WAL entries, unless the last attempt to update the backup target failed.
+  // Cancels any running full backup and stops the tasks. Also spends up to half a second on
+  // archiving the last WAL entries, unless the last attempt to update the backup target failed.
   virtual ~Scheduler() = default;
-  // Starts the background threads.
+  // Starts the background tasks.
   // REQUIRES: The member is ready.
   virtual void Start() = 0;
 };

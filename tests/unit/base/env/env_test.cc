@@ -11,6 +11,7 @@
 #include <thread>
 #include <vector>
 
+#include "base/env/background_task.h"
 #include "base/env/executor.h"
 #include "base/env/file_system.h"
 #include "base/env/this_thread.h"
@@ -205,6 +206,30 @@ TEST(InlineExecutionTest, CpuOnlyTaskRunsInlineWhileItsThreadSleeps) {
     here += task.ran_here() ? 1 : 0;
   }
   EXPECT_GT(here, 0);
+}
+
+// If the background thread ran tasks inline, the woken task would wait for the end of RunOnce(), and
+// RunOnce() would wait for that task forever.
+TEST(BackgroundTaskTest, HasLowPriorityAndCanWaitForATaskThatItWakes) {
+  struct Waiting : Task {
+    bool RunOnce() override {
+      for (int i = 0; i < 50; ++i) {
+        other.Request(*other_handle);
+        other.Await(++requests);
+      }
+      nice = ::getpriority(PRIO_PROCESS, 0);
+      nice.notify_all();
+      return false;
+    }
+    ThreadRecordingTask other{Cost::kCpuOnly};
+    std::unique_ptr<TaskHandle> other_handle;
+    int requests = 0;
+    std::atomic<int> nice{-100};
+  } task;
+  task.other_handle = NewThreadExecutor(SystemClock())->Start("short", task.other);
+  const auto handle = StartBackgroundTask("waiting", 19, task, SystemClock());
+  task.nice.wait(-100);
+  EXPECT_EQ(task.nice.load(), 19);
 }
 
 TEST(InlineExecutionTest, BlockingTaskRunsInlineOnlyIfAStandbyTakesOver) {

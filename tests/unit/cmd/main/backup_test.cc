@@ -335,6 +335,7 @@ class BackupArchiveTest : public testing::Test, public Clock {
   }
 
   MonoTime now_{0};
+  const Environment env_ = SystemEnvironment(*this);
   const std::string dir_ = NewDir();
   const FrameCodec codec_ = *FrameCodec::Load(dir_ + "/key");
   const std::unique_ptr<Target> target_ = OpenDirectoryTarget(dir_, {});
@@ -432,22 +433,23 @@ TEST_F(BackupArchiveTest, AnOlderVersionsHistoryDoesNotEndAtItsLastBackup) {
             Status());
   AddBackup({2, 5, 3h, 1});
   EXPECT_THAT(
-      Message(Rebuild(archive_, {}, dir_ + "/a").status()),
+      Message(Rebuild(SystemEnvironment(), archive_, {}, dir_ + "/a").status()),
       HasSubstr("reached revision 101; add --at latest for the later history, or --backup " +
                 first.Text()));
-  EXPECT_THAT(Rebuild(archive_, {.confirmed = true}, dir_ + "/b")->doubt, HasSubstr("lease"));
+  EXPECT_THAT(Rebuild(SystemEnvironment(), archive_, {.confirmed = true}, dir_ + "/b")->doubt,
+              HasSubstr("lease"));
 }
 
 TEST_F(BackupArchiveTest, RestoreWarnsIfTheLeaseOrLaterSegmentsShowNewerWrites) {
   AddBackup(1, 1h);
   int files = 0;
   const auto doubt = [&](uint64_t index, int64_t revision, std::chrono::milliseconds log_every) {
-    BackupLease backup_lease(archive_, *this, 1s);
+    BackupLease backup_lease(archive_, env_, 1s);
     EXPECT_EQ(backup_lease.Read(), Status());
     EXPECT_EQ(backup_lease.Write({.point = {index}, .revision = revision, .log_every = log_every},
                                  [](const LogPoint&) { return true; }),
               Status());
-    return Rebuild(archive_, {}, dir_ + "/" + std::to_string(++files))->doubt;
+    return Rebuild(SystemEnvironment(), archive_, {}, dir_ + "/" + std::to_string(++files))->doubt;
   };
   EXPECT_THAT(doubt(3, 2, 5s), HasSubstr("2 Raft entries"));
   // With log_every = 0 the cluster does not archive its WAL. The restore then expects the newest
@@ -501,7 +503,7 @@ class FakeMember : public MemberSource {
 
 class BackupMemberTest : public BackupArchiveTest {
  protected:
-  LogHead Head() { return *FindLogHead(member_, member_.Pin(), {}, *this, {}); }
+  LogHead Head() { return *FindLogHead(member_, member_.Pin(), {}, env_, {}); }
   // Archives two WAL entries of `member_` into a backup directory of the kind that older Mainstay
   // versions wrote. Such a directory is not named after a history ID, the ID that tells a cluster
   // apart from its restored copies.
@@ -515,7 +517,7 @@ class BackupMemberTest : public BackupArchiveTest {
   // Placement::Find() may return no directory at first. In that case this method sets `waited_`,
   // and calls Find() again a minute later.
   HistoryDir Placed(MemberSource& member) {
-    Placement placement(*target_, codec_, member, ClusterId(1), *this, 1s);
+    Placement placement(*target_, codec_, member, ClusterId(1), env_, 1s);
     std::optional<Destination> destination = *placement.Find({});
     waited_ = !destination;
     now_ += 1min;
@@ -582,7 +584,7 @@ TEST_F(BackupMemberTest, AVeryLargeLastEntryLeavesNoGap) {
 }
 
 TEST_F(BackupArchiveTest, TheLeaseGoesToTheLeaderRatherThanToAMemberThatWouldLeaveAGap) {
-  BackupLease leader(archive_, *this, 4s), behind(archive_, *this, 4s);
+  BackupLease leader(archive_, env_, 4s), behind(archive_, env_, 4s);
   const auto round_behind = [&] {
     EXPECT_EQ(behind.Read(), Status());
     EXPECT_EQ(behind.Write({.member = MemberId(2), .offered = true, .gap = true},
@@ -603,7 +605,8 @@ TEST_F(BackupArchiveTest, TheLeaseGoesToTheLeaderRatherThanToAMemberThatWouldLea
 
 TEST_F(BackupArchiveTest, RestoreRejectsATimeThatIsAmbiguousAfterAClockJump) {
   const auto error = [this](WallTime time, const char* file) {
-    return std::string(Message(Rebuild(archive_, {.time = time}, dir_ + file).status()));
+    return std::string(
+        Message(Rebuild(SystemEnvironment(), archive_, {.time = time}, dir_ + file).status()));
   };
   AddBackup(1, 5h);
   ASSERT_EQ(archive_.WriteSegment(
@@ -619,12 +622,14 @@ TEST_F(BackupArchiveTest, RestoreRejectsATimeLongBeforeAnUntimedRequestWasArchiv
   const raft::Entry request{.term = Term(1), .index = Index(2), .data = Buffer::Static("x")};
   ASSERT_EQ(archive_.WriteSegment({.label = {1, 2, 3h, 2, 2}, .before = {1}, .entries = {request}}),
             Status());
-  EXPECT_EQ(Rebuild(archive_, {.time = 1h + 5s}, dir_ + "/a").status(), Status());
-  EXPECT_TRUE(absl::IsFailedPrecondition(Rebuild(archive_, {.time = 2h}, dir_ + "/b").status()));
+  EXPECT_EQ(Rebuild(SystemEnvironment(), archive_, {.time = 1h + 5s}, dir_ + "/a").status(),
+            Status());
+  EXPECT_TRUE(absl::IsFailedPrecondition(
+      Rebuild(SystemEnvironment(), archive_, {.time = 2h}, dir_ + "/b").status()));
 }
 
 TEST_F(BackupArchiveTest, LeaseMovesOnlyWhenItIsOfferedOrExpires) {
-  BackupLease a(archive_, *this, 4s), b(archive_, *this, 4s);
+  BackupLease a(archive_, env_, 4s), b(archive_, env_, 4s);
   // The backup lease is the right to write backups, and is recorded in a file on the backup target.
   // In the first round, member 1 only writes that file. Member 1 holds the backup lease once it has
   // read the file back in the second round.

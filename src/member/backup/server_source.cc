@@ -1,23 +1,23 @@
-#include "cmd/main/backup_source.h"
+#include "member/backup/server_source.h"
 
 #include <algorithm>
-#include <future>
+#include <atomic>
+#include <chrono>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
 
-#include "fmt/format.h"
-
-#include "api/rpc/errors.h"
 #include "base/common/text.h"
 
-namespace mainstay::main {
+namespace mainstay::backup {
 namespace {
 
-class ServerAsSource : public backup::MemberSource {
+class ServerAsSource : public MemberSource {
  public:
-  explicit ServerAsSource(server::Server& server) : server_(server) {}
+  ServerAsSource(server::Server& server, SleepFunction sleep)
+      : server_(server), sleep_(std::move(sleep)) {}
 
   Condition condition() const override {
     const server::HealthInfo health = server_.GetHealth();
@@ -50,16 +50,16 @@ class ServerAsSource : public backup::MemberSource {
     if (!server_.has_leader()) {
       return Behind(Error::kNoLeader);
     }
-    std::promise<Error> promise;
-    std::future<Error> result = promise.get_future();
+    // The reply is shared with the callback, which may run after a canceled call has returned.
+    const auto result = std::make_shared<std::atomic<std::optional<Error>>>();
     server_.ReadBarrier(server::Responder::Calling(
-        [promise = std::move(promise)](const server::Reply& reply) mutable {
-          promise.set_value(reply.error);
-        }));
-    while (result.wait_for(backup::kControlCheckPeriod) != std::future_status::ready) {
+        [result](const server::Reply& reply) { result->store(reply.error); }));
+    for (std::chrono::milliseconds pause(1); !result->load();
+         pause = std::min(2 * pause, kControlCheckPeriod)) {
       MS_RETURN_IF_ERROR(control.Check());
+      sleep_(pause);
     }
-    const Error error = result.get();
+    const Error error = *result->load();
     return error == Error::kOk ? absl::OkStatus() : Behind(error);
   }
 
@@ -73,17 +73,21 @@ class ServerAsSource : public backup::MemberSource {
 
  private:
   static Status Behind(Error error) {
-    return FailedPrecondition(
-        fmt::format("this member may not have the newest state: {}", rpc::ErrorText(error)));
+    return FailedPrecondition(std::string("this member may not have the newest state: ") +
+                              (error == Error::kNoLeader ? "it has no leader"
+                               : error == Error::kStoreFault
+                                   ? "its store is faulty"
+                                   : "the leader did not confirm its commit index"));
   }
 
   server::Server& server_;
+  const SleepFunction sleep_;
 };
 
 }  // namespace
 
-std::unique_ptr<backup::MemberSource> NewBackupSource(server::Server& server) {
-  return std::make_unique<ServerAsSource>(server);
+std::unique_ptr<MemberSource> NewServerSource(server::Server& server, SleepFunction sleep) {
+  return std::make_unique<ServerAsSource>(server, std::move(sleep));
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::backup
