@@ -279,14 +279,7 @@ StatusOr<std::vector<Label>> Archive::ListBackups(std::vector<Label>* orphans) {
     const auto label = LabelOf(name, name.ends_with(".enc") ? ".db.enc" : ".db.zst");
     if (label && orphans != nullptr &&
         !std::binary_search(names.begin(), names.end(), label->Text() + ".json")) {
-      // The listing shows no manifest for this snapshot. Confirm that with a direct read, because
-      // the listing may be stale and the caller may delete the snapshot.
-      const Status manifest = target_.Get(ManifestName(*label), 0, 1).status();
-      if (absl::IsNotFound(manifest)) {
-        orphans->push_back(*label);
-      } else {
-        MS_RETURN_IF_ERROR(manifest);
-      }
+      orphans->push_back(*label);
     }
   }
   return out;
@@ -359,8 +352,16 @@ Status Archive::ReadSnapshot(const Manifest& manifest,
 }
 
 Status Archive::RemoveBackup(const Label& backup) {
+  MS_CHECK_EQ(backup.first, 0U);
   MS_RETURN_IF_ERROR(target_.Remove(ManifestName(backup)));
   return target_.Remove(SnapshotName(backup));
+}
+
+Status Archive::RemoveOrphan(const Label& backup) {
+  // Read the manifest again just before the deletion. The snapshot's writer may have completed the
+  // backup since the caller listed it.
+  const Status manifest = target_.Get(ManifestName(backup), 0, 1).status();
+  return absl::IsNotFound(manifest) ? target_.Remove(SnapshotName(backup)) : manifest;
 }
 
 StatusOr<std::vector<Label>> Archive::ListSegments(const Label& after) {
@@ -406,7 +407,9 @@ Status Archive::WriteSegment(const ArchivedSegment& segment) {
       kFormat, name, segment.before.fingerprint, segment.not_before.count(), segment.as_of.count(),
       segment.keys, segment.auth_enabled);
   plain += '\n';
+  uint64_t index = segment.before.index;
   for (const raft::Entry& entry : segment.entries) {
+    MS_CHECK_EQ(entry.index.value(), ++index);
     const size_t size = raft::EntrySize(entry);
     AppendVarint(&plain, size);
     plain.resize(plain.size() + size);
@@ -437,6 +440,7 @@ StatusOr<ArchivedSegment> Archive::ReadSegment(const Label& label, size_t bytes_
 }
 
 Status Archive::RemoveSegment(const Label& label) {
+  MS_CHECK_NE(label.first, 0U);
   return target_.Remove(SegmentName(label));
 }
 

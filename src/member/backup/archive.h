@@ -186,7 +186,7 @@ class Archive {
   std::string SnapshotName(const Label& backup) const;
 
   // Returns the full backups, oldest first. If `orphans` is not null, it receives the labels of
-  // snapshots that have no manifest.
+  // snapshots whose manifest is not listed. The listing may be stale.
   StatusOr<std::vector<Label>> ListBackups(std::vector<Label>* orphans = nullptr);
   // Writes the manifest, which makes the backup visible, and verifies it by reading it back.
   Status WriteManifest(const Manifest& manifest);
@@ -198,6 +198,8 @@ class Archive {
                       const std::function<Status(std::string_view)>& sink);
   // Deletes a backup's manifest and then its snapshot.
   Status RemoveBackup(const Label& backup);
+  // Deletes a snapshot that has no manifest. Does nothing if the manifest exists.
+  Status RemoveOrphan(const Label& backup);
 
   // Returns the archived WAL segments that end after the position `after`, oldest first. The result
   // includes segments that follow a gap in the archived WAL.

@@ -90,7 +90,19 @@ Status WritePart(const std::string& root,
   return absl::OkStatus();
 }
 
-Status PublishPart(const std::string& root, const std::string& part, const std::string& path) {
+// Renames the temporary file `part` to `path`, which replaces any object of that name. Fails if the
+// file does not have the `size` bytes that were meant to be written.
+Status PublishPart(const std::string& root,
+                   const std::string& part,
+                   uint64_t size,
+                   const std::string& path) {
+  struct stat info{};
+  if (::lstat(part.c_str(), &info) != 0) {
+    return ErrnoStatus("stat " + part, errno);
+  }
+  if (static_cast<uint64_t>(info.st_size) != size) {
+    return DataLoss(fmt::format("{} has {} bytes instead of {}", part, info.st_size, size));
+  }
   FileSystem& files = PosixFileSystem();
   MS_RETURN_IF_ERROR(MakeDirectories(root, path));
   MS_RETURN_IF_ERROR(files.Rename(part, path));
@@ -109,11 +121,12 @@ class DirectoryTarget : public Target {
         control_(std::move(control)) {}
 
   Status Put(const std::string& name, std::string bytes) override {
+    MS_RETURN_IF_ERROR(CheckObjectName(name));
     return Run([root = *root_, part = NewPart(name, "put"), path = *root_ + name,
                 bytes = std::move(bytes)] {
       Status status = WritePart(root, part, 0, bytes);
       if (status.ok()) {
-        status = PublishPart(root, part, path);
+        status = PublishPart(root, part, bytes.size(), path);
       }
       status.Update(RemoveIfPresent(part));
       return status;
@@ -121,6 +134,7 @@ class DirectoryTarget : public Target {
   }
 
   StatusOr<std::unique_ptr<Upload>> BeginUpload(const std::string& name, uint64_t) override {
+    MS_RETURN_IF_ERROR(CheckObjectName(name));
     return std::make_unique<FileUpload>(*this, name);
   }
 
@@ -154,10 +168,12 @@ class DirectoryTarget : public Target {
   }
 
   Status Remove(const std::string& name) override {
+    MS_RETURN_IF_ERROR(CheckObjectName(name));
     return Run([path = *root_ + name] { return RemoveIfPresent(path); });
   }
 
   Status AbortUploads(const std::string& directory) override {
+    MS_RETURN_IF_ERROR(CheckTopDirectory(directory));
     MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, List(directory + "tmp/", ""));
     for (const std::string& name : names) {
       MS_RETURN_IF_ERROR(Run([path = *root_ + directory + "tmp/" + name] {
@@ -185,8 +201,8 @@ class DirectoryTarget : public Target {
       });
     }
     Status Finish() override {
-      return target_.Run([root = *target_.root_, part = part_, path = path_] {
-        return PublishPart(root, part, path);
+      return target_.Run([root = *target_.root_, part = part_, size = size_, path = path_] {
+        return PublishPart(root, part, size, path);
       });
     }
 

@@ -296,7 +296,7 @@ Status RemoveLeftovers(Archive& archive, const Label& attempted) {
     // hold the only copy of the data.
     const auto first = std::lower_bound(backups.begin(), backups.end(), Label{orphan.timeline});
     if (orphan == attempted || (first != backups.end() && *first < orphan)) {
-      MS_RETURN_IF_ERROR(archive.target().Remove(archive.SnapshotName(orphan)));
+      MS_RETURN_IF_ERROR(archive.RemoveOrphan(orphan));
     } else {
       MS_LOG(kWarn, "a snapshot has no manifest; remove it by hand when it is no longer needed")
           .Str("name", orphan.Text());

@@ -439,6 +439,12 @@ StatusOr<Rebuilt> Rebuild(const Environment& env,
                           Archive& archive,
                           const Moment& moment,
                           const std::string& path) {
+  // A rebuild deletes both paths along the way, so it must be the one that creates them.
+  for (const std::string& scratch : {path, path + ".store"}) {
+    if (env.files.Exists(scratch)) {
+      return absl::AlreadyExistsError(scratch + " already exists");
+    }
+  }
   Rebuilder first(env, archive, moment, path);
   if (StatusOr<Rebuilt> rebuilt = first.Run(); !first.base_is_gone()) {
     return rebuilt;

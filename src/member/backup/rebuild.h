@@ -48,7 +48,8 @@ struct Rebuilt {
 
 // Writes the state at `moment` to the new snapshot file `path`, using `path` + ".store" as a
 // scratch directory. If the newest state is requested and a running cluster is about to archive
-// more entries, waits a short time for those entries.
+// more entries, waits a short time for those entries. Returns AlreadyExists if either path
+// exists.
 StatusOr<Rebuilt> Rebuild(const Environment& env,
                           Archive& archive,
                           const Moment& moment,

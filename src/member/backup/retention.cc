@@ -13,6 +13,8 @@
 #include <string_view>
 #include <vector>
 
+#include "fmt/format.h"
+
 #include "base/common/check.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
@@ -163,6 +165,32 @@ Expired FindExpired(const Retention& retention,
   return out;
 }
 
+Status CheckNewestAreKept(const std::vector<Label>& backups,
+                          const std::vector<Label>& segments,
+                          const Expired& expired) {
+  const auto refuse = [](const Label& label) {
+    return Internal(fmt::format(
+        "refusing to delete {}, which a restore from the two newest backups needs", label.Text()));
+  };
+  for (const Label& base : std::span(backups).last(std::min<size_t>(backups.size(), 2))) {
+    if (std::binary_search(expired.backups.begin(), expired.backups.end(), base)) {
+      return refuse(base);
+    }
+    uint64_t reached = base.index;
+    for (const Label& segment : segments) {
+      if (segment.timeline != base.timeline || segment.index <= reached ||
+          segment.first > reached + 1) {
+        continue;
+      }
+      if (std::binary_search(expired.segments.begin(), expired.segments.end(), segment)) {
+        return refuse(segment);
+      }
+      reached = segment.index;
+    }
+  }
+  return absl::OkStatus();
+}
+
 namespace {
 
 // Reduces `expired` to the objects that are also in `other`. All lists must be sorted.
@@ -212,6 +240,7 @@ StatusOr<Expired> ReadExpired(Archive& archive, const Retention& retention, cons
     // segments after them.
     KeepCommon(FindExpired(retention, listed, segments), &expired);
   }
+  MS_RETURN_IF_ERROR(CheckNewestAreKept(backups, segments, expired));
   return expired;
 }
 

@@ -48,6 +48,14 @@ Expired FindExpired(const Retention& retention,
                     const std::vector<Label>& backups,
                     const std::vector<Label>& segments);
 
+// Returns Internal if `expired` contains one of the two newest backups, or a WAL segment that can be
+// replayed on one of them. Prune() checks this before it deletes anything. The check shares no code
+// with FindExpired(), and it returns an error because a bug in backups must not stop the member.
+// REQUIRES: All lists are sorted.
+Status CheckNewestAreKept(const std::vector<Label>& backups,
+                          const std::vector<Label>& segments,
+                          const Expired& expired);
+
 // Deletes the expired backups and WAL segments. `verified` is the backup that was just written, and
 // is never deleted. Returns Aborted if another member has since taken over writing the backups and
 // has started a new timeline (a gap-free run of backups and WAL segments).

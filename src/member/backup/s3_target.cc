@@ -97,11 +97,13 @@ class S3Target : public Target {
   }
 
   Status Put(const std::string& name, std::string bytes) override {
+    MS_RETURN_IF_ERROR(CheckObjectName(name));
     return Call({.method = "PUT", .path = PathOf(name), .body = bytes}).status();
   }
 
   StatusOr<std::unique_ptr<Upload>> BeginUpload(const std::string& name,
                                                 uint64_t expected_bytes) override {
+    MS_RETURN_IF_ERROR(CheckObjectName(name));
     return std::make_unique<MultipartUpload>(*this, name,
                                              std::max(kPartBytesMin, expected_bytes / kPartsMax));
   }
@@ -154,11 +156,15 @@ class S3Target : public Target {
                                           PathOf(directory), kNamesMax));
   }
 
-  Status Remove(const std::string& name) override { return Delete({.path = PathOf(name)}); }
+  Status Remove(const std::string& name) override {
+    MS_RETURN_IF_ERROR(CheckObjectName(name));
+    return Delete({.path = PathOf(name)});
+  }
 
   // Reads only the first page of the S3 listing of unfinished uploads. One page is enough, because
   // this method runs before every backup, so few uploads can accumulate.
   Status AbortUploads(const std::string& directory) override {
+    MS_RETURN_IF_ERROR(CheckTopDirectory(directory));
     const std::string prefix = url_.prefix + directory;
     const std::string root = "/ListMultipartUploadsResult";
     MS_ASSIGN_OR_RETURN(

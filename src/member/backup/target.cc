@@ -1,10 +1,13 @@
 #include "member/backup/target.h"
 
+#include <algorithm>
 #include <memory>
 #include <string>
 #include <string_view>
 #include <utility>
 #include <vector>
+
+#include "fmt/format.h"
 
 #include "base/common/text.h"
 #include "base/common/url.h"
@@ -35,7 +38,27 @@ Status ReadUrlParameter(const std::string& parameter, TargetUrl* out) {
   return absl::OkStatus();
 }
 
+bool IsPathComponent(const std::string& name) {
+  return IsPlainName(name) && name != "." && name != "..";
+}
+
 }  // namespace
+
+Status CheckObjectName(std::string_view name) {
+  const std::vector<std::string> path = Split(name, '/');
+  return path.size() > 1 && std::all_of(path.begin(), path.end(), IsPathComponent)
+             ? absl::OkStatus()
+             : Internal(fmt::format(
+                   "refusing to change \"{}\", which is not the name of a backup object", name));
+}
+
+Status CheckTopDirectory(std::string_view directory) {
+  const std::vector<std::string> path = Split(directory, '/');
+  return path.size() == 2 && IsPathComponent(path[0]) && path[1].empty()
+             ? absl::OkStatus()
+             : Internal(fmt::format("refusing to clean \"{}\", which is not a backup directory",
+                                    directory));
+}
 
 StatusOr<TargetUrl> ParseTargetUrl(std::string_view url) {
   // `location` is everything after "://". Unlike in an HTTP URL, '#' has no special meaning, and

@@ -45,6 +45,14 @@ struct TargetUrl {
 // holds credentials. An error never quotes the URL, which may contain a password.
 StatusOr<TargetUrl> ParseTargetUrl(std::string_view url);
 
+// Returns Internal unless `name` is a relative path of plain names below a top-level directory. A
+// Target checks this before it replaces or deletes an object, because any other name could refer to
+// data that does not belong to Mainstay.
+Status CheckObjectName(std::string_view name);
+// Returns Internal unless `directory` is one plain name followed by a slash. A Target checks this
+// before it aborts uploads, because an empty name would match the uploads of all clusters.
+Status CheckTopDirectory(std::string_view directory);
+
 // Writes a large object in several steps. An Upload must not outlive its Target.
 class Upload {
  public:

@@ -379,6 +379,53 @@ TEST_F(BackupArchiveTest, ForgedBackupsDoNotExpireValidOnes) {
   EXPECT_EQ(*archive_.ListBackups(), kept);
 }
 
+TEST(BackupRetentionTest, DeletionsThatTheTwoNewestBackupsNeedAreRefused) {
+  const std::vector<Label> backups = {{1, 10}, {1, 20}, {1, 30}};
+  const std::vector<Label> segments = {{1, 20, 0s, 0, 11}, {1, 25, 0s, 0, 21}, {1, 40, 0s, 0, 26}};
+  EXPECT_EQ(CheckNewestAreKept(backups, segments, {{backups[0]}, {segments[0]}}), Status());
+  for (const size_t needed : {1u, 2u}) {
+    EXPECT_TRUE(absl::IsInternal(CheckNewestAreKept(backups, segments, {{backups[needed]}, {}})));
+    EXPECT_TRUE(absl::IsInternal(CheckNewestAreKept(backups, segments, {{}, {segments[needed]}})));
+  }
+}
+
+TEST_F(BackupArchiveTest, TargetRefusesToChangeAnythingOutsideABackupDirectory) {
+  for (const char* name : {"key", "a/../key", "/key", "a/", ""}) {
+    EXPECT_TRUE(absl::IsInternal(target_->Remove(name))) << name;
+    EXPECT_TRUE(absl::IsInternal(target_->Put(name, "x"))) << name;
+    EXPECT_TRUE(absl::IsInternal(target_->BeginUpload(name, 1).status())) << name;
+  }
+  for (const char* directory : {"", "/", "../", "a", "a/b/"}) {
+    EXPECT_TRUE(absl::IsInternal(target_->AbortUploads(directory))) << directory;
+  }
+  EXPECT_EQ(FrameCodec::Load(dir_ + "/key").status(), Status());
+}
+
+TEST_F(BackupArchiveTest, AnIncompleteUploadDoesNotReplaceAnObject) {
+  ASSERT_EQ(target_->Put("a/b", "old"), Status());
+  const std::unique_ptr<Upload> upload = *target_->BeginUpload("a/b", 4);
+  ASSERT_EQ(upload->Append("ne"), Status());
+  const std::string part = dir_ + "/a/tmp/" + target_->List("a/tmp/", "")->at(0);
+  ASSERT_EQ(WriteFileAtomically(PosixFileSystem(), part, "n"), Status());
+  EXPECT_TRUE(absl::IsDataLoss(upload->Finish()));
+  EXPECT_EQ(*target_->Get("a/b", 0, 9), "old");
+}
+
+TEST_F(BackupArchiveTest, ASnapshotIsNotDeletedAsAnOrphanOnceItHasAManifest) {
+  const Label backup = AddBackup(1, 1h);
+  EXPECT_EQ(archive_.RemoveOrphan(backup), Status());
+  EXPECT_EQ(archive_.ReadManifest(backup).status(), Status());
+}
+
+TEST_F(BackupArchiveTest, RestoreDoesNotUseOrDeleteAnExistingPath) {
+  AddBackup(1, 1h);
+  ASSERT_EQ(PosixFileSystem().MakeDirs(dir_ + "/a.store"), Status());
+  for (const char* path : {"/a", "/key"}) {
+    EXPECT_TRUE(
+        absl::IsAlreadyExists(Rebuild(SystemEnvironment(), archive_, {}, dir_ + path).status()));
+  }
+}
+
 // A backup target whose first listing omits the names that start with `hidden`.
 class ForgetfulTarget : public Target {
  public:
