@@ -167,7 +167,7 @@ class Rebuilder {
       MS_RETURN_IF_ERROR(
           CheckNewestTimeline(archive_, backups, backup_lease.ok() && backup_lease->history));
     }
-    if (const Status status = Download(base);
+    if (const Status status = DownloadOrEarlier(backups, base);
         absl::IsDataLoss(status) || absl::IsNotFound(status)) {
       base_is_gone_ = absl::IsNotFound(status);
       return DataLoss(
@@ -177,7 +177,7 @@ class Rebuilder {
     } else {
       MS_RETURN_IF_ERROR(status);
     }
-    arrived_ = moment_.backup_only || base.revision == moment_.revision;
+    arrived_ = moment_.backup_only || out_.revision == moment_.revision;
     if (!arrived_) {
       MS_RETURN_IF_ERROR(FollowLog());
     }
@@ -201,6 +201,23 @@ class Rebuilder {
  private:
   bool wants_newest() const {
     return !moment_.time && moment_.revision == 0 && !moment_.backup_only;
+  }
+
+  // Downloads `base`. If its snapshot is missing, downloads the backup before it in the same
+  // timeline, from which the replay reaches the same state or fails. A manifest lacks its snapshot if
+  // the backup lease moved just before the manifest was written. The new holder then deletes the
+  // snapshot as a leftover.
+  Status DownloadOrEarlier(const std::vector<Label>& backups, const Label& base) {
+    for (auto at = std::find(backups.begin(), backups.end(), base);; --at) {
+      const Status status = Download(*at);
+      if (!absl::IsNotFound(status) || moment_.backup || at == backups.begin() ||
+          std::prev(at)->timeline != at->timeline) {
+        return status;
+      }
+      MS_LOG(kWarn, "a backup is incomplete; the restore begins at the backup before it")
+          .Error(Message(status));
+      MS_RETURN_IF_ERROR(env_.files.RemoveTree(path_));
+    }
   }
 
   Status Download(const Label& base) {

@@ -417,6 +417,21 @@ TEST_F(BackupArchiveTest, ASnapshotIsNotDeletedAsAnOrphanOnceItHasAManifest) {
   EXPECT_EQ(archive_.ReadManifest(backup).status(), Status());
 }
 
+TEST_F(BackupArchiveTest, RestoreSkipsABackupWithoutASnapshotOnlyIfNothingIsLost) {
+  const auto restore = [this](const Moment& moment, const char* file) {
+    return Rebuild(SystemEnvironment(), archive_, moment, dir_ + file);
+  };
+  const Label complete = AddBackup(1, 1h), incomplete = AddBackup(1, 2h);
+  ASSERT_EQ(target_->Remove(archive_.SnapshotName(incomplete)), Status());
+  const StatusOr<Rebuilt> rebuilt = restore({}, "/a");
+  ASSERT_EQ(rebuilt.status(), Status());
+  EXPECT_EQ(rebuilt->base.label, complete);
+  EXPECT_TRUE(absl::IsDataLoss(restore({.backup = incomplete}, "/b").status()));
+  // No archived WAL leads from the complete backup to this one.
+  ASSERT_EQ(target_->Remove(archive_.SnapshotName(AddBackup({1, 2, 3h, 2}))), Status());
+  EXPECT_THAT(Message(restore({}, "/c").status()), HasSubstr("does not reach the backup"));
+}
+
 TEST_F(BackupArchiveTest, RestoreDoesNotUseOrDeleteAnExistingPath) {
   AddBackup(1, 1h);
   ASSERT_EQ(PosixFileSystem().MakeDirs(dir_ + "/a.store"), Status());
