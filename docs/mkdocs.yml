@@ -104,6 +104,7 @@ nav:
       - internals/testing.md
       - internals/interoperability.md
       - internals/simulator.md
+      - internals/simulator-backups.md
       - internals/failpoints.md
       - internals/fault-testing.md
       - internals/rejoin-model.md

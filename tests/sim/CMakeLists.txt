@@ -7,8 +7,9 @@ target_include_directories(ms_sim_disk PUBLIC ${CMAKE_SOURCE_DIR})
 # The deterministic cluster simulator. See docs/internals/simulator.md.
 add_library(ms_sim STATIC
   cluster.cc conditions.cc disk_faults.cc faults.cc client_network.cc history.cc kv_client.cc lease_client.cc client_checker.cc machine.cc network.cc node.cc object_client.cc
-  old_member.cc replacement.cc requests.cc run.cc quorum_faults.cc stalled_reader.cc watch_stream.cc watch_client.cc world.cc)
-target_link_libraries(ms_sim PUBLIC ms_sim_disk ms_server ms_transport ms_proto fmt::fmt)
+  old_member.cc replacement.cc requests.cc run.cc quorum_faults.cc stalled_reader.cc watch_stream.cc watch_client.cc world.cc
+  archive_checker.cc backup_bucket.cc backups.cc blocking_task.cc restorer.cc)
+target_link_libraries(ms_sim PUBLIC ms_sim_disk ms_backup ms_server ms_transport ms_proto fmt::fmt)
 # Link jemalloc, as the server does. A run spends much of its time on small allocations.
 pkg_check_modules(JEMALLOC IMPORTED_TARGET jemalloc)
 if(JEMALLOC_FOUND AND NOT MAINSTAY_SANITIZER)
@@ -18,7 +19,7 @@ endif()
 add_executable(mainstay_sim sim_main.cc)
 target_link_libraries(mainstay_sim PRIVATE ms_sim)
 
-mainstay_test(sim_cluster_test SRCS cluster_test.cc history_id_test.cc recovery_test.cc DEPS sim TIMEOUT 900)
+mainstay_test(sim_cluster_test SRCS backups_test.cc cluster_test.cc history_id_test.cc recovery_test.cc DEPS sim TIMEOUT 900)
 # The number of seeds depends on the speed of the libraries, and not on how the tests are compiled.
 target_compile_definitions(sim_cluster_test PRIVATE
   MAINSTAY_SLOW_BUILD=$<OR:$<CONFIG:Debug>,$<BOOL:${MAINSTAY_SANITIZER}>>)
@@ -36,7 +37,7 @@ swarm(sim_swarm_of_five 100 --members 5)
 # Checks determinism. Two processes have different addresses and hash seeds, but the same simulator
 # seed must produce the same trace in both.
 add_test(NAME sim_repeats COMMAND bash -c
-  "run() { $<TARGET_FILE:mainstay_sim> --seed 7 --seeds 6 | grep -o 'trace.*'; }; a=$(run); [ -n \"$a\" ] && [ \"$a\" = \"$(run)\" ]")
+  "run() { $<TARGET_FILE:mainstay_sim> --seed 7 --seeds 6 --backups 50 | grep -o 'trace.*'; }; a=$(run); [ -n \"$a\" ] && [ \"$a\" = \"$(run)\" ]")
 add_test(NAME sim_rejects_an_unknown_workload
   COMMAND bash -c "$<TARGET_FILE:mainstay_sim> --workload typo; [ $? = 2 ]")
 

@@ -133,6 +133,7 @@ Conditions DrawConditions(const RunOptions& options) {
     out.client_delay_max = milliseconds(dice.Between(1, 50));
     out.client_lost_percent = dice.Chance(50) ? 0.5 : 0;
   }
+  out.backups = dice.Chance(options.backups_percent);
   return out;
 }
 

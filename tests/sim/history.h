@@ -82,6 +82,8 @@ class History {
 
   // Returns the newest revision that any member has applied.
   int64_t revision() const { return first_revision_ + static_cast<int64_t>(commits_.size()) - 1; }
+  // Returns true if a write batch of some member has ended at the applied index `index`.
+  bool EndsBatch(Index index) const { return applied_.contains(index.value()); }
   // Returns the highest compaction revision that any member has applied, or -1 if there is none.
   int64_t compacted() const { return compacted_; }
   // Returns the changes of `revision`. REQUIRES: 1 < revision <= revision().

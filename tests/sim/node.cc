@@ -134,6 +134,9 @@ Status Node::Start() {
     }
   });
   CheckStoreAfterStart();
+  if (open_companion_) {
+    incarnation_->companion = open_companion_(incarnation_->metrics);
+  }
   incarnation_->server->Start();
   return absl::OkStatus();
 }
@@ -227,6 +230,7 @@ void Node::End(bool crash, bool reset) {
   if (crash) {
     disk_.PowerOff();
   }
+  incarnation_->companion.reset();
   incarnation_->server->Stop();
   incarnation_->process.FinishWork();
   incarnation_->server.reset();

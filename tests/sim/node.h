@@ -2,6 +2,7 @@
 // restarts, and it starts and stops the production server::Server that runs on them.
 #pragma once
 
+#include <functional>
 #include <map>
 #include <memory>
 #include <string>
@@ -89,6 +90,11 @@ class Node {
   // Sets a callback that runs just before the process exits. `reset` is false after a power loss,
   // when clients get no connection reset.
   void OnEnd(absl::AnyInvocable<void(bool reset)> then) { on_end_ = std::move(then); }
+  // Sets a function that runs at each startup, after the server is opened. The object that it returns
+  // is part of the member's process, and is destroyed just before the server stops.
+  void SetCompanion(std::function<std::shared_ptr<void>(MetricRegistry&)> open) {
+    open_companion_ = std::move(open);
+  }
 
  private:
   // The objects that exist only while the member's process runs.
@@ -100,6 +106,7 @@ class Node {
     MetricRegistry metrics;
     std::unique_ptr<transport::Peers> peers;
     std::unique_ptr<server::Server> server;
+    std::shared_ptr<void> companion;
   };
   StatusOr<std::unique_ptr<backend::Backend>> OpenStore(const std::string& dir);
   void OnDataLoss(const Status& status);
@@ -135,6 +142,7 @@ class Node {
   // operation has failed since then.
   uint64_t refusals_ = 0;
   absl::AnyInvocable<void(bool reset)> on_end_;
+  std::function<std::shared_ptr<void>(MetricRegistry&)> open_companion_;
 };
 
 }  // namespace mainstay::sim

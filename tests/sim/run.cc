@@ -1,11 +1,13 @@
 #include "tests/sim/run.h"
 
+#include <algorithm>
 #include <memory>
 #include <utility>
 
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 
+#include "tests/sim/backups.h"
 #include "tests/sim/client.h"
 #include "tests/sim/client_checker.h"
 #include "tests/sim/cluster.h"
@@ -32,6 +34,11 @@ class Runner {
   RunResult Run() {
     cluster_.client_network.SetDelays(conditions_.client_delay_max,
                                       conditions_.client_lost_percent);
+    if (conditions_.backups) {
+      backups_ = std::make_unique<Backups>(
+          cluster_,
+          options_.faults.empty() || std::ranges::count(options_.faults, kTargetFault) > 0);
+    }
     cluster_.StartAll();
     AddClients();
     for (const std::unique_ptr<Client>& client : clients_) {
@@ -45,6 +52,9 @@ class Runner {
     }
     if (!world.failed()) {
       Compare();
+    }
+    if (!world.failed() && backups_ != nullptr) {
+      backups_->CheckSettled();
     }
     StoreCounts store;
     for (const std::unique_ptr<Node>& node : cluster_.nodes) {
@@ -61,7 +71,8 @@ class Runner {
             .reads = checker_.reads,
             .faults = faults_.count(),
             .revision = cluster_.history.revision(),
-            .store = store};
+            .store = store,
+            .backups = backups_ != nullptr ? backups_->counts() : BackupCounts()};
   }
 
  private:
@@ -97,6 +108,9 @@ class Runner {
   // each client's final checks.
   void Heal() {
     faults_.End();
+    if (backups_ != nullptr) {
+      backups_->Heal();
+    }
     cluster_.client_network.SetDelays(conditions_.client_delay_max, /*lost_percent=*/0);
     load_.MakeSteady();
     cluster_.world.RunFor(kHealing);
@@ -168,6 +182,7 @@ class Runner {
 
   const RunOptions options_;
   const Conditions conditions_;
+  std::unique_ptr<Backups> backups_;  // Declared first, because it must outlive the members.
   Cluster cluster_;
   LoadPattern load_;
   ClientChecker checker_;
@@ -183,9 +198,9 @@ RunResult Run(const RunOptions& options) {
 
 std::string FlagsOf(const RunOptions& options) {
   std::string out =
-      fmt::format("--seed {} --seconds {} --members {} --workload {}", options.seed,
+      fmt::format("--seed {} --seconds {} --members {} --workload {} --backups {}", options.seed,
                   std::chrono::duration_cast<std::chrono::seconds>(options.length).count(),
-                  options.members, options.workload);
+                  options.members, options.workload, options.backups_percent);
   if (!options.faults.empty()) {
     out += fmt::format(" --faults {}", fmt::join(options.faults, ","));
   }

@@ -7,6 +7,7 @@
 #include <string_view>
 #include <vector>
 
+#include "tests/sim/backup_counts.h"
 #include "tests/sim/faults.h"
 
 namespace mainstay::sim {
@@ -21,6 +22,7 @@ struct RunOptions {
   std::string workload = "mixed";  // One of kWorkloads.
   // The names of the enabled faults. An empty list enables all faults, and "none" disables all.
   std::vector<std::string> faults = {};
+  uint64_t backups_percent = 30;  // The share of the seeds in which the members make backups.
 };
 
 struct RunResult {
@@ -34,6 +36,7 @@ struct RunResult {
   uint64_t faults = 0;
   int64_t revision = 0;
   StoreCounts store;
+  BackupCounts backups;
 };
 
 // Runs a simulation until it ends or a check fails.

@@ -13,6 +13,7 @@
 #include "base/common/fault_injection.h"
 #include "base/common/log.h"
 #include "base/common/metrics.h"
+#include "tests/sim/backups.h"
 #include "tests/sim/faults.h"
 #include "tests/sim/run.h"
 
@@ -22,7 +23,7 @@ namespace {
 constexpr char kUsage[] =
     "mainstay_sim [--seed N] [--seeds COUNT] [--core-seconds MAX] [--seconds SIMULATED]\n"
     "             [--members N] [--workload mixed|kv|objects|watch|lease]\n"
-    "             [--faults all|none|NAME,...] [--log]\n";
+    "             [--faults all|none|NAME,...] [--backups PERCENT] [--log]\n";
 
 // Returns the CPU time that this process has used, in seconds.
 double CoreSeconds() {
@@ -53,6 +54,15 @@ void PrintStoreCounts(const StoreCounts& counts) {
              counts.starts_from_checkpoint);
   fmt::print("stores: {} compared with the history, {} found damaged at startup\n",
              counts.comparisons, counts.damaged_stores);
+}
+
+void PrintBackupCounts(const BackupCounts& counts) {
+  fmt::print("backups: {} made, {} incomplete, {} expired, {} handovers of the backup lease\n",
+             counts.backups, counts.incomplete_backups, counts.expired_backups, counts.handovers);
+  fmt::print("archived WAL: {} segments, {} expired, {} gaps\n", counts.segments,
+             counts.expired_segments, counts.gaps);
+  fmt::print("restores: {} compared with the history, {} members started\n", counts.restores,
+             counts.restored_members);
 }
 
 // Prints log lines with their simulated time. After a fatal line it also prints the command that
@@ -89,7 +99,8 @@ std::vector<std::string> Split(std::string_view text) {
 bool KnowsFaults(const std::vector<std::string>& names) {
   const std::vector<std::string_view> known = Faults::Names();
   return std::all_of(names.begin(), names.end(), [&](const std::string& name) {
-    return name == "none" || std::count(known.begin(), known.end(), name) > 0;
+    return name == "none" || name == kTargetFault ||
+           std::count(known.begin(), known.end(), name) > 0;
   });
 }
 
@@ -114,6 +125,8 @@ bool Parse(int argc, char** argv, Command* out) {
       out->run.length = std::chrono::seconds(std::strtoll(value, nullptr, 10));
     } else if (flag == "--members") {
       out->run.members = static_cast<int>(std::strtol(value, nullptr, 10));
+    } else if (flag == "--backups") {
+      out->run.backups_percent = std::strtoull(value, nullptr, 10);
     } else if (flag == "--workload") {
       out->run.workload = value;
     } else if (flag == "--faults") {
@@ -195,6 +208,7 @@ int Main(int argc, char** argv) {
     all.reads += result.reads;
     all.faults += result.faults;
     all.store += result.store;
+    all.backups += result.backups;
     all.trace = all.trace * 31 + result.trace;
     if (!result.violations.empty()) {
       std::fprintf(stderr,
@@ -213,6 +227,7 @@ int Main(int argc, char** argv) {
       seeds, hours, hours / (CoreSeconds() / 3600), all.acknowledged, all.reads, all.faults,
       all.events, all.trace);
   PrintStoreCounts(all.store);
+  PrintBackupCounts(all.backups);
   return 0;
 }
 

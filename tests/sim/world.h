@@ -58,6 +58,12 @@ class World {
   // Records a failed check (a violation) and stops the run. If several are recorded, the later ones
   // may be consequences of the first.
   void Violation(std::string what);
+  // If a check has failed, puts `context` in front of the first violation's message.
+  void ExplainViolation(const std::string& context) {
+    if (failed()) {
+      violations_.front().insert(0, context + ": ");
+    }
+  }
   bool failed() const { return !violations_.empty(); }
   const std::vector<std::string>& violations() const { return violations_; }
 

@@ -1,0 +1,111 @@
+#include "tests/sim/backup_bucket.h"
+
+#include <algorithm>
+#include <set>
+#include <utility>
+#include <vector>
+
+namespace mainstay::sim {
+
+class Bucket::ClientUpload : public backup::Upload {
+ public:
+  ClientUpload(Bucket& bucket, const Link& link, std::string name)
+      : bucket_(bucket), link_(link), name_(std::move(name)), id_(bucket.next_upload_++) {}
+
+  Status Append(std::string bytes) override {
+    return link_({Request::Kind::kUpload, name_}, [&] {
+      if (!std::exchange(begun_, true)) {
+        bucket_.uploads_[id_].name = name_;
+      }
+      MS_RETURN_IF_ERROR(CheckNotAborted());
+      bucket_.uploads_[id_].bytes += bytes;
+      return absl::OkStatus();
+    });
+  }
+  Status Finish() override {
+    return link_({Request::Kind::kPut, name_}, [this] {
+      MS_RETURN_IF_ERROR(CheckNotAborted());
+      bucket_.objects_[name_] = std::move(bucket_.uploads_.extract(id_).mapped().bytes);
+      return absl::OkStatus();
+    });
+  }
+
+ private:
+  Status CheckNotAborted() const {
+    return bucket_.uploads_.contains(id_) ? absl::OkStatus() : NotFound("the upload was aborted");
+  }
+
+  Bucket& bucket_;
+  const Link& link_;
+  const std::string name_;
+  const uint64_t id_;
+  bool begun_ = false;
+};
+
+class Bucket::Client : public backup::Target {
+ public:
+  Client(Bucket& bucket, Link link) : bucket_(bucket), link_(std::move(link)) {}
+
+  Status Put(const std::string& name, std::string bytes) override {
+    return link_({Request::Kind::kPut, name}, [&] {
+      bucket_.objects_[name] = std::move(bytes);
+      return absl::OkStatus();
+    });
+  }
+  StatusOr<std::unique_ptr<backup::Upload>> BeginUpload(const std::string& name,
+                                                        uint64_t) override {
+    return std::make_unique<ClientUpload>(bucket_, link_, name);
+  }
+  StatusOr<std::string> Get(const std::string& name, uint64_t offset, size_t length) override {
+    std::string out;
+    MS_RETURN_IF_ERROR(link_({Request::Kind::kGet, name}, [&]() -> Status {
+      const auto found = bucket_.objects_.find(name);
+      if (found == bucket_.objects_.end()) {
+        return NotFound(name + " does not exist");
+      }
+      out = found->second.substr(std::min<uint64_t>(offset, found->second.size()), length);
+      return absl::OkStatus();
+    }));
+    return out;
+  }
+  StatusOr<std::vector<std::string>> List(const std::string& directory,
+                                          const std::string& after) override {
+    std::set<std::string> names;
+    MS_RETURN_IF_ERROR(link_({Request::Kind::kList, directory}, [&] {
+      for (auto it = bucket_.objects_.lower_bound(directory);
+           it != bucket_.objects_.end() && it->first.starts_with(directory); ++it) {
+        const size_t begin = directory.size();
+        names.insert(it->first.substr(begin, it->first.find('/', begin) - begin));
+      }
+      return absl::OkStatus();
+    }));
+    return std::vector<std::string>(names.upper_bound(after), names.end());
+  }
+  Status Remove(const std::string& name) override {
+    return link_({Request::Kind::kRemove, name}, [&] {
+      bucket_.objects_.erase(name);
+      return absl::OkStatus();
+    });
+  }
+  Status AbortUploads(const std::string& directory) override {
+    return link_({Request::Kind::kAbortUploads, directory}, [&] {
+      std::erase_if(bucket_.uploads_,
+                    [&](const auto& upload) { return upload.second.name.starts_with(directory); });
+      return absl::OkStatus();
+    });
+  }
+
+ private:
+  Bucket& bucket_;
+  const Link link_;
+};
+
+std::unique_ptr<backup::Target> Bucket::Connect(Link link) {
+  return std::make_unique<Client>(*this, std::move(link));
+}
+
+std::unique_ptr<backup::Target> Bucket::Connect() {
+  return Connect([](const Request&, absl::FunctionRef<Status()> execute) { return execute(); });
+}
+
+}  // namespace mainstay::sim

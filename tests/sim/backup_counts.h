@@ -1,0 +1,34 @@
+// BackupCounts counts what the backup code has done in a run. The counts show whether the runs
+// reach the code that they are meant to test.
+#pragma once
+
+#include <cstdint>
+
+namespace mainstay::sim {
+
+struct BackupCounts {
+  uint64_t backups = 0;             // Full backups whose manifest was written.
+  uint64_t segments = 0;            // Archived WAL segments.
+  uint64_t incomplete_backups = 0;  // Backups whose manifest exists without its snapshot.
+  uint64_t expired_backups = 0;
+  uint64_t expired_segments = 0;
+  uint64_t handovers = 0;         // Times that another member wrote the backup lease.
+  uint64_t gaps = 0;              // Gaps in the archived WAL, including new timelines.
+  uint64_t restores = 0;          // Restores that succeeded and were compared with the History.
+  uint64_t restored_members = 0;  // Members that were started from a restored directory.
+
+  BackupCounts& operator+=(const BackupCounts& other) {
+    backups += other.backups;
+    segments += other.segments;
+    incomplete_backups += other.incomplete_backups;
+    expired_backups += other.expired_backups;
+    expired_segments += other.expired_segments;
+    handovers += other.handovers;
+    gaps += other.gaps;
+    restores += other.restores;
+    restored_members += other.restored_members;
+    return *this;
+  }
+};
+
+}  // namespace mainstay::sim

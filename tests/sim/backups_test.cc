@@ -1,0 +1,28 @@
+// Tests backups and restores on a simulated cluster.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include "tests/sim/run.h"
+
+namespace mainstay::sim {
+namespace {
+
+TEST(SimulatedBackups, RunsMakeExpireAndRestoreBackups) {
+  BackupCounts all;
+  const auto reached_all = [&all] {
+    return all.expired_backups > 0 && all.expired_segments > 0 &&
+           all.backups > all.expired_backups && all.segments > all.expired_segments &&
+           all.handovers > all.restored_members && all.restored_members > 0 &&
+           all.restores > all.restored_members;
+  };
+  for (uint64_t seed = 1; seed <= 10 && !reached_all(); ++seed) {
+    const RunOptions options{.seed = seed, .backups_percent = 100};
+    const RunResult result = sim::Run(options);
+    ASSERT_THAT(result.violations, ::testing::IsEmpty()) << "mainstay_sim " << FlagsOf(options);
+    all += result.backups;
+  }
+  EXPECT_TRUE(reached_all());
+}
+
+}  // namespace
+}  // namespace mainstay::sim
