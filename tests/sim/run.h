@@ -22,7 +22,7 @@ struct RunOptions {
   std::string workload = "mixed";  // One of kWorkloads.
   // The names of the enabled faults. An empty list enables all faults, and "none" disables all.
   std::vector<std::string> faults = {};
-  uint64_t backups_percent = 30;  // The share of the seeds in which the members make backups.
+  uint64_t backups_percent = 20;  // The share of the seeds in which the members make backups.
 };
 
 struct RunResult {
