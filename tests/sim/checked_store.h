@@ -56,7 +56,8 @@ class CheckedStore : public backend::Backend {
   ~CheckedStore() override { history_.Unregister(replica_); }
 
   Status Write(const backend::WriteBatch& batch, backend::AppliedPosition position) override {
-    if (host_.powered() && batch.status().ok()) {
+    // A store that has failed rejects every write. The member may repeat a batch before it exits.
+    if (host_.powered() && batch.status().ok() && inner_->failure().ok()) {
       history_.OnWrite(batch, position, &replica_);
     }
     return inner_->Write(batch, position);
