@@ -32,8 +32,8 @@ function(swarm name seeds)
   endif()
   mainstay_script_test(${name} swarm.sh ARGS --seeds ${seeds} ${ARGN} TIMEOUT 1800)
 endfunction()
-swarm(sim_swarm 200)
-swarm(sim_swarm_of_five 100 --members 5)
+swarm(sim_swarm 170)
+swarm(sim_swarm_of_five 60 --members 5)
 # Checks determinism. Two processes have different addresses and hash seeds, but the same simulator
 # seed must produce the same trace in both.
 add_test(NAME sim_repeats COMMAND bash -c

@@ -8,6 +8,7 @@
 #include <algorithm>
 
 #include "base/common/coding.h"
+#include "base/common/log.h"
 #include "tests/sim/faults.h"
 #include "tests/sim/run.h"
 
@@ -169,6 +170,7 @@ TEST(Cluster, StrictReconfigCheckPreventsQuorumLoss) {
 }
 
 TEST(Cluster, RunsReachEveryPartOfTheStorageEngine) {
+  SetLogLevel(LogLevel::kFatal);
   StoreCounts all;
   const auto reached_all = [&all] {
     return all.sealed_segments > 0 && all.compacted_segments > 0 && all.failed_collections > 0 &&

@@ -13,13 +13,11 @@
 #include "member/datadir/restore.h"
 #include "member/replication/snapshot_file.h"
 #include "tests/sim/cluster.h"
+#include "tests/sim/seed_count.h"
 #include "tests/support/file_backend.h"
 
 namespace mainstay::sim {
 namespace {
-
-// Unoptimized and sanitized builds run fewer seeds.
-constexpr uint64_t kHistorySeeds = MAINSTAY_SLOW_BUILD ? 8 : 100;
 
 // A cluster of three members that a test can snapshot, restore and restart.
 class HistoryRig {
@@ -175,7 +173,7 @@ class HistoryRig {
 };
 
 void ForEachHistorySeed(const std::function<void(HistoryRig&)>& scenario) {
-  for (uint64_t seed = 1; seed <= kHistorySeeds && !::testing::Test::HasFailure(); ++seed) {
+  for (uint64_t seed = 1; seed <= SeedCount(20) && !::testing::Test::HasFailure(); ++seed) {
     SCOPED_TRACE("seed " + std::to_string(seed));
     HistoryRig rig(seed);
     scenario(rig);

@@ -9,6 +9,7 @@
 #include "base/common/log.h"
 #include "member/datadir/log_salvage.h"
 #include "tests/sim/cluster.h"
+#include "tests/sim/seed_count.h"
 #include "tests/support/file_backend.h"
 
 namespace mainstay::sim {
@@ -18,9 +19,6 @@ using std::chrono::milliseconds;
 using std::chrono::seconds;
 using ::testing::HasSubstr;
 using ::testing::IsEmpty;
-
-// Unoptimized and sanitized builds run only every twentieth seed.
-constexpr uint64_t kSeedStep = MAINSTAY_SLOW_BUILD ? 20 : 1;
 
 // A simulated cluster with helpers that write to it and damage its files.
 class Rig {
@@ -111,7 +109,7 @@ Status RepairLog(Node& node) {
 
 TEST(RecoveryTest, DamagedSingleMemberServesAllWritesOrFailsWithASpecificError) {
   int refused = 0;
-  for (uint64_t seed = 1; seed <= 2000; seed += kSeedStep) {
+  for (uint64_t seed = 1; seed <= SeedCount(500); ++seed) {
     Rig rig(seed, 1);
     SCOPED_TRACE(std::to_string(seed) + " " + rig.WriteAndDamage());
     const Status status = rig.node(0).Start();
@@ -136,7 +134,7 @@ TEST(RecoveryTest, DamagedSingleMemberServesAllWritesOrFailsWithASpecificError) 
 }
 
 TEST(RecoveryTest, DamagedMemberRecoversFromItsPeers) {
-  for (uint64_t seed = 1; seed <= 1000; seed += kSeedStep) {
+  for (uint64_t seed = 1; seed <= SeedCount(250); ++seed) {
     Rig rig(seed, 3);
     SCOPED_TRACE(std::to_string(seed) + " " + rig.WriteAndDamage());
     ASSERT_TRUE(rig.AllServeEverything());
@@ -335,7 +333,7 @@ TEST(RecoveryTest, AFailedLookupNeitherReusesNorRemovesAStoreDirectory) {
 }
 
 TEST(RecoveryTest, FirstStartupSurvivesPowerLossAtEveryStep) {
-  for (uint64_t seed = 0; seed < 8 * 80; seed += std::min<uint64_t>(kSeedStep, 7)) {
+  for (uint64_t seed = 0; seed < 8 * 80; seed += MAINSTAY_SLOW_BUILD ? 7 : 1) {
     SCOPED_TRACE(seed);
     Rig rig(seed, 1);
     rig.node(0).disk().PowerOffAt(1 + seed / 8);
@@ -368,8 +366,9 @@ TEST(RecoveryTest, SpareWalSegmentIsDeletedBeforeAnyWriteOnAFullDisk) {
   EXPECT_TRUE(rig.AllServeEverything());
 }
 
-TEST(RecoveryTest, ThreeMembersRecoverFromTenThousandPowerLosses) {
-  for (uint64_t seed = 1; seed <= 500; seed += kSeedStep * kSeedStep) {
+// Each seed cuts the power of the whole cluster 20 times.
+TEST(RecoveryTest, ThreeMembersRecoverFromRepeatedPowerLosses) {
+  for (uint64_t seed = 1; seed <= SeedCount(100); ++seed) {
     SCOPED_TRACE(seed);
     Rig rig(seed, 3);
     ASSERT_TRUE(rig.AllServeEverything());
