@@ -6,6 +6,7 @@
 // editing its backend entries while the member is stopped.
 #include "member/repair/store_repair.h"
 
+#include "member/datadir/data_dir.h"
 #include "store/mvcc/entries.h"
 #include "tests/unit/member/install_harness.h"
 
@@ -39,6 +40,8 @@ class StoreRepairTest : public DiskClusterTest {
     ASSERT_TRUE((*store)->Write(batch, (*store)->applied()).ok());
     ASSERT_TRUE((*store)->Flush().ok());
     store->reset();
+    // Remove the index checkpoint, so that startup builds the key index from the changed entries.
+    ASSERT_EQ(nodes_[i]->disk.RemoveTree(StoreDir(i) + kIndexCheckpointFile), Status());
     Start(i);
   }
   // Deletes all revisions of `key` from the store of member i, in a way that the member cannot
@@ -474,10 +477,11 @@ TEST_F(StoreRepairTest, SingleMemberFailsWithRecoveryAdvice) {
   }
   const Status status = TryStart(0);
   EXPECT_TRUE(absl::IsDataLoss(status));
-  EXPECT_EQ(Message(status),
-            "store: a revision entry is malformed; no other member has the data: make "
-            "/data/member/store complete and readable again, or restore a snapshot into a new "
-            "--data-dir");
+  EXPECT_EQ(
+      Message(status),
+      "store: an entry has an invalid value log reference; no other member has the data: make "
+      "/data/member/store complete and readable again, or restore a snapshot into a new "
+      "--data-dir");
   EXPECT_TRUE(nodes_[0]->disk.Exists("/data/member/store"));
 }
 

@@ -447,9 +447,9 @@ TEST_F(TakeoverTest, AnExportIsAbsentOrHasTermVoteAndUncommittedEntries) {
     options_.data_dir = fmt::format("/out{}", step);
     options_.wal_dir.clear();
     const server::DataDir dir = server::OpenDataDir(*disk_, own).value();
+    const std::unique_ptr<backend::Backend> store = Stores()(dir.store).value();
     disk_->PowerOffAt(disk_->steps() + step);
-    exported = ExportEtcdDir(*disk_, dir, *Stores()(dir.store).value(),
-                             {options_.data_dir, server::kEtcd35});
+    exported = ExportEtcdDir(*disk_, dir, *store, {options_.data_dir, server::kEtcd35});
     ASSERT_TRUE(exported.ok() || !disk_->powered()) << exported;
     disk_->PowerOn(exported.ok() ? sim::Survival::kNothing : sim::Survival::kRandom, random_);
     if (exported.ok() || disk_->Exists(options_.data_dir + "/member")) {
