@@ -106,6 +106,7 @@ nav:
       - internals/simulator.md
       - internals/simulator-backups.md
       - internals/failpoints.md
+      - internals/power-cuts.md
       - internals/fault-testing.md
       - internals/rejoin-model.md
       - internals/dependencies.md

@@ -45,3 +45,16 @@ add_test(NAME sim_rejects_an_unknown_workload
 add_library(ms_sim_rocks STATIC rocks_disk.cc)
 target_link_libraries(ms_sim_rocks PUBLIC ms_sim_disk ms_backend)
 target_compile_options(ms_sim_rocks PRIVATE -O0)
+
+# Power cuts under the real storage engine. See docs/internals/power-cuts.md.
+add_executable(mainstay_power_cuts
+  power_cuts/host.cc power_cuts/main.cc power_cuts/model.cc power_cuts/trial.cc)
+target_link_libraries(mainstay_power_cuts PRIVATE ms_sim ms_sim_rocks)
+# Optimizing this code would cost more compile time than it saves in the short run.
+target_compile_options(mainstay_power_cuts PRIVATE -O0)
+set(power_cuts 300)
+if(MAINSTAY_SANITIZER OR MAINSTAY_COVERAGE)
+  set(power_cuts 50)
+endif()
+add_test(NAME power_cuts COMMAND mainstay_power_cuts --cuts ${power_cuts})
+mainstay_timeout(power_cuts 600)

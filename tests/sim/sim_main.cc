@@ -10,11 +10,11 @@
 
 #include "fmt/format.h"
 
-#include "base/common/fault_injection.h"
 #include "base/common/log.h"
 #include "base/common/metrics.h"
 #include "tests/sim/backups.h"
 #include "tests/sim/faults.h"
+#include "tests/sim/planted.h"
 #include "tests/sim/run.h"
 
 namespace mainstay::sim {
@@ -142,53 +142,9 @@ bool Parse(int argc, char** argv, Command* out) {
   return out->run.members > 0 && std::ranges::count(kWorkloads, out->run.workload) > 0;
 }
 
-#ifdef MAINSTAY_PLANTED_FAULTS
-struct PlantedName {
-  Planted fault;
-  std::string_view name;
-  std::string_view what;
-};
-constexpr PlantedName kPlanted[] = {
-#define MS_PLANTED_NAME(name, what) {Planted::name, std::string_view(#name).substr(1), what},
-    MS_PLANTED_FAULTS(MS_PLANTED_NAME)
-#undef MS_PLANTED_NAME
-};
-
-bool Plant(std::string_view name) {
-  for (const PlantedName& candidate : kPlanted) {
-    if (candidate.name == name) {
-      planted = candidate.fault;
-      return true;
-    }
-  }
-  return false;
-}
-
-int ListPlanted() {
-  for (const PlantedName& candidate : kPlanted) {
-    std::printf("%s\t%s\n", std::string(candidate.name).c_str(),
-                std::string(candidate.what).c_str());
-  }
-  return 0;
-}
-#endif
-
 int Main(int argc, char** argv) {
   Command command;
-#ifdef MAINSTAY_PLANTED_FAULTS
-  if (argc == 2 && std::string_view(argv[1]) == "--list-planted") {
-    return ListPlanted();
-  }
-  if (argc > 2 && std::string_view(argv[1]) == "--plant") {
-    if (!Plant(argv[2])) {
-      std::fputs("unknown planted fault; run --list-planted to list them\n", stderr);
-      return 2;
-    }
-    command.plant = argv[2];
-    argc -= 2;
-    argv += 2;
-  }
-#endif
+  command.plant = ConsumePlantFlag(&argc, &argv);
   if (!Parse(argc, argv, &command)) {
     std::fputs(kUsage, stderr);
     return 2;

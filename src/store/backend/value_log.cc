@@ -238,8 +238,8 @@ Status CheckNoLiveRecordIsDropped(const GarbageCollectionJob& job,
   return entries.status();
 }
 
-// Runs CheckNoLiveRecordIsDropped() on the segments that were counted as pure garbage. Neighbors are
-// checked together, because each check has to step over the same deleted entries in RocksDB.
+// Runs CheckNoLiveRecordIsDropped() on the segments that were counted as pure garbage. Neighbors
+// are checked together, because each check steps over the same deleted entries in RocksDB.
 Status CheckDeadSegments(const GarbageCollectionJob& job,
                          Iterator& entries,
                          std::span<const SegmentUsage> segments) {

@@ -1,0 +1,154 @@
+#include "tests/sim/power_cuts/host.h"
+
+#include <pthread.h>
+
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "store/backend/value_log_segment.h"
+
+namespace mainstay::sim {
+namespace {
+
+constexpr std::array<std::string_view, 7> kStepNames = {
+    "create", "write", "resize", "sync", "rename to", "remove", "sync directory"};
+
+// Returns the activity of a step on a background thread. RocksDB runs flushes on its threads of
+// high priority, and compactions on those of low priority.
+Activity ActivityOfThisThread(const DiskStep& step) {
+  std::array<char, 16> name{};
+  pthread_getname_np(pthread_self(), name.data(), name.size());
+  const std::string_view thread(name.data());
+  if (thread.starts_with("rocksdb:low") ||
+      (step.kind == DiskStep::Kind::kRemove && step.path.ends_with(".sst"))) {
+    return Activity::kTableCompaction;
+  }
+  return thread.starts_with("rocksdb:high") ? Activity::kFlush
+         : step.path.ends_with(".rec")      ? Activity::kValueLog
+                                            : Activity::kOther;
+}
+
+}  // namespace
+
+Host::Host(Params params) : p_(std::move(params)), clock_(p_.world, 0) {
+  p_.rocks.environment = &disk_.environment();
+}
+
+Host::~Host() {
+  disk_.disk().PowerOff();
+  Stop();
+}
+
+StatusOr<std::unique_ptr<backend::Backend>> Host::OpenStore(const std::string& dir) {
+  store_dir_ = dir;
+  if (process_->server != nullptr) {
+    phase_ = Activity::kSnapshotInstall;
+  }
+  return backend::OpenRocks(dir, p_.rocks);
+}
+
+Status Host::Start() {
+  phase_ = Activity::kRecovery;
+  process_ = std::make_unique<MemberProcess>(p_.world, clock_);
+  MemberProcess& process = *process_;
+  process.peers =
+      p_.network.NewPeers(p_.number, process.tasks, clock_, [this] { return powered(); });
+  StatusOr<std::unique_ptr<server::Server>> opened = server::Server::Open(
+      p_.options, {clock_, disk_.environment().files, process.random, process.tasks, process.tasks,
+                   process.tasks, process.metrics,
+                   [this](const std::string& dir) { return OpenStore(dir); }, process.peers.get()});
+  if (!opened.ok()) {
+    process_.reset();
+    return opened.status();
+  }
+  process.server = *std::move(opened);
+  process.server->OnFatal([this](const Status& status) {
+    if (powered()) {
+      p_.world.Violation(fmt::format("{} exits: {}", p_.options.name, Message(status)));
+    }
+  });
+  process.server->Start();
+  return absl::OkStatus();
+}
+
+void Host::Stop() {
+  if (running()) {
+    phase_ = Activity::kShutdown;
+    process_->server->Stop();
+    process_->tasks.FinishWork();
+    process_->server.reset();
+    process_.reset();
+  }
+}
+
+bool Host::TakeInstall() {
+  const uint64_t installs = server().stores_installed();
+  if (std::exchange(process_->installs, installs) == installs) {
+    return false;
+  }
+  phase_ = Activity::kOther;
+  return true;
+}
+
+Activity Host::ActivityOfMember(const DiskStep& step) const {
+  const auto has = [&](std::string_view part) { return step.path.find(part) != step.path.npos; };
+  if (has("/member/wal") || has("/member/log.")) {
+    return Activity::kWal;
+  }
+  if (has("/member/store") && step.path != store_dir_ && !has(store_dir_ + "/")) {
+    return Activity::kSnapshotInstall;  // The store that a snapshot has replaced is being removed.
+  }
+  if (has("/key-index")) {
+    return Activity::kCheckpoint;
+  }
+  if (step.path.ends_with(".rec")) {
+    return step.kind == DiskStep::Kind::kRename || step.kind == DiskStep::Kind::kRemove
+               ? Activity::kGarbageCollection
+               : Activity::kValueLog;
+  }
+  return has(backend::ValueLogSegment::kUnfinishedName) ? Activity::kGarbageCollection
+         : step.kind == DiskStep::Kind::kSyncDir        ? previous_
+                                                        : Activity::kOther;
+}
+
+Activity Host::Observe(const DiskStep& step) {
+  Activity activity = phase_;
+  if (activity == Activity::kOther && std::this_thread::get_id() == world_thread_) {
+    activity = previous_ = ActivityOfMember(step);
+  } else if (activity == Activity::kOther) {
+    activity = ActivityOfThisThread(step);
+  }
+  p_.journal.Add(fmt::format("  {} {} ({})", kStepNames.at(static_cast<size_t>(step.kind)),
+                             step.path, kActivityNames.at(static_cast<size_t>(activity))));
+  return activity;
+}
+
+void Host::PlanCut(Activity activity, uint64_t skipped, uint64_t delay) {
+  disk_.disk().PowerOffWhen([=, this, due = false](const DiskStep& step) mutable {
+    const Activity current = Observe(step);
+    due = due || (current == activity && skipped-- == 0);
+    if (!due || delay-- > 0) {
+      return false;
+    }
+    interrupted_ = current;
+    p_.journal.Add(fmt::format("{} loses power during that operation", p_.options.name));
+    return true;
+  });
+}
+
+void Host::CancelCut() {
+  PlanCut(Activity::kOther, UINT64_MAX, 0);
+}
+
+Activity Host::PowerCycle(Survival survival, Random& random) {
+  disk_.disk().PowerOff();
+  p_.network.DetachSilently(p_.number);
+  Stop();
+  disk_.disk().PowerOn(survival, random);
+  p_.journal.Add(fmt::format("{} restarts with sim::Survival number {}", p_.options.name,
+                             static_cast<int>(survival)));
+  return interrupted_.exchange(Activity::kOther);
+}
+
+}  // namespace mainstay::sim
