@@ -51,9 +51,12 @@ elseif(MAINSTAY_SANITIZER STREQUAL "thread")
 endif()
 if(MAINSTAY_COVERAGE)
   # Counter relocation lets a process keep its counters in a memory-mapped file. The counters
-  # therefore survive SIGKILL, which is how many tests end a server.
+  # therefore survive SIGKILL, which is how many tests end a server. The file is named by
+  # $LLVM_PROFILE_FILE, and without that variable the counters are discarded. Atomic counters are
+  # requested with -mllvm, because ccache 4.7 does not know -fprofile-update.
   target_compile_options(mainstay_flags INTERFACE
-    -fprofile-instr-generate -fcoverage-mapping -fprofile-update=atomic "SHELL:-mllvm -runtime-counter-relocation")
+    -fprofile-instr-generate=/dev/null -fcoverage-mapping
+    "SHELL:-mllvm -runtime-counter-relocation" "SHELL:-mllvm -instrprof-atomic-counter-update-all")
   add_link_options(-fprofile-instr-generate)
 endif()
 target_link_libraries(mainstay_flags INTERFACE Threads::Threads)
