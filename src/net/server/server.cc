@@ -5,6 +5,7 @@
 #include <netinet/tcp.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/un.h>
 #include <unistd.h>
 
@@ -313,7 +314,10 @@ Status BindUnix(const ListenerOptions& listener, int* fd) {
     return ListenError(listener, "bind", EADDRINUSE);
   }
   *fd = ::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-  ::unlink(listener.address.c_str());
+  // Remove the socket file of an earlier process. Any other kind of file stays, and bind() fails.
+  if (struct stat file; ::lstat(address.sun_path, &file) == 0 && S_ISSOCK(file.st_mode)) {
+    ::unlink(address.sun_path);
+  }
   if (*fd < 0 || ::bind(*fd, reinterpret_cast<sockaddr*>(&address), sizeof address) != 0) {
     return ListenError(listener, "bind", errno);
   }

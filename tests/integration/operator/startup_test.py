@@ -64,6 +64,13 @@ class FailedStartupTest(FastTestCase):
         owner.kill()
         owner.start(flag)
 
+    def test_a_regular_file_at_the_path_of_a_unix_socket_is_not_deleted(self):
+        member, = self.cluster(1).members
+        notes = pathlib.Path(member.cluster.work) / 'notes'
+        notes.write_text('precious')
+        self.assertIn('address already in use', member.startup_error(f'--listen-metrics-urls=unix://{notes}'))
+        self.assertEqual(notes.read_text(), 'precious')
+
     def test_flags_that_contradict_the_data_directory_cause_a_warning(self):
         member = self.member()
         member.stop()
