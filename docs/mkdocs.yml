@@ -72,6 +72,7 @@ nav:
   - Concepts:
       - concepts/data-model.md
       - concepts/guarantees.md
+      - concepts/how-it-is-tested.md
       - concepts/failure-handling.md
       - concepts/threat-model.md
   - Benchmarks: benchmarks.md

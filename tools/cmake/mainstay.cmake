@@ -97,10 +97,6 @@ function(mainstay_library name)
   add_test(NAME ${name}_links_alone COMMAND ${name}_link_test)
 endfunction()
 
-# Does nothing. The test presets now set the sanitizer options.
-function(mainstay_sanitized name)
-endfunction()
-
 # Limits the ctest test `name` to `seconds`, or to ten times as long in a sanitizer or coverage build.
 function(mainstay_timeout name seconds)
   if(MAINSTAY_SANITIZER OR MAINSTAY_COVERAGE)
