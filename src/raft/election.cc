@@ -72,11 +72,12 @@ void Core::StartElection(bool pre_vote, bool transfer) {
     if (transfer) {
       request.context = Buffer::Static(kCampaignTransfer);
     }
-    // Send a pre-vote at once, but send a vote request only after the new term and this member's
-    // own vote are durable. Otherwise this member could win, crash, forget the term, and win the
-    // same term again. Two different entries could then get the same index and term, which violates
-    // Raft's Log Matching property.
-    pre_vote ? Send(std::move(request)) : SendAfterPersist(std::move(request));
+    // Send a vote request only after the new term and this member's own vote are durable. Otherwise
+    // this member could win, crash, forget the term, and win the same term again. Two different
+    // entries could then get the same index and term, which violates Raft's Log Matching property.
+    // A pre-vote request waits too, so that a crash cannot take this member back to an earlier term
+    // while grants for the request are in flight.
+    SendAfterPersist(std::move(request));
   }
   if (pre_vote) {
     votes_[options_.id] = true;
@@ -116,12 +117,16 @@ void Core::HandleVoteRequest(const Message& message) {
   // Grant the vote with the request's term instead of this member's term. The two terms can differ
   // in a pre-vote, and the candidate counts only grants for the term that it requested.
   response.term = message.term;
-  if (pre_vote) {
-    Send(std::move(response));
-    return;
+  if (!pre_vote) {
+    election_elapsed_ = 0;
+    vote_ = message.from;
+  } else if (message.term > term_.Next()) {
+    // Adopt the candidate's current term, which is one below the term that it proposes. The grant
+    // waits until that term is durable. A candidate that wins the pre-vote is thus at most one term
+    // ahead of a majority. A member that loses its WAL relies on this limit, because it skips only
+    // one term to get past the votes that it has forgotten (recovery.cc, decision D106).
+    BecomeFollower(Term(message.term.value() - 1), kNoMember);
   }
-  election_elapsed_ = 0;
-  vote_ = message.from;
   SendAfterPersist(std::move(response));
 }
 

@@ -7,13 +7,16 @@
 //    only if a majority still follows it, and the nonce proves that the response is recent.
 // 2. The member moves to the next term. This forces the leader to step down and to forget which
 //    entries the member had acknowledged. The other members then elect a leader, which has every
-//    committed entry.
+//    committed entry. The move also keeps the promise of a forgotten vote, which is to ignore the
+//    leaders of earlier terms. One term is enough, because pre-votes keep a candidate that can win
+//    within one term of a majority (see HandleVoteRequest()).
 // 3. The member follows the new leader. It votes again once it has persisted and applied an entry
 //    of the new leader's term, because its log then holds all earlier committed entries too.
 //
 // The protocol uses only standard messages, so the leader may be an etcd member.
 //
-// Sources     Liskov and Cowling, "Viewstamped Replication Revisited", section 4.3. Decision D27.
+// Sources     Liskov and Cowling, "Viewstamped Replication Revisited", section 4.3. Decisions D27
+//             and D106.
 #include <algorithm>
 #include <utility>
 

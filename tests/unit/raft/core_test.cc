@@ -57,6 +57,17 @@ TEST(CorePersistTest, VotesAndAcknowledgmentsWaitForTheDiskButRejectionsDoNot) {
   EXPECT_EQ(member.Sent(MessageType::kAppResp).at(0).index, Index(1));
 }
 
+TEST(CorePersistTest, PreVoteRequestsWaitUntilTheOwnTermIsOnDisk) {
+  Harness member({.term = 1});
+  member.auto_persist = false;
+  member.Step(Harness::Reply(MessageType::kPreVoteResp, 2, Term(4), /*reject=*/true));
+  member.core().Campaign();
+  member.Settle();
+  EXPECT_TRUE(member.messages.empty());
+  member.PersistOne();
+  EXPECT_EQ(member.Sent(MessageType::kPreVote).at(0).term, Term(5));
+}
+
 TEST(CorePersistTest, ARepeatedAppendIsNotAcknowledgedBeforeTheFirstIsOnDisk) {
   Harness member(Leading());
   member.auto_persist = false;
@@ -104,6 +115,49 @@ TEST(CorePersistTest, ManyProposalsShareOneAppendPerPeer) {
 TEST(CorePersistDeathTest, AcknowledgingAWriteThatWasNeverHandedOutAborts) {
   Harness member(Leading());
   EXPECT_DEATH(member.core().Persisted(1), "seq");
+}
+
+TEST(CorePreVoteTest, GrantsWaitUntilTheCandidatesCurrentTermIsOnDisk) {
+  Harness member({.term = 1, .vote = 3});
+  member.auto_persist = false;
+  member.Step(Harness::VoteRequest(2, 5, Id(0, 0), /*pre_vote=*/true));
+  EXPECT_EQ(member.core().term(), Term(4));
+  EXPECT_EQ(member.core().GetStatus().vote, kNoMember);
+  // The second request does not change the term, but that term is not durable yet.
+  member.Step(Harness::VoteRequest(3, 5, Id(0, 0), /*pre_vote=*/true));
+  ASSERT_TRUE(member.messages.empty());
+  member.PersistOne();
+  const std::vector<Message> grants = member.Sent(MessageType::kPreVoteResp);
+  ASSERT_EQ(grants.size(), 2u);
+  for (const Message& grant : grants) {
+    EXPECT_FALSE(grant.reject);
+    EXPECT_EQ(grant.term, Term(5));
+  }
+}
+
+TEST(CorePreVoteTest, GrantToACandidateOfTheSameTermWritesNothing) {
+  Harness member({.term = 4, .vote = 3});
+  member.core().Step(Harness::VoteRequest(2, 5, Id(0, 0), /*pre_vote=*/true));
+  const Output out = member.core().TakeOutput();
+  EXPECT_FALSE(out.hard_state);
+  EXPECT_FALSE(out.messages.at(0).reject);
+}
+
+TEST(CorePreVoteTest, RequestThatIsNotGrantedLeavesTheTermUnchanged) {
+  Harness leader((CoreSetup()));
+  leader.Lead();
+  Harness follower((CoreSetup()));
+  follower.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
+  Harness with_longer_log({.log = {1, 1}, .term = 1});
+  Harness recovering({.log = {1}, .term = 1});
+  recovering.core().BeginRecovery();
+  for (Harness* member : {&leader, &follower, &with_longer_log, &recovering}) {
+    member->Step(Harness::VoteRequest(3, 9, Id(1, 1), /*pre_vote=*/true));
+    EXPECT_EQ(member->core().term(), Term(1));
+    for (const Message& response : member->Sent(MessageType::kPreVoteResp)) {
+      EXPECT_TRUE(response.reject);
+    }
+  }
 }
 
 TEST(CoreRecoveryTest, StoreAheadOfTheLogSetsTheTermAndCommitIndex) {

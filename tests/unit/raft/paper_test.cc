@@ -399,15 +399,16 @@ TEST(RaftThesis62Test, ALeaderWithoutAMajorityStepsDown) {
   EXPECT_EQ(leader.core().role(), Role::kFollower);
 }
 
-TEST(RaftThesis96Test, APreVoteChangesNobodysTerm) {
+TEST(RaftThesis96Test, AGrantedPreVoteDoesNotStartTheProposedTerm) {
   CoreSetup setup;
+  setup.term = 7;
   Harness member(setup);
   member.Step(Harness::VoteRequest(2, 8, Id(0, 0), /*pre_vote=*/true));
   const std::vector<Message> responses = member.Sent(MessageType::kPreVoteResp);
   ASSERT_EQ(responses.size(), 1u);
   EXPECT_FALSE(responses[0].reject);
   EXPECT_EQ(responses[0].term, Term(8));
-  EXPECT_EQ(member.core().term(), Term(0));
+  EXPECT_EQ(member.core().term(), Term(7));
   EXPECT_EQ(member.core().GetStatus().vote, kNoMember);
 }
 
