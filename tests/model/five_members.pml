@@ -1,10 +1,12 @@
-// Shows a known limit of the protocol: with five voters, a forgotten vote can elect a leader that
-// lacks a committed entry. This file is one fixed run with every rule switched on. A step whose
-// precondition is false would block the run, and the assertion would then not be reached.
-// docs/internals/rejoin-model.md says what the run requires of a real cluster.
+// Runs the steps of protocol.pml on five members, in every possible order. With five voters, a
+// candidate can be outside the majority that confirms the leader, so pre-votes matter for safety.
+//
+// A search without restrictions is too large. Every run therefore begins with A as the leader of
+// term 1, and flags say which members may campaign and which may lose data.
 #define MEMBERS 5
-#define TERMS 3
+#ifndef ENTRIES
 #define ENTRIES 1
+#endif
 #include "protocol.pml"
 
 #define A 0
@@ -12,26 +14,77 @@
 #define C 2
 #define D 3
 #define E 4
+#define ONLY_A Bit(A)
+#define ONLY_E Bit(E)
+
+#ifndef CANDIDATES
+#define CANDIDATES (Bit(A) | Bit(E))  // The members that may campaign before the last term.
+#endif
+#ifndef LAST_CANDIDATES
+#define LAST_CANDIDATES CANDIDATES    // The members that may campaign in the last term.
+#endif
+#ifndef LOSSES
+#define LOSSES 1                      // C may lose data once. With 2 losses, D may too.
+#endif
+#ifndef PRE_VOTE
+#define PRE_VOTE 1                    // The server's flag --pre-vote.
+#endif
+
+#define MayCampaign(m, t) ((t) > 1 && (Bit(m) & ((t) == TERMS -> LAST_CANDIDATES : CANDIDATES)))
+
+// The steps of member `me` that belong to the term `t`.
+proctype TermSteps(byte me, t) {
+  byte entry;
+end:
+  do
+  :: Replicate(me, t, entry)
+  :: FindLeader(me, t)
+  od
+}
+
+// The steps of the election in which `candidate` campaigns in term `t`.
+proctype Election(byte candidate, t) {
+end:
+  do
+#if PRE_VOTE
+  :: PreVote(A, candidate, t)
+  :: PreVote(B, candidate, t)
+  :: PreVote(C, candidate, t)
+  :: PreVote(D, candidate, t)
+  :: PreVote(E, candidate, t)
+#endif
+  :: atomic {
+       CanCampaign(candidate, t) &&
+           (!PRE_VOTE || SkipsPreVote(candidate, t) || WonPreVote(candidate, t)) ->
+       Campaign(candidate, t)
+     }
+  :: Vote(A, candidate, t)
+  :: Vote(B, candidate, t)
+  :: Vote(C, candidate, t)
+  :: Vote(D, candidate, t)
+  :: Vote(E, candidate, t)
+  od
+}
 
 init {
-  member[C].losses_left = 1;
-
-  // A leads term 1, and all members have its entry.
-  Campaign(A, 1); Vote(B, A, 1); Vote(D, A, 1);
-  Append(A, 1, 0); Append(B, 1, 0); Append(C, 1, 0); Append(D, 1, 0); Append(E, 1, 0);
-
-  // After one failed campaign, E campaigns in term 3. Only C receives the request in time.
-  Campaign(E, 3); Vote(C, E, 3);
-
-  // C loses its data directory. A, B and D are still in term 1 and form a majority. C therefore
-  // moves to term 2, although its vote was a promise to ignore the leaders of terms below 3.
-  LoseData(C, 0);
-  FindLeader(C, 1);
-
-  // A wins term 2 without C. It commits an entry with the acknowledgments of C and D.
-  Campaign(A, 2); Vote(B, A, 2); Vote(D, A, 2);
-  Append(A, 2, 1); Append(C, 2, 1); Append(D, 2, 1);
-
-  // B lacks that entry, and now receives E's request. E wins with B's vote and C's forgotten vote.
-  Vote(B, E, 3)
+  byte id, number;
+  atomic {
+    member[C].losses_left = 1;
+    member[D].losses_left = LOSSES - 1;
+    // A wins term 1, and all members follow it and have its first entry.
+    Campaign(A, 1);
+    Vote(B, A, 1);
+    Vote(D, A, 1);
+    for (id : A .. E) {
+      Append(id, 1, 0);
+      run MemberSteps(id);
+      for (number : 1 .. TERMS) {
+        run TermSteps(id, number);
+        if
+        :: MayCampaign(id, number) -> run Election(id, number)
+        :: else
+        fi
+      }
+    }
+  }
 }

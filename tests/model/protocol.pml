@@ -1,7 +1,7 @@
 // Models Raft together with Mainstay's protocol for rejoining after data loss
 // (src/raft/recovery.cc). This file defines the state, the steps and the two safety properties.
-// search.pml runs the steps in every possible order. docs/internals/rejoin-model.md maps the rules
-// to the code, and lists what the model leaves out.
+// search.pml and five_members.pml run the steps in every possible order.
+// docs/internals/rejoin-model.md maps the rules to the code, and lists what the model leaves out.
 //
 // Each step is a d_step, which Spin runs as one transition. The expression before the first `->`
 // is the step's precondition. The printf lines appear only when Spin replays a counterexample.
@@ -56,6 +56,9 @@
 #ifndef AWAIT_COMMIT
 #define AWAIT_COMMIT 1    // Only a committed entry ends the recovery.
 #endif
+#ifndef ADOPT_TERM
+#define ADOPT_TERM 1      // A member that grants a pre-vote adopts the candidate's current term.
+#endif
 
 // ---- Logs
 //
@@ -92,6 +95,7 @@ typedef Member {
   short log;               // The entries that are durable in the WAL or the store.
   byte term;               // Durable.
   bool voted;              // Durable. True if the member has voted in `term`.
+  byte pre_votes;          // The members that have granted it a pre-vote for the next term.
   mtype role = FOLLOWER;
   mtype phase = INTACT;
   byte losses_left         // How many more times the member may lose data.
@@ -178,7 +182,9 @@ inline ForgetVotes(m, ended) {
 // Makes member m a follower in term t (Core::EnterTerm()).
 inline EnterTerm(m, t) {
   if
-  :: t > member[m].term -> member[m].voted = (VOTE_FOR_SELF && Recovering(m))
+  :: t > member[m].term ->
+     member[m].voted = (VOTE_FOR_SELF && Recovering(m));
+     member[m].pre_votes = 0
   :: else
   fi;
   ForgetAcks(m);
@@ -225,6 +231,7 @@ inline Campaign(m, t) {
     member[m].term = t;
     member[m].role = CANDIDATE;
     member[m].voted = true;
+    member[m].pre_votes = 0;
     sent[t].votes[m] = sent[t].votes[m] | Bit(m);
     // A request for this term from before a data loss may still be in flight. Keep the request with
     // the larger log, because it wins every vote that the other request would win.
@@ -233,6 +240,29 @@ inline Campaign(m, t) {
     :: else
     fi;
     CountVotes(m, t)
+  }
+}
+
+// True if member m may campaign in term t without a pre-vote. The leader of the previous term may
+// have transferred its leadership to m. Or m is a leader that a recovering member deposes
+// (Core::StepNewerTerm()).
+#define SkipsPreVote(m, t) ((t) == 1 || sent[(t) - 1].leader_log != 0 || member[m].role == LEADER)
+#define WonPreVote(m, t)   (member[m].term == (t) - 1 && IsMajority(member[m].pre_votes))
+
+// Member m grants member c a pre-vote for term t (Core::HandleVoteRequest()). Member c may have
+// reached the term before t in any way. The grant counts at once. Delaying the grant would add
+// nothing, because c may wait for any length of time before it campaigns.
+inline PreVote(m, c, t) {
+  d_step {
+    m != c && CanCampaign(c, t) && !SkipsPreVote(c, t) && !WonPreVote(c, t) && !Recovering(m) &&
+        member[m].term <= t && member[c].log >= member[m].log ->
+    printf("%d grants %d a pre-vote for term %d\n", m, c, t);
+    EnterTerm(c, t - 1);
+    if
+    :: ADOPT_TERM && member[m].term < t - 1 -> EnterTerm(m, t - 1)
+    :: else
+    fi;
+    member[c].pre_votes = member[c].pre_votes | Bit(c) | Bit(m)
   }
 }
 
@@ -299,6 +329,7 @@ inline LoseData(m, end) {
     printf("%d loses its term, its vote, and the entries from %d on\n", m, end);
     ForgetAcks(m);
     member[m].role = FOLLOWER;
+    member[m].pre_votes = 0;
     member[m].losses_left--;
     member[m].log = member[m].log & Below(end);
     member[m].term = 0;
@@ -363,4 +394,45 @@ inline FinishRecovery(m) {
     printf("%d has rejoined\n", m);
     member[m].phase = REJOINED
   }
+}
+
+// ---- Choices that both searches make
+
+// Sets `n` to the number of any entry in the set `entries`, which must not be empty.
+inline PickEntry(n, entries) {
+  do
+  :: (entries >> n) > 1 -> n++
+  :: (entries >> n) & 1 -> break
+  od
+}
+
+// Member m appends any number of entries from the leader of term t. `entry` is a local variable.
+// The last term has only an election, which shows whether the earlier terms lost an entry.
+inline Replicate(m, t, entry) {
+  atomic {
+    t < TERMS && Accepts(m, t) && Missing(m, t) ->
+    PickEntry(entry, Missing(m, t));
+    Append(m, t, entry);
+    entry = 0
+  }
+}
+
+// The steps of member `me` that belong to no term. A run may end in any state, which the label
+// `end` tells Spin.
+proctype MemberSteps(byte me) {
+  byte entry;
+end:
+  do
+  :: atomic {
+       member[me].losses_left > 0 ->
+       if
+       :: member[me].log != 0 -> PickEntry(entry, member[me].log)  // The first entry that is lost.
+       :: entry = TERMS * ENTRIES                                  // No entry is lost.
+       fi;
+       LoseData(me, entry);
+       entry = 0
+     }
+  :: Crash(me)
+  :: FinishRecovery(me)
+  od
 }

@@ -1,4 +1,5 @@
-// Runs the steps of protocol.pml on three members, in every possible order.
+// Runs the steps of protocol.pml on three members, in every possible order. Members campaign
+// without pre-votes, because three members are safe without them.
 #include "protocol.pml"
 
 // The number of data losses in one run, 1 or 2. The second loss may hit any member at any time,
@@ -9,14 +10,6 @@
 #if MEMBERS != 3 || LOSSES < 1 || LOSSES > 2
 #error "The search needs three members, and one or two losses."
 #endif
-
-// Sets `n` to the number of any entry in the set `entries`, which must not be empty.
-inline PickEntry(n, entries) {
-  do
-  :: (entries >> n) > 1 -> n++
-  :: (entries >> n) & 1 -> break
-  od
-}
 
 // With -DSLOW_ELECTIONS, a campaign and a vote are separate steps. A vote request can then stay in
 // flight while its sender loses its data and rejoins, but the search has many more states.
@@ -33,8 +26,7 @@ inline Elect(candidate, voter, t) {
 #endif
 }
 
-// The steps of member `me` that belong to the term `t`. A run may end in any state, which the
-// label `end` tells Spin.
+// The steps of member `me` that belong to the term `t`.
 proctype TermSteps(byte me, t) {
   byte entry;
 end:
@@ -44,33 +36,8 @@ end:
 #endif
   :: Elect(me, (me + 1) % MEMBERS, t)
   :: Elect(me, (me + 2) % MEMBERS, t)
-  :: atomic {
-       // The last term has only an election, which shows whether the earlier terms lost an entry.
-       t < TERMS && Accepts(me, t) && Missing(me, t) ->
-       PickEntry(entry, Missing(me, t));
-       Append(me, t, entry);
-       entry = 0
-     }
+  :: Replicate(me, t, entry)
   :: FindLeader(me, t)
-  od
-}
-
-// The other steps of member `me`.
-proctype MemberSteps(byte me) {
-  byte entry;
-end:
-  do
-  :: atomic {
-       member[me].losses_left > 0 ->
-       if
-       :: member[me].log != 0 -> PickEntry(entry, member[me].log)  // The first entry that is lost.
-       :: entry = TERMS * ENTRIES                                  // No entry is lost.
-       fi;
-       LoseData(me, entry);
-       entry = 0
-     }
-  :: Crash(me)
-  :: FinishRecovery(me)
   od
 }
 
