@@ -90,13 +90,20 @@ class Replay {
       case kEntry:
         return AddEntry(frame.data, where);
       case kState: {
-        MS_ASSIGN_OR_RETURN(state_, raft::DecodeHardState(frame.data));
+        const StatusOr<raft::HardState> state = raft::DecodeHardState(frame.data);
+        if (!state.ok()) {
+          return DataLoss("wal: " + where.Text() + ": a hard state does not decode");
+        }
+        state_ = *state;
         return absl::OkStatus();
       }
       case kSnapshot: {
-        MS_ASSIGN_OR_RETURN(raft::SnapshotMeta meta, DecodeSnapshotRecord(frame.data));
-        AddSnapshot(meta.id());
-        snapshots_.push_back(std::move(meta));
+        StatusOr<raft::SnapshotMeta> meta = DecodeSnapshotRecord(frame.data);
+        if (!meta.ok()) {
+          return DataLoss("wal: " + where.Text() + ": a snapshot record does not decode");
+        }
+        AddSnapshot(meta->id());
+        snapshots_.push_back(*std::move(meta));
         return absl::OkStatus();
       }
       default:

@@ -90,6 +90,40 @@ TEST(BoltTest, RoundTripsRandomDatabases) {
   }
 }
 
+TEST(BoltTest, MoreBucketsThanFitInOnePageRoundTrip) {
+  Tree tree;
+  for (int i = 0; i < 300; ++i) {
+    tree["bucket " + std::to_string(i)]["key"] = std::to_string(i);
+  }
+  EXPECT_TRUE(Read(Write(tree)).value() == tree);
+}
+
+TEST(BoltTest, ABranchWithoutChildrenIsDamageAndNotAnEmptyBucket) {
+  Tree tree;
+  for (int i = 0; i < 10; ++i) {
+    tree["key"][std::to_string(i)] = std::string(1000, 'v');
+  }
+  std::string database = Write(tree);
+  // A page header has the flags at offset 8, where 1 means a branch, and the count at offset 10.
+  size_t page = 2 * 4096;
+  while (database.at(page + 8) != 1) {
+    page += 4096;
+  }
+  database[page + 10] = 0;
+  EXPECT_TRUE(Message(Read(database).status()).ends_with("a branch without children"));
+}
+
+TEST(BoltTest, AFileThatShrinksWhileItIsReadIsDamaged) {
+  sim::Disk disk;
+  disk.SetContent(kPath, Write({{"key", {{"a", "b"}}}}));
+  const std::unique_ptr<File> file = disk.Open(kPath, OpenMode::kReadWrite).value();
+  BoltReader reader = BoltReader::Open(*file).value();
+  ASSERT_EQ(file->Truncate(2 * 4096 + 100), Status());
+  const Status status =
+      reader.Walk([](auto) { return Status(); }, [](auto, auto, auto) { return Status(); });
+  EXPECT_TRUE(Message(status).ends_with("truncated")) << status;
+}
+
 // The page layout that is computed from keys and value sizes alone must equal the layout that is
 // actually written. A snapshot sender needs the layout in advance, because bbolt's meta pages
 // describe it and come first in the file.

@@ -1,0 +1,140 @@
+// Tests recovery from damage that leaves every checksum valid, such as files from another copy of
+// the WAL, and from disk errors during recovery.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <tuple>
+
+#include "store/wal/wal.h"
+#include "tests/support/disk_fault.h"
+#include "tests/support/wal_records.h"
+
+namespace mainstay::wal {
+namespace {
+
+using ::testing::AllOf;
+using ::testing::HasSubstr;
+
+// A WAL on its own simulated disk. A segment holds four entries.
+struct SampleWal {
+  // Writes `count` entries from index `first` on. Their payloads consist of `fill`.
+  explicit SampleWal(uint64_t count, char fill = 'a', uint64_t first = 1, uint64_t member = 1) {
+    EXPECT_EQ(disk.MakeDirs("/m/wal"), Status());
+    writer = Writer::Create(disk, "/m/wal", {MemberId(member), ClusterId(2)}, options).value();
+    for (uint64_t index = first; index < first + count; ++index) {
+      const raft::Entry entry{Term(1), Index(index), raft::EntryType::kNormal,
+                              Buffer::Copy(std::string(1000, fill))};
+      EXPECT_EQ(writer->Append({&entry, 1}, std::nullopt), Status());
+      EXPECT_EQ(writer->Sync(), Status());
+    }
+  }
+
+  std::string Path(size_t segment) {
+    return "/m/wal/" + ListSegments(disk, "/m/wal").value().at(segment).name;
+  }
+  void CopySegmentFrom(SampleWal&& other, size_t segment) {
+    disk.SetContent(Path(segment), other.disk.Content(other.Path(segment)));
+  }
+  StatusOr<Recovered> Reopen(uint64_t after = 0) {
+    return Recover(disk, "/m/wal", Index(after), options);
+  }
+  // Returns the error of Recover(), and checks that the call has changed no file.
+  std::string RecoveryError() {
+    const auto before = testing::ContentsBelow(disk, "/m");
+    const Status status = Reopen().status();
+    EXPECT_TRUE(testing::ContentsBelow(disk, "/m") == before);
+    return status.ToString();
+  }
+
+  const LogOptions options{.segment_bytes = 4 << 10, .marks_dir = "/m"};
+  sim::Disk disk;
+  std::unique_ptr<Writer> writer;
+};
+
+TEST(WalDamageTest, AMeaninglessRecordIsReportedWithItsPlaceAndEarlierEntriesAreSalvaged) {
+  const std::tuple<int64_t, std::string, const char*> cases[] = {
+      {kMetadata, "\xff", "the metadata does not decode"},
+      {kMetadata, EncodeMetadata({MemberId(7), ClusterId(2)}), "that of another member"},
+      {kEntry, "\xff", "an entry does not decode"},
+      {kState, "\xff", "a hard state does not decode"},
+      {kSnapshot, "\xff", "a snapshot record does not decode"},
+      {kCrc, "x", "crc mismatch"},
+      {9, "x", "unknown type 9"}};
+  for (const auto& [type, data, cause] : cases) {
+    SampleWal log(3);
+    testing::AppendWalRecord(log.disk, log.Path(0), type, data);
+    EXPECT_THAT(log.RecoveryError(), AllOf(HasSubstr("DATA_LOSS"), HasSubstr(cause),
+                                           HasSubstr(log.Path(0) + " at offset 3")));
+    EXPECT_EQ(Salvage(log.disk, "/m/wal", Index(0), log.options).value().entries.size(), 3u);
+  }
+}
+
+TEST(WalDamageTest, ASegmentFromACopyWithOtherEntriesIsRejected) {
+  SampleWal one_segment(3), two_segments(6);
+  one_segment.CopySegmentFrom(SampleWal(3, 'b'), 0);
+  EXPECT_THAT(one_segment.RecoveryError(), HasSubstr("not those that were synced"));
+  two_segments.CopySegmentFrom(SampleWal(6, 'b'), 1);
+  EXPECT_THAT(two_segments.RecoveryError(),
+              HasSubstr("does not continue from the end of " + two_segments.Path(0)));
+}
+
+TEST(WalDamageTest, AnotherMembersWalIsNeitherRecoveredNorShrunkNorOverwritten) {
+  SampleWal log(3);
+  log.CopySegmentFrom(SampleWal(3, 'a', 1, /*member=*/7), 0);
+  const auto before = testing::ContentsBelow(log.disk, "/m");
+  EXPECT_THAT(log.RecoveryError(), AllOf(HasSubstr("FAILED_PRECONDITION"), HasSubstr("member 7"),
+                                         HasSubstr("check --wal-dir")));
+  EXPECT_TRUE(absl::IsFailedPrecondition(Shrink(log.disk, "/m/wal", Index(3), log.options)));
+  EXPECT_THAT(Writer::Create(log.disk, "/m/wal", {}, log.options).status().ToString(),
+              HasSubstr("holds a log already"));
+  EXPECT_TRUE(testing::ContentsBelow(log.disk, "/m") == before);
+}
+
+TEST(WalDamageTest, ADamagedSyncMarkIsReplacedButAnUnreadableOneStopsRecovery) {
+  SampleWal log(3);
+  const std::string mark = std::string("/m") + kSyncedMarkFile;
+  const std::string intact = log.disk.Content(mark);
+  log.disk.FailReadsWhile([&](const std::string& path) { return path == mark; });
+  EXPECT_THAT(log.RecoveryError(), HasSubstr(mark));
+  log.disk.FailReadsWhile(nullptr);
+  log.disk.FlipBit(mark, 40, 7);
+  EXPECT_EQ(log.Reopen().value().entries.size(), 3u);
+  EXPECT_EQ(log.disk.Content(mark), intact);
+}
+
+TEST(WalDamageTest, SalvageReportsDamageThatNoIntactRecordFollows) {
+  SampleWal log(3);
+  log.disk.FlipBit(log.Path(0), 3000, 0);
+  const Salvaged salvaged = Salvage(log.disk, "/m/wal", Index(3), log.options).value();
+  EXPECT_THAT(salvaged.damage, HasSubstr("crc mismatch"));
+  EXPECT_EQ(salvaged.before.index, Index(2));
+  EXPECT_TRUE(salvaged.entries.empty());
+}
+
+TEST(WalDamageTest, ReadReturnsNoEntriesFromASegmentThatChangedUnderTheWriter) {
+  SampleWal log(3);
+  const auto read = [&] { return log.writer->Read(Index(1), Index(4), 1 << 20).status(); };
+  log.CopySegmentFrom(SampleWal(2), 0);
+  EXPECT_THAT(read().ToString(), HasSubstr(log.Path(0) + " ends at offset"));
+  log.CopySegmentFrom(SampleWal(3, 'a', /*first=*/5), 0);
+  EXPECT_THAT(read().ToString(), HasSubstr("found index 5 but expected 1"));
+}
+
+TEST(WalDamageTest, ADiskErrorWhileShrinkingOrCuttingATornTailLosesNothing) {
+  testing::ForEachDiskFault([](testing::DiskFault& fault) {
+    SampleWal log(14);
+    std::string newest = log.disk.Content(log.Path(3));
+    log.disk.SetContent(log.Path(3), newest.replace(3584, 4, "torn"));
+    const Status status = fault.During(log.disk, [&]() -> Status {
+      MS_RETURN_IF_ERROR(Shrink(log.disk, "/m/wal", Index(9), log.options));
+      return log.Reopen(9).status();
+    });
+    testing::LoseUnsyncedData(log.disk);
+    const StatusOr<Recovered> again = log.Reopen(9);
+    ASSERT_EQ(again.status(), Status()) << "after " << status;
+    EXPECT_EQ(again->entries.size(), 5u);
+  });
+}
+
+}  // namespace
+}  // namespace mainstay::wal
