@@ -137,7 +137,8 @@ int RunRestore(Invocation& in) {
     return Fail(kExitBadArguments, "--mark-compacted required if --revision-bump > 0");
   }
   const Status status = Restore(in);
-  if (absl::IsNotFound(status) && !NeedsConversion(in.args[0])) {
+  if (absl::IsNotFound(status) && !NeedsConversion(in.args[0]) &&
+      !PosixFileSystem().Exists(in.args[0])) {
     return Fail(kExitError, fmt::format("open {}: no such file or directory", in.args[0]));
   }
   return status.ok() ? kExitOk : Fail(kExitError, Message(status));

@@ -209,7 +209,7 @@ Status MakeMember(FileSystem& files,
   MS_RETURN_IF_ERROR(MakeLog(files, who, entries, meta, paths));
   MS_RETURN_IF_ERROR(KeepEtcdOut(files, paths.part));
   MS_RETURN_IF_ERROR(files.SyncDir(paths.part));
-  return files.Rename(paths.part, paths.member);
+  return PublishMemberDir(files, paths.data_dir);
 }
 
 void LogInitialMembers(const NewMember& who) {
@@ -238,6 +238,18 @@ void LogRestorePaths(std::string_view message,
 
 }  // namespace
 
+Status PublishMemberDir(FileSystem& files, const std::string& data_dir) {
+  const std::string part = data_dir + kRestoringDir, member = data_dir + "/member";
+  MS_RETURN_IF_ERROR(files.Rename(part, member));
+  Status synced = files.SyncDir(data_dir);
+  if (const Status undone = synced.ok() ? Status() : files.Rename(member, part); !undone.ok()) {
+    MS_LOG(kWarn, "failed to withdraw a member directory that may not be durable")
+        .Str("path", member)
+        .Error(Message(undone));
+  }
+  return synced;
+}
+
 Status RestoreMember(FileSystem& files,
                      const BackendFactory& open_backend,
                      const RestoreOptions& options) {
@@ -253,7 +265,6 @@ Status RestoreMember(FileSystem& files,
     }
     return made;
   }
-  MS_RETURN_IF_ERROR(files.SyncDir(paths.data_dir));
   LogInitialMembers(who);
   LogRestorePaths("restored snapshot", options, paths);
   return absl::OkStatus();

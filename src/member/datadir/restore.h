@@ -45,6 +45,10 @@ struct RestoreOptions {
   bool disable_auth = false;
 };
 
+// Durably renames the finished directory <data_dir>/member.part to <data_dir>/member. If the rename
+// cannot be made durable, reverses it and returns the error, so that the caller can clean up.
+Status PublishMemberDir(FileSystem& files, const std::string& data_dir);
+
 // Creates the data directory that `options` describes.
 Status RestoreMember(FileSystem& files,
                      const BackendFactory& open_backend,

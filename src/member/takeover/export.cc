@@ -18,6 +18,7 @@
 #include "member/datadir/history_file.h"
 #include "member/datadir/log_salvage.h"
 #include "member/datadir/non_key_state.h"
+#include "member/datadir/restore.h"
 #include "member/request/entry_codec.h"
 #include "member/request/request_kinds.h"
 #include "member/takeover/etcd_dir.h"
@@ -193,18 +194,26 @@ Status RemoveParts(FileSystem& files, const std::string& part, const std::string
   return files.RemoveTree(part);
 }
 
+// Removes the files of the export if `status` is an error. Returns `status`.
+Status RemovePartsOnError(Status status,
+                          FileSystem& files,
+                          const std::string& part,
+                          const std::string& wal_dir) {
+  if (const Status removed = status.ok() ? Status() : RemoveParts(files, part, wal_dir);
+      !removed.ok()) {
+    MS_LOG(kWarn, "failed to remove the files of the incomplete export").Error(Message(removed));
+  }
+  return status;
+}
+
 Status WriteOrRemove(FileSystem& files,
                      backend::Backend& store,
                      const ExportPlan& plan,
                      const std::string& part,
                      const std::string& wal_dir) {
   MS_RETURN_IF_ERROR(RemoveParts(files, part, wal_dir));
-  Status written = WriteEtcdMember(files, store, plan, part, wal_dir);
-  if (const Status removed = written.ok() ? Status() : RemoveParts(files, part, wal_dir);
-      !removed.ok()) {
-    MS_LOG(kWarn, "failed to remove the files of the incomplete export").Error(Message(removed));
-  }
-  return written;
+  return RemovePartsOnError(WriteEtcdMember(files, store, plan, part, wal_dir), files, part,
+                            wal_dir);
 }
 
 Status ExportTo(FileSystem& files,
@@ -214,8 +223,8 @@ Status ExportTo(FileSystem& files,
   const std::string part = output_dir + server::kRestoringDir;
   MS_RETURN_IF_ERROR(MakeEmptyDir(files, output_dir));
   MS_RETURN_IF_ERROR(WriteOrRemove(files, store, plan, part, part + "/wal"));
-  MS_RETURN_IF_ERROR(files.Rename(part, output_dir + "/member"));
-  return files.SyncDir(output_dir);
+  return RemovePartsOnError(server::PublishMemberDir(files, output_dir), files, part,
+                            part + "/wal");
 }
 
 // Performs the first half of an in-place export. It writes etcd's files into temporary

@@ -4,6 +4,7 @@ member.
 import gzip
 import io
 import json
+import os
 import pathlib
 import shutil
 import struct
@@ -13,7 +14,7 @@ import zipfile
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
 from harness import FastTestCase, check_output, main, run  # noqa: E402
-from harness.member_state import describe, files  # noqa: E402
+from harness.member_state import describe, files, revision  # noqa: E402
 
 
 def utl(*arguments):
@@ -86,6 +87,64 @@ class DeadMemberTest(SnapshotTest):
             for part in ('contents', 'hashes', 'lease', 'auth', 'role'):
                 self.assertEqual(found[part], expected[part], version)
             self.assertEqual(files(work), before)
+
+
+class StoppedMemberTest(SnapshotTest):
+    def error(self, *arguments):
+        done = run('mainstayutl', *arguments)
+        self.assertNotEqual(done.returncode, 0, arguments)
+        return done.stderr
+
+    def test_defrag_frees_the_space_of_compacted_values_and_keeps_the_rest(self):
+        member = self.member()
+        for _ in range(4):
+            written = member.put({'large': os.urandom(250000).hex(), 'small': 'v'})
+        member.call('kv/compaction', {'revision': revision(member), 'physical': True})
+        self.assertIn('held by another process', self.error('defrag', '--data-dir', member.dir))
+        member.stop()
+
+        def value_log_bytes():
+            return sum(path.stat().st_size for path in member.dir.glob('member/store/*.rec'))
+        self.assertGreater(value_log_bytes(), 2000000)
+        utl('defrag', '--data-dir', member.dir)
+        self.assertLess(value_log_bytes(), 600000)
+        member.start()
+        self.assertEqual(member.contents(), written)
+
+    def test_log_repair_leaves_an_intact_wal_alone_and_refuses_a_faulty_store(self):
+        member = self.member()
+        member.put({'k': 'v'})
+        member.kill()
+        before = files(member.wal)
+        self.assertIn('there is nothing to repair', utl('log', 'repair', '--data-dir', member.dir))
+        self.assertEqual(list(member.wal.glob('*.damaged')), [])
+        segment = member.wal_segments()[-1]
+        self.assertEqual(files(member.wal)[segment.name], before[segment.name])
+        segment.write_bytes(b'')
+        for mark in ('log.newest', 'log.synced'):
+            (member.dir / 'member' / mark).unlink()
+        self.assertIn('their number is unknown', utl('log', 'repair', '--data-dir', member.dir, '--dry-run'))
+        (member.dir / 'member/store.faulty').write_text('store another state')
+        self.assertIn('another state', self.error('log', 'repair', '--data-dir', member.dir))
+
+    def test_mistaken_arguments_are_named_and_create_nothing(self):
+        work = self.cluster(1).work
+        target, missing = ('--data-dir', work / 'new'), work / 'missing'
+        for arguments, text in (
+                (('snapshot', 'restore', *target), 'requires exactly one argument'),
+                (('snapshot', 'restore', missing, *target), f'open {missing}: no such file'),
+                (('snapshot', 'restore', __file__, '--data-dir', '/proc/new'), '/proc/new'),
+                (('snapshot', 'restore', missing, *target, '--bump-revision=1'), '--mark-compacted required'),
+                (('restore', *target), 'requires --from'),
+                (('restore', *target, f'--from=file://{work}', '--mark-compacted'), 'must be used together'),
+                (('log', 'repair'), '"data-dir" not set'),
+                (('log', 'repair', *target), 'contains no Mainstay store'),
+                (('defrag',), '"data-dir" not set'),
+                (('defrag', *target), 'contains no Mainstay store'),
+                (('export', *target, '--in-place'), '"storage-version" not set'),
+                (('export', *target, '--storage-version=3.6'), 'either --in-place or --output-dir')):
+            self.assertIn(text, self.error(*arguments))
+            self.assertFalse(target[1].exists(), arguments)
 
 
 class Pipe(io.BytesIO):

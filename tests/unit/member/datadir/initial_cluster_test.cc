@@ -2,6 +2,7 @@
 // rejected with the same error texts as in etcd 3.7.1. DNS is faked.
 #include "member/datadir/initial_cluster.h"
 
+#include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include "store/membership/member.h"
@@ -51,6 +52,15 @@ TEST_F(InitialClusterTest, MismatchesGetEtcdsErrorTexts) {
   EXPECT_EQ(
       CheckError({"http://127.0.0.1:21380"}, "a=http://127.0.0.1:21380,b=http://127.0.0.1:21380"),
       "initial cluster a=http://127.0.0.1:21380,b=http://127.0.0.1:21380 has duplicate url");
+}
+
+TEST_F(InitialClusterTest, AFailedLookupIsNamedAndLocalhostIsNotLookedUp) {
+  EXPECT_THAT(CheckError({"http://typo.example:2380"}, "a=http://10.0.0.1:2380"),
+              ::testing::HasSubstr("failed to resolve \"http://typo.example:2380\" (lookup "
+                                   "typo.example: no such host)"));
+  names_.lookups = 0;
+  EXPECT_NE(CheckError({"http://localhost:1"}, "a=http://localhost:2"), "");
+  EXPECT_EQ(names_.lookups, 0);
 }
 
 TEST_F(InitialClusterTest, JoiningMemberOnlyNeedsItsNameInTheList) {

@@ -8,10 +8,12 @@
 
 #include "base/common/coding.h"
 #include "member/datadir/data_dir.h"
+#include "member/datadir/history_file.h"
 #include "member/server/server.h"
 #include "store/membership/member.h"
 #include "store/snapshot/bolt_writer.h"
 #include "tests/sim/disk.h"
+#include "tests/support/disk_fault.h"
 #include "tests/support/file_backend.h"
 #include "tests/support/manual_executor.h"
 #include "tests/support/silent_peers.h"
@@ -167,6 +169,39 @@ TEST_F(RestoreTest, BumpedRevisionIsCompactedUpToItself) {
   EXPECT_EQ(server_->View().revision(), 1004);
   EXPECT_EQ(server_->View().compact_revision(), 1004);
   Stop();
+}
+
+// etcdutl and Mainstay 0.1.0 write no history file.
+TEST_F(RestoreTest, ARestoreIsRecognizedWithoutTheHistoryFile) {
+  ASSERT_EQ(RestoreError(), "");
+  ASSERT_EQ(files_.Remove(root_ + "/m1/member" + kHistoryFile), Status());
+  Start();
+  Stop();
+  const History history = ReadHistory(files_, root_ + "/m1/member").value().value().history;
+  EXPECT_EQ(history.start, HistoryStart::kRestored);
+  EXPECT_EQ(history.first_revision, 4);
+}
+
+TEST_F(RestoreTest, ARestoreThatHitsADiskErrorLeavesNoFilesAndCanBeRunAgain) {
+  const std::string bytes = ReadWholeFile(files_, options_.snapshot, 1 << 20).value();
+  options_.member.wal_segment_bytes = 4096;
+  options_.member.wal_dir = "/wal";
+  testing::ForEachDiskFault([&](testing::DiskFault& fault) {
+    sim::Disk disk;
+    disk.SetContent(options_.snapshot, bytes);
+    const auto stores = [&](const auto& dir) { return testing::FileBackend::Open(disk, dir); };
+    const auto restore = [&] { return RestoreMember(disk, stores, options_); };
+    if (!fault.During(disk, restore).ok()) {
+      EXPECT_THAT(disk.FilesBelow(""), ::testing::ElementsAre(options_.snapshot));
+      ASSERT_EQ(restore(), Status());
+    }
+    testing::LoseUnsyncedData(disk);
+    MetricRegistry unused;
+    const auto member = Server::Open(
+        options_.member, {clock_, disk, random_, executor_, pool_, pool_, unused, stores});
+    ASSERT_EQ(member.status(), Status());
+    EXPECT_EQ((*member)->View().revision(), 4);
+  });
 }
 
 TEST_F(RestoreTest, DirectoryWithOnlyLostAndFoundCountsAsEmpty) {

@@ -18,20 +18,24 @@
 #include "base/common/log.h"
 #include "member/datadir/etcd_guard.h"
 #include "member/datadir/etcd_v2.h"
+#include "member/request/request_kinds.h"
 #include "member/server/server.h"
 #include "member/takeover/etcd_dir.h"
 #include "member/takeover/etcd_log.h"
 #include "member/takeover/export.h"
 #include "member/takeover/swap.h"
+#include "proto/membershippb/membership.pb.h"
 #include "raft/codec.h"
 #include "store/snapshot/bolt_reader.h"
 #include "store/snapshot/bolt_writer.h"
 #include "store/snapshot/export.h"
 #include "store/wal/record.h"
 #include "tests/sim/disk.h"
+#include "tests/support/disk_fault.h"
 #include "tests/support/file_backend.h"
 #include "tests/support/manual_executor.h"
 #include "tests/support/silent_peers.h"
+#include "tests/support/wal_records.h"
 
 namespace mainstay::takeover {
 namespace {
@@ -83,12 +87,16 @@ class TakeoverTest : public ::testing::Test {
                        V2Data::kLeaveBehind);
   }
   std::string Segment() const { return options_.wal_dir + "/" + wal::SegmentName(0, Index(0)); }
-  Files Below(const std::string& dir) const {
-    Files out;
-    for (const std::string& path : disk_->FilesBelow(dir)) {
-      out[path.substr(dir.size())] = disk_->Content(path);
+  Files Below(const std::string& dir) const { return testing::ContentsBelow(*disk_, dir); }
+
+  // Does what `mainstayutl export` does. An in-place export resumes if it was interrupted.
+  Status Export(const ExportOptions& how) {
+    if (!disk_->List(std::string("/data/member") + server::kExportedDir).ok()) {
+      MS_ASSIGN_OR_RETURN(const server::DataDir dir, server::OpenDataDir(*disk_, options_));
+      MS_ASSIGN_OR_RETURN(const auto store, Stores()(dir.store));
+      MS_RETURN_IF_ERROR(ExportEtcdDir(*disk_, dir, *store, how));
     }
-    return out;
+    return how.output_dir.empty() ? FinishExport(*disk_, options_) : Status();
   }
 
   void ExpectServes() {
@@ -151,16 +159,8 @@ class TakeoverTest : public ::testing::Test {
       AppendBE64(&buckets["meta"]["term"].erase(), id.term.value());
     });
   }
-  void AppendRecord(wal::RecordType type, std::string_view data) {
-    std::string bytes = disk_->Content(Segment());
-    uint32_t crc = 0;
-    uint64_t end = 0;
-    for (wal::FrameView f; wal::ReadFrame(bytes, end, &crc, &f) == wal::FrameResult::kFrame;) {
-      end = f.end;
-    }
-    bytes.resize(end);
-    wal::AppendFrame(&bytes, type, Crc32cExtend(crc, data), data, true);
-    disk_->SetContent(Segment(), bytes);
+  void AppendRecord(int64_t type, std::string_view data) {
+    testing::AppendWalRecord(*disk_, Segment(), type, data);
   }
   void AppendState(const raft::HardState& state) {
     std::string bytes;
@@ -174,6 +174,11 @@ class TakeoverTest : public ::testing::Test {
     AppendRecord(wal::kEntry, raft::EncodeEntry(entry).view());
   }
 
+  void AppendRequest(server::RequestKind kind, const google::protobuf::MessageLite& request) {
+    AppendEntry(
+        server::EncodeEntry({.id = 1}, static_cast<uint32_t>(kind), request.SerializeAsString())
+            .view());
+  }
   // Appends a committed v2 API request to etcd's WAL. `fields` holds additional encoded protobuf
   // fields.
   void CommitV2(const std::string& method,
@@ -231,20 +236,31 @@ TEST_F(TakeoverTest, SurvivesPowerLossAtEveryStep) {
 }
 
 TEST_F(TakeoverTest, SurvivesADiskErrorAtEveryStep) {
-  const Files before = Below("/data");
-  for (uint64_t step = 1; !HasFailure(); ++step) {
-    SCOPED_TRACE(step);
+  const Files before = Below("/data"), snap = Below(kSnap);
+  testing::ForEachDiskFault([&](testing::DiskFault& fault) {
     Reset();
-    disk_->FailAt(step, ResourceExhausted("no space left on device"));
-    const std::string error = TakeOver().ToString();
-    if (disk_->steps() < step) {
-      return;
-    }
-    EXPECT_THAT(error, HasSubstr("no space left"));
+    const Status status = fault.During(*disk_, [this] { return TakeOver(); });
+    EXPECT_FALSE(status.ok() && fault.happened() && !fault.is_read());
     const bool untouched = Below("/data") == before && !disk_->Exists(options_.wal_dir + kLogFence);
-    EXPECT_THAT(error, HasSubstr(untouched ? "stays as it was" : "continues at the next startup"));
+    if (!status.ok() && !(untouched && fault.is_read())) {
+      EXPECT_THAT(status.ToString(),
+                  HasSubstr(untouched ? "stays as it was" : "continues at the next startup"));
+    }
     ExpectServes();
+    EXPECT_TRUE(Below(std::string("/data/member") + kKeptSnapDir) == snap);
+  });
+}
+
+TEST_F(TakeoverTest, IsNotFinishedIfEtcdMayHaveRunSinceThePointOfNoReturn) {
+  for (uint64_t step = 1; !disk_->Exists(std::string("/data/member") + kKeptSnapDir); ++step) {
+    Reset();
+    disk_->FailAt(step, Internal("disk error"));
+    ASSERT_FALSE(TakeOver().ok());
   }
+  ASSERT_EQ(disk_->RemoveTree(options_.wal_dir + kLogFence), Status());
+  const Files before = Below("/data");
+  EXPECT_THAT(TakeOver().ToString(), HasSubstr("is not as the takeover left it"));
+  EXPECT_TRUE(Below("/data") == before);
 }
 
 TEST_F(TakeoverTest, EtcdMayBeStartedAfterAnInterruption) {
@@ -333,6 +349,66 @@ TEST_F(TakeoverTest, DamagedDirectoryIsRejected) {
   ExpectRejected("lease");
 }
 
+TEST_F(TakeoverTest, InconsistentFilesWithValidChecksumsAreRejected) {
+  AppendRecord(9, "x");
+  ExpectRejected("a record of unknown type 9");
+  AppendRecord(wal::kMetadata, wal::EncodeMetadata({MemberId(1), ClusterId(2)}));
+  ExpectRejected("the metadata is not that of this member");
+  AppendRecord(wal::kCrc, "x");
+  ExpectRejected("the checksum does not continue");
+  AppendRecord(wal::kEntry, raft::EncodeEntry({Term(9), Index(999)}).view());
+  ExpectRejected("entries before index 999 are missing");
+  disk_->SetContent(options_.wal_dir + "/" + wal::SegmentName(1, Index(99)), "");
+  ExpectRejected("the header of the segment is missing");
+
+  const raft::SnapshotMeta at = ScanEtcdLog(*disk_, options_.wal_dir).value().snapshot;
+  ASSERT_EQ(WriteSnapFile(*disk_, kSnap, {at, Buffer::Copy("{}")}), Status());
+  ExpectRejected("v2 store is malformed");
+  ASSERT_EQ(WriteSnapFile(*disk_, "/other", {{{}, Index(1), at.term}, Buffer()}), Status());
+  disk_->SetContent(
+      fmt::format("{}/{:016x}-{:016x}.snap", kSnap, at.term.value(), at.index.value()),
+      Below("/other").begin()->second);
+  ExpectRejected("does not hold the snapshot that it is named after");
+  EditDatabase([](auto& buckets) {
+    buckets["meta"]["storageVersion"] = "3.6.0";
+    buckets["members"].clear();
+  });
+  ExpectRejected("the database and the WAL disagree about member");
+}
+
+TEST_F(TakeoverTest, AWalThatIsNotThisEtcdMembersIsRejected) {
+  disk_->SetContent(options_.wal_dir + kKeptLogDir + "/" + wal::SegmentName(0, Index(0)), "kept");
+  ExpectRejected("is left from an earlier takeover");
+
+  membershippb::ClusterMemberAttrSetRequest learner;
+  learner.set_member_id(Read().value().cluster.Learners().at(0).value());
+  learner.mutable_member_attributes()->set_name("m2");
+  AppendRequest(server::RequestKind::kClusterMemberAttrSet, learner);
+  options_.name = "m2";
+  ExpectRejected("belongs to member m1, not to m2");
+
+  // Copy the WAL record by record, but with the instance number that only Mainstay writes.
+  wal::Metadata identity = Read().value().log.metadata;
+  identity.instance = 1;
+  const std::string original = disk_->Content(Segment());
+  disk_->SetContent(Segment(), "");
+  uint32_t crc = 0;
+  for (wal::FrameView f; wal::ReadFrame(original, f.end, &crc, &f) == wal::FrameResult::kFrame;) {
+    AppendRecord(f.type,
+                 f.type == wal::kMetadata ? wal::EncodeMetadata(identity) : std::string(f.data));
+  }
+  ExpectRejected("was written by Mainstay and not by etcd");
+}
+
+// etcd writes entries before the hard state, so a crash can leave the hard state behind.
+TEST_F(TakeoverTest, AnEntryOfALaterTermRaisesTheTermAndClearsTheVote) {
+  const wal::Contents before = Read().value().log;
+  const raft::Entry entry{Term(9), before.entries.back().index.Next()};
+  AppendRecord(wal::kEntry, raft::EncodeEntry(entry).view());
+  EXPECT_EQ(Read().value().log.hard_state,
+            (raft::HardState{Term(9), raft::kNoMember, before.hard_state.commit}));
+}
+
 TEST_F(TakeoverTest, UnsupportedContentIsRejected) {
   EditDatabase([](auto& buckets) { buckets["meta"].erase("term"); });
   ExpectRejected("etcd 3.4 or older");
@@ -352,6 +428,19 @@ TEST_F(TakeoverTest, UnsupportedContentIsRejected) {
   EXPECT_THAT(
       server::DecodeV2Store(tree + std::string(16 << 20, ' '), &v2_keys).status().ToString(),
       HasSubstr("too much v2 data"));
+}
+
+TEST_F(TakeoverTest, AMalformedV2RequestIsRejected) {
+  for (const char* request :
+       {"\x08\x01\x12\x03PUT\x1a\x0a/0/version\x22\x01?",  // The version is not a number.
+        "\x08\x01\x12\x03PUT\x1a\x17/0/members/1/attributes\x22\x01?",  // The value is not JSON.
+        "\x08\x01\x12\x03PUT\x18\x01",  // The path has the wrong wire type.
+        "\x08\x01\x12\x03PUT\x1a\x7f",  // The path is truncated.
+        "\x08\x01\x12\x04MOVE"}) {
+    EXPECT_EQ(server::ReadV2Request(request).kind, server::V2Request::Kind::kNone) << request;
+    AppendEntry(request);
+    ExpectRejected("cannot apply");
+  }
 }
 
 TEST_F(TakeoverTest, V2KeysAreLeftBehindOnlyOnRequest) {
@@ -463,16 +552,77 @@ TEST_F(TakeoverTest, AnExportIsAbsentOrHasTermVoteAndUncommittedEntries) {
   ExpectServes();
 }
 
+TEST_F(TakeoverTest, AnExportCanBeRepeatedAfterAnyDiskError) {
+  const EtcdMember before = Read().value();
+  for (const std::string output : {"", "/out"}) {
+    SCOPED_TRACE("output directory: " + output);
+    const std::string result = output.empty() ? "/data" : output;
+    std::set<std::string> databases;
+    testing::ForEachDiskFault([&](testing::DiskFault& fault) {
+      Reset();
+      ASSERT_EQ(TakeOver(), Status());
+      const auto run = [&] { return Export({output, server::kEtcd35}); };
+      if (fault.During(*disk_, run).ok()) {
+        // ExportInPlaceSurvivesPowerLossAtEveryStep checks the durability of the other variant.
+        if (!output.empty()) {
+          testing::LoseUnsyncedData(*disk_);
+        }
+      } else if (!disk_->Exists(kDatabase) ||
+                 disk_->List(std::string("/data/member") + server::kExportedDir).ok()) {
+        // The only failure that needs no second run is that of an in-place export's last sync.
+        EXPECT_TRUE(Below("/out").empty());
+        ASSERT_EQ(run(), Status());
+      }
+      options_.data_dir = result;
+      options_.wal_dir.clear();
+      const wal::Contents after = Read().value().log;
+      EXPECT_TRUE(after.hard_state == before.log.hard_state && after.entries == before.log.entries);
+      databases.insert(disk_->Content(result + "/member/snap/db"));
+    });
+    EXPECT_EQ(databases.size(), 1u) << "every run must write the same database";
+  }
+}
+
+TEST_F(TakeoverTest, AnExportRewritesUnappliedEntriesThatItsEtcdVersionCannotRun) {
+  membershippb::ClusterVersionSetRequest upgrade;
+  upgrade.set_ver("3.7.0");
+  AppendRequest(server::RequestKind::kClusterVersionSet, upgrade);
+  membershippb::DowngradeInfoSetRequest downgrade;
+  downgrade.set_enabled(true);
+  downgrade.set_ver("3.6.0");
+  AppendRequest(server::RequestKind::kDowngradeInfoSet, downgrade);
+  ASSERT_EQ(TakeOver(), Status());
+  EXPECT_THAT(Export({"", server::kEtcd35}).ToString(), HasSubstr("--whole-cluster"));
+  ASSERT_EQ(Export({"", server::kEtcd35, /*whole_cluster=*/true}), Status());
+  const std::vector<raft::Entry> entries = Read().value().log.entries;
+  EXPECT_THAT(std::string(entries.rbegin()[1].data.view()), HasSubstr("3.5.0"));
+  EXPECT_TRUE(entries.back().data.empty());
+}
+
+TEST_F(TakeoverTest, AnExportRejectsAStoreThatHasLostDataAndAnotherMembersWal) {
+  ASSERT_EQ(TakeOver(), Status());
+  {
+    const server::DataDir dir = server::OpenDataDir(*disk_, options_).value();
+    const ExportOptions in_place{"", server::kEtcd35};
+    EXPECT_THAT(ExportEtcdDir(*disk_, dir, *backend::NewMemoryBackend(), in_place).ToString(),
+                HasSubstr("is older than it has been before"));
+    ASSERT_EQ(ExportEtcdDir(*disk_, dir, *Stores()(dir.store).value(), in_place), Status());
+  }
+  server::Options wrong = options_;
+  wrong.wal_dir = "/other";
+  ASSERT_EQ(wal::Writer::Create(*disk_, "/other", {MemberId(1), ClusterId(2)}, {.segment_bytes = 1})
+                .status(),
+            Status());
+  const Files before = Below("");
+  EXPECT_THAT(FinishExport(*disk_, wrong).ToString(), HasSubstr("is not as the export left it"));
+  EXPECT_TRUE(Below("") == before);
+  ASSERT_EQ(FinishExport(*disk_, options_), Status());
+  ExpectServes();
+}
+
 TEST_F(TakeoverTest, ExportInPlaceSurvivesPowerLossAtEveryStep) {
   const std::string ready = std::string("/data/member") + server::kExportedDir;
-  const auto run = [&]() -> Status {
-    if (!disk_->List(ready).ok()) {
-      MS_ASSIGN_OR_RETURN(const server::DataDir dir, server::OpenDataDir(*disk_, options_));
-      MS_ASSIGN_OR_RETURN(const auto store, Stores()(dir.store));
-      MS_RETURN_IF_ERROR(ExportEtcdDir(*disk_, dir, *store, {"", server::kEtcd35}));
-    }
-    return FinishExport(*disk_, options_);
-  };
+  const auto run = [&] { return Export({"", server::kEtcd35}); };
   const EtcdMember before = Read().value();
   bool done = false;
   for (uint64_t step = 1; !done && !HasFailure(); ++step) {
