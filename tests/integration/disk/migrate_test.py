@@ -372,6 +372,29 @@ class MigrateTest(Fixture):
         self.start_source()
         self.assertIn('a copy of another source', self.migrate(code=1))
 
+    def test_mistaken_arguments_are_named(self):
+        both = ('--from=127.0.0.1:1', '--to=127.0.0.1:1')
+        for flags, text in ((both[:1], 'needs --from and --to'), ((*both, '--follow', '--abort'), 'exclude each other'),
+                            ((*both, '--max-pause=2h'), 'at most 1h'), ((*both, '--dest-cert=file'), 'given together')):
+            done = run('mainstayctl', 'migrate', *flags)
+            self.assertNotEqual(done.returncode, 0)
+            self.assertIn(text, done.stderr)
+
+    def test_mixed_targets_are_rejected_and_a_finished_migration_can_be_repeated(self):
+        old, other, new = self.start_source(), self.start_target(), self.start_target()
+        written = old.put({'a': '1'})
+        self.targets = [new, other]
+        self.assertIn('belong to different clusters', self.migrate(code=1))
+        self.assertEqual(alarms(old), [])
+        self.targets = [new]
+        self.migrate()
+        stopped = old.cluster.work / 'stopped'
+        self.migrate(f'--stop-source=touch {stopped}')
+        self.assertTrue(stopped.exists())
+        old.kill()
+        self.assertIn('was already handed over', self.migrate('--command-timeout=1s'))
+        self.assertEqual(new.contents(), written)
+
     def test_tls_and_authentication(self):
         work = self.cluster(1).work
         tls = {}
