@@ -2,6 +2,7 @@
 // must either start with all its data, or name the problem and leave the data as it is.
 #include <gmock/gmock.h>
 
+#include "base/common/coding.h"
 #include "member/datadir/conf_state_json.h"
 #include "member/datadir/history_file.h"
 #include "member/datadir/log_salvage.h"
