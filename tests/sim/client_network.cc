@@ -91,10 +91,10 @@ void ClientNetwork::OnProcessExit(int node, bool reset) {
   if (!reset) {
     return;
   }
-  for (auto& [call, state] : calls_) {
+  for (auto& [id, state] : calls_) {
     if (state.node == node) {
       world_.After(Delay(),
-                   [this, call = call] { Complete(call, {.outcome = Response::Outcome::kLost}); });
+                   [this, call = id] { Complete(call, {.outcome = Response::Outcome::kLost}); });
     }
   }
 }
