@@ -102,7 +102,8 @@ void Process::Run(const std::shared_ptr<Thread>& thread) {
   }
   const MonoTime next = thread->task->NextWake();
   if (next != kNever) {
-    const MonoTime at = clock_.ToWorld(next);
+    // A task may return any past time, even zero, to run at once. ToWorld() would overflow on that.
+    const MonoTime at = next > clock_.Now() ? clock_.ToWorld(next) : world_.now();
     Schedule(thread, at > world_.now() ? at : world_.now() + kIdleStep);
   }
 }
