@@ -74,6 +74,17 @@ void Applier::Unpark() {
   p_.shared.repair.Advance(RepairEvent::kStoreInstalled);
 }
 
+namespace {
+
+void LogApplyingSnapshot(Index applied, const raft::SnapshotMeta& meta) {
+  MS_LOG(kInfo, "applying snapshot")
+      .Unsigned("current-applied-index", applied.value())
+      .Unsigned("incoming-leader-snapshot-index", meta.index.value())
+      .Unsigned("incoming-leader-snapshot-term", meta.term.value());
+}
+
+}  // namespace
+
 void Applier::Install(PreparedStore& prepared) {
   const bool was_parked = p_.shared.repair.apply_stopped();
   if (!was_parked) {
@@ -88,10 +99,7 @@ void Applier::Install(PreparedStore& prepared) {
   const int64_t old_revision = p_.state.store.revision();
   const raft::SnapshotMeta& meta = prepared.meta;
   MS_CHECK(meta.index > last_.index || (was_parked && meta.index == last_.index));
-  MS_LOG(kInfo, "applying snapshot")
-      .Unsigned("current-applied-index", last_.index.value())
-      .Unsigned("incoming-leader-snapshot-index", meta.index.value())
-      .Unsigned("incoming-leader-snapshot-term", meta.term.value());
+  LogApplyingSnapshot(last_.index, meta);
   {
     MutexLock lock(pin_mu_);
     // Replace the users and roles before the data, so that old permissions never grant access to
