@@ -12,6 +12,7 @@
 #include <future>
 #include <iterator>
 
+#include "absl/base/config.h"
 #include "fmt/format.h"
 
 #include "base/common/coding.h"
@@ -301,7 +302,8 @@ TEST(NetworkTest, ErrorResponsesMatchEtcd) {
   EXPECT_TRUE(RawExchange(a.port(), std::string(1000, '\xff') + "\n").starts_with("HTTP/1.1 400"));
 }
 
-#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+#if defined(__SANITIZE_ADDRESS__) || ABSL_HAVE_FEATURE(address_sanitizer) || \
+    defined(ABSL_HAVE_THREAD_SANITIZER)
 constexpr bool kCanMeasureMemory = false;  // Sanitizers retain freed memory and add shadow memory.
 #else
 constexpr bool kCanMeasureMemory = true;
