@@ -13,8 +13,11 @@ if(NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE RelWithDebInfo)
 endif()
 
-# CI sets the environment variable of the same name, so that all of its builds reject warnings.
-option(MAINSTAY_WERROR "Treat compiler warnings as errors" "$ENV{MAINSTAY_WERROR}")
+option(MAINSTAY_WERROR "Treat compiler warnings as errors" OFF)
+# CI sets this environment variable, so that all of its builds reject warnings.
+if(DEFINED ENV{MAINSTAY_WERROR})
+  set(MAINSTAY_WERROR $ENV{MAINSTAY_WERROR})
+endif()
 option(MAINSTAY_TESTS "Build the tests (requires GoogleTest)" ON)
 option(MAINSTAY_FUZZERS "Build the libFuzzer targets (clang only)" OFF)
 option(MAINSTAY_BENCH "Build the micro-benchmarks" OFF)
