@@ -1,6 +1,7 @@
 #include "member/datadir/restore.h"
 
 #include <algorithm>
+#include <filesystem>
 #include <memory>
 #include <utility>
 #include <vector>
@@ -66,7 +67,17 @@ StatusOr<RestorePaths> FindRestorePaths(FileSystem& files, const Options& member
   out.data_dir = member.data_dir;
   out.member = member.data_dir + "/member";
   out.part = member.data_dir + kRestoringDir;
-  out.own_wal_dir = !member.wal_dir.empty() && member.wal_dir != out.member + "/wal";
+  // Compare normalized paths that end in a slash, so that other spellings of a directory match.
+  const auto normalized = [](const std::string& dir) {
+    return std::filesystem::path(dir + "/").lexically_normal().string();
+  };
+  const std::string wal_dir = normalized(member.wal_dir);
+  out.own_wal_dir = !member.wal_dir.empty() && wal_dir != normalized(out.member + "/wal");
+  if (out.own_wal_dir && wal_dir.starts_with(normalized(out.member))) {
+    return InvalidArgument(
+        fmt::format("wal-dir \"{}\" is inside \"{}\"; omit --wal-dir or choose another directory",
+                    member.wal_dir, out.member));
+  }
   out.wal = out.own_wal_dir ? member.wal_dir : out.part + "/wal";
   out.log_options = {.segment_bytes = member.wal_segment_bytes, .marks_dir = out.part};
   if (!IsFree(files, out.data_dir, {out.part, out.wal})) {

@@ -64,6 +64,17 @@ class DeadMemberTest(SnapshotTest):
         follower.kill()
         self.assertEqual(self.restored(follower.dir).contents(), written)
 
+    def test_a_wal_directory_inside_the_new_member_directory_must_be_the_default_one(self):
+        dead = self.member()
+        written = dead.put({'k': 'v'})
+        dead.kill()
+        member, = self.cluster(1).members
+        restore = ('mainstayutl', 'snapshot', 'restore', dead.dir, *member.identity_flags(), '--wal-dir')
+        self.assertIn('is inside', run(*restore, f'{member.dir}/member/other').stderr)
+        check_output(*restore, f'{member.dir}/./member/wal/')
+        member.start()
+        self.assertEqual(member.contents(), written)
+
     def test_a_missing_or_damaged_wal_fails_the_restore(self):
         dead, = self.cluster(1).members
         dead.wal = dead.cluster.work / 'wal'
