@@ -69,6 +69,47 @@ Status HashEntries(backend::Iterator& entries,
   });
 }
 
+// Hashes `state` up to revision `at`, as if its compaction revision were `compacted`. With
+// `for_compaction`, the result is the hash that etcd records when it compacts at `at`.
+StatusOr<ReadView::KvHash> HashUpTo(std::shared_ptr<const PublishedState> state,
+                                    int64_t at,
+                                    int64_t compacted,
+                                    bool for_compaction,
+                                    const WorkControl& control) {
+  ReadView::KvHash out;
+  out.compact_revision = compacted;
+  out.hash_revision = at;
+  // As in etcd, a negative revision matches no keys, so only the bucket name is hashed.
+  if (at < 0) {
+    out.hash = Crc32c("key");
+    return out;
+  }
+  // Find out whether a compaction at revision `at` would keep any version. If not, etcd leaves a
+  // different set of compacted versions out of its hash (see below). Our hash must equal etcd's.
+  // A compaction keeps the tombstones of revision `at`, but etcd's HashKV does not count them.
+  bool any_kept = !state->index_is_newer && at == state->revision && LiveTotal(state->root) > 0;
+  if (!any_kept) {
+    TreeCursor cursor(state->root);
+    for (cursor.Seek(""); cursor.Valid() && !any_kept; cursor.Next()) {
+      const VersionInfo* const v = cursor.record()->At(at);
+      any_kept = v != nullptr && (!v->tombstone || (for_compaction && v->mod == at));
+    }
+  }
+  // List the versions that etcd leaves out of its hash. Of a key's versions at or below revision
+  // `compacted`, etcd hashes at most one. Normally that is the version that a read at `at` sees. If
+  // no version is kept, it is the version that a read at `compacted` sees.
+  const std::vector<uint64_t> excluded = ExcludedAddresses(
+      state->root, compacted,
+      [&](const KeyRecord& key) { return key.LiveAt(any_kept ? at : compacted); });
+  const std::shared_ptr<const void> worker = state->shared->workers;
+  const auto entries = state->shared->backend.NewIterator(nullptr, kRevisionEntries,
+                                                          RevisionEntryLowerBound(at + 1));
+  state = nullptr;
+  out.hash = Crc32c("key");
+  MS_RETURN_IF_ERROR(HashEntries(*entries, excluded, control, &out.hash));
+  return out;
+}
+
 }  // namespace
 
 StatusOr<ErrorOr<ReadView::KvHash>> ReadView::HashKv(int64_t at, const WorkControl& control) && {
@@ -79,45 +120,16 @@ StatusOr<ErrorOr<ReadView::KvHash>> ReadView::HashKv(int64_t at, const WorkContr
   if (at > 0 && at < compacted) {
     return ErrorOr<KvHash>(Error::kCompacted);
   }
-  MS_ASSIGN_OR_RETURN(const KvHash out,
-                      std::move(*this).HashKvWith(at != 0 ? at : revision(), compacted, control));
+  const int64_t last = at != 0 ? at : revision();
+  MS_ASSIGN_OR_RETURN(const KvHash out, HashUpTo(std::move(published_), last, compacted,
+                                                 /*for_compaction=*/false, control));
   return ErrorOr<KvHash>(out);
 }
 
 StatusOr<ReadView::KvHash> ReadView::HashKvWith(int64_t at,
                                                 int64_t compacted,
                                                 const WorkControl& control) && {
-  KvHash out;
-  out.compact_revision = compacted;
-  out.hash_revision = at;
-  // As in etcd, a negative revision matches no keys, so only the bucket name is hashed.
-  if (at < 0) {
-    out.hash = Crc32c("key");
-    return out;
-  }
-  // Find out whether any key exists at revision `at`. If none does, etcd leaves a different set of
-  // compacted versions out of its hash (see below). Our hash must equal etcd's.
-  bool any_alive =
-      !published_->index_is_newer && at == published_->revision && LiveTotal(published_->root) > 0;
-  if (!any_alive) {
-    TreeCursor cursor(published_->root);
-    for (cursor.Seek(""); cursor.Valid() && !any_alive; cursor.Next()) {
-      any_alive = cursor.record()->LiveAt(at) != nullptr;
-    }
-  }
-  // List the versions that etcd leaves out of its hash. Of a key's versions at or below revision
-  // `compacted`, etcd hashes at most one. Normally that is the version that a read at `at` sees. If
-  // no key exists at `at`, it is the version that a read at `compacted` sees.
-  const std::vector<uint64_t> excluded = ExcludedAddresses(
-      published_->root, compacted,
-      [&](const KeyRecord& key) { return key.LiveAt(any_alive ? at : compacted); });
-  const std::shared_ptr<const void> worker = published_->shared->workers;
-  const auto entries = published_->shared->backend.NewIterator(nullptr, kRevisionEntries,
-                                                               RevisionEntryLowerBound(at + 1));
-  published_ = nullptr;
-  out.hash = Crc32c("key");
-  MS_RETURN_IF_ERROR(HashEntries(*entries, excluded, control, &out.hash));
-  return out;
+  return HashUpTo(std::move(published_), at, compacted, /*for_compaction=*/true, control);
 }
 
 // Takes a backend snapshot for reading the store as it was in the state `version`. The snapshot may

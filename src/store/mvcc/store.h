@@ -211,8 +211,8 @@ class ReadView {
   StatusOr<ErrorOr<KvHash>> HashKv(int64_t at, const WorkControl& control = {}) &&;
   // Like the method above, but keeps this view and cannot be canceled.
   StatusOr<ErrorOr<KvHash>> HashKv(int64_t at) const& { return ReadView(*this).HashKv(at); }
-  // Like HashKv(at), but computes the hash as if the store's compaction revision were `compacted`.
-  // This lets a caller hash the versions that a newer compaction is about to delete.
+  // Computes the hash that etcd records for a compaction at `at` that follows one at `compacted`.
+  // The hash covers the versions that the newer compaction is about to delete.
   // REQUIRES: CheckRevision(at) == kOk.
   // REQUIRES: no compaction beyond `compacted` has started to delete versions. To ensure this,
   // obtain a DelayRemoval() token before any such compaction.

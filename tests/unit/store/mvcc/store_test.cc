@@ -127,6 +127,17 @@ TEST_F(StoreTest, HashesMatchEtcd) {
   EXPECT_EQ(Hash(5), 2018980031u);
 }
 
+// The expected hashes come from etcd 3.7.4.
+TEST_F(StoreTest, TheHashOfACompactionThatKeepsOnlyTombstonesMatchesEtcd) {
+  Put("a", "1");
+  Put("b", "1");
+  CompactAll(3);
+  Delete("a", "c");
+  Put("c", "1");
+  EXPECT_EQ(Hash(4), 108040959u);
+  EXPECT_EQ(store_->View().HashKvWith(4, 3)->hash, 842926332u);
+}
+
 TEST_F(StoreTest, PutAfterDeleteRestartsTheVersion) {
   Put("a", "1");
   Put("a", "2");
