@@ -10,6 +10,7 @@ import pathlib
 import socket
 import subprocess
 import sys
+import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
 from harness import TestCase, check_output, main, wait_until  # noqa: E402
@@ -63,10 +64,13 @@ class TakeoverTest(TestCase):
         busy = socket.create_server(('127.0.0.1', 0))
         self.addCleanup(busy.close)
         busy_url, free = f'http://127.0.0.1:{busy.getsockname()[1]}', '127.0.0.1:0'
-        for name, days in ('good', '1'), ('expired', '-1'):
+        for name, days in ('good', '1'), ('expired', '0'):
             subprocess.run(f'openssl req -new -newkey ed25519 -nodes -keyout {name}.key -subj /CN=a | '
                            f'openssl x509 -req -key {name}.key -days {days} -out {name}',
                            shell=True, cwd=work, check=True, capture_output=True)
+        # OpenSSL 3.5 rejects a negative lifetime, so the certificate is valid until the end of the current second.
+        expired_at = int(time.time()) + 1
+        wait_until(lambda: time.time() > expired_at)
 
         def tls(name):
             return [f'--listen-metrics-urls=https://{free}', f'--cert-file={work / name}', f'--key-file={work / name}.key']
