@@ -105,10 +105,9 @@ bool IsInGrpcLibrary(const void* code) {
 // With TLS 1.2, gRPC therefore cannot connect to a server with a P-384 or P-521 key, such as an
 // --auto-tls key. Some --cipher-suites settings fail too.
 //
-// OpenSSL calls this hook for every new connection in the process. The hook recognizes gRPC's
-// connections by their verify callback and ignores all others.
-void OfferWhatGoOffers(void* connection, void*, CRYPTO_EX_DATA*, int, long, void*) {  // NOLINT
-  SSL* const ssl = static_cast<SSL*>(connection);
+// SSL_new() at the end of this file calls this function for every new connection in the process.
+// The function recognizes gRPC's connections by their verify callback and ignores all others.
+void OfferWhatGoOffers(SSL* ssl) {
   if (!IsInGrpcLibrary(reinterpret_cast<const void*>(SSL_get_verify_callback(ssl)))) {
     return;
   }
@@ -152,8 +151,6 @@ class ServerVerifier : public grpc::experimental::ExternalCertificateVerifier {
 StatusOr<std::shared_ptr<grpc::ChannelCredentials>> TlsCredentials(const TlsOptions& tls,
                                                                    const std::string& host) {
   namespace e = grpc::experimental;
-  [[maybe_unused]] static const int hook =
-      SSL_get_ex_new_index(0, nullptr, OfferWhatGoOffers, nullptr, nullptr);
   MS_ASSIGN_OR_RETURN(const x509::File ca, x509::ReadFile(tls.ca_file));
   MS_ASSIGN_OR_RETURN(const x509::File cert, x509::ReadFile(tls.cert_file));
   MS_ASSIGN_OR_RETURN(const x509::File key, x509::ReadFile(tls.key_file));
@@ -502,3 +499,15 @@ absl::Status Transport::RetryWithoutReport(const Attempts& how, const Send& send
 }
 
 }  // namespace mainstay::client
+
+// Wraps OpenSSL's function of the same name, which gRPC calls to create each TLS connection. gRPC
+// has no hook for new connections, and OpenSSL 3.5 calls its own hook before it initializes them.
+// The definition is weak, so that a program can still link OpenSSL statically.
+extern "C" [[gnu::weak, gnu::visibility("default")]] SSL* SSL_new(SSL_CTX* context) {
+  static const auto create = reinterpret_cast<decltype(&SSL_new)>(::dlsym(RTLD_NEXT, "SSL_new"));
+  SSL* const ssl = create(context);
+  if (ssl != nullptr) {
+    mainstay::client::OfferWhatGoOffers(ssl);
+  }
+  return ssl;
+}
