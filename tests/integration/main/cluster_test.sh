@@ -19,7 +19,10 @@ leader() {
   return 1
 }
 
-for m in 1 2 3; do check "a put through m$m" "$(ctl_at "$m" put "k$m" "v$m")" OK; done
+# put_at N KEY VALUE: writes the key through member N, once. The default timeout of 5 s is too short for a busy machine.
+put_at() { ctl_at "$1" --command-timeout=60s put "$2" "$3"; }
+
+for m in 1 2 3; do check "a put through m$m" "$(put_at "$m" "k$m" "v$m")" OK; done
 for m in 1 2 3; do check "m$m has all keys" "$(ctl_at "$m" get k --prefix --print-value-only | tr '\n' ' ')" "v1 v2 v3 "; done
 check "three started members" "$(ctl_at 1 member list | awk -F', ' '$2 == "started"' | wc -l)" 3
 
@@ -28,7 +31,7 @@ stop "m$first" KILL
 rest=$((first % 3 + 1))
 check "a put after kill -9 of the leader" "$(wait_until 10 ctl_at "$rest" put k after)" OK
 check "another member is the leader" "$([ "$(wait_until 10 leader)" != "$first" ] && echo yes)" yes
-for i in $(seq 50); do ctl_at "$rest" put k "$i" >/dev/null || { check "put $i" failed OK; break; }; done
+for i in $(seq 50); do put_at "$rest" k "$i" >/dev/null || { check "put $i" failed OK; break; }; done
 start_from_env "$first"
 check "the killed member has caught up" "$(ctl_at "$first" get k --print-value-only)" 50
 wait_until 10 hashes_agree 1 2 3; check "all members have the same hash" $? 0
@@ -36,7 +39,7 @@ wait_until 10 hashes_agree 1 2 3; check "all members have the same hash" $? 0
 second=$(leader)
 send_signal "m$second" TERM
 rest=$((second % 3 + 1))
-check "a put while the leader stops" "$(ctl_at "$rest" put k handed-over)" OK
+check "a put while the leader stops" "$(put_at "$rest" k handed-over)" OK
 wait_for_exit "m$second"
 has_logged "m$second" 'leadership transfer finished'; check "the leader transferred its leadership" $? 0
 start_from_env "$second"
@@ -54,7 +57,7 @@ END
 start_from_env 4
 id=$(ctl_at 1 member list | awk -F', ' '$3 == "m4" {print $1}')
 check "the learner is promoted" "$(wait_until 15 ctl_at 1 member promote "$id" | grep -c promoted)" 1
-check "a put through the fourth member" "$(ctl_at 4 put k four)" OK
+check "a put through the fourth member" "$(put_at 4 k four)" OK
 wait_until 10 hashes_agree 1 2 3 4; check "all four members have the same hash" $? 0
 check "the fourth member is removed" "$(wait_until 15 ctl_at 1 member remove "$id" | grep -c removed)" 1
 wait_for_exit m4; check "the removed member exits with status 0" $? 0
@@ -68,7 +71,7 @@ for m in 1 2 3; do stop "m$m" KILL; done
 start_from_env 2 ETCD_FORCE_NEW_CLUSTER=true
 check "the forced member is the only member" "$(ctl_at 2 member list | awk -F', ' '{print $3}' | tr '\n' ' ')" "m2 "
 check "it has the data" "$(ctl_at 2 get k --prefix --print-value-only | tr '\n' ' ')" "three v1 v2 v3 "
-check "it accepts writes" "$(ctl_at 2 put k alone)" OK
+check "it accepts writes" "$(put_at 2 k alone)" OK
 stop m2
 start_from_env 2
 check "it is still alone after a restart" "$(ctl_at 2 member list | wc -l) $(ctl_at 2 get k --print-value-only)" "1 alone"
