@@ -156,8 +156,10 @@ inline CheckLeadersHaveCommittedEntries() {
 
 // ---- Helpers
 
-// These two helpers erase messages that can no longer have an effect, so that Spin does not tell
-// states apart by them. A member that stops leading ignores acknowledgments from then on.
+// The next two helpers erase messages that can no longer have an effect. This shrinks the search,
+// because states that differ only in such messages become equal.
+//
+// A member that stops leading ignores acknowledgments from then on.
 inline ForgetAcks(m) {
   if
   :: member[m].role == LEADER ->
@@ -215,8 +217,8 @@ inline CountVotes(m, t) {
 // ---- Raft
 //
 // A timeout, a rejection or a crash of an INTACT member only raises its term or ends its role as
-// candidate or leader. These events need no steps, because they only take choices away. In the
-// model, the member may simply act as if they had happened.
+// candidate or leader. These events need no steps, because they only reduce what the member can
+// do next. In the model, the member may simply act as if they had happened.
 
 #define CanCampaign(m, t) (member[m].term < (t) && !(NEVER_CAMPAIGN && Recovering(m)))
 

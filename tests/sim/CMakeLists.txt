@@ -25,7 +25,7 @@ target_compile_definitions(sim_cluster_test PRIVATE
   MAINSTAY_SLOW_BUILD=$<OR:$<CONFIG:Debug>,$<BOOL:${MAINSTAY_SANITIZER}>>)
 
 # Adds a test that runs the simulator on `seeds` seeds, which swarm.sh chooses.
-# A sanitizer slows the simulator about twentyfold, so such builds run only a few seeds.
+# Builds with a sanitizer or with coverage run only a few seeds, because they are much slower.
 function(swarm name seeds)
   if(MAINSTAY_SANITIZER OR MAINSTAY_COVERAGE)
     set(seeds 6)

@@ -87,8 +87,9 @@ void ArchiveChecker::OnLeaseWritten(const Node& node) {
   }
 }
 
-// A new holder of the backup lease deletes each snapshot that has no manifest. The previous holder
-// may be writing that manifest at the same time.
+// Counts a backup that has lost its snapshot as incomplete. This is not a violation, because a race
+// can cause it: a new holder of the backup lease deletes each snapshot that has no manifest, while
+// the previous holder may still be writing that manifest.
 void ArchiveChecker::OnSnapshotRemoved(const Label& label) {
   snapshots_.erase(label);
   if (backups_.erase(label) > 0) {
@@ -123,11 +124,13 @@ void ArchiveChecker::OnStored(const Node& node, const Label& label) {
 }
 
 // A member that lacks the next entries must offer the backup lease for several rounds before it
-// accepts a gap. Any member that was healthy all that time and has the entries must have taken over.
-// The exception is a race for the backup lease, in which such a member can lose its turn.
+// accepts a gap. If another member has the entries and was healthy all that time, it should have
+// taken the lease, so the gap is a violation. The exception is a race for the backup lease, in
+// which that member can lose its turn.
 void ArchiveChecker::CheckGap(const Node& writer, const Label& label) {
-  // A gap loses nothing if no backup precedes it. A member also does not look for the end of the
-  // archived WAL before the second newest backup.
+  // A gap loses nothing if no backup precedes it. A gap is also allowed if two backups follow it,
+  // because a member searches for the end of the archived WAL only back to the second newest
+  // backup.
   const auto later = backups_.lower_bound({end_->timeline, end_->index + 1});
   if (later == backups_.begin() || std::distance(later, backups_.end()) > 1) {
     return;
@@ -171,9 +174,11 @@ void ArchiveChecker::OnRemoved(const Node& node, const Label& label) {
     return world_.Violation(fmt::format("member {} deletes {}, one of the two newest backups",
                                         node.number(), label.Text()));
   }
-  // Retention measures age with the times in the labels. Each jump in those times may shorten the
-  // period by a seventh, once among the segments and once among the backups. Two more sevenths
-  // allow for small differences between the members' clocks.
+  // Compute the part of --backup-keep-log that must still be restorable. Retention measures age
+  // with the times in the labels, and a jump in those times can cost a seventh of the period (I3 in
+  // member/backup/retention.h). Each jump counts twice, because it affects both the segments and
+  // the backups. Two more sevenths allow for small differences between the members' clocks. After
+  // three jumps the result is negative, so the check below accepts every deletion.
   const Span promised = keep_log_ * (5 - 2 * label_clock_jumps_) / 7;
   const std::vector<bool> after = ReplayableRevisions();
   for (size_t revision = before.size() - 1; revision > 1; --revision) {

@@ -1,7 +1,12 @@
 // ArchiveChecker observes every request that the members execute on the backup target. It tracks
-// which revisions the stored objects make restorable, and fails the run in two cases:
+// which revisions the stored objects make restorable, and fails the run in these cases:
 //   - A deletion makes a revision unrestorable that the retention settings promise to keep.
+//   - A member deletes the manifest of one of the two newest backups.
 //   - The archived WAL gets a gap although a healthy member has the missing entries.
+//   - A member writes outside the cluster's directory on the target.
+//
+// A full backup consists of two objects, a snapshot and a manifest. An archived WAL segment is one
+// object. A backup::Label, which is part of each object's name, identifies the backup or segment.
 #pragma once
 
 #include <cstdint>
@@ -45,7 +50,8 @@ class ArchiveChecker {
  private:
   // What the checker knows about one member's use of the backup lease.
   struct Participant {
-    // The time since which the member has been healthy and has read the backup lease in each round.
+    // The time since which the member has been healthy and has read the backup lease in each round
+    // of WAL archiving. It is kNever if that is not the case now.
     MonoTime steady_since = kNever;
     MonoTime read_at{0};
     uint64_t incarnation = 0;
@@ -58,13 +64,13 @@ class ArchiveChecker {
   void OnSnapshotRemoved(const backup::Label& label);
   void OnStored(const Node& node, const backup::Label& label);
   void OnRemoved(const Node& node, const backup::Label& label);
-  // Checks that the member on `writer` had a reason to store `label` after a gap.
+  // Fails the run if the gap that `writer` has left before `label` was avoidable.
   void CheckGap(const Node& writer, const backup::Label& label);
   // Returns true if the WAL of the member on `node` can continue the archived WAL.
   bool CanContinue(Node& node);
-  // Returns the last object that a replay from `base` reaches.
+  // Returns the position up to which the archived WAL can be replayed on the backup `base`.
   backup::Label ReachOf(const backup::Label& base) const;
-  // Returns for each revision whether a replay of the archived WAL passes it.
+  // Returns, indexed by revision, whether replaying the archived WAL on some backup reaches it.
   std::vector<bool> ReplayableRevisions() const;
 
   Cluster& cluster_;

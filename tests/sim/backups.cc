@@ -101,7 +101,8 @@ Status Backups::Travel(Node& node) {
     checker_.OnDisturbed(node);
   }
   SleepInTask(world_.Between(Span(0), fault == kSlow ? 2 * settings_.log_every : latency_max_));
-  // A killed member still finishes its current RunOnce(), but its disk has no power by then.
+  // The task of a killed member still finishes its current RunOnce(), and those requests must not
+  // reach the target. The member's disk has no power by then, which identifies this case.
   const bool lost =
       !node.disk().powered() || fault == kOutage || (fault == kFlaky && world_.Chance(10));
   return lost ? Unavailable("the target does not respond") : absl::OkStatus();
@@ -143,7 +144,8 @@ void Backups::Heal() {
 }
 
 void Backups::CheckSettled() {
-  // A lease may have expired just now, so wait until the archive has had time to catch up.
+  // A client's lease may still expire and create a revision. Wait until the revision has not
+  // changed for two rounds of WAL archiving, so that the archived WAL has caught up.
   for (int64_t revision = 0; revision != cluster_.history.revision() && !world_.failed();) {
     revision = cluster_.history.revision();
     world_.RunFor(2 * settings_.log_every);
@@ -154,7 +156,7 @@ void Backups::CheckSettled() {
   if (world_.now() - checker_.backed_up_at() > 2 * settings_.every) {
     return world_.Violation("no full backup is made although all faults are healed");
   }
-  if (bucket_.unfinished_uploads() > 1) {
+  if (bucket_.unfinished_uploads() > 1) {  // One upload may be in progress.
     return world_.Violation("interrupted uploads stay on the backup target");
   }
   restorer_.RestoreAndStartMember();

@@ -1,6 +1,6 @@
 // Backups turns on backups in a simulated cluster. It gives each member the production
 // backup::Scheduler, injects the faults of the backup target, and restores at random times. See
-// docs/internals/simulator.md.
+// docs/internals/simulator-backups.md.
 #pragma once
 
 #include <cstdint>
@@ -21,8 +21,9 @@ inline constexpr std::string_view kTargetFault = "target";
 
 class Backups {
  public:
-  // Draws the backup settings and attaches to the members. This object must exist for as long as a
-  // member is running. REQUIRES: No member of `cluster` is running yet.
+  // Chooses random backup settings, and makes each member open a scheduler at startup. This object
+  // must exist for as long as a member is running.
+  // REQUIRES: No member of `cluster` is running yet.
   Backups(Cluster& cluster, bool inject_faults);
 
   // Stops injecting faults and heals the backup target.
@@ -45,7 +46,7 @@ class Backups {
   std::shared_ptr<void> OpenScheduler(Node& node, MetricRegistry& metrics);
   // Implements Bucket::Link for the member on `node`.
   Status Carry(Node& node, const Bucket::Request& request, absl::FunctionRef<Status()> execute);
-  // Lets a request or a response travel. Returns an error if it does not arrive.
+  // Sleeps for the network delay of one request or response. Returns an error if it is lost.
   Status Travel(Node& node);
   TargetFault::Kind FaultOf(const Node& node) const;
   void ScheduleFault();

@@ -12,7 +12,8 @@
 namespace mainstay::sim {
 
 // Starts `task` in `process`, whose machine has the given `clock`. Destroying the handle runs the
-// rest of the current RunOnce() without any sleep, because time cannot advance during a call.
+// rest of the current RunOnce() and skips its sleeps, because simulated time cannot advance during
+// the destructor.
 std::unique_ptr<TaskHandle> StartBlockingTask(Process& process,
                                               const Clock& clock,
                                               std::string name,

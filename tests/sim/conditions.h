@@ -17,8 +17,8 @@ struct Conditions {
   Span client_pause_max{0};     // The longest pause between a client's requests in a busy period.
   // The longest one-way delay between a client and a member.
   Span client_delay_max = ClientNetwork::kDelayMax;
-  double client_lost_percent =
-      0;  // The share of requests and responses that are lost until healing.
+  // The percentage of client requests and responses that are lost, until the faults are healed.
+  double client_lost_percent = 0;
 };
 
 // Returns the conditions for `options.seed`. The same options always give the same conditions.

@@ -33,13 +33,14 @@ inline constexpr uint64_t kSectorBytes = 512;
 // Selects how much unsynced data survives a power loss.
 enum class Survival : uint8_t {
   kNothing,     // Only synced data survives.
-  kEverything,  // All written data survives, as it does when a process is killed.
+  kEverything,  // All written data survives and becomes durable.
   kRandom,      // Each sector reverts to any state that it has had since the last sync.
   // Like kRandom, but directory changes also survive out of order, as POSIX allows. This exposes a
   // missing SyncDir() between two changes. Changes of the same name keep their order. A rename
   // survives only with the earlier creations in its directory, which RocksDB relies on.
   kReordered,
-  // Only the process has ended. All written data is still there, and is still not durable.
+  // Only the process was killed. All written data is still there, but a later power loss can lose
+  // the unsynced part.
   kUnsynced,
 };
 
@@ -108,8 +109,8 @@ class Disk : public FileSystem {
   void FailReadsWhile(std::function<bool(const std::string& path)> fails);
   // Returns the error that FailReadsWhile() currently injects for `path`, or OK if there is none.
   Status TryRead(const std::string& path);
-  // Sets a callback that is told each path that a creation or a rename gives to a file. The callback
-  // must not use the disk.
+  // Sets a callback that is called with a file's new path whenever the file is created or renamed.
+  // The callback must not use the disk.
   void OnNewPath(std::function<void(const std::string& path, bool renamed)> then);
   // Returns how many operations have failed because of FailAt(), FailReadsWhile() or a full disk.
   uint64_t refusals() const;

@@ -115,8 +115,8 @@ class Faults {
   void OnTriggered(int from, int to);
   void CrashOrStall(Node& node);
 
-  // The next three methods inject the fault of LosePowerInSync(), FailDisk() and FillDisk() on
-  // `node`.
+  // The next three methods do the same as LosePowerInSync(), FailDisk() and FillDisk(), but on the
+  // given `node` instead of a random one.
   void LosePowerSoon(Node& node, Span length);
   void FailDiskSoon(Node& node, Span length);
   void LimitDisk(Node& node, uint64_t capacity, Span length);

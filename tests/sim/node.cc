@@ -61,7 +61,7 @@ void Node::OnDataLoss(const Status& status) {
 
 // Fails the run if the member regards its store as faulty and no injected fault explains that.
 // Otherwise the member's self-repair could hide a bug. The check runs after startup, and before the
-// two events that end a fault: a replacement of the store and the exit of the process.
+// two events that would erase the evidence: a replacement of the store and the exit of the process.
 void Node::CheckStoreHealth() {
   if (server().store_ok()) {
     // Startup has verified all records, so earlier damage cannot show up later.
@@ -155,7 +155,7 @@ void Node::OnFatal(const Status& status) {
       return;
     }
     if (!disk_.powered()) {
-      // The error comes from a power loss during a disk operation. Unsynced data is therefore at risk.
+      // The error comes from a power loss during a disk operation, so unsynced data may be lost.
       return LosePower(Survival::kRandom);
     }
     Kill();

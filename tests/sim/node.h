@@ -90,8 +90,9 @@ class Node {
   // Sets a callback that runs just before the process exits. `reset` is false after a power loss,
   // when clients get no connection reset.
   void OnEnd(absl::AnyInvocable<void(bool reset)> then) { on_end_ = std::move(then); }
-  // Sets a function that runs at each startup, after the server is opened. The object that it returns
-  // is part of the member's process, and is destroyed just before the server stops.
+  // Sets a function that runs at each startup, after the server is opened. It returns an object,
+  // such as the backup scheduler, that belongs to the member's process. That object is destroyed
+  // just before the server stops.
   void SetCompanion(std::function<std::shared_ptr<void>(MetricRegistry&)> open) {
     open_companion_ = std::move(open);
   }

@@ -1,5 +1,5 @@
-// Restorer acts as an operator who runs `mainstayutl restore`. It restores from the simulated backup
-// target with the production code, and compares each result with the History.
+// Restorer acts as an operator who runs `mainstayutl restore`. It restores from the simulated
+// backup target with the production code, and compares each result with the History.
 #pragma once
 
 #include <cstdint>

@@ -42,8 +42,8 @@ class RandomAccessFile : public rocksdb::FSRandomAccessFile {
   const std::unique_ptr<File> file_;
 };
 
-// RangeSync() keeps its default, which does nothing. On Linux it starts writeback, but makes
-// nothing durable.
+// This class inherits RangeSync(), which does nothing. That is faithful, because RocksDB's version
+// for Linux only starts writeback and makes nothing durable.
 class WritableFile : public rocksdb::FSWritableFile {
  public:
   explicit WritableFile(std::unique_ptr<File> file) : file_(std::move(file)) {}
@@ -171,7 +171,8 @@ class DiskAdapter : public rocksdb::FileSystem {
     return IOStatus::OK();
   }
 
-  // The backend's wrapper implements the next three methods itself.
+  // The next three methods are never called, because the production wrapper around this class
+  // (store/backend/rocksdb_file_system.cc) implements them itself.
   IOStatus NewSequentialFile(const std::string&,
                              const FileOptions&,
                              std::unique_ptr<rocksdb::FSSequentialFile>*,

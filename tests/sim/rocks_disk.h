@@ -2,8 +2,8 @@
 // FileSystem interface with the same durability as RocksDB's own POSIX implementation: nothing is
 // durable until RocksDB syncs it.
 //
-// Threads     RocksDB's background threads are real. They barely pause after an error, and failed
-//             reads are retried without pauses, so that tests do not have to wait.
+// Threads     RocksDB's background threads are real. Their sleeps after an error are shortened, and
+//             failed reads are retried at once, so that tests do not have to wait.
 #pragma once
 
 #include <memory>

@@ -1,4 +1,4 @@
-// Chooses how many seeds a directed test of the simulated cluster runs.
+// Chooses how many seeds a test runs that plays a fixed scenario on the simulated cluster.
 #pragma once
 
 #include <algorithm>

@@ -119,7 +119,8 @@ class StalledReader : public std::enable_shared_from_this<StalledReader> {
   bool delays_compaction() const {
     return node_.server().View().compact_revision() > cursor_->read_revision();
   }
-  // Returns true if `status` is OK. Fails the run on any error other than an injected read error or a power loss.
+  // Returns true if `status` is OK. Fails the run on any error other than an injected read error or
+  // a power loss.
   bool Check(const Status& status) {
     if (!status.ok() && !IsTransientDiskError(Message(status)) && node_.disk().powered()) {
       Fail("got an error: " + std::string(Message(status)));

@@ -6,8 +6,8 @@ Crashes a server at each of its failpoints in turn, restarts it, and checks that
 Each test is a scenario that reaches certain failpoints. A failpoint that belongs to no scenario fails the run.
 
 MAINSTAY_FAILPOINT       A regular expression. Only the failpoints whose names match it are tested.
-MAINSTAY_FAILPOINT_HITS  A first startup and a takeover reach some failpoints many times. They are crashed at each of
-                         the first N times. The default is 1.
+MAINSTAY_FAILPOINT_HITS  A first startup and a takeover reach some failpoints many times. With the value N, the test
+                         crashes the member at each of the first N visits in turn. The default is 1.
 """
 import contextlib
 import http.client
@@ -45,7 +45,7 @@ def scenario(*patterns):
 
 
 class Rig:
-    """A cluster with failpoints, and the writes that it has acknowledged. Its first member is the one that crashes."""
+    """A cluster with failpoints, and the writes that it has acknowledged. The first member, `victim`, crashes."""
 
     def __init__(self, cluster):
         self.cluster, self.members = cluster, cluster.members
@@ -53,7 +53,7 @@ class Rig:
         self.failpoints = {member: Failpoints(member) for member in self.members}
         self.acknowledged = {}
         self.writes = 0
-        self.last_hash = None  # The HashKV response of the last check().
+        self.last_hash = None  # The victim's HashKV response in the last restart_and_check().
 
     def write(self, member=None, size=10):
         self.writes += 1
@@ -171,7 +171,10 @@ class CrashTest(TestCase):
                 rig.restart_and_check(was_damaged)
 
     def crash_in_new_directories(self, names, prepare):
-        """`prepare(rig)` sets up each new member, and returns the function that restarts and checks it."""
+        """Crashes a new member at each failpoint during its first startup.
+
+        `prepare(rig)` sets up each new member, and returns the function that restarts and checks it.
+        """
         for name in names:
             for skipped in range(HITS):
                 with self.round(name), Cluster(1) as cluster:
@@ -289,7 +292,7 @@ class CrashTest(TestCase):
                 rig.failpoints[rig.victim].launch(f'{name}=panic')
                 rig.wait_for_panic(name, lambda: READY in rig.victim.log() and rig.write())
                 rig.restart_and_check()
-                # The member must get past what the crash left on the target, and archive the newest write.
+                # Despite the files that the crash left on the target, a full backup and the newest write must arrive.
                 at = revision(rig.victim)
                 wait_until(lambda: f'\nmainstay_backup_log_revision {at}\n' in rig.victim.metrics()
                            and list(target.glob('*/snapshots/*.json')), rig.victim.log)
@@ -335,7 +338,8 @@ class CrashTest(TestCase):
                 member.call('maintenance/defragment', {})
             wait_until(lambda: all(rig.failpoints[member].count(SNAPSHOT_RECORD) for member in rig.others), rig.cluster.logs)
             rig.failpoints[rig.victim].launch(f'{name}=panic')
-            # The victim needs no snapshot if the snapshot records came from a flush before the writes.
+            # Return False, to try again, if the victim starts without crashing. That happens if the snapshot records
+            # came from a flush before the writes, because the victim then needs no snapshot.
             return not rig.victim.wait_ready()
         for name in names:
             with self.round(name):

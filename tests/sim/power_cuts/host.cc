@@ -14,8 +14,8 @@ namespace {
 constexpr std::array<std::string_view, 7> kStepNames = {
     "create", "write", "resize", "sync", "rename to", "remove", "sync directory"};
 
-// Returns the activity of a step on a background thread. RocksDB runs flushes on its threads of
-// high priority, and compactions on those of low priority.
+// Returns the activity of a disk operation on a background thread. RocksDB runs flushes on its
+// high-priority threads, and compactions on its low-priority threads.
 Activity ActivityOfThisThread(const DiskStep& step) {
   std::array<char, 16> name{};
   pthread_getname_np(pthread_self(), name.data(), name.size());

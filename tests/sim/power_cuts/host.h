@@ -1,8 +1,8 @@
 // Host is one machine of the power-cut test. It runs a production member with the RocksDB backend
 // on a simulated disk, and cuts the power in the middle of a chosen activity.
 //
-// Threads     The member's tasks run on the World's thread, which also makes all calls. The threads
-//             of the backend and of RocksDB are real.
+// Threads     All public methods must be called on the World's thread, which also runs the member's
+//             tasks. The background threads of the backend and of RocksDB are real threads.
 #pragma once
 
 #include <array>
@@ -22,7 +22,8 @@
 
 namespace mainstay::sim {
 
-// The work that a disk operation belongs to. kOther includes the time between operations.
+// The work that a disk operation belongs to. kOther stands for any other work. A power cut that
+// interrupts no disk operation also counts as kOther.
 enum class Activity : uint8_t {
   kWal,
   kValueLog,
@@ -65,14 +66,17 @@ class Host {
   void EndRecovery() { phase_ = Activity::kOther; }
   // Ends the process. This is a graceful shutdown if the power is on.
   void Stop();
-  // Lets `skipped` disk operations of `activity` pass, and cuts the power `delay` operations of any
-  // kind after the next one. Replaces the previous plan.
+  // Plans a power cut, and replaces the previous plan. The first `skipped` disk operations of
+  // `activity` succeed, and the next one triggers the cut. If `delay` is 0, the power fails during
+  // that operation. Otherwise it fails `delay` operations later, whatever their activity is.
   void PlanCut(Activity activity, uint64_t skipped, uint64_t delay);
+  // Cancels the planned cut. Disk operations are still added to the journal.
   void CancelCut();
   // Cuts the power if it is still on, ends the process, and restores the power. Returns the
   // activity that the cut interrupted.
   Activity PowerCycle(Survival survival, Random& random);
-  // Returns true if the member has installed a snapshot since the last call.
+  // Returns true if the member has installed a snapshot since the last call. Disk operations then
+  // stop counting as kSnapshotInstall.
   bool TakeInstall();
 
   bool powered() { return disk_.disk().powered(); }
@@ -92,8 +96,9 @@ class Host {
     uint64_t installs = 0;
   };
   StatusOr<std::unique_ptr<backend::Backend>> OpenStore(const std::string& dir);
-  // Returns the activity of a step that the calling thread takes, and adds the step to the journal.
+  // Adds a disk operation of the calling thread to the journal, and returns its activity.
   Activity Observe(const DiskStep& step);
+  // Returns the activity of a disk operation on the World's thread, judging by the file's path.
   Activity ActivityOfMember(const DiskStep& step) const;
 
   Params p_;

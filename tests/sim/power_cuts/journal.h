@@ -20,7 +20,7 @@ namespace mainstay::sim {
 
 class Journal : public LogSink {
  public:
-  // Starts a new run, which the command line `command` repeats.
+  // Clears the journal for a new trial. `command` is the command line that repeats that trial.
   void Begin(std::string command) {
     MutexLock lock(mu_);
     command_ = std::move(command);
@@ -33,13 +33,13 @@ class Journal : public LogSink {
       lines_.pop_front();
     }
   }
-  // Returns the first error or warning of damage that was logged since the last call, or an empty
-  // string.
+  // Returns the first log line since the last call that is an error or contains the word "damaged".
+  // Returns an empty string if there was no such line.
   std::string TakeComplaint() {
     MutexLock lock(mu_);
     return std::exchange(complaint_, "");
   }
-  // Prints the journal, the failure `what`, and the command that repeats the run.
+  // Prints the journal, the failure `what`, and the command that repeats the trial.
   void PrintFailure(std::string_view what) {
     MutexLock lock(mu_);
     for (const std::string& line : lines_) {

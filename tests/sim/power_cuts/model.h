@@ -1,5 +1,5 @@
-// Model makes up the writes of the power-cut test and predicts the state after each of them. It
-// shares no logic with the store: it is a list of all changes, from which any revision is derived.
+// Model generates the writes of the power-cut test and predicts the state after each of them. It
+// shares no logic with the store. It keeps a list of all changes, and derives any revision from it.
 //
 // The model is a sequence of states. State 0 is the empty store, and each write adds one state.
 #pragma once
@@ -34,7 +34,8 @@ class Model {
   // Forgets the writes after `state`, because a power cut has lost them.
   void RollBackTo(size_t state);
   // Returns OK if the member holds exactly the state `number`: the keys at each retained revision,
-  // the events of those revisions, and the leases with their keys. Otherwise names a difference.
+  // the events of those revisions, and the leases with their keys. Otherwise returns an error that
+  // describes the first difference.
   Status Compare(size_t number, const server::Server& member) const;
 
  private:
@@ -56,7 +57,8 @@ class Model {
   std::string_view AnyKey() { return key_names_[random_.Below(key_names_.size())]; }
   std::string_view AnyValue();
   int64_t AnyLease();
-  // The next two methods add a change at the revision after that of the previous state.
+  // The next three methods add changes to the newest state. All changes of one write get the same
+  // revision, which is the previous state's revision plus one.
   void Put(std::string_view key, std::string_view value, int64_t lease);
   template <class Predicate>
   void DeleteIf(const Predicate& matches);

@@ -22,7 +22,7 @@ using std::chrono::milliseconds;
 constexpr char kLearnerUrl[] = "http://10.0.0.2:2380";
 // The simulated time within which a member must respond, start or catch up.
 constexpr Span kPatience = std::chrono::seconds(60);
-// If the planned activity does not come up within this many batches, the power is cut anyway.
+// If the planned activity does not occur within this many batches, the power is cut anyway.
 constexpr int kBatchesPerCutMax = 60;
 
 // An activity to interrupt, and roughly the number of disk operations that it takes.
@@ -165,7 +165,8 @@ class Trial {
       if (reply.error != Error::kOk && !voter_.powered()) {
         return;
       }
-      // A compaction may respond only after later writes.
+      // The revision in a compaction's response is not checked, because later writes may be applied
+      // before that response is sent.
       if (reply.error != Error::kOk ||
           (kind != server::RequestKind::kCompaction && reply.revision != model_.revision(state))) {
         return world_.Violation(
@@ -196,11 +197,13 @@ class Trial {
   }
 
   void PlanCut(Host& host, const Target& target) {
-    // A delay reaches the moments just after an activity, such as after its last rename.
+    // A delay lets the cut fall just after an activity, for example after its last rename.
     const uint64_t delay = random_.Below(4) == 0 ? random_.Below(6) : 0;
     host.PlanCut(target.activity, random_.Below(target.steps), delay);
   }
 
+  // Plans a cut in the target's activity, and sends writes until the power fails or the limit of
+  // batches is reached. If the activity is kShutdown, it stops the member instead.
   Status WorkUntilCut(Host& host, const Target& target) {
     const bool installs = target.activity == Activity::kSnapshotInstall;
     const bool stops = target.activity == Activity::kShutdown;
@@ -260,7 +263,7 @@ class Trial {
   }
 
   // Starts a member and checks it twice: the store as it was found on disk, and the state after the
-  // WAL has been replayed. The result means nothing if the power fails meanwhile.
+  // WAL has been replayed. The caller must ignore the result if the power fails meanwhile.
   Status Recover(Host& host) {
     journal_.TakeComplaint();
     MS_RETURN_IF_ERROR(host.Start());
@@ -287,8 +290,8 @@ class Trial {
     return absl::OkStatus();
   }
 
-  // Checks that a member is healthy, and that its state is one that the model allows at its applied
-  // index and is not before `oldest`. Returns the number of the newest such state.
+  // Checks that a member is healthy, and that it holds a state that the model allows at its applied
+  // index. States before `oldest` are not allowed. Returns the number of the newest matching state.
   StatusOr<size_t> Check(Host& host, size_t oldest = 0) {
     const server::Server& member = host.server();
     const std::string& name = host.options().name;
@@ -323,10 +326,11 @@ class Trial {
   Model model_;
   size_t durable_state_ = 0;  // The newest state of the model that must survive.
   int unanswered_ = 0;
-  // The model's state at some Raft indexes. At any other index, it lies between the neighbors.
+  // The number of the model's state at those Raft indexes where it is known. At any other index,
+  // the state lies between the states of the two nearest known indexes.
   std::map<Index, size_t> state_at_{{Index(0), 0}};
-  std::map<const Host*, Index>
-      flushed_;  // What each store had reported as durable when it stopped.
+  // For each member, the applied index that its store had reported as flushed when it last stopped.
+  std::map<const Host*, Index> flushed_;
   Network network_{world_, {}, [](int, const raft::Message&) {}};
   Host voter_{HostParams(0)};
   Host learner_{HostParams(1)};

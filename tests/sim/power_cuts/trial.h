@@ -1,5 +1,5 @@
-// A trial is one life of a cluster in the power-cut test, from the first startup through a number
-// of power cuts. docs/internals/power-cuts.md describes it.
+// A trial is one round of the power-cut test. It starts a new cluster on empty disks, and cuts the
+// power a given number of times. See docs/internals/power-cuts.md.
 #pragma once
 
 #include <array>
