@@ -50,7 +50,7 @@ void ArchiveChecker::OnExecuted(Node& node, const Bucket::Request& request) {
   }
   const bool is_snapshot = request.name.ends_with(".db.zst");
   if (request.kind == kPut && is_snapshot) {
-    snapshots_.insert(LabelInName(request.name));
+    snapshots_[LabelInName(request.name)] = disturbances_;
   } else if (request.kind == kPut) {
     OnStored(node, LabelInName(request.name));
   } else if (request.kind == kRemove && is_snapshot) {
@@ -61,6 +61,7 @@ void ArchiveChecker::OnExecuted(Node& node, const Bucket::Request& request) {
 }
 
 void ArchiveChecker::OnDisturbed(const Node& node) {
+  ++disturbances_;
   participants_[static_cast<size_t>(node.number())].steady_since = kNever;
 }
 
@@ -84,13 +85,19 @@ void ArchiveChecker::OnLeaseWritten(const Node& node) {
   }
   if (std::exchange(lease_writer_, node.number()) != node.number()) {
     ++counts_.handovers;
+    ++disturbances_;
   }
 }
 
-// Counts a backup that has lost its snapshot as incomplete. This is not a violation, because a race
-// can cause it: a new holder of the backup lease deletes each snapshot that has no manifest, while
-// the previous holder may still be writing that manifest.
+// Counts a backup that has lost its snapshot as incomplete. A race can cause this: a new holder of
+// the backup lease deletes each snapshot that has no manifest, while the previous holder may still
+// be writing that manifest. The loss is a violation if there was no opportunity for such a race.
 void ArchiveChecker::OnSnapshotRemoved(const Label& label) {
+  if (const auto stored = snapshots_.find(label);
+      stored != snapshots_.end() && stored->second == disturbances_ && backups_.contains(label)) {
+    world_.Violation(
+        fmt::format("the snapshot of the complete backup {} is deleted", label.Text()));
+  }
   snapshots_.erase(label);
   if (backups_.erase(label) > 0) {
     incomplete_.insert(label);

@@ -2,6 +2,7 @@
 // which revisions the stored objects make restorable, and fails the run in these cases:
 //   - A deletion makes a revision unrestorable that the retention settings promise to keep.
 //   - A member deletes the manifest of one of the two newest backups.
+//   - A member deletes the snapshot of a complete backup, and no fault or race explains it.
 //   - The archived WAL gets a gap although a healthy member has the missing entries.
 //   - A member writes outside the cluster's directory on the target.
 //
@@ -10,6 +11,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <set>
 #include <string>
@@ -81,7 +83,11 @@ class ArchiveChecker {
   BackupCounts& counts_;
   std::vector<Participant> participants_;
   std::string directory_;  // The cluster's directory on the target. Empty until the first write.
-  std::set<backup::Label> snapshots_, segments_;
+  // The stored snapshots, each with the value of `disturbances_` at the time it was stored.
+  std::map<backup::Label, uint64_t> snapshots_;
+  // Counts the faults of requests to the target, and the changes of the backup lease's holder.
+  uint64_t disturbances_ = 0;
+  std::set<backup::Label> segments_;
   // The backups that have a manifest and a snapshot, and those that have only a manifest.
   std::set<backup::Label> backups_, incomplete_;
   MonoTime backed_up_at_{0};

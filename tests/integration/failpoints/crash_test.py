@@ -111,6 +111,8 @@ class Rig:
 
     def restart_and_check(self, was_damaged=False):
         """Restarts the victim and checks the data of all members. `was_damaged` lets the victim report damage."""
+        undamaged = self.others if was_damaged else self.members
+        self.check_logs(undamaged)  # The restart overwrites the log of the crashed process.
         self.victim.start()
         self.write()
         at = revision(self.victim)
@@ -124,7 +126,7 @@ class Rig:
             again = self.victim.call('maintenance/hashkv', {'revision': self.last_hash['hash_revision']})
             assert again['hash'] == self.last_hash['hash'], (again, self.last_hash)
         self.last_hash = hashes[0]
-        self.check_logs(self.others if was_damaged else self.members)
+        self.check_logs(undamaged)
 
 
 class CrashTest(TestCase):
