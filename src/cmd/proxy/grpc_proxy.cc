@@ -2,6 +2,7 @@
 // each gRPC call to one of them.
 #include <algorithm>
 #include <climits>
+#include <future>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -207,6 +208,16 @@ void ReconnectUpstream(net::Loop& loop, Upstream& upstream, bool trust_changed) 
   });
 }
 
+// Calls Upstream::SetEndpoints() on the running event loop, and waits for its result.
+Status SetFirstEndpoints(net::Loop& loop,
+                         Upstream& upstream,
+                         const std::vector<std::string>& endpoints) {
+  std::packaged_task<Status()> task([&] { return upstream.SetEndpoints(endpoints); });
+  std::future<Status> result = task.get_future();
+  loop.Post(std::move(task));
+  return result.get();
+}
+
 Status ListenAll(const cli::FlagSet& flags, net::ListenerOptions listener, net::Server& server) {
   MS_RETURN_IF_ERROR(server.Listen(listener));
   MS_LOG(kInfo, "listening for gRPC proxy client requests").Str("address", listener.address);
@@ -289,9 +300,7 @@ Status RunGrpcProxy(const ProxySetup& setup) {
                                 .http = &pages},
                                server));
   MS_RETURN_IF_ERROR(server.Start());
-  // Upstream's methods normally must run on the event loop. This call from the main thread is safe,
-  // because nothing on the loop uses `upstream` yet.
-  MS_RETURN_IF_ERROR(upstream->SetEndpoints(setup.endpoints));
+  MS_RETURN_IF_ERROR(SetFirstEndpoints(loop, *upstream, setup.endpoints));
   loop.Post([&] { directory.Start(); });
   const std::unique_ptr<Executor> executor = NewThreadExecutor(SystemClock());
   const std::unique_ptr<TaskHandle> tls_task = executor->Start("tls", tls_monitor);
