@@ -113,7 +113,7 @@ class ClientTest : public testing::Test {
 };
 
 TEST_F(ClientTest, WriteIsRetriedIfTheMemberWasNotReady) {
-  int puts = 0;
+  std::atomic<int> puts = 0;
   kv_.put = [&](ServerContext&) {
     return ++puts < 3
                ? grpc::Status(grpc::StatusCode::UNAVAILABLE, "there is no connection available")
