@@ -141,11 +141,15 @@ TEST_F(RocksBackendTest, APowerCutKeepsTheFlushedBatchesWithTheirRecords) {
 
 TEST_F(RocksBackendTest, AFlushThatFailsAtAnyStepIsReportedOrDurable) {
   int failed = 0;
-  for (uint64_t step = 1; step <= 12; ++step) {
+  for (int step = 1; step <= 12; ++step) {
     SCOPED_TRACE(step);
     ASSERT_EQ(Put(), absl::OkStatus());
     const Index written = store->applied().index;
-    disk.FailAt(disk.steps() + step, Internal("injected"));
+    // Do not count removals. RocksDB removes obsolete files in the background, and such a removal
+    // would take the failure that is meant for the flush.
+    disk.FailWhen([left = step](const DiskStep& next) mutable {
+      return next.kind != DiskStep::Kind::kRemove && --left == 0 ? Internal("injected") : Status();
+    });
     const bool flushed = store->Flush().ok();
     EXPECT_EQ(store->flushed_applied_index() == written, flushed);
     EXPECT_TRUE(flushed || Eventually([&] { return !store->failure().ok(); }));
