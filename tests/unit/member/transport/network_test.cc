@@ -110,6 +110,8 @@ TEST(NetworkTest, ReportsThatAPeerStoppedAndReturned) {
 TEST(NetworkTest, ASilentLinkIsReplaced) {
   NetworkOptions quick;
   quick.election_timeout = milliseconds(400);
+  // Only the limit that is derived from the election timeout may end the silent stream.
+  quick.read_timeout = quick.write_timeout = std::chrono::hours(1);
   Node a(1, quick), b(2, quick);
   Relay relay;
   relay.Start(b.port());
