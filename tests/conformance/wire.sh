@@ -23,12 +23,20 @@ start_test_server() {
 cases="empty_unary large_unary client_streaming server_streaming ping_pong empty_stream
   timeout_on_sleeping_server cancel_after_begin cancel_after_first_response status_code_and_message
   special_status_message custom_metadata unimplemented_method unimplemented_service"
+# run_case CASE [FLAG...]: runs one case of the interop client. The client's cancel_after_begin has a race: it cancels the
+# call asynchronously and then completes it, and fails if the server's correct response wins. Only that outcome is retried.
+run_case() {
+  for _ in 1 2 3 4 5; do
+    timeout 120 "$interop" --test_case="$1" --server_host=127.0.0.1 --server_port="$port" "${@:2}" >"$work/out" 2>&1 && return
+    { [ "$1" = cancel_after_begin ] && grep -q 'got error code 0, want 1' "$work/out"; } || break
+  done
+  return 1
+}
 run_interop() {
   local name=$1
   shift
   for one in $cases; do
-    if ! timeout 120 "$interop" --test_case="$one" --server_host=127.0.0.1 --server_port="$port" "$@" \
-      >"$work/out" 2>&1; then
+    if ! run_case "$one" "$@"; then
       echo "FAILED $name $one"
       tail -3 "$work/out"
       failed=1
