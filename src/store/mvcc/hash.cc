@@ -69,6 +69,15 @@ Status HashEntries(backend::Iterator& entries,
   });
 }
 
+// Returns true if one of the changes in `revision` deletes `key`.
+bool DeletedIn(const KeyRecord& key, int64_t revision) {
+  const VersionInfo* v = key.At(revision);
+  while (v != nullptr && v->mod == revision && !v->tombstone) {
+    v = v->older();
+  }
+  return v != nullptr && v->mod == revision;
+}
+
 // Hashes `state` up to revision `at`, as if its compaction revision were `compacted`. With
 // `for_compaction`, the result is the hash that etcd records when it compacts at `at`.
 StatusOr<ReadView::KvHash> HashUpTo(std::shared_ptr<const PublishedState> state,
@@ -86,14 +95,13 @@ StatusOr<ReadView::KvHash> HashUpTo(std::shared_ptr<const PublishedState> state,
   }
   // Find out whether a compaction at revision `at` would keep any version. If not, etcd leaves a
   // different set of compacted versions out of its hash (see below). Our hash must equal etcd's.
-  // A compaction keeps the tombstones of revision `at`, but etcd's HashKV does not count them.
-  bool any_kept = !state->index_is_newer && at == state->revision && LiveTotal(state->root) > 0;
-  if (!any_kept) {
-    TreeCursor cursor(state->root);
-    for (cursor.Seek(""); cursor.Valid() && !any_kept; cursor.Next()) {
-      const VersionInfo* const v = cursor.record()->At(at);
-      any_kept = v != nullptr && (!v->tombstone || (for_compaction && v->mod == at));
-    }
+  // A key that revision `at` deletes counts only for a compaction, which keeps the tombstone.
+  // etcd's HashKV does not count such a key, even if the same transaction has put it again.
+  bool any_kept = false;
+  TreeCursor cursor(state->root);
+  for (cursor.Seek(""); cursor.Valid() && !any_kept; cursor.Next()) {
+    const KeyRecord& key = *cursor.record();
+    any_kept = DeletedIn(key, at) ? for_compaction : key.LiveAt(at) != nullptr;
   }
   // List the versions that etcd leaves out of its hash. Of a key's versions at or below revision
   // `compacted`, etcd hashes at most one. Normally that is the version that a read at `at` sees. If

@@ -366,8 +366,11 @@ std::optional<ModelKv> Model::Before(const ModelEntry& entry) const {
 }
 
 uint32_t Model::Hash(int64_t at) const {
-  const bool any_alive =
-      !LiveIn({std::string_view("\0", 1), std::string_view("\0", 1)}, at).empty();
+  // As in etcd, a key that revision `at` deletes and puts again does not count as alive.
+  const bool any_alive = std::ranges::any_of(keys_, [&](const auto& key) {
+    const auto deletes = [&](const ModelEntry& r) { return r.main == at && r.tombstone; };
+    return Get(key.first, at) && std::ranges::none_of(key.second, deletes);
+  });
   uint32_t crc = Crc32c("key");
   for (const ModelEntry& entry : Entries()) {
     if (entry.main > at || (entry.main == compacted_ && entry.tombstone)) {

@@ -138,6 +138,20 @@ TEST_F(StoreTest, TheHashOfACompactionThatKeepsOnlyTombstonesMatchesEtcd) {
   EXPECT_EQ(store_->View().HashKvWith(4, 3)->hash, 842926332u);
 }
 
+// The expected hash comes from etcd 3.7.4.
+TEST_F(StoreTest, TheHashAfterATxnThatDeletesAllKeysAndPutsOneAgainMatchesEtcd) {
+  Put("a", "1");
+  Put("b", "1");
+  CompactAll(3);
+  TxnRequest txn;
+  txn.success.push_back({DeleteRangeRequest{.key = "a", .range_end = std::string_view("\0", 1)}});
+  txn.success.push_back({PutRequest{.key = "a", .value = "2"}});
+  WriteContext context{batch_, leases_, changes_};
+  ASSERT_TRUE(store_->Txn(txn, context).ok());
+  Publish();
+  EXPECT_EQ(Hash(4), 724899759u);
+}
+
 TEST_F(StoreTest, PutAfterDeleteRestartsTheVersion) {
   Put("a", "1");
   Put("a", "2");
