@@ -3,6 +3,7 @@
 // loop.
 #pragma once
 
+#include <algorithm>
 #include <chrono>
 #include <cstddef>
 #include <map>
@@ -41,7 +42,20 @@ inline constexpr size_t kCallResponseBytesMax = 64 << 20;
 inline constexpr std::chrono::nanoseconds kRedialMax = std::chrono::milliseconds(100);
 inline constexpr std::chrono::nanoseconds kProbeInterval = std::chrono::seconds(4);
 
+// The number of times within one read timeout that a stream is checked for silence.
+inline constexpr int kSilenceChecks = 8;
+
 struct LinkTimes {
+  // Derives the times from the member's election timeout. A silent stream from a Mainstay member is
+  // replaced before a follower would start an election.
+  static LinkTimes For(std::chrono::nanoseconds election_timeout,
+                       std::chrono::nanoseconds read,
+                       std::chrono::nanoseconds write) {
+    const auto election =
+        std::max<std::chrono::nanoseconds>(election_timeout, std::chrono::milliseconds(200));
+    return {.heartbeat = election / 8, .silence = election * 7 / 8, .read = read, .write = write};
+  }
+
   // An idle outgoing Raft stream sends a keepalive frame at this interval.
   std::chrono::nanoseconds heartbeat;
   // The read timeout for a Raft stream from a Mainstay member. It can be shorter than the election

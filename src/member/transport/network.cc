@@ -25,21 +25,13 @@ constexpr size_t kOutboxMax = 16384;
 // acknowledgment for this long.
 constexpr std::chrono::nanoseconds kTransferSilence = std::chrono::seconds(30);
 
-LinkTimes TimesOf(const NetworkOptions& options) {
-  const std::chrono::nanoseconds election =
-      std::max<std::chrono::nanoseconds>(options.election_timeout, std::chrono::milliseconds(200));
-  return {.heartbeat = election / 8,
-          .silence = election * 7 / 8,
-          .read = options.read_timeout,
-          .write = options.write_timeout};
-}
-
 class NetworkImpl : public Network {
  public:
   NetworkImpl(NetworkOptions options, NetworkParams params)
       : options_(std::move(options)),
         params_(params),
-        times_(TimesOf(options_)),
+        times_(LinkTimes::For(
+            options_.election_timeout, options_.read_timeout, options_.write_timeout)),
         address_check_(params.clock),
         server_(ServerSettings(options_), params.clock) {}
   ~NetworkImpl() override { Stop(); }

@@ -71,7 +71,7 @@ void StreamReader::ResetBackoff() {
 }
 
 void StreamReader::ArmReadTimeout() {
-  read_timer_.Set(silence_max_ / 8, [this] {
+  read_timer_.Set(silence_max_ / kSilenceChecks, [this] {
     if (context_.loop.now() - last_received_ <= silence_max_) {
       return ArmReadTimeout();
     }

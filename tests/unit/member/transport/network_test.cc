@@ -18,6 +18,7 @@
 #include "base/common/coding.h"
 #include "base/env/executor.h"
 #include "base/env/random.h"
+#include "member/transport/link_context.h"
 #include "raft/codec.h"
 #include "tests/unit/member/transport/node.h"
 #include "tests/unit/member/transport/relay.h"
@@ -123,6 +124,14 @@ TEST(NetworkTest, ASilentLinkIsReplaced) {
   b.network->Send({Numbered(MessageType::kHeartbeat, b, a, 1)});
   ASSERT_TRUE(a.host->WaitForMessages(1));
   EXPECT_EQ(a.host->CountOf(b.id, "disconnected"), 0u);
+}
+
+TEST(NetworkTest, ASilentStreamTimesOutBeforeAnElectionWouldStart) {
+  for (const milliseconds election : {milliseconds(200), milliseconds(1000), milliseconds(50000)}) {
+    const LinkTimes times = LinkTimes::For(election, std::chrono::hours(1), std::chrono::hours(1));
+    EXPECT_LT(times.silence + times.silence / kSilenceChecks, election);
+    EXPECT_GE(times.silence, 4 * times.heartbeat);
+  }
 }
 
 TEST(NetworkTest, EveryUrlOfAMemberIsTried) {
