@@ -65,6 +65,32 @@ size_t OldestBase(WallTime span, const std::vector<Label>& backups, const std::s
   return after == backups.begin() ? 0 : static_cast<size_t>(after - backups.begin()) - 1;
 }
 
+// Keeps the data from before each restore or wipe of the cluster, because that step may have been a
+// mistake. A restore or wipe shows as a drop in the index or revision between two backups. Both
+// backups are added to `kept`, the later one so that the next run still sees the drop. `all` holds
+// the backups and the WAL segments.
+//
+// Returns each timeline (gap-free run of backups) that ended this way, with the Raft index of its
+// last backup. The caller keeps the WAL segments that follow that backup.
+std::map<uint32_t, uint64_t> KeepAbandonedHistories(const std::vector<Label>& backups,
+                                                    const std::set<Label>& all,
+                                                    std::set<Label>* kept) {
+  std::map<uint32_t, uint64_t> abandoned;
+  for (size_t i = backups.size() - 1, found = 0; i > 0 && found < kAbandonedHistoriesMax; --i) {
+    const Label& last = backups[i - 1];
+    const bool ends_timeline = last.timeline != backups[i].timeline;
+    const Label& end = ends_timeline ? *std::prev(all.lower_bound(Label{last.timeline + 1})) : last;
+    if (WentBack(last, backups[i]) || WentBack(end, backups[i])) {
+      kept->insert({last, backups[i]});
+      if (ends_timeline) {
+        abandoned[last.timeline] = last.index;
+      }
+      ++found;
+    }
+  }
+  return abandoned;
+}
+
 }  // namespace
 
 StatusOr<Retention> ParseRetention(std::string_view keep, std::string_view keep_log) {
@@ -101,26 +127,7 @@ Expired FindExpired(const Retention& retention,
   for (const Retention::Rule& rule : retention.rules) {
     KeepLastOfPeriods(backups, rule.period, rule.count, &kept);
   }
-  // Keep the data from before each restore or wipe of the cluster, because that step may have been
-  // a mistake. A restore or wipe shows as a drop in the index or revision between two backups. Keep
-  // the earlier backup and the WAL segments that follow it. Also keep the later backup, so that the
-  // next run still sees the drop.
-  //
-  // `abandoned` maps each timeline (gap-free run of backups) that ended this way to the Raft index
-  // of its last backup.
-  std::map<uint32_t, uint64_t> abandoned;
-  for (size_t i = backups.size() - 1, found = 0; i > 0 && found < kAbandonedHistoriesMax; --i) {
-    const Label& last = backups[i - 1];
-    const bool ends_timeline = last.timeline != backups[i].timeline;
-    const Label& end = ends_timeline ? *std::prev(all.lower_bound(Label{last.timeline + 1})) : last;
-    if (WentBack(last, backups[i]) || WentBack(end, backups[i])) {
-      kept.insert({last, backups[i]});
-      if (ends_timeline) {
-        abandoned[last.timeline] = last.index;
-      }
-      ++found;
-    }
-  }
+  const std::map<uint32_t, uint64_t> abandoned = KeepAbandonedHistories(backups, all, &kept);
   // `bases` are the recent full backups from which a restore may start to replay the archived WAL.
   // The WAL after the first of them is kept. They always include the second newest backup, so that
   // a restore still reaches the newest state if the newest backup is damaged.
