@@ -19,7 +19,8 @@ leader() {
   return 1
 }
 
-# put_at N KEY VALUE: writes the key through member N, once. The default timeout of 5 s is too short for a busy machine.
+# put_at N KEY VALUE: writes the key through member N, once. The client waits for the member's response, however
+# busy the machine is. A lost or stalled proposal still fails, because the member has its own request timeout.
 put_at() { ctl_at "$1" --command-timeout=60s put "$2" "$3"; }
 
 for m in 1 2 3; do check "a put through m$m" "$(put_at "$m" "k$m" "v$m")" OK; done
