@@ -55,6 +55,8 @@ class MemoryNetwork {
   }
   // Silently drops the next `count` forwarded proposals.
   void LoseProposals(int count) { proposals_to_lose_ = count; }
+  // Silently drops all messages that would append entries to the log of member `id`.
+  void LoseAppendsTo(MemberId id) { loses_appends_ = id; }
   // Queues a forged message for delivery.
   void Inject(raft::Message message) { messages_.push_back(std::move(message)); }
   // Freeze() holds back all traffic to a member until Thaw(), as if its process had received
@@ -77,7 +79,9 @@ class MemoryNetwork {
         --proposals_to_lose_;
         continue;
       }
-      Deliver(std::move(message));
+      if (message.type != raft::MessageType::kApp || message.to != loses_appends_) {
+        Deliver(std::move(message));
+      }
     }
     for (size_t left = calls_.size(); left > 0; --left) {
       const std::shared_ptr<OpenCall> call = std::move(calls_.front());
@@ -238,6 +242,7 @@ class MemoryNetwork {
   std::deque<raft::Message> messages_;
   std::deque<std::shared_ptr<OpenCall>> calls_;
   int proposals_to_lose_ = 0;
+  MemberId loses_appends_;
   int calls_completed_ = 0;
 };
 

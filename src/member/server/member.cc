@@ -300,7 +300,10 @@ PeerHost::Params Member::PeerHostParams() {
           .history = history_guard_,
           .shared = shared_,
           .cluster = *boot_.cluster,
-          .removed = [this] { housekeeper_.OnRemoved(); }};
+          .removed = [this] {
+            membership_.OnRemovedByPeers();
+            housekeeper_.OnRemoved();
+          }};
 }
 
 // Returns the members that the peer transport should connect to, and those that it must reject.

@@ -185,7 +185,45 @@ Sequence MembershipChanges::Remove(MemberChange change, Responder responder) {
     p_.consensus.TransferLeadership(successor, 2 * p_.options.election_timeout, step.responder());
     co_await step;
   }
+  if (change.id == p_.self) {
+    co_return ProposeOwnRemoval(change, std::move(responder));
+  }
   p_.consensus.ProposeConfChange(ToConfChange(change), std::move(responder));
+}
+
+void MembershipChanges::ProposeOwnRemoval(const MemberChange& change, Responder responder) {
+  uint64_t number = 0;
+  {
+    MutexLock lock(mu_);
+    number = next_removal_++;
+    own_removals_.emplace(number, std::move(responder));
+  }
+  p_.consensus.ProposeConfChange(ToConfChange(change),
+                                 Responder::Calling([this, number](Reply&& reply) {
+                                   Responder waiting;
+                                   {
+                                     MutexLock lock(mu_);
+                                     if (auto node = own_removals_.extract(number)) {
+                                       waiting = std::move(node.mapped());
+                                     }
+                                   }
+                                   waiting.Send(std::move(reply));
+                                 }));
+}
+
+void MembershipChanges::OnRemovedByPeers() {
+  std::map<uint64_t, Responder> waiting;
+  {
+    MutexLock lock(mu_);
+    waiting.swap(own_removals_);
+  }
+  for (auto& [number, responder] : waiting) {
+    auto rest = std::make_shared<membership::View>(*p_.cluster.view());
+    rest->members.erase(p_.self);
+    responder.Send(Reply{.revision = p_.shared.revision.load(),
+                         .raft_term = p_.shared.applied_term.load(),
+                         .body = MembersResult{p_.self, std::move(rest)}});
+  }
 }
 
 // Promotes a learner. etcd forwards this request to the leader, because only the leader knows

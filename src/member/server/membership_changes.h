@@ -10,6 +10,7 @@
 // Sources     The rules of --strict-reconfig-check follow etcd's server/etcdserver/server.go.
 #pragma once
 
+#include <map>
 #include <optional>
 #include <string_view>
 #include <vector>
@@ -17,6 +18,7 @@
 #include "absl/functional/any_invocable.h"
 
 #include "base/common/metrics.h"
+#include "base/common/mutex.h"
 #include "member/repair/query_members.h"
 #include "member/replication/consensus.h"
 #include "member/server/sequence.h"
@@ -44,6 +46,10 @@ class MembershipChanges {
   void Change(MemberChange change, Responder responder);
   void MoveLeader(MemberId target, Responder responder);
   Sequence HandOver(absl::AnyInvocable<void(bool handed_over)> done);
+  // Reports that the other members have confirmed the removal of this member. Responds with success
+  // to the requests that asked this member for that removal. The other members stop replicating to a
+  // removed member, so this member may never see the entry commit. Thread-safe.
+  void OnRemovedByPeers();
 
  private:
   // The members' responses to the health probe, or nullopt if they have not been probed yet.
@@ -52,6 +58,9 @@ class MembershipChanges {
   Sequence Add(MemberChange change, Responder responder);
   void Update(const MemberChange& change, Responder responder);
   Sequence Remove(MemberChange change, Responder responder);
+  // Proposes the removal of this member. `responder` gets the result from the Raft entry or from
+  // OnRemovedByPeers(), whichever comes first.
+  void ProposeOwnRemoval(const MemberChange& change, Responder responder);
   Sequence Promote(MemberChange change, Responder responder);
   // Probes the voters and responds with kOk if `change` is safe to propose. Otherwise logs the
   // reason and responds with the error.
@@ -72,6 +81,10 @@ class MembershipChanges {
 
   const Params p_;
   Counter& promoted_total_;
+  Mutex mu_;
+  // The requests that wait for the removal of this member, by sequence number.
+  std::map<uint64_t, Responder> own_removals_ ABSL_GUARDED_BY(mu_);
+  uint64_t next_removal_ ABSL_GUARDED_BY(mu_) = 0;
 };
 
 }  // namespace mainstay::server

@@ -164,6 +164,16 @@ TEST_F(ClusterMembersTest, MemberRemovedWhileDownLearnsItFromItsPeers) {
   EXPECT_FALSE(At(gone).ready());
 }
 
+TEST_F(ClusterMembersTest, MemberThatRemovesItselfRespondsEvenIfItMissesTheCommit) {
+  StartThreeHealthy();
+  const int gone = Follower();
+  network_.LoseAppendsTo(IdOf(gone));
+  const Reply reply = Remove(gone, IdOf(gone));
+  ASSERT_EQ(reply.error, Error::kOk);
+  EXPECT_EQ(std::get<MembersResult>(reply.body).members->Voters(), Voters(Leader()));
+  EXPECT_EQ(Voters(gone).size(), 3u) << "the member must not have applied its removal";
+}
+
 TEST_F(ClusterMembersTest, RemovedLeaderTransfersLeadershipFirst) {
   for (const bool via_leader : {true, false}) {
     SCOPED_TRACE(via_leader);
