@@ -131,6 +131,15 @@ func mayCrashEtcd(txn *pb.TxnRequest) bool {
 	return openEnded && ignores
 }
 
+// mayChangeKeyTwice reports whether the txn has both an open-ended delete and a put. If they change the
+// same key, a compaction at the txn's revision makes etcd lose the put. The generator avoids that compaction.
+func mayChangeKeyTwice(txn *pb.TxnRequest) bool {
+	var openEnded, puts bool
+	visit(txn, func(r *pb.DeleteRangeRequest) { openEnded = openEnded || bytes.Equal(r.RangeEnd, []byte{0}) })
+	visit(txn, func(*pb.PutRequest) { puts = true })
+	return openEnded && puts
+}
+
 // isEmptyRange reports whether the range ends at or before its key. The servers check the permission
 // for such a range differently, so the generator avoids it while authentication is enabled.
 func isEmptyRange(key, end []byte) bool {

@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"math"
 	"math/rand"
+	"slices"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -102,7 +103,11 @@ func (g *generator) step() error {
 		if err := g.p.finishWatches(); err != nil {
 			return err
 		}
-		method, request = "KV/Compact", &pb.CompactionRequest{Revision: g.revision(), Physical: true}
+		revision := g.revision()
+		if slices.Contains(g.p.changedTwice, revision) {
+			return nil
+		}
+		method, request = "KV/Compact", &pb.CompactionRequest{Revision: revision, Physical: true}
 	case n < 72:
 		method, request = "Maintenance/HashKV", &pb.HashKVRequest{Revision: g.revision()}
 	case n < 77:

@@ -204,6 +204,8 @@ type pair struct {
 	revision, compacted int64 // The current revision and the compact revision of both servers.
 	watches             []watchOnBoth
 	reached             map[outcome]int
+	// The revisions at which a txn may have both put and deleted one key.
+	changedTwice []int64
 }
 
 func startPair(t *testing.T) *pair {
@@ -217,6 +219,9 @@ func (p *pair) send(c call) error {
 	etcd := p.etcd.send(forEtcd(c))
 	if compaction, ok := c.request.(*pb.CompactionRequest); ok && etcd.err == nil {
 		p.compacted = compaction.Revision
+	}
+	if txn, ok := c.request.(*pb.TxnRequest); ok && etcd.err == nil && mayChangeKeyTwice(txn) {
+		p.changedTwice = append(p.changedTwice, etcd.response.(*pb.TxnResponse).Header.Revision)
 	}
 	return p.compare(c, etcd, p.mainstay.send(c))
 }
