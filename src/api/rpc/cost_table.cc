@@ -6,6 +6,7 @@
 
 #include "absl/hash/hash.h"
 
+#include "base/common/keys.h"
 #include "base/common/status.h"
 
 namespace mainstay::rpc {
@@ -16,18 +17,6 @@ constexpr uint64_t kSocketNsPerMessage = 3000;
 constexpr uint64_t kSocketNsPerByte = 1;
 constexpr int kMinorGroupDivisor = 4;
 constexpr uint64_t kUsedEntryBit = uint64_t{1} << 63;
-
-// Returns the key's group, which consists of its first two directories. For example, the group of
-// "/registry/pods/a" is "/registry/pods/". A key with fewer directories has a shorter or empty
-// group.
-std::string_view KeyGroupOf(std::string_view key) {
-  const size_t first = key.find('/', 1);
-  if (first == std::string_view::npos) {
-    return {};
-  }
-  const size_t second = key.find('/', first + 1);
-  return key.substr(0, (second == std::string_view::npos ? first : second) + 1);
-}
 
 uint64_t CostEntryId(std::string_view method, const CallSubject& subject, std::string_view group) {
   const std::string_view address = subject.address.view();

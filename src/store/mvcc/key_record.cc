@@ -24,7 +24,12 @@ VersionInfo::Jump JumpAfter(const VersionInfo* older) {
   return {older, depth};
 }
 
-KeyRecord* PackVersion(const KeyVersion& v, const VersionInfo* older, std::string_view key) {
+// Allocates the packed form of `v`. Only a key's newest version has a `key` and `older_bytes`, the
+// logical size of all older versions.
+KeyRecord* PackVersion(const KeyVersion& v,
+                       const VersionInfo* older,
+                       std::string_view key = {},
+                       int64_t older_bytes = 0) {
   MS_CHECK_LE(v.address, kAddressMax);
   const uint64_t numbers[] = {v.sub, static_cast<uint64_t>(v.mod) - static_cast<uint64_t>(v.create),
                               static_cast<uint64_t>(v.version), static_cast<uint64_t>(v.lease)};
@@ -35,7 +40,9 @@ KeyRecord* PackVersion(const KeyVersion& v, const VersionInfo* older, std::strin
   for (const uint64_t number : numbers) {
     tail_bytes += VarintSize(number);
   }
-  char* const memory = static_cast<char*>(std::malloc(sizeof(KeyRecord) + tail_bytes + key.size()));
+  const size_t total_bytes = older_bytes > 0 ? sizeof older_bytes : 0;
+  char* const memory =
+      static_cast<char*>(std::malloc(sizeof(KeyRecord) + tail_bytes + key.size() + total_bytes));
   MS_CHECK(memory != nullptr);
   auto* const record = new (memory) KeyRecord;
   VersionInfo& packed = record->newest;
@@ -62,7 +69,10 @@ KeyRecord* PackVersion(const KeyVersion& v, const VersionInfo* older, std::strin
   for (const uint64_t number : numbers) {
     to = PutVarint(to, number);
   }
-  std::copy(key.begin(), key.end(), to);
+  to = std::copy(key.begin(), key.end(), to);
+  if (older_bytes > 0) {
+    std::memcpy(to, &older_bytes, sizeof older_bytes);
+  }
   return record;
 }
 
@@ -100,18 +110,21 @@ const VersionInfo* KeyRecord::UpTo(Revision revision) const {
 KeyRecord* KeyRecord::Make(std::string_view key,
                            const KeyVersion& newest,
                            const KeyRecord* before) {
-  const VersionInfo* const older =
-      before != nullptr ? &PackVersion(before->newest.Unpack(), before->newest.older(), {})->newest
-                        : nullptr;
-  return PackVersion(newest, older, key);
+  if (before == nullptr) {
+    return PackVersion(newest, nullptr, key);
+  }
+  const KeyRecord* const older = PackVersion(before->newest.Unpack(), before->newest.older());
+  return PackVersion(newest, &older->newest, key, before->usage().bytes());
 }
 
 KeyRecord* KeyRecord::MakeWithHistory(std::string_view key, std::span<const KeyVersion> versions) {
   const VersionInfo* older = nullptr;
+  int64_t older_bytes = 0;
   for (size_t i = versions.size(); i-- > 1;) {
-    older = &PackVersion(versions[i], older, {})->newest;
+    older = &PackVersion(versions[i], older)->newest;
+    older_bytes += LogicalBytes(versions[i]);
   }
-  return PackVersion(versions[0], older, key);
+  return PackVersion(versions[0], older, key, older_bytes);
 }
 
 }  // namespace mainstay::mvcc

@@ -2,7 +2,8 @@
 // of etcd's keyIndex.
 //
 // The layout is packed, because every key of the store is in memory. A KeyRecord consists of a
-// 24-byte header, a 2-byte checksum, a few varints (usually 4 bytes) and the key.
+// 24-byte header, a 2-byte checksum, a few varints (usually 4 bytes) and the key. If the key has
+// older versions, their total size follows in 8 bytes.
 //
 // Ownership   Each KeyRecord and each older version is a single malloc() block, and is immutable.
 #pragma once
@@ -15,6 +16,7 @@
 #include "base/common/coding.h"
 #include "base/common/types.h"
 #include "store/backend/backend.h"
+#include "store/mvcc/usage.h"
 
 namespace mainstay::mvcc {
 
@@ -115,7 +117,10 @@ struct VersionInfo {
   KeyVersion Unpack() const;
   // Returns the size of the malloc() block that holds this version. For a key's newest version,
   // that block also holds the key.
-  size_t block_bytes() const { return sizeof(VersionInfo) + tail_bytes + key_bytes; }
+  size_t block_bytes() const {
+    return sizeof(VersionInfo) + tail_bytes + key_bytes +
+           (has_older && key_bytes > 0 ? sizeof(int64_t) : 0);
+  }
 };
 static_assert(sizeof(VersionInfo) == 24);
 
@@ -124,6 +129,8 @@ struct KeyRecord {
   VersionInfo newest;
   std::string_view key() const { return {newest.tail() + newest.tail_bytes, newest.key_bytes}; }
   bool live() const { return !newest.tombstone; }
+  // Returns the space that all versions of this key occupy, in constant time.
+  Usage usage() const;
   // Returns the newest version at or before `revision`, or null if there is none. The result may be
   // a tombstone.
   const VersionInfo* At(int64_t revision) const {
@@ -156,8 +163,17 @@ struct KeyRecord {
 // Returns the bytes that a version would occupy in a leaf page of etcd's bbolt database: the
 // element header, the revision key and the key-value. Summed over all versions, this gives the
 // store's "logical size".
-inline int64_t LogicalBytes(const KeyVersion& v) {
+template <class Version>
+int64_t LogicalBytes(const Version& v) {
   return 16 + (v.tombstone ? 18 : 17) + int64_t{v.bytes};
+}
+inline Usage KeyRecord::usage() const {
+  int64_t older_bytes = 0;
+  if (newest.has_older) {
+    std::memcpy(&older_bytes, key().data() + key().size(), sizeof older_bytes);
+  }
+  return live() ? Usage{1, LogicalBytes(newest), older_bytes}
+                : Usage{0, 0, LogicalBytes(newest) + older_bytes};
 }
 // Returns an estimate of the work to write or load one version of `key` in an index checkpoint. The
 // weight is 1, plus 1 for every 256 bytes of the key.

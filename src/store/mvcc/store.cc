@@ -38,7 +38,7 @@ void Store::Impl::DropVersions(const Position& position, const VersionInfo* firs
     kept.push_back(v->Unpack());
   }
   for (const VersionInfo* v = first; v != nullptr; v = v->older()) {
-    totals.logical_bytes -= LogicalBytes(v->Unpack());
+    totals.logical_bytes -= LogicalBytes(*v);
     totals.size -= IndexWeight(record.key());
   }
   for (const VersionInfo* v = record.newest.older(); v != nullptr; v = v->older()) {
@@ -444,8 +444,7 @@ void Store::CheckInvariants() const {
   MS_CHECK_LE(s.finished, s.compact_revision);
   MS_CHECK_LE(s.compact_revision, s.revision);
   MS_CHECK_LE(View().revision(), s.revision);
-  int64_t live = 0;
-  int64_t bytes = 0;
+  Usage usage;
   int64_t size = 0;
   const KeyRecord* previous = nullptr;
   TreeCursor cursor(s.tree.root());
@@ -453,7 +452,7 @@ void Store::CheckInvariants() const {
     const KeyRecord* const record = cursor.record();
     MS_CHECK(previous == nullptr || previous->key() < record->key());
     MS_CHECK(FindKey(s.tree.root(), record->key()) == record);
-    MS_CHECK_EQ(LiveBefore(s.tree.root(), record->key()), live);
+    MS_CHECK(UsageBefore(s.tree.root(), record->key()) == usage);
     MS_CHECK_LE(record->newest.mod, s.revision);
     for (const VersionInfo* packed = &record->newest; packed != nullptr; packed = packed->older()) {
       const KeyVersion v = packed->Unpack();
@@ -462,14 +461,15 @@ void Store::CheckInvariants() const {
       MS_CHECK(v.tombstone || record->key().empty() || (v.version >= 1 && v.create <= v.mod));
       MS_CHECK(packed->older() == nullptr || packed->older()->revision() < v.revision());
       MS_CHECK_LE(v.ref().end(), s.totals.next_address);
-      bytes += LogicalBytes(v);
+      (packed == &record->newest && !v.tombstone ? usage.live_bytes : usage.history_bytes) +=
+          LogicalBytes(v);
       size += IndexWeight(record->key());
     }
-    live += record->live() ? 1 : 0;
+    usage.keys += record->live() ? 1 : 0;
     previous = record;
   }
-  MS_CHECK_EQ(live, key_count());
-  MS_CHECK_EQ(bytes, s.totals.logical_bytes);
+  MS_CHECK(usage == TotalUsage(s.tree.root()));
+  MS_CHECK_EQ(usage.bytes(), s.totals.logical_bytes);
   MS_CHECK_EQ(size, s.totals.size);
 }
 
@@ -477,7 +477,7 @@ int64_t Store::logical_bytes() const {
   return impl_->totals.logical_bytes;
 }
 int64_t Store::key_count() const {
-  return LiveTotal(impl_->tree.root());
+  return TotalUsage(impl_->tree.root()).keys;
 }
 
 ReadView Store::View() const {

@@ -44,6 +44,7 @@
 #include "store/backend/backend.h"
 #include "store/mvcc/event.h"
 #include "store/mvcc/request.h"
+#include "store/mvcc/usage.h"
 
 namespace mainstay::mvcc {
 
@@ -175,6 +176,17 @@ class ReadView {
   StatusOr<ErrorOr<RangeCursor>> OpenRange(const RangeRequest& request) const;
   // Returns the number of keys in the range at this view's revision, in O(log n) time.
   int64_t Count(KeyRange range) const;
+  // These two methods return the space that a range or a prefix occupies, in O(log n) time. The
+  // history includes compacted versions until they have been deleted.
+  Usage UsageOf(KeyRange range) const;
+  Usage UsageOfPrefix(std::string_view prefix) const;
+  // Returns the first key at or after `key` that occupies space, or nullopt if there is none. A
+  // deleted key occupies space until it is compacted. The result is valid as long as this view.
+  std::optional<std::string_view> FirstKeyFrom(std::string_view key) const;
+  // Returns the key that occupies the byte at `offset`, if all keys are laid out in order with their
+  // history. Returns nullopt if the store is smaller. Sampling offsets finds the large prefixes
+  // without a scan. The result is valid as long as this view.
+  std::optional<std::string_view> KeyAtByteOffset(int64_t offset) const;
   // Returns the encoded key-value of `key` at revision `at`, or an empty buffer if the key did not
   // exist then. Returns an error if reading the backend fails. This method does not validate `at`,
   // so pass a positive revision that CheckRevision() accepts.

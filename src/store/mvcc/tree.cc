@@ -56,7 +56,7 @@ struct Leaf : Node {
 // to every key under children[i + 1].
 struct Inner : Node {
   const Node* children[kFanout];
-  int64_t counts[kFanout];
+  Usage usages[kFanout];
   const char* separators[kFanout];
 };
 
@@ -143,20 +143,20 @@ const Node* Prefetched(const Node* node) {
   return node;
 }
 
-int64_t LiveIn(const Node* node) {
-  int64_t live = 0;
-  if (node->leaf) {
-    const Leaf& leaf = AsLeaf(node);
-    for (int i = 0; i < leaf.count; ++i) {
-      live += leaf.records[i]->live() ? 1 : 0;
-    }
-  } else {
-    const Inner& inner = AsInner(node);
-    for (int i = 0; i < inner.count; ++i) {
-      live += inner.counts[i];
-    }
+// Returns the usage of one KeyRecord of a leaf, or of one child of an inner node.
+Usage UsageAt(const Node* node, int slot) {
+  return node->leaf ? AsLeaf(node).records[slot]->usage() : AsInner(node).usages[slot];
+}
+// Returns the usage of the first `slots` KeyRecords or children of `node`.
+Usage UsageOfFirst(const Node* node, int slots) {
+  Usage sum;
+  for (int i = 0; i < slots; ++i) {
+    sum += UsageAt(node, i);
   }
-  return live;
+  return sum;
+}
+Usage UsageOf(const Node* node) {
+  return UsageOfFirst(node, node->count);
 }
 
 template <class T>
@@ -236,7 +236,7 @@ Position TreeEditor::Find(std::string_view key, const Position& hint) const {
 
 void TreeEditor::Replace(const Position& old, const KeyRecord* record, Garbage* garbage) {
   MS_CHECK(old.record->key() == record->key());
-  const int live_delta = (record->live() ? 1 : 0) - (old.record->live() ? 1 : 0);
+  const Usage change = record->usage() - old.record->usage();
   garbage->Add(old.record, old.record->newest.block_bytes());
   const Node** link = &root_;
   for (size_t depth = 0;; ++depth) {
@@ -248,7 +248,7 @@ void TreeEditor::Replace(const Position& old, const KeyRecord* record, Garbage* 
       return;
     }
     auto* inner = static_cast<Inner*>(node);
-    inner->counts[at] += live_delta;
+    inner->usages[at] += change;
     link = &inner->children[at];
   }
 }
@@ -272,8 +272,8 @@ void TreeEditor::Set(const Position& at, const KeyRecord* record, Garbage* garba
     top->count = 2;
     top->children[0] = root;
     top->children[1] = split.right;
-    top->counts[0] = LiveIn(root);
-    top->counts[1] = LiveIn(split.right);
+    top->usages[0] = UsageOf(root);
+    top->usages[1] = UsageOf(split.right);
     top->separators[0] = split.separator;
     root = top;
   }
@@ -320,11 +320,11 @@ Node* TreeEditor::InsertIn(const Node* node,
   MS_DCHECK(at == ChildOf(*inner, record->key()));
   Split below;
   inner->children[at] = InsertIn(inner->children[at], path + 1, record, &below, garbage);
-  inner->counts[at] += record->live() ? 1 : 0;
+  inner->usages[at] += record->usage();
   if (below.right == nullptr) {
     return inner;
   }
-  inner->counts[at] = LiveIn(inner->children[at]);
+  inner->usages[at] = UsageOf(inner->children[at]);
   Inner* target = inner;
   int place = at;
   if (inner->count == kFanout) {
@@ -332,7 +332,7 @@ Node* TreeEditor::InsertIn(const Node* node,
     const int keep = at == kFanout - 1 ? kFanout - 1 : kFanout / 2;
     right->count = static_cast<uint16_t>(kFanout - keep);
     std::memcpy(right->children, inner->children + keep, right->count * sizeof(inner->children[0]));
-    std::memcpy(right->counts, inner->counts + keep, right->count * sizeof(inner->counts[0]));
+    std::memcpy(right->usages, inner->usages + keep, right->count * sizeof(inner->usages[0]));
     std::memcpy(right->separators, inner->separators + keep,
                 (right->count - 1U) * sizeof(inner->separators[0]));
     split->separator = inner->separators[keep - 1];
@@ -344,7 +344,7 @@ Node* TreeEditor::InsertIn(const Node* node,
     }
   }
   InsertAt(target->children, target->count, place + 1, below.right);
-  InsertAt(target->counts, target->count, place + 1, LiveIn(below.right));
+  InsertAt(target->usages, target->count, place + 1, UsageOf(below.right));
   InsertAt(target->separators, target->count - 1, place, below.separator);
   ++target->count;
   return inner;
@@ -353,8 +353,8 @@ Node* TreeEditor::InsertIn(const Node* node,
 void TreeEditor::Remove(std::string_view key, Garbage* garbage) {
   MS_CHECK(root_ != nullptr);
   ++edits_;
-  int live_delta = 0;
-  root_ = RemoveIn(root_, key, &live_delta, garbage);
+  Usage removed;
+  root_ = RemoveIn(root_, key, &removed, garbage);
   while (root_ != nullptr && !root_->leaf && root_->count == 1) {
     const Node* child = AsInner(root_).children[0];
     garbage->Add(root_, sizeof(Inner));
@@ -364,13 +364,13 @@ void TreeEditor::Remove(std::string_view key, Garbage* garbage) {
 
 Node* TreeEditor::RemoveIn(const Node* node,
                            std::string_view key,
-                           int* live_delta,
+                           Usage* removed,
                            Garbage* garbage) {
   if (node->leaf) {
     Leaf* leaf = static_cast<Leaf*>(Own(node, garbage));
     const int at = LowerBound(*leaf, key);
     MS_CHECK(at < leaf->count && leaf->records[at]->key() == key);
-    *live_delta = leaf->records[at]->live() ? -1 : 0;
+    *removed = leaf->records[at]->usage();
     garbage->Add(leaf->records[at], leaf->records[at]->newest.block_bytes());
     EraseRecord(*leaf, at);
     if (leaf->count == 0) {
@@ -381,8 +381,8 @@ Node* TreeEditor::RemoveIn(const Node* node,
   }
   Inner* inner = static_cast<Inner*>(Own(node, garbage));
   const int at = ChildOf(*inner, key);
-  Node* child = RemoveIn(inner->children[at], key, live_delta, garbage);
-  inner->counts[at] += *live_delta;
+  Node* child = RemoveIn(inner->children[at], key, removed, garbage);
+  inner->usages[at] = inner->usages[at] - *removed;
   if (child != nullptr) {
     inner->children[at] = child;
     return inner;
@@ -394,7 +394,7 @@ Node* TreeEditor::RemoveIn(const Node* node,
   const int separator = at > 0 ? at - 1 : 0;
   garbage->Add(inner->separators[separator], 4 + SeparatorKey(inner->separators[separator]).size());
   EraseAt(inner->children, inner->count, at);
-  EraseAt(inner->counts, inner->count, at);
+  EraseAt(inner->usages, inner->count, at);
   EraseAt(inner->separators, inner->count - 1, separator);
   --inner->count;
   return inner;
@@ -411,13 +411,13 @@ void LeafRun::Add(const KeyRecord* record) {
   if (leaves_.empty() || leaves_.back().node->count == kFill) {
     // Start a new leaf. Its Node::birth is 0, so a TreeEditor treats the leaf as old and copies it
     // before the first edit.
-    leaves_.push_back({NewNode<Leaf>(0), record->key(), 0});
+    leaves_.push_back({NewNode<Leaf>(0), record->key(), {}});
   }
   Child& last = leaves_.back();
   auto* leaf = static_cast<Leaf*>(const_cast<Node*>(last.node));
   leaf->tags[leaf->count] = static_cast<char>(TagOf(record->key()));
   leaf->records[leaf->count++] = record;
-  last.live += record->live() ? 1 : 0;
+  last.usage += record->usage();
 }
 
 void TreeEditor::BulkLoad(std::span<const LeafRun> runs) {
@@ -437,12 +437,12 @@ void TreeEditor::BulkLoad(std::span<const LeafRun> runs) {
       for (int c = 0; c < inner->count; ++c) {
         const LeafRun::Child& child = level[i + static_cast<size_t>(c)];
         inner->children[c] = child.node;
-        inner->counts[c] = child.live;
+        inner->usages[c] = child.usage;
         if (c > 0) {
           inner->separators[c - 1] = MakeSeparator(child.first);
         }
       }
-      above.push_back({inner, level[i].first, LiveIn(inner)});
+      above.push_back({inner, level[i].first, UsageOf(inner)});
     }
     level = std::move(above);
   }
@@ -463,30 +463,39 @@ const KeyRecord* FindKey(const Node* root, std::string_view key) {
   return at < leaf.count ? leaf.records[at] : nullptr;
 }
 
-int64_t LiveBefore(const Node* root, std::string_view key) {
+Usage UsageBefore(const Node* root, std::string_view key) {
   const Node* node = root;
-  int64_t live = 0;
+  Usage sum;
   if (node == nullptr) {
-    return 0;
+    return sum;
   }
   while (!node->leaf) {
-    const Inner& inner = AsInner(node);
-    const int at = ChildOf(inner, key);
-    for (int i = 0; i < at; ++i) {
-      live += inner.counts[i];
-    }
-    node = inner.children[at];
+    const int at = ChildOf(AsInner(node), key);
+    sum += UsageOfFirst(node, at);
+    node = AsInner(node).children[at];
   }
-  const Leaf& leaf = AsLeaf(node);
-  const int at = LowerBound(leaf, key);
-  for (int i = 0; i < at; ++i) {
-    live += leaf.records[i]->live() ? 1 : 0;
-  }
-  return live;
+  return sum += UsageOfFirst(node, LowerBound(AsLeaf(node), key));
 }
 
-int64_t LiveTotal(const Node* root) {
-  return root == nullptr ? 0 : LiveIn(root);
+Usage TotalUsage(const Node* root) {
+  return root == nullptr ? Usage() : UsageOf(root);
+}
+
+const KeyRecord* FindByteOffset(const Node* root, int64_t offset) {
+  for (const Node* node = root; node != nullptr;) {
+    int at = 0;
+    for (; at < node->count && UsageAt(node, at).bytes() <= offset; ++at) {
+      offset -= UsageAt(node, at).bytes();
+    }
+    if (at == node->count) {
+      break;
+    }
+    if (node->leaf) {
+      return AsLeaf(node).records[at];
+    }
+    node = AsInner(node).children[at];
+  }
+  return nullptr;
 }
 
 void DestroyTree(const Node* root) {

@@ -1,8 +1,8 @@
-// The key index: an in-memory, copy-on-write B+tree of KeyRecords. Inner nodes count the live keys
-// below them, so a range can be counted in O(log n) time. A published tree never changes. The
+// The key index: an in-memory, copy-on-write B+tree of KeyRecords. Inner nodes sum the keys and
+// bytes below them, so a range can be measured in O(log n) time. A published tree never changes. The
 // writer copies each node the first time that a batch modifies it.
 //
-// Invariants  Leaves hold their keys in order. In an inner node, counts[i] is the number of live
+// Invariants  Leaves hold their keys in order. In an inner node, usages[i] is the Usage of all
 //             keys under child i.
 //             A Position is valid only until the next Set() or Remove().
 // Threads     Any thread may read a published root while it holds that root's PublishedState. Only
@@ -60,7 +60,7 @@ class LeafRun {
   struct Child {
     const Node* node;
     std::string_view first;
-    int64_t live;
+    Usage usage;
   };
   std::vector<Child> leaves_;
 };
@@ -113,7 +113,7 @@ class TreeEditor {
                  const KeyRecord* record,
                  Split* split,
                  Garbage* garbage);
-  Node* RemoveIn(const Node* node, std::string_view key, int* live_delta, Garbage* garbage);
+  Node* RemoveIn(const Node* node, std::string_view key, Usage* removed, Garbage* garbage);
 
   const Node* root_;
   uint64_t birth_ = 1;
@@ -123,10 +123,13 @@ class TreeEditor {
 // Returns the KeyRecord of `key`, or null if the key is not in the tree. A deleted key stays in the
 // tree until it is compacted, so the result's newest version may be a tombstone.
 const KeyRecord* FindKey(const Node* root, std::string_view key);
-// Returns the number of keys that sort before `key`, not counting deleted keys.
-int64_t LiveBefore(const Node* root, std::string_view key);
-// Returns the number of keys in the tree, not counting deleted keys.
-int64_t LiveTotal(const Node* root);
+// Returns the usage of the keys that sort before `key`.
+Usage UsageBefore(const Node* root, std::string_view key);
+// Returns the usage of all keys in the tree.
+Usage TotalUsage(const Node* root);
+// Returns the first KeyRecord at which the running total of Usage::bytes(), in key order, exceeds
+// `offset`. Returns null if the whole tree has at most `offset` bytes.
+const KeyRecord* FindByteOffset(const Node* root, int64_t offset);
 // Frees all memory of the tree, including its KeyRecords and their versions. REQUIRES: the tree has
 // no readers.
 void DestroyTree(const Node* root);

@@ -48,8 +48,9 @@ bool IsShort(const PublishedState& seen, const RangeRequest& request, int64_t ke
   const bool short_page =
       request.limit > 0 && request.limit <= keys_max && !request.sorts() && !request.has_filters();
   return request.count_only || short_page ||
-         (range.open_ended() ? LiveTotal(seen.root) : LiveBefore(seen.root, range.end)) -
-                 LiveBefore(seen.root, range.key) <=
+         (range.open_ended() ? TotalUsage(seen.root).keys
+                             : UsageBefore(seen.root, range.end).keys) -
+                 UsageBefore(seen.root, range.key).keys <=
              keys_max;
 }
 

@@ -1,5 +1,6 @@
 // Implements the methods of ReadView (store.h) for point reads, counts and the event history.
 #include "base/common/check.h"
+#include "base/common/keys.h"
 #include "store/mvcc/store_impl.h"
 
 namespace mainstay::mvcc {
@@ -11,6 +12,18 @@ constexpr int64_t kInlineRecordsMax = 64;
 constexpr int64_t kInlineTombstonesMax = 256;
 constexpr size_t kInlineKeyBytesMax = 256 << 10;
 constexpr uint32_t kInlineReadBytesMax = 32 << 10;
+
+Usage UsageOfRange(const Node* root, KeyRange range) {
+  if (range.single()) {
+    const KeyRecord* record = FindKey(root, range.key);
+    return record != nullptr ? record->usage() : Usage();
+  }
+  if (!range.open_ended() && range.key >= range.end) {
+    return {};
+  }
+  return (range.open_ended() ? TotalUsage(root) : UsageBefore(root, range.end)) -
+         UsageBefore(root, range.key);
+}
 
 }  // namespace
 
@@ -126,15 +139,26 @@ int64_t ReadView::Count(KeyRange range) const {
 }
 
 int64_t CountLive(const PublishedState& version, KeyRange range) {
-  if (range.single()) {
-    const KeyRecord* record = FindKey(version.root, range.key);
-    return record != nullptr && record->live() ? 1 : 0;
-  }
-  if (!range.open_ended() && range.key >= range.end) {
-    return 0;
-  }
-  return (range.open_ended() ? LiveTotal(version.root) : LiveBefore(version.root, range.end)) -
-         LiveBefore(version.root, range.key);
+  return UsageOfRange(version.root, range).keys;
+}
+
+Usage ReadView::UsageOf(KeyRange range) const {
+  return UsageOfRange(published_->root, range);
+}
+
+Usage ReadView::UsageOfPrefix(std::string_view prefix) const {
+  return UsageOf({prefix, RangeEndOfPrefix(prefix)});
+}
+
+std::optional<std::string_view> ReadView::FirstKeyFrom(std::string_view key) const {
+  TreeCursor cursor(published_->root);
+  cursor.Seek(key);
+  return cursor.Valid() ? std::optional(cursor.record()->key()) : std::nullopt;
+}
+
+std::optional<std::string_view> ReadView::KeyAtByteOffset(int64_t offset) const {
+  const KeyRecord* const record = FindByteOffset(published_->root, offset);
+  return record != nullptr ? std::optional(record->key()) : std::nullopt;
 }
 
 StatusOr<Buffer> ReadView::Get(std::string_view key, int64_t at) const {

@@ -70,7 +70,7 @@ void IndexLookup(benchmark::State& state) {
 void IndexRank(benchmark::State& state) {
   FilledIndex index(state.range(0));
   for (auto _ : state) {
-    benchmark::DoNotOptimize(LiveBefore(index.editor().root(), index.Next()));
+    benchmark::DoNotOptimize(UsageBefore(index.editor().root(), index.Next()).keys);
   }
 }
 void IndexScan(benchmark::State& state) {

@@ -80,7 +80,7 @@ class IndexCheckpointTest : public testing::Test {
       cursor.Next();
     }
     EXPECT_FALSE(cursor.Valid());
-    EXPECT_EQ(LiveTotal(root), LiveTotal(tree_.root()));
+    EXPECT_EQ(TotalUsage(root).keys, TotalUsage(tree_.root()).keys);
   }
 
   FileSystem& files_ = PosixFileSystem();

@@ -152,6 +152,28 @@ TEST_F(StoreTest, TheHashAfterATxnThatDeletesAllKeysAndPutsOneAgainMatchesEtcd) 
   EXPECT_EQ(Hash(4), 724899759u);
 }
 
+TEST_F(StoreTest, UsageFollowsPutsDeletesCompactionsAndRestarts) {
+  const auto usage = [&](std::string_view prefix) { return store_->View().UsageOfPrefix(prefix); };
+  Put("a/1", "12345");
+  Put("b/1", "12345");
+  const int64_t one = usage("a/").live_bytes;
+  EXPECT_EQ(usage(""), (Usage{2, store_->logical_bytes(), 0}));
+  Put("a/1", "12345");
+  Put("a/1", "12345");
+  EXPECT_EQ(usage("a/"), (Usage{1, one, 2 * one}));
+  Delete("b/1");
+  EXPECT_EQ(usage("b/"), (Usage{0, 0, store_->logical_bytes() - 3 * one}));
+  EXPECT_EQ(store_->View().KeyAtByteOffset(3 * one - 1), "a/1");
+  EXPECT_EQ(store_->View().KeyAtByteOffset(3 * one), "b/1");
+  EXPECT_EQ(store_->View().KeyAtByteOffset(store_->logical_bytes()), std::nullopt);
+  Reopen();
+  EXPECT_EQ(usage("a/"), (Usage{1, one, 2 * one}));
+  CompactAll(Put("c", ""));
+  EXPECT_EQ(usage("a/"), (Usage{1, one, 0}));
+  EXPECT_EQ(usage("b/"), Usage());
+  EXPECT_EQ(store_->View().FirstKeyFrom("b"), "c");
+}
+
 TEST_F(StoreTest, PutAfterDeleteRestartsTheVersion) {
   Put("a", "1");
   Put("a", "2");

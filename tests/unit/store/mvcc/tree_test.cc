@@ -28,7 +28,7 @@ struct Kept {
 };
 
 void Compare(const Kept& kept) {
-  int64_t live = 0;
+  Usage usage;
   TreeCursor cursor(kept.root);
   cursor.Seek("");
   for (const auto& [key, version] : kept.model) {
@@ -36,12 +36,14 @@ void Compare(const Kept& kept) {
     ASSERT_EQ(cursor.record()->key(), key);
     ASSERT_EQ(cursor.record()->newest.mod, version.mod) << key;
     ASSERT_EQ(FindKey(kept.root, key), cursor.record());
-    ASSERT_EQ(LiveBefore(kept.root, key), live) << key;
-    live += version.tombstone ? 0 : 1;
+    ASSERT_EQ(UsageBefore(kept.root, key), usage) << key;
+    ASSERT_EQ(FindByteOffset(kept.root, usage.bytes()), cursor.record());
+    usage +=
+        version.tombstone ? Usage{0, 0, LogicalBytes(version)} : Usage{1, LogicalBytes(version), 0};
     cursor.Next();
   }
   EXPECT_FALSE(cursor.Valid());
-  EXPECT_EQ(LiveTotal(kept.root), live);
+  EXPECT_EQ(TotalUsage(kept.root), usage);
 }
 
 TEST(TreeEditorDeathTest, AnEditInvalidatesPositions) {
