@@ -24,6 +24,11 @@ inline server::Server& ServerOf(const Call& call) {
   return const_cast<Call&>(call).loop().services().server();
 }
 
+// Returns a key for the call's connection. All calls of a gRPC connection share one address string.
+inline Loop::ConnectionKey ConnectionOf(const Call& call) {
+  return call.client_address().data();
+}
+
 // Returns a response header with `revision` and the term of this member's last applied entry.
 Header MakeHeader(const Call& call, int64_t revision);
 // Returns a response header with the revision and the term of `reply`.
@@ -100,7 +105,7 @@ Loop::ReplyFn OnSuccess(const CallPtr& call, Then then) {
 // server::Server sends its reply to this event loop.
 template <class Then>
 server::Responder RespondTo(const CallPtr& call, Then then) {
-  return call->loop().Await(OnSuccess(call, std::move(then)));
+  return call->loop().Await(OnSuccess(call, std::move(then)), ConnectionOf(*call));
 }
 
 // Proposes `request` to Raft on behalf of the call's client. When the entry has been applied,
@@ -116,7 +121,7 @@ void ProposeFor(const CallPtr& call, server::RequestKind kind, Buffer request, T
   proposal.request = std::move(request);
   proposal.info = *std::move(who);
   call->trace().waits_for = CallPhase::kLogSync;
-  call->loop().Propose(std::move(proposal), OnSuccess(call, std::move(then)));
+  call->loop().Propose(std::move(proposal), OnSuccess(call, std::move(then)), ConnectionOf(*call));
 }
 
 // Waits for a read barrier (Raft's ReadIndex) and then runs `then`, so that a read in `then` is

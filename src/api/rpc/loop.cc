@@ -26,6 +26,9 @@ constexpr size_t kClientVersionBytesMax = 128;
 // always runs on the event loop's own thread.
 constexpr size_t kInlineRepliesMax = 8;
 constexpr int kReplyRoundsMax = 64;
+// One connection runs at most this many reply callbacks in one iteration of the event loop. Its other
+// replies wait, so that thousands of them do not delay the other connections.
+constexpr size_t kRepliesPerTurn = 64;
 
 // Returns a permission error if `proposal` is a write from an unknown user, and kOk in all other
 // cases. The user is unknown if the client is anonymous, or if its certificate or JWT names a user
@@ -89,13 +92,13 @@ Loop::~Loop() {
   }
 }
 
-server::Responder Loop::Await(ReplyFn then) {
-  return {this, replies_.Add(std::move(then))};
+server::Responder Loop::Await(ReplyFn then, ConnectionKey connection) {
+  return {this, replies_.Add({std::move(then), connection})};
 }
 
-void Loop::Propose(server::Proposal proposal, ReplyFn then) {
-  const auto enqueue = [this](server::Proposal& admitted, ReplyFn& reply_to) {
-    admitted.responder = Await(std::move(reply_to));
+void Loop::Propose(server::Proposal proposal, ReplyFn then, ConnectionKey connection) {
+  const auto enqueue = [this, connection](server::Proposal& admitted, ReplyFn& reply_to) {
+    admitted.responder = Await(std::move(reply_to), connection);
     proposals_.push_back(std::move(admitted));
   };
   server::Server& server = services_.server();
@@ -248,16 +251,47 @@ void Loop::DrainReplies() {
       if (delivered_.empty() || (round > 1 && delivered_.size() > kInlineRepliesMax)) {
         // It is safe to leave replies in `delivered_`. Every Deliver() is followed by a Flush(),
         // which schedules another DrainReplies().
-        return;
+        break;
       }
       delivered.swap(delivered_);
     }
+    const bool burst = delivered.size() > kRepliesPerTurn || !turns_.empty();
     for (Delivered& d : delivered) {
-      if (ReplyFn then = replies_.Take(d.slot)) {
-        then(std::move(d.reply));
+      if (Awaited awaited = replies_.Take(d.slot); awaited.then) {
+        burst ? RunOrDefer(std::move(awaited), std::move(d.reply))
+              : awaited.then(std::move(d.reply));
       }
     }
     delivered.clear();
+  }
+  EndTurns();
+}
+
+void Loop::RunOrDefer(Awaited awaited, server::Reply&& reply) {
+  Turn& turn = turns_[awaited.connection];
+  if (turn.deferred.empty() && turn.replies_run++ < kRepliesPerTurn) {
+    awaited.then(std::move(reply));
+  } else {
+    turn.deferred.push_back({std::move(awaited.then), std::move(reply)});
+  }
+}
+
+void Loop::RunDeferred() {
+  turns_scheduled_ = false;
+  for (auto& [connection, turn] : turns_) {
+    for (size_t i = 0; i < kRepliesPerTurn && !turn.deferred.empty(); ++i) {
+      turn.deferred.front().then(std::move(turn.deferred.front().reply));
+      turn.deferred.pop_front();
+    }
+  }
+  EndTurns();
+}
+
+// Forgets the connections that have no deferred replies, and schedules the next turn of the others.
+void Loop::EndTurns() {
+  std::erase_if(turns_, [](const auto& turn) { return turn.second.deferred.empty(); });
+  if (!turns_.empty() && !std::exchange(turns_scheduled_, true)) {
+    Post([this] { RunDeferred(); });
   }
 }
 

@@ -14,6 +14,8 @@
 #pragma once
 
 #include <cstdint>
+#include <deque>
+#include <map>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -98,6 +100,8 @@ class Loop : public server::ReplySink {
  public:
   using ReplyFn = absl::AnyInvocable<void(server::Reply&&)>;
   using WorkFn = absl::AnyInvocable<void()>;
+  // Any pointer that identifies a client connection. It is never dereferenced.
+  using ConnectionKey = const void*;
 
   Loop(Services& services, LoopHost& host);
   Loop(const Loop&) = delete;
@@ -111,11 +115,12 @@ class Loop : public server::ReplySink {
 
   // Returns a Responder to pass to a method of server::Server. When the server replies, `then`
   // receives the reply on the event loop. `then` always runs later, and never from inside that
-  // server method.
-  server::Responder Await(ReplyFn then);
+  // server method. The callbacks of one `connection` run in the order of their replies. If many
+  // replies arrive at once, the connections take turns.
+  server::Responder Await(ReplyFn then, ConnectionKey connection = nullptr);
   // Queues a write, which OnBatchEnd() submits to the server. `then` receives the result or the
   // error.
-  void Propose(server::Proposal proposal, ReplyFn then);
+  void Propose(server::Proposal proposal, ReplyFn then, ConnectionKey connection = nullptr);
   // Submits the queued proposals. The transport calls this at the end of each event loop iteration.
   void OnBatchEnd();
 
@@ -157,6 +162,19 @@ class Loop : public server::ReplySink {
     uint64_t slot;
     server::Reply reply;
   };
+  struct Awaited {
+    ReplyFn then;
+    ConnectionKey connection = nullptr;
+  };
+  struct Deferred {
+    ReplyFn then;
+    server::Reply reply;
+  };
+  // The replies of one connection during a burst of replies.
+  struct Turn {
+    size_t replies_run = 0;  // The number of callbacks that have run in this iteration.
+    std::deque<Deferred> deferred;
+  };
   struct AfterPool {
     WorkFn then;
     CallPtr call;
@@ -164,13 +182,18 @@ class Loop : public server::ReplySink {
   void ContinueAfterPool(uint64_t slot);
   void SubmitCosts();
   void DrainReplies();
+  void RunOrDefer(Awaited awaited, server::Reply&& reply);
+  void RunDeferred();
+  void EndTurns();
   void DrainWork();
   void CheckLeader();
 
   Services& services_;
   LoopHost& host_;
   BufferArena arena_;
-  SlotTable<ReplyFn> replies_;
+  SlotTable<Awaited> replies_;
+  std::map<ConnectionKey, Turn> turns_;  // Empty unless there is a burst of replies.
+  bool turns_scheduled_ = false;  // True if RunDeferred() has been posted and has not run yet.
   SlotTable<AfterPool> works_;
   CostTable costs_;
   std::vector<server::Proposal> proposals_;

@@ -424,7 +424,8 @@ void Connection::OnWritable() {
 }
 
 bool Connection::Write() {
-  constexpr int kWritesPerFlush = 16;
+  // A connection with more output yields, so that a large response does not delay the others.
+  constexpr int kWritesPerFlush = 2;
   bool open = true;
   for (int round = 1; round <= kWritesPerFlush; ++round) {
     open = session_->FillOutput(&out_, kBytesPerWrite);
