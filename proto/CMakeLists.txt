@@ -4,9 +4,10 @@
 set(message_files
   authpb/auth.proto etcdserverpb/etcdserver.proto etcdserverpb/raft_internal.proto etcdserverpb/rpc.proto
   grpc/health/v1/health.proto grpc/reflection/v1/reflection.proto grpc/reflection/v1alpha/reflection.proto
-  leasepb/lease.proto membershippb/membership.proto migrationpb/migration.proto mvccpb/kv.proto raftpb/raft.proto snappb/snap.proto
+  leasepb/lease.proto mainstay/admin.proto membershippb/membership.proto migrationpb/migration.proto
+  mvccpb/kv.proto raftpb/raft.proto snappb/snap.proto
   v3electionpb/v3election.proto v3lockpb/v3lock.proto versionpb/version.proto walpb/record.proto)
-set(service_files etcdserverpb/rpc.proto migrationpb/migration.proto
+set(service_files etcdserverpb/rpc.proto mainstay/admin.proto migrationpb/migration.proto
   grpc/health/v1/health.proto v3electionpb/v3election.proto v3lockpb/v3lock.proto)
 
 find_program(PROTOC protoc REQUIRED)
@@ -48,8 +49,8 @@ foreach(file ${service_files})
   list(APPEND service_sources ${out}/proto/${stem}.grpc.pb.cc)
 endforeach()
 find_package(gRPC CONFIG REQUIRED)
-list(POP_FRONT service_sources etcd_stubs migration_stubs)
-add_library(ms_proto_grpc STATIC ${etcd_stubs} ${migration_stubs})
+list(POP_FRONT service_sources etcd_stubs admin_stubs migration_stubs)
+add_library(ms_proto_grpc STATIC ${etcd_stubs} ${admin_stubs} ${migration_stubs})
 target_link_libraries(ms_proto_grpc PUBLIC ms_proto gRPC::grpc++)
 # The stubs for the Health, Election and Lock services are separate because only tests use them.
 add_library(ms_proto_grpc_extra STATIC ${service_sources})

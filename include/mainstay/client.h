@@ -303,6 +303,7 @@ class Client {
       const pb::AuthRoleRevokePermissionRequest& request, CallOptions = {});
 
  private:
+  friend class AdminClient;
   friend class Watch;
   friend class LeaseKeeper;
   explicit Client(std::shared_ptr<Transport> transport);

@@ -2,9 +2,12 @@
 
 #include <utility>
 
+#include "base/common/keys.h"
+#include "client/admin_client.h"
 #include "client/migration_client.h"
 #include "client/transport.h"
 #include "proto/etcdserverpb/rpc.grpc.pb.h"
+#include "proto/mainstay/admin.grpc.pb.h"
 #include "proto/migrationpb/migration.grpc.pb.h"
 
 namespace mainstay::client {
@@ -43,15 +46,7 @@ pb::LeaseKeepAliveRequest KeepAliveRequest(int64_t id) {
 }  // namespace
 
 std::string PrefixEnd(std::string_view prefix) {
-  std::string end(prefix);
-  while (!end.empty() && static_cast<unsigned char>(end.back()) == 0xff) {
-    end.pop_back();
-  }
-  if (end.empty()) {
-    return std::string(1, '\0');
-  }
-  end.back() = static_cast<char>(static_cast<unsigned char>(end.back()) + 1);
-  return end;
+  return RangeEndOfPrefix(prefix);
 }
 
 absl::StatusOr<std::unique_ptr<Client>> Client::Create(Options options,
@@ -412,6 +407,25 @@ absl::StatusOr<pb::AuthRoleGrantPermissionResponse> Client::RoleGrantPermission(
 absl::StatusOr<pb::AuthRoleRevokePermissionResponse> Client::RoleRevokePermission(
     const pb::AuthRoleRevokePermissionRequest& request, CallOptions call) {
   return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::RoleRevokePermission);
+}
+
+StatusOr<QuotaSetResponse> AdminClient::QuotaSet(const QuotaSetRequest& request, CallOptions call) {
+  return Run(*transport_, Kind::kRepeatable, call, request, &Admin::Stub::QuotaSet);
+}
+
+StatusOr<QuotaDeleteResponse> AdminClient::QuotaDelete(const QuotaDeleteRequest& request,
+                                                       CallOptions call) {
+  return Run(*transport_, Kind::kOnce, call, request, &Admin::Stub::QuotaDelete);
+}
+
+StatusOr<QuotaListResponse> AdminClient::QuotaList(const QuotaListRequest& request,
+                                                   CallOptions call) {
+  return Run(*transport_, Kind::kRepeatable, call, request, &Admin::Stub::QuotaList);
+}
+
+StatusOr<SpaceStatusResponse> AdminClient::SpaceStatus(const SpaceStatusRequest& request,
+                                                       CallOptions call) {
+  return Run(*transport_, Kind::kRepeatable, call, request, &Admin::Stub::SpaceStatus);
 }
 
 StatusOr<MigrationClient> MigrationClient::Create(Options options, CallOptions login) {

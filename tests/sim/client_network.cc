@@ -120,13 +120,18 @@ void ClientNetwork::OnReply(uint64_t call, server::Reply&& reply, bool barrier) 
   Respond(call, {.error = reply.error, .revision = reply.revision, .body = std::move(reply.body)});
 }
 
-void ClientNetwork::Write(
-    int node, server::RequestKind kind, std::string request, Span timeout, Done done) {
+void ClientNetwork::Write(int node,
+                          server::RequestKind kind,
+                          std::string request,
+                          Span timeout,
+                          Done done,
+                          std::string connection) {
   Begin(node, false, timeout, std::move(request), std::move(done),
-        [this, kind](uint64_t call, server::Server& server) {
+        [this, kind, connection = std::move(connection)](uint64_t call, server::Server& server) {
           server::Proposal proposal;
           proposal.kind = kind;
           proposal.request = Buffer::Copy(calls_.at(call).request);
+          proposal.info.client_address = connection;
           proposal.responder = ResponderOf(call);
           refusable_ = call;
           server.Propose({&proposal, 1});

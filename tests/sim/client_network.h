@@ -47,7 +47,13 @@ class ClientNetwork {
 
   // Proposes an encoded write request through the member on `node`. As with all requests below,
   // `done` is called exactly once, after `timeout` at the latest.
-  void Write(int node, server::RequestKind kind, std::string request, Span timeout, Done done);
+  // Writes with the same `connection` share one turn when the member is overloaded.
+  void Write(int node,
+             server::RequestKind kind,
+             std::string request,
+             Span timeout,
+             Done done,
+             std::string connection = "");
   // Reads from the member on `node`. `request` is an encoded RangeRequest.
   void Range(int node, std::string request, Span timeout, Done done);
   // Renews `lease` through the member on `node`.

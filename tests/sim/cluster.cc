@@ -49,6 +49,9 @@ std::vector<std::unique_ptr<Node>> Cluster::MakeNodes(const ClusterOptions& opti
     out.push_back(std::make_unique<Node>(
         Node::Params{world, network, options.one_history ? &history : nullptr, i, server,
                      machine.latencies, machine.drift_ppm, options.store}));
+    if (machine.adjust_options) {
+      machine.adjust_options(out.back()->options());
+    }
   }
   return out;
 }

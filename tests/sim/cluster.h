@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <memory>
 #include <vector>
@@ -20,6 +21,8 @@ namespace mainstay::sim {
 struct Machine {
   Latencies latencies;
   int64_t drift_ppm = 0;  // Clock drift in parts per million.
+  // If set, changes ClusterOptions::server for the member on this machine.
+  std::function<void(server::Options&)> adjust_options = nullptr;
 };
 
 struct ClusterOptions {

@@ -116,6 +116,24 @@ void DrawFaultSchedule(Dice& dice, const RunOptions& options, FaultOptions* out)
   }
 }
 
+// In a fifth of the runs, gives the members such small quotas that history keeps filling their stores.
+// Each member gets different flags, which must not make the members diverge.
+void DrawQuotas(Dice& dice, Conditions* out) {
+  if (!dice.Chance(20)) {
+    return;
+  }
+  out->cluster.server.managed_quota_bytes_min = 0;
+  for (Machine& machine : out->cluster.machines) {
+    machine.adjust_options = [quota = dice.Between(200, 260) << 10,
+                              retention = seconds(dice.Between(1, 4)),
+                              protects = dice.Chance(50)](server::Options& options) {
+      options.quota_backend_bytes = quota;
+      options.emergency_retention = retention;
+      options.protected_prefixes = {protects ? "/kv/0" : "/nothing/"};
+    };
+  }
+}
+
 }  // namespace
 
 Conditions DrawConditions(const RunOptions& options) {
@@ -134,6 +152,7 @@ Conditions DrawConditions(const RunOptions& options) {
     out.client_lost_percent = dice.Chance(50) ? 0.5 : 0;
   }
   out.backups = dice.Chance(options.backups_percent);
+  DrawQuotas(dice, &out);
   return out;
 }
 

@@ -77,6 +77,9 @@ class Process : public Executor, public WorkPool {
   // Suspends only the task `name` until `until`. For the task "wal", this simulates a hung disk.
   void Stall(const std::string& name, MonoTime until) { stalled_until_[name] = until; }
 
+  // Makes every WAL sync from now on take exactly `latency`.
+  void SetSyncLatency(Span latency) { latencies_.sync_min = latencies_.sync_max = latency; }
+
   static constexpr size_t kWorkMax = 10'000;
 
  private:
@@ -91,7 +94,7 @@ class Process : public Executor, public WorkPool {
 
   World& world_;
   const MachineClock& clock_;
-  const Latencies latencies_;
+  Latencies latencies_;
   MonoTime paused_until_{0};
   // For each task name, the time until which Stall() suspends that task.
   std::map<std::string, MonoTime> stalled_until_;

@@ -124,6 +124,9 @@ constexpr ErrorEntry kErrorTable[] = {
      "mainstay: the only voting member cannot be removed; add another one first"},
     {Error::kNameTooLong, Code::kInvalidArgument,
      "mainstay: a user or role name must not be longer than 32768 bytes"},
+    {Error::kPrefixQuota, Code::kResourceExhausted,
+     "mainstay: prefix quota exceeded; delete keys under the prefix, or see `mainstayctl quota "
+     "list`"},
 };
 static_assert(std::size(kErrorTable) == static_cast<size_t>(Error::kCount));
 

@@ -1,7 +1,8 @@
 // The table of all RPC methods. It contains every method that etcd 3.7 serves on its client port,
-// plus server reflection.
+// plus server reflection and Mainstay's own Admin service.
 //
 // Sources     etcd: server/etcdserver/api/v3rpc/grpc.go.
+#include "api/rpc/admin.h"
 #include "api/rpc/auth.h"
 #include "api/rpc/cluster.h"
 #include "api/rpc/election.h"
@@ -256,6 +257,22 @@ void AddStandardServices(std::vector<Method>* to) {
 }
 
 #undef MS_TYPES
+#define MS_ADMIN_METHOD(name)                                                                   \
+  Method {                                                                                      \
+    "mainstay.Admin", #name, kUnary, "mainstay." #name "Request", "mainstay." #name "Response", \
+        admin::name                                                                             \
+  }
+
+void AddAdmin(std::vector<Method>* to) {
+  for (Method method : {MS_ADMIN_METHOD(QuotaSet), MS_ADMIN_METHOD(QuotaDelete),
+                        MS_ADMIN_METHOD(QuotaList), MS_ADMIN_METHOD(SpaceStatus)}) {
+    method.metrics_on_use = true;
+    method.served_to_learner = method.name == "SpaceStatus";
+    to->push_back(std::move(method));
+  }
+}
+
+#undef MS_ADMIN_METHOD
 
 }  // namespace
 
@@ -272,6 +289,7 @@ std::vector<Method> AllMethods() {
     methods[i].served_without_store = true;
   }
   AddLockAndElection(&methods);
+  AddAdmin(&methods);
   return methods;
 }
 

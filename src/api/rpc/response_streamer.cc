@@ -6,6 +6,14 @@
 #include "api/rpc/handler_util.h"
 
 namespace mainstay::rpc {
+namespace {
+
+bool StoreIsAlmostFull(const server::Server& server) {
+  return server.options().manages_space() &&
+         server::HistoryFillsStore(server.options().quota_bytes(), server.View().UsageOfPrefix(""));
+}
+
+}  // namespace
 
 ResponseStreamer::ResponseStreamer(Call& call, Mode mode, Produce produce)
     : ResponseStreamer(
@@ -79,7 +87,12 @@ void ResponseStreamer::CheckProgress() {
   // If no output is waiting, the server is causing the delay.
   const bool slow = std::exchange(written_, 0) < enough && (unwritten_ > 0 || awaits_capacity_);
   pressure_periods_ = limit_.under_pressure() ? pressure_periods_ + 1 : 0;
-  if (pressure_periods_ > 0 && (slow || pressure_periods_ == limit_.pressure_periods_max)) {
+  // An almost full store cannot wait for several periods, because it needs the compaction now.
+  const auto too_long = [&] {
+    return pressure_periods_ == limit_.pressure_periods_max ||
+           (limit_.pressure_periods_max > 0 && StoreIsAlmostFull(ServerOf(call_)));
+  };
+  if (pressure_periods_ > 0 && (slow || too_long())) {
     done_ = true;
     // End the call, which destroys this streamer and releases the revision that the response was
     // reading. The store can then reclaim memory and disk space, for example by compacting.

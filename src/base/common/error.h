@@ -96,6 +96,7 @@ enum class Error : uint8_t {
   kStoreFault,
   kLastVoter,    // The membership change would leave the cluster without a voter.
   kNameTooLong,  // The user or role name is longer than etcd can store.
+  kPrefixQuota,  // The write would exceed a quota that `mainstayctl quota set` has created.
   kCount,
 };
 

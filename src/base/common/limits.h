@@ -11,7 +11,7 @@ namespace mainstay {
 // kTooManyRequests.
 inline constexpr size_t kProposalsPendingMax = 65536;
 // Maximum number of Raft entries that may be committed but not yet applied. Beyond this, new
-// proposals fail with kTooManyRequests. etcd uses the same limit.
+// writes wait. etcd has the same limit, but refuses the writes.
 inline constexpr uint64_t kApplyLagMax = 5000;
 // Maximum number of linearizable reads that may wait for a read index. Further reads fail with
 // kTooManyRequests.

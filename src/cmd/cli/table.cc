@@ -100,4 +100,29 @@ std::string RenderTable(const std::vector<std::string>& head,
   return out + Line(widths, border, border.bottom);
 }
 
+std::string RenderColumns(const std::vector<std::string>& head,
+                          const std::vector<std::vector<std::string>>& rows) {
+  constexpr size_t kGap = 2;
+  std::vector<std::vector<std::string>> lines = {head};
+  for (std::string& heading : lines[0]) {
+    heading = Title(heading);
+  }
+  lines.insert(lines.end(), rows.begin(), rows.end());
+  std::vector<size_t> widths(head.size());
+  for (const std::vector<std::string>& line : lines) {
+    for (size_t i = 0; i < widths.size(); ++i) {
+      widths[i] = std::max(widths[i], Width(line[i]));
+    }
+  }
+  std::string out;
+  for (const std::vector<std::string>& line : lines) {
+    for (size_t i = 0; i < widths.size(); ++i) {
+      out += line[i] + std::string(widths[i] - Width(line[i]) + kGap, ' ');
+    }
+    out.erase(out.find_last_not_of(' ') + 1);
+    out += '\n';
+  }
+  return out;
+}
+
 }  // namespace mainstay::cli

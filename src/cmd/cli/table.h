@@ -23,4 +23,8 @@ std::string RenderTable(const std::vector<std::string>& head,
                         const std::vector<std::vector<std::string>>& rows,
                         TableStyle style);
 
+// Like RenderTable(), but without borders and with left-aligned cells, as kubectl prints its lists.
+std::string RenderColumns(const std::vector<std::string>& head,
+                          const std::vector<std::vector<std::string>>& rows);
+
 }  // namespace mainstay::cli

@@ -16,6 +16,7 @@ Command LeaseCommand();
 Command EndpointCommand();
 Command MemberCommand();
 Command AlarmCommand();
+Command QuotaCommand();
 Command DefragCommand();
 Command MoveLeaderCommand();
 Command DowngradeCommand();

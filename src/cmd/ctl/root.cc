@@ -16,7 +16,7 @@ Command MainstayctlRoot() {
               MemberCommand(),     SnapshotCommand(),  LockCommand(),       ElectCommand(),
               AuthCommand(),       UserCommand(),      RoleCommand(),       CheckCommand(),
               CompletionCommand(), DowngradeCommand(), MakeMirrorCommand(), LiveMigrateCommand(),
-              OptionsCommand(),    HelpCommand()}};
+              QuotaCommand(),      OptionsCommand(),   HelpCommand()}};
 }
 
 }  // namespace mainstay::cli

@@ -1,7 +1,6 @@
 #include "cmd/main/flag_table.h"
 
 #include <algorithm>
-#include <array>
 #include <chrono>
 #include <limits>
 #include <span>
@@ -591,6 +590,18 @@ const FlagRow kFeatureFlags[] = {
      .value = Into(&server::Options::compaction_sleep_interval),
      .help = "Minimum pause between two batches of a compaction. With 0, the compaction paces "
              "itself."},
+    {.name = "emergency-compaction",
+     .value = Into(&server::Options::emergency_compaction),
+     .help =
+         "Compact the oldest history when the store is almost full, and delay the prefixes that "
+         "create history faster than it can be compacted."},
+    {.name = "emergency-compaction-retention",
+     .value = Into(&server::Options::emergency_retention),
+     .help = "Recent history that an emergency compaction always keeps, from 1s to 1h."},
+    {.name = "protected-prefixes",
+     .value = Into(&server::Options::protected_prefixes),
+     .help = "Comma-separated key prefixes whose writes go first under overload and keep working "
+             "when the store is full."},
     {.name = "watch-progress-notify-interval",
      .value = Into(&server::Options::watch_progress_interval),
      .help = "Interval between progress notifications to idle watchers that request them. 0 means "
@@ -731,67 +742,6 @@ void AddSettings(const Config& config, LogLine& line) {
       line.Str(row.name, text);
     }
   }
-}
-
-bool IsIgnoredFlag(std::string_view name) {
-  static constexpr std::array<std::string_view, 15> kIgnored = {"cluster-active-size",
-                                                                "cluster-remove-delay",
-                                                                "cluster-sync-interval",
-                                                                "config",
-                                                                "force",
-                                                                "max-result-buffer",
-                                                                "max-retry-attempts",
-                                                                "peer-heartbeat-interval",
-                                                                "peer-election-timeout",
-                                                                "retry-interval",
-                                                                "snapshot",
-                                                                "v",
-                                                                "vv",
-                                                                "test.coverprofile",
-                                                                "test.outputdir"};
-  return std::find(kIgnored.begin(), kIgnored.end(), name) != kIgnored.end();
-}
-
-Replacement ReplaceExperimental(std::string_view name, std::string_view value) {
-  constexpr std::string_view kPrefix = "experimental-";
-  if (!name.starts_with(kPrefix)) {
-    return {};
-  }
-  const std::string_view rest = name.substr(kPrefix.size());
-  static constexpr std::array<std::pair<std::string_view, std::string_view>, 6> kGates = {{
-      {"initial-corrupt-check", "InitialCorruptCheck"},
-      {"compact-hash-check-enabled", "CompactHashCheck"},
-      {"enable-lease-checkpoint", "LeaseCheckpoint"},
-      {"enable-lease-checkpoint-persist", "LeaseCheckpointPersist"},
-      {"stop-grpc-service-on-defrag", "StopGRPCServiceOnDefrag"},
-      {"txn-mode-write-with-shared-buffer", "TxnModeWriteWithSharedBuffer"},
-  }};
-  for (const auto& [flag, gate] : kGates) {
-    if (rest == flag) {
-      return {"feature-gates", std::string(gate) + "=" + std::string(value)};
-    }
-  }
-  static constexpr std::array<std::string_view, 17> kSame = {"corrupt-check-time",
-                                                             "compact-hash-check-time",
-                                                             "compaction-batch-limit",
-                                                             "compaction-sleep-interval",
-                                                             "watch-progress-notify-interval",
-                                                             "warning-apply-duration",
-                                                             "warning-unary-request-duration",
-                                                             "bootstrap-defrag-threshold-megabytes",
-                                                             "memory-mlock",
-                                                             "snapshot-catchup-entries",
-                                                             "downgrade-check-time",
-                                                             "peer-skip-client-san-verification",
-                                                             "enable-distributed-tracing",
-                                                             "distributed-tracing-address",
-                                                             "distributed-tracing-service-name",
-                                                             "distributed-tracing-instance-id",
-                                                             "distributed-tracing-sampling-rate"};
-  if (std::find(kSame.begin(), kSame.end(), rest) != kSame.end()) {
-    return {std::string(rest), std::string(value)};
-  }
-  return {};
 }
 
 }  // namespace mainstay::main

@@ -210,6 +210,19 @@ std::string CheckTiming(const Config& c) {
   return {};
 }
 
+std::string CheckSpaceSettings(const server::Options& options) {
+  if (options.emergency_retention < std::chrono::seconds(1) ||
+      options.emergency_retention > std::chrono::hours(1)) {
+    return "--emergency-compaction-retention must be between 1s and 1h; use "
+           "--emergency-compaction=false to turn the feature off";
+  }
+  if (std::ranges::count(options.protected_prefixes, "") > 0) {
+    return "--protected-prefixes contains an empty prefix, which would protect every key; remove "
+           "the extra comma";
+  }
+  return {};
+}
+
 std::string SetAutoCompaction(Config* c) {
   if (c->auto_compaction_mode.empty()) {
     return "undefined auto-compaction-mode; expected periodic or revision";
@@ -394,6 +407,7 @@ std::string Validate(Config* config, std::vector<ParseOutcome::Note>* notes) {
            [](Config* c) { return CheckLogging(*c); }, [](Config* c) { return CheckClustering(c); },
            [](Config* c) { return CheckListeners(*c); }, [](Config* c) { return CheckTls(c); },
            [](Config* c) { return CheckTiming(*c); }, SetAutoCompaction,
+           [](Config* c) { return CheckSpaceSettings(c->member); },
            [](Config* c) { return backup::CheckSettings(c->backups); }}) {
     if (std::string error = check(config); !error.empty()) {
       return error;

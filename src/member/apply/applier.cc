@@ -45,6 +45,7 @@ Applier::Applier(Params params)
   metrics_.applied_total.Set(static_cast<double>(last_.index.value()));
   metrics_.keys.Set(static_cast<double>(p_.state.store.key_count()));
   OnClusterChanged();
+  p_.space.LoadQuotas(p_.state.store.View());
   term_starts_[last_.index.value()] = last_.term;
   conf_history_[last_.index.value()] = pinned_conf_;
 }
@@ -208,8 +209,13 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   Reply reply =
       decoded ? p_.state.Apply(entry, index, start, batch_, &effects) : SkipMalformed(entry, index);
   const auto took = p_.clock.Now() - start;
-  if (effects.over_quota && !p_.state.alarms.no_space()) {
+  if (effects.over_quota) {
     p_.raise_no_space();
+    // Without a reserve, report kNoSpace although the write was applied. etcd does the same in
+    // server/etcdserver/apply/quota.go.
+    if (p_.space.reserve_bytes() == 0) {
+      reply = {.error = Error::kNoSpace, .revision = reply.revision};
+    }
   }
   if (effects.cluster_changed) {
     OnClusterChanged();
@@ -340,6 +346,7 @@ void Applier::Publish() {
     p_.compaction_begun(std::move(begun));
   }
   compactions_begun_.clear();
+  p_.space.UpdateQuotas(p_.state.store.View());
   PublishProgress();
 }
 

@@ -39,6 +39,7 @@
 #include "member/datadir/pinned_state.h"
 #include "member/datadir/store_registry.h"
 #include "member/replication/raft_driver.h"
+#include "member/space/space_state.h"
 #include "member/state/shared_state.h"
 #include "store/watch/hub.h"
 
@@ -57,6 +58,7 @@ class Applier : public Task {
     watch::Hub& hub;
     raft::EntryId applied;       // The last applied entry, as recorded in the store at startup.
     raft::ConfState conf_state;  // The Raft configuration as of `applied`.
+    SpaceState& space;
     std::function<void()> raise_no_space;
     std::function<void(CompactionBegun)> compaction_begun;
     // Called just before the applier applies a Raft entry that publishes a member's client URLs.

@@ -143,6 +143,7 @@ void Applier::Install(PreparedStore& prepared) {
   compacting_ = p_.state.store.compacting();
   OnClusterChanged();
   p_.members_changed();
+  p_.space.LoadQuotas(p_.state.store.View());
   PublishProgress();
   if (was_faulty) {
     p_.faulty_store_replaced();

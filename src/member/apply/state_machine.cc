@@ -266,7 +266,7 @@ class Execution : private mvcc::LeaseLookup {
           MS_LOG(kWarn, "alarm disarmed")
               .Str("alarm", AlarmName(alarm.type))
               .Hex("from", alarm.member.value());
-          result.alarms.push_back(alarm);
+          result.alarms.push_back(PublicForm(alarm));
           effects_.corruption_cleared = alarm.type == AlarmType::kCorrupt;
         }
         break;
@@ -396,14 +396,9 @@ Reply StateMachine::Apply(const DecodedEntry& entry,
   }
   const bool over = RequestOverQuota(quota_bytes, store.logical_bytes(), entry.kind, entry.request);
   Reply reply = Execution(*this, entry, index, now, batch, effects).Run();
-  // If the request exceeded the quota, report kNoSpace even though the request was applied above.
-  // Skipping it would make the members diverge, because their quotas may differ. The applier then
-  // raises the NOSPACE alarm, which blocks later writes on all members. etcd does the same in
-  // server/etcdserver/apply/quota.go.
-  if (over && reply.error == Error::kOk) {
-    effects->over_quota = true;
-    reply = {.error = Error::kNoSpace};
-  }
+  // A request that exceeds the quota is applied anyway. Skipping it would make the members diverge,
+  // because their quotas may differ.
+  effects->over_quota = over && reply.error == Error::kOk;
   reply.revision = store.revision();
   return reply;
 }

@@ -27,7 +27,7 @@ namespace mainstay::server {
 
 // The follow-up work that Applier must do after a request was applied.
 struct ApplyEffects {
-  bool over_quota = false;
+  bool over_quota = false;  // The request was applied, although it exceeded this member's quota.
   bool cluster_changed = false;
   bool migration_step = false;
   // True if the request disarmed a CORRUPT alarm. The applier then discards the past checksums

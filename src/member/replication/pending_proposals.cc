@@ -17,10 +17,11 @@ constexpr size_t kForwardedHeldBytesMax = 64 << 20;
 
 }  // namespace
 
-PendingProposals::PendingProposals(DriverContext& context, MetricRegistry& metrics)
+PendingProposals::PendingProposals(DriverContext& context, MetricRegistry& metrics, SpaceGate* gate)
     : c_(context),
       failed_total_(metrics.AddCounter("etcd_server_proposals_failed_total",
-                                       "The total number of failed proposals seen.")) {}
+                                       "The total number of failed proposals seen.")),
+      scheduler_(context, metrics, gate, held_) {}
 
 void PendingProposals::Submit(std::span<PendingProposal> proposals) {
   bool first = false;
@@ -35,15 +36,15 @@ void PendingProposals::Submit(std::span<PendingProposal> proposals) {
 
 void PendingProposals::HoldForwarded(std::vector<raft::Entry> entries) {
   const MonoTime deadline = c_.clock.Now() + c_.options.request_timeout();
-  if (held_.size() >= kForwardedHeldMax) {
-    return;
-  }
+  size_t count = 0;
   size_t bytes = 0;
   for (const PendingProposal& held : held_) {
-    bytes += held.data.size();
+    // This member's own proposals have their own limit.
+    count += held.waiter.id == 0 ? 1 : 0;
+    bytes += held.waiter.id == 0 ? held.data.size() : 0;
   }
   for (const raft::Entry& entry : entries) {
-    if (held_.size() < kForwardedHeldMax && bytes < kForwardedHeldBytesMax) {
+    if (count++ < kForwardedHeldMax && bytes < kForwardedHeldBytesMax) {
       bytes += entry.data.size();
       // Copy the data instead of sharing it. `entry.data` points into the buffer of the whole
       // network message, and would keep that buffer in memory.
@@ -52,15 +53,32 @@ void PendingProposals::HoldForwarded(std::vector<raft::Entry> entries) {
   }
 }
 
-bool PendingProposals::Run() {
-  // Move new proposals from `inbox_` to `held_` only when the Raft core has accepted all earlier
-  // ones. `inbox_` has a size limit and `held_` does not, so this bounds memory use while the core
-  // accepts nothing.
-  if (held_.empty()) {
-    retry_ = inbox_.PopAll(&held_);
-  }
-  if (!std::exchange(retry_, false)) {
+bool PendingProposals::Admit() {
+  if (!inbox_.PopAll(&arrived_) && scheduler_.backlog() == 0) {
     return false;
+  }
+  const MonoTime now = c_.clock.Now();
+  const bool any = scheduler_.Release(now) || !arrived_.empty();
+  for (PendingProposal& proposal : arrived_) {
+    if (proposal.connection != 0) {
+      scheduler_.Add(std::move(proposal), now);
+    } else if (held_.size() < kProposalsPendingMax) {
+      held_.push_back(std::move(proposal));
+    } else {
+      Fail(proposal.waiter, Error::kTooManyRequests);
+    }
+  }
+  arrived_.clear();
+  return any;
+}
+
+bool PendingProposals::Run() {
+  // If the Raft core has refused earlier proposals, it would refuse the new ones too. They then wait
+  // for Retry().
+  const bool core_accepts = held_.empty();
+  const bool any = Admit();
+  if (!(std::exchange(retry_, false) || core_accepts) || held_.empty()) {
+    return any;
   }
   RefuseFenced();
   std::span<PendingProposal> rest = held_;
@@ -107,7 +125,7 @@ void PendingProposals::Await(PendingProposal& proposal) {
   waiters_.Add(std::move(proposal.waiter));
 }
 
-std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry) {
+std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry, MonoTime now) {
   const bool opens_term = std::exchange(last_committed_term_, entry.term) != entry.term;
   if (entry.data.empty()) {
     // A leader drops a configuration change if an earlier change is still unapplied, and appends an
@@ -124,7 +142,13 @@ std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry) {
     return std::nullopt;
   }
   if (entry.type == raft::EntryType::kNormal) {
-    return waiters_.Take(PeekRequestId(entry.data.view()));
+    std::optional<Waiter> waiter = waiters_.Take(PeekRequestId(entry.data.view()));
+    if (waiter) {
+      scheduler_.OnCommitted(*waiter, entry.index, now);
+    } else {
+      scheduler_.OnForeignWrite(now);
+    }
+    return waiter;
   }
   const StatusOr<raft::ConfChange> change = raft::DecodeConfChange(entry.data);
   if (entry.type != raft::EntryType::kConfChange || !change.ok()) {
@@ -132,6 +156,11 @@ std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry) {
   }
   ForgetConfChange(change->id);
   return waiters_.Take(change->id);
+}
+
+void PendingProposals::OnNewLeader(MonoTime now) {
+  unsettled_leader_since_ = now;
+  scheduler_.OnNewLeader();
 }
 
 void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
@@ -149,6 +178,10 @@ void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
     Fail(waiter, TimeoutError(waiter));
   }
   const bool cut_off = leaderless >= c_.options.election_timeout;
+  if (cut_off) {
+    scheduler_.FailAll(Error::kNoLeader);
+  }
+  scheduler_.Tick(now);
   std::erase_if(held_, [&](PendingProposal& p) {
     if (p.waiter.deadline > now && !cut_off) {
       return false;
@@ -183,7 +216,7 @@ void PendingProposals::FailLostWithLeader(MonoTime now) {
     return;
   }
   std::vector<Waiter> lost;
-  waiters_.TakeStartedBefore(*std::exchange(unsettled_leader_since_, std::nullopt), &lost);
+  waiters_.TakeProposedBefore(*std::exchange(unsettled_leader_since_, std::nullopt), &lost);
   for (Waiter& waiter : lost) {
     Fail(waiter, Error::kTimeoutDueToLeaderFail);
   }
@@ -216,6 +249,7 @@ void PendingProposals::ForgetConfChange(uint64_t id) {
 
 void PendingProposals::FailAll(Error error) {
   inbox_.Close();
+  scheduler_.FailAll(error);
   std::vector<Waiter> waiting;
   waiters_.TakeAll(&waiting);
   do {

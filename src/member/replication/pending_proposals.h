@@ -1,10 +1,11 @@
 // PendingProposals tracks each proposal from its arrival until its Raft entry commits. A proposal
-// passes through three containers:
+// passes through four containers:
 //   1. `inbox_`, into which any thread can put it.
-//   2. `held_`, where it stays until the Raft core accepts it.
-//   3. `waiters_`, where its request waits for the entry to commit.
+//   2. `scheduler_`, where a client's write waits for its turn.
+//   3. `held_`, where it stays until the Raft core accepts it.
+//   4. `waiters_`, where its request waits for the entry to commit.
 //
-// Invariants  I1 Proposals reach the Raft core in the order in which they arrived.
+// Invariants  I1 Proposals reach the Raft core in the order in which they entered `held_`.
 //             I2 This class replies only to requests that fail. When an entry commits, the request
 //                is passed to the applier, which replies.
 // Threads     Any thread may call Submit() and inbox_size(). The other methods run on the raft
@@ -23,12 +24,14 @@
 
 #include "base/common/metrics.h"
 #include "member/replication/driver_context.h"
+#include "member/replication/write_scheduler.h"
 
 namespace mainstay::server {
 
 class PendingProposals {
  public:
-  PendingProposals(DriverContext& context, MetricRegistry& metrics);
+  // If `gate` is null, the space for clients' writes is not checked.
+  PendingProposals(DriverContext& context, MetricRegistry& metrics, SpaceGate* gate);
 
   // Queues `proposals` for the raft thread. Proposals that do not fit in the queue fail with
   // kTooManyRequests.
@@ -45,9 +48,11 @@ class PendingProposals {
   void Retry() { retry_ = !held_.empty(); }
   // Looks up the local request that is waiting for the committed `entry`. Removes and returns that
   // request, or returns nullopt if there is none.
-  std::optional<Waiter> OnCommitted(const raft::Entry& entry);
+  std::optional<Waiter> OnCommitted(const raft::Entry& entry, MonoTime now);
   // Records that the leader has changed.
-  void OnNewLeader(MonoTime now) { unsettled_leader_since_ = now; }
+  void OnNewLeader(MonoTime now);
+  // Records that this member has applied all entries up to `index`.
+  void OnApplied(Index index) { scheduler_.OnApplied(index, c_.clock.Now()); }
   // Records that this member has become the leader.
   void OnElected(MonoTime now) { elected_at_ = now; }
   // Fails the proposals that have timed out. `leaderless` is how long this member has had no
@@ -57,8 +62,9 @@ class PendingProposals {
   // Fails all pending proposals with `error` and rejects all later proposals.
   void FailAll(Error error);
 
-  size_t size() const { return waiters_.size() + held_.size(); }
-  size_t inbox_size() const { return inbox_.size(); }
+  size_t size() const { return waiters_.size() + held_.size() + scheduler_.backlog(); }
+  // Returns the number of proposals that the next Run() may have to handle.
+  size_t inbox_size() const { return inbox_.size() + scheduler_.backlog(); }
 
  private:
   struct ProposedConfChange {
@@ -67,6 +73,8 @@ class PendingProposals {
     MonoTime deadline;
   };
 
+  // Moves proposals from `inbox_` and `scheduler_` toward `held_`. Returns true if any has moved.
+  bool Admit();
   // Rejects held proposals that only the leader of a given term (`only_term`) may make, such as
   // expiring a lease. They fail with kNotLeader unless this member is the leader of that term.
   void RefuseFenced();
@@ -81,7 +89,9 @@ class PendingProposals {
   DriverContext& c_;
   Counter& failed_total_;
   BoundedQueue<PendingProposal> inbox_{kProposalsPendingMax};
+  std::vector<PendingProposal> arrived_;  // Receives the content of `inbox_`.
   std::vector<PendingProposal> held_;
+  WriteScheduler scheduler_;
   bool retry_ = false;
   WaitTable waiters_;
   // The configuration changes that this member has proposed and that are not committed yet, oldest

@@ -4,6 +4,7 @@
 
 #include "absl/container/inlined_vector.h"
 
+#include "base/common/crc32c.h"
 #include "base/common/limits.h"
 #include "base/common/log.h"
 #include "base/common/utf8.h"
@@ -23,7 +24,8 @@ constexpr std::chrono::nanoseconds kAlarmAgain = std::chrono::seconds(1);
 }  // namespace
 
 Error Proposer::CheckQuota(RequestKind kind, std::string_view request) {
-  if (!RequestOverQuota(p_.options.quota_bytes(), p_.shared.store_used_bytes.load(),
+  if (p_.space.reserve_bytes() > 0 ||
+      !RequestOverQuota(p_.options.quota_bytes(), p_.shared.store_used_bytes.load(),
                         static_cast<uint32_t>(kind), request)) {
     return Error::kOk;
   }
@@ -32,6 +34,11 @@ Error Proposer::CheckQuota(RequestKind kind, std::string_view request) {
 }
 
 void Proposer::RaiseNoSpace() {
+  const int64_t reserve = p_.space.reserve_bytes();
+  if (reserve > 0 ? p_.alarms.on_reserve() || p_.alarms.no_space()
+                  : p_.alarms.Has({p_.self, AlarmType::kNoSpace})) {
+    return;
+  }
   const int64_t now = p_.clock.Now().count();
   int64_t last = alarm_raised_ns_.load();
   if (last >= 0 && now - last < kAlarmAgain.count()) {
@@ -43,11 +50,13 @@ void Proposer::RaiseNoSpace() {
   MS_LOG(kWarn, "alarm raised: the store is over its quota")
       .Hex("local-member-id", p_.self.value())
       .Num("quota-size-bytes", p_.options.quota_bytes())
-      .Num("store-used-bytes", p_.shared.store_used_bytes.load());
+      .Num("store-used-bytes", p_.shared.store_used_bytes.load())
+      .Num("reserve-bytes", reserve);
+  const AlarmType type = reserve > 0 ? AlarmType::kNoSpaceWithReserve : AlarmType::kNoSpace;
   // Ignore the result of this proposal. If the proposal fails, the next request that exceeds the
   // quota proposes the alarm again.
-  ProposeOwn(RequestKind::kAlarm,
-             EncodeAlarmRequest({p_.self, AlarmType::kNoSpace}, /*active=*/true), Term(0), {});
+  ProposeOwn(RequestKind::kAlarm, EncodeAlarmRequest({p_.self, type}, /*active=*/true), Term(0),
+             {});
 }
 
 Error Proposer::Serving() const {
@@ -61,14 +70,27 @@ Error Proposer::Admit(const Proposal& proposal) {
   if (const Error error = Serving(); error != Error::kOk) {
     return error;
   }
-  // Reject the request if too many committed entries are still unapplied, so that this backlog
-  // cannot grow without bound.
-  const uint64_t applied = p_.shared.applied_index.load(std::memory_order_acquire);
-  const uint64_t committed = p_.shared.commit_index.load(std::memory_order_acquire);
-  if (committed > applied + kApplyLagMax) {
-    return Error::kTooManyRequests;
-  }
   return CheckQuota(proposal.kind, proposal.request.view());
+}
+
+void Proposer::TranslateDisarm(Proposal& proposal) {
+  etcdserverpb::AlarmRequest request;
+  if (!wire::Parse(proposal.request.view(), &request) ||
+      request.action() != etcdserverpb::AlarmRequest::DEACTIVATE ||
+      request.alarm() != etcdserverpb::NOSPACE) {
+    return;
+  }
+  const AlarmMember with_reserve{MemberId(request.memberid()), AlarmType::kNoSpaceWithReserve};
+  if (!p_.alarms.Has(with_reserve)) {
+    return;
+  }
+  Buffer disarm = EncodeAlarmRequest(with_reserve, /*active=*/false);
+  if (p_.alarms.Has(PublicForm(with_reserve))) {
+    // If this proposal is lost, the alarm stays in the list, and the operator can disarm it again.
+    ProposeOwn(RequestKind::kAlarm, std::move(disarm), Term(0), {});
+  } else {
+    proposal.request = std::move(disarm);
+  }
 }
 
 ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
@@ -119,11 +141,16 @@ void Proposer::Propose(std::span<Proposal> batch) {
   const MonoTime now = p_.clock.Now();
   absl::InlinedVector<PendingProposal, 8> ready;
   for (Proposal& proposal : batch) {
+    if (proposal.kind == RequestKind::kAlarm) {
+      TranslateDisarm(proposal);
+    }
     if (const Error refusal = Admit(proposal); refusal != Error::kOk) {
       proposal.responder.Send(refusal);
     } else if (ErrorOr<PendingProposal> prepared = Prepare(proposal, now); !prepared.ok()) {
       proposal.responder.Send(prepared.error());
     } else {
+      // Connections whose addresses have the same checksum merely share one turn.
+      prepared->connection = uint64_t{Crc32c(proposal.info.client_address)} + 1;
       ready.push_back(*std::move(prepared));
     }
   }

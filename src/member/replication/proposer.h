@@ -4,8 +4,8 @@
 //
 // Threads     All methods are thread-safe.
 // Errors      These errors are sent immediately, and the request is never proposed: kStopped,
-//             kStoreFault, kNoSpace, kRequestTooLarge, and kTooManyRequests if the applier lags too
-//             far behind.
+//             kStoreFault, kNoSpace, kRequestTooLarge, and kTooManyRequests if the raft thread's
+//             inbox is full.
 #pragma once
 
 #include <atomic>
@@ -14,6 +14,7 @@
 
 #include "member/replication/consensus.h"
 #include "member/replication/raft_driver.h"
+#include "member/request/alarms.h"
 #include "member/request/authorize.h"
 #include "member/request/proposal.h"
 #include "member/request/request_ids.h"
@@ -28,6 +29,8 @@ class Proposer final : public Consensus {
     SharedState& shared;
     RaftDriver& driver;
     const Authorizer& authorizer;
+    const Alarms& alarms;
+    const SpaceState& space;
     MemberId self;
   };
   explicit Proposer(Params params) : p_(params), ids_(p_.self, p_.clock.WallNow()) {}
@@ -35,9 +38,10 @@ class Proposer final : public Consensus {
   // Implements Server::Propose(). Each proposal gets its result through its responder.
   void Propose(std::span<Proposal> batch);
   // Returns kOk if the request fits in the quota. Otherwise raises the NOSPACE alarm and returns
-  // kNoSpace.
+  // kNoSpace. While there is a reserve, the result is always kOk, and SpaceGate decides later.
   Error CheckQuota(RequestKind kind, std::string_view request);
-  // Proposes a NOSPACE alarm for this member, at most once per second.
+  // Proposes a NOSPACE alarm for this member, at most once per second. Does nothing if an equivalent
+  // alarm is active.
   void RaiseNoSpace();
 
   void ReadBarrier(Responder responder) override;
@@ -51,6 +55,8 @@ class Proposer final : public Consensus {
   // Returns kOk if the member is serving clients, and otherwise kStopped or kStoreFault.
   Error Serving() const;
   Error Admit(const Proposal& proposal);
+  // Makes a request that disarms NOSPACE apply to the forms of that alarm that are active.
+  void TranslateDisarm(Proposal& proposal);
   // Validates `proposal` and encodes its Raft entry. On success, `proposal.responder` is moved into
   // the result. On failure, the caller must still send the reply.
   ErrorOr<PendingProposal> Prepare(Proposal& proposal, MonoTime now);

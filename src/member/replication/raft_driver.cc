@@ -45,7 +45,10 @@ RaftDriver::RaftDriver(Params params)
           params.metrics.AddGauge("etcd_server_proposals_committed_total",
                                   "The total number of consensus proposals committed."),
           params.metrics.AddGauge("etcd_server_proposals_pending",
-                                  "The current number of pending proposals to commit.")},
+                                  "The current number of pending proposals to commit."),
+          params.metrics.AddCounter(
+              "mainstay_leader_slow_disk_handovers_total",
+              "Times that this member began to hand over leadership because its disk was slow.")},
       c_{.options = params.options,
          .clock = params.clock,
          .shared = params.shared,
@@ -53,7 +56,7 @@ RaftDriver::RaftDriver(Params params)
          .self = params.core.id,
          .core = raft::Core(params.core, params.initial),
          .conf_state = params.initial.conf_state},
-      proposals_(c_, params.metrics),
+      proposals_(c_, params.metrics, params.space_gate),
       reads_(c_, params.metrics),
       snapshots_(c_, [this] { HandleAllOutput(); }),
       next_tick_(params.clock.Now()),
@@ -123,6 +126,7 @@ bool RaftDriver::RunOnce() {
   any |= snapshots_.RunIncoming();
   any |= snapshots_.RunOutgoing(Index(last_applied_));
   any |= log_reads_.Drain([this](LogRead& read) { OnLogRead(read); });
+  HandOverIfDiskIsSlow();
   any |= transfers_.Run();
   if (transfers_.Settle(c_.clock.Now())) {
     proposals_.Retry();
@@ -196,6 +200,25 @@ void RaftDriver::MaybeShortenElectionTimeout() {
   }
 }
 
+void RaftDriver::HandOverIfDiskIsSlow() {
+  if (!slow_disk_.measuring()) {
+    return;
+  }
+  const auto finding =
+      slow_disk_.Observe(last_persisted_seq_, c_.core.commit_index(), c_.clock.Now());
+  if (!finding || c_.core.transferee() != raft::kNoMember) {
+    return;
+  }
+  metrics_.slow_disk_handovers.Add();
+  MS_LOG(kWarn,
+         "handing over leadership because this member's disk is much slower than the others; check "
+         "the disk of the WAL")
+      .Duration("wal-sync-took", finding->own_sync)
+      .Duration("followers-took", finding->followers_commit);
+  // LeaderTransfers logs the outcome.
+  transfers_.Submit(raft::kNoMember, 2 * c_.options.election_timeout, {});
+}
+
 bool RaftDriver::PollPersisted() {
   const uint64_t seq = c_.shared.persisted_seq.load(std::memory_order_acquire);
   if (seq == last_persisted_seq_) {
@@ -231,6 +254,7 @@ bool RaftDriver::PollApplied() {
     last_applied_ = applied;
     const bool was_recovering = c_.core.recovering();
     c_.core.AppliedTo(Index(applied));
+    proposals_.OnApplied(Index(applied));
     if (was_recovering && !c_.core.recovering()) {
       c_.shared.repair.Advance(RepairEvent::kLogCaughtUp);
     }
@@ -389,6 +413,7 @@ void RaftDriver::HandleSoftState(const raft::SoftState& state) {
     item.term = state.term;
   }
   leadership.Set(state.leader, state.term, leads, now);
+  slow_disk_.Reset();
   metrics_.has_leader.Set(has_leader ? 1 : 0);
   metrics_.is_leader.Set(leads ? 1 : 0);
   c_.shared.timer.Wake();
@@ -409,6 +434,9 @@ void RaftDriver::HandlePersist(raft::Output& output) {
     item.install = snapshots_.OnAccepted(output.snapshot->meta, item.seq);
   }
   const size_t entries = item.entries.size();
+  if (entries > 0 && c_.core.role() == raft::Role::kLeader && !SoleVoter()) {
+    slow_disk_.OnWrite(item.seq, item.entries.back().index, c_.clock.Now());
+  }
   c_.shared.wal_queue.Push(std::move(item));
   // Wake the wal thread only if the write needs a sync. Any other write stays in the queue until
   // the next write that needs a sync, or until the next tick.
@@ -432,7 +460,7 @@ void RaftDriver::HandleCommitted(std::vector<raft::Entry>& committed) {
       leadership.SetSoleVoterFrom(entry.index);
     }
     ApplyItem& item = c_.to_apply.emplace_back();
-    item.waiter = proposals_.OnCommitted(entry);
+    item.waiter = proposals_.OnCommitted(entry, now);
     if (item.waiter) {
       item.waiter->committed = now;
     }

@@ -28,6 +28,7 @@
 #include "member/replication/leader_transfers.h"
 #include "member/replication/pending_proposals.h"
 #include "member/replication/pending_reads.h"
+#include "member/replication/slow_disk.h"
 #include "member/replication/snapshot_traffic.h"
 
 namespace mainstay::server {
@@ -63,6 +64,7 @@ class RaftDriver : public Task {
     // Called when a peer's message reveals that some member has lost durable Raft data. The
     // callback returns the fatal error with which this member stops.
     std::function<Status(raft::Conflict)> on_conflict = nullptr;
+    SpaceGate* space_gate = nullptr;  // If null, the space for clients' writes is not checked.
   };
   explicit RaftDriver(Params params);
 
@@ -107,6 +109,7 @@ class RaftDriver : public Task {
     Counter& leader_changes;
     Gauge& committed;
     Gauge& pending;
+    Counter& slow_disk_handovers;
   };
 
   // ---- Input to the Raft core. The bool methods return true if there was any input.
@@ -118,6 +121,7 @@ class RaftDriver : public Task {
   void OnLogRead(LogRead& read);
   void CampaignIfAlone();
   void MaybeShortenElectionTimeout();
+  void HandOverIfDiskIsSlow();
 
   // ---- Output of the Raft core
   bool HandleAllOutput();
@@ -158,6 +162,7 @@ class RaftDriver : public Task {
 
   // ---- Used only on the raft thread
   MonoTime next_tick_;
+  SlowDiskDetector slow_disk_;
   uint64_t last_persisted_seq_ = 0;
   uint64_t last_applied_ = 0;
   uint64_t compacted_to_ = 0;

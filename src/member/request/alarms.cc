@@ -1,5 +1,7 @@
 #include "member/request/alarms.h"
 
+#include <algorithm>
+
 #include "base/common/coding.h"
 #include "base/wire/parse.h"
 #include "proto/etcdserverpb/rpc.pb.h"
@@ -17,8 +19,13 @@ std::string EncodeAlarm(AlarmMember alarm) {
 
 }  // namespace
 
+AlarmMember PublicForm(AlarmMember alarm) {
+  return {alarm.member,
+          alarm.type == AlarmType::kNoSpaceWithReserve ? AlarmType::kNoSpace : alarm.type};
+}
+
 std::string AlarmName(AlarmType type) {
-  const auto number = static_cast<int>(type);
+  const auto number = static_cast<int>(PublicForm({{}, type}).type);
   return etcdserverpb::AlarmType_IsValid(number) ? etcdserverpb::AlarmType_Name(number)
                                                  : std::to_string(number);
 }
@@ -37,13 +44,16 @@ void Alarms::Count(AlarmMember alarm, int by) {
     no_space_.fetch_add(by);
   } else if (alarm.type == AlarmType::kCorrupt) {
     corrupt_.fetch_add(by);
+  } else if (alarm.type == AlarmType::kNoSpaceWithReserve) {
+    on_reserve_.fetch_add(by);
   }
+  const std::vector<AlarmMember> active = Get(AlarmType::kNone);
   metrics_
       .AddGauge("etcd_debugging_server_alarms",
                 "Alarms for every member in cluster. 1 for 'server_id' server with current ID. 2 "
                 "for 'alarm_type' type of this alarm",
                 {{"server_id", HexId(alarm.member.value())}, {"alarm_type", AlarmName(alarm.type)}})
-      .Set(by > 0 ? 1 : 0);
+      .Set(std::ranges::binary_search(active, PublicForm(alarm)) ? 1 : 0);
 }
 
 void Alarms::Clear() {
@@ -102,7 +112,12 @@ bool Alarms::Deactivate(AlarmMember alarm, backend::WriteBatch& batch) {
 }
 
 void Alarms::DropMember(MemberId member, backend::WriteBatch& batch) {
-  for (const AlarmMember& alarm : Get(AlarmType::kNone)) {
+  std::set<AlarmMember> stored;
+  {
+    MutexLock lock(mu_);
+    stored = alarms_;
+  }
+  for (const AlarmMember& alarm : stored) {
     if (alarm.member == member) {
       Deactivate(alarm, batch);
     }
@@ -111,13 +126,13 @@ void Alarms::DropMember(MemberId member, backend::WriteBatch& batch) {
 
 std::vector<AlarmMember> Alarms::Get(AlarmType type) const {
   MutexLock lock(mu_);
-  std::vector<AlarmMember> out;
+  std::set<AlarmMember> out;
   for (const AlarmMember& alarm : alarms_) {
-    if (type == AlarmType::kNone || alarm.type == type) {
-      out.push_back(alarm);
+    if (type == AlarmType::kNone || PublicForm(alarm).type == type) {
+      out.insert(PublicForm(alarm));
     }
   }
-  return out;
+  return {out.begin(), out.end()};
 }
 
 bool Alarms::Has(AlarmMember alarm) const {

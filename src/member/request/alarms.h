@@ -1,6 +1,11 @@
 // The replicated set of active alarms (NOSPACE and CORRUPT). An active alarm makes the cluster
 // reject certain writes, as in etcd.
 //
+// NOSPACE has two stored forms. etcd's form, kNoSpace, makes every member reject puts when it applies
+// them. kNoSpaceWithReserve has no effect on how an entry is applied. Members instead refuse ordinary
+// puts before they propose them (see member/space/space_gate.h). etcd stores an alarm of an unknown
+// type and otherwise ignores it, so every member applies the Raft log identically.
+//
 // Role        The applier changes the set. Every other part of the member only reads it.
 // Threads     Load(), Clear(), Activate(), Deactivate() and DropMember() run on the apply thread or
 //             during startup. The const methods are thread-safe.
@@ -46,13 +51,15 @@ class Alarms {
   void DropMember(MemberId member, backend::WriteBatch& batch);
 
   // Returns the active alarms of `type`, or all alarms for kNone, sorted by member and then by
-  // type.
+  // type. Both forms of NOSPACE are reported as kNoSpace.
   std::vector<AlarmMember> Get(AlarmType type) const;
   // Returns true if `alarm` is active.
   bool Has(AlarmMember alarm) const;
-  // Returns true if any member has a NOSPACE alarm. The cluster then rejects every put, every lease
+  // Returns true if any member has a kNoSpace alarm. The cluster then rejects every put, every lease
   // grant, and every transaction that contains a put. Takes no lock.
   bool no_space() const { return no_space_.load(std::memory_order_acquire) > 0; }
+  // Returns true if any member has a kNoSpaceWithReserve alarm. Takes no lock.
+  bool on_reserve() const { return on_reserve_.load(std::memory_order_acquire) > 0; }
   // Returns true if any member has a CORRUPT alarm. All writes to keys and leases are then
   // rejected. Takes no lock.
   bool corrupt() const { return corrupt_.load(std::memory_order_acquire) > 0; }
@@ -64,11 +71,14 @@ class Alarms {
 
   MetricRegistry& metrics_;
   std::atomic<int> no_space_{0};
+  std::atomic<int> on_reserve_{0};
   std::atomic<int> corrupt_{0};
   mutable Mutex mu_;
   std::set<AlarmMember> alarms_ ABSL_GUARDED_BY(mu_);
 };
 
+// Returns `alarm` as clients see it, with kNoSpace in place of kNoSpaceWithReserve.
+AlarmMember PublicForm(AlarmMember alarm);
 // Returns "NOSPACE", "CORRUPT" or "NONE", or the number of an unknown type.
 std::string AlarmName(AlarmType type);
 // Encodes the etcdserverpb.AlarmRequest that raises the alarm, or clears it if `active` is false.

@@ -39,7 +39,13 @@ struct LeaseTimeToLiveResult {
 };
 // Mirrors etcdserverpb.AlarmType. Other values can occur, because etcd lets clients raise an alarm
 // with any number.
-enum class AlarmType : int32_t { kNone = 0, kNoSpace = 1, kCorrupt = 2 };
+enum class AlarmType : int32_t {
+  kNone = 0,
+  kNoSpace = 1,
+  kCorrupt = 2,
+  // A NOSPACE alarm that leaves the reserve open. Clients see it as kNoSpace. See alarms.h.
+  kNoSpaceWithReserve = 1001,
+};
 struct AlarmMember {
   MemberId member;
   AlarmType type = AlarmType::kNone;

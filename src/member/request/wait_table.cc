@@ -65,10 +65,10 @@ void WaitTable::TakeExpired(MonoTime now, std::vector<Waiter>* out) {
   }
 }
 
-void WaitTable::TakeStartedBefore(MonoTime time, std::vector<Waiter>* out) {
+void WaitTable::TakeProposedBefore(MonoTime time, std::vector<Waiter>* out) {
   std::vector<uint64_t> ids;
   for (const auto& [id, waiter] : by_id_) {
-    if (waiter.started < time) {
+    if (std::max(waiter.started, waiter.appended) < time) {
       ids.push_back(id);
     }
   }

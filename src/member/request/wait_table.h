@@ -30,6 +30,9 @@ struct Waiter {
   // When the request's entry was appended to the Raft log, and when it was committed. Both times
   // are copied into the reply's WriteTimes.
   MonoTime appended{0}, committed{0};
+  // The number under which the WriteWindow tracks this write, or 0 if it does not track it.
+  uint64_t sequence = 0;
+  uint64_t connection = 0;  // A copy of PendingProposal::connection.
 };
 
 class WaitTable {
@@ -42,10 +45,10 @@ class WaitTable {
   // first.
   void TakeExpired(MonoTime now, std::vector<Waiter>* out);
   // Moves all waiters to `out`, in the order of their IDs.
-  void TakeAll(std::vector<Waiter>* out) { TakeStartedBefore(kNever, out); }
-  // Moves the waiters that started before `time` to `out`, in the order of their IDs. This scans
+  void TakeAll(std::vector<Waiter>* out) { TakeProposedBefore(kNever, out); }
+  // Moves the waiters that were proposed before `time` to `out`, in the order of their IDs. This scans
   // the whole table.
-  void TakeStartedBefore(MonoTime time, std::vector<Waiter>* out);
+  void TakeProposedBefore(MonoTime time, std::vector<Waiter>* out);
   // Returns a time before which no waiter expires. This is normally the earliest deadline in the
   // table, but may be earlier. Returns kNever if no waiter has a deadline.
   MonoTime next_deadline();

@@ -1,5 +1,6 @@
 mainstay_library(server
   SRCS auto_compactor.cc downgrade.cc housekeeper.cc leader_calls.cc lease_router.cc member.cc member_metrics.cc
-       membership_changes.cc peer_calls.cc peer_host.cc peer_messages.cc store_jobs.cc flush_scheduler.cc version_monitor.cc
-  DEPS common wire env raft backend mvcc lease membership transport watch request state datadir replication apply repair
+       membership_changes.cc peer_calls.cc peer_host.cc peer_messages.cc space_monitor.cc
+       store_jobs.cc flush_scheduler.cc version_monitor.cc
+  DEPS common wire env raft backend mvcc lease membership transport watch request state space datadir replication apply repair
   LIBS absl::any_invocable absl::flat_hash_map absl::inlined_vector)

@@ -359,7 +359,10 @@ void Housekeeper::Compact(MonoTime now) {
 // so it also clears the alarm automatically.
 void Housekeeper::MaybeClearNoSpaceAlarm(MonoTime now) {
   const int64_t quota = p_.options.quota_bytes();
-  const AlarmMember own{p_.self, AlarmType::kNoSpace};
+  AlarmMember own{p_.self, AlarmType::kNoSpace};
+  if (!p_.alarms.Has(own)) {
+    own.type = AlarmType::kNoSpaceWithReserve;
+  }
   const int64_t used = p_.shared.store_used_bytes.load();
   const bool low = quota < 0 || used < quota / 100 * kLowPercent;
   if (!p_.alarms.Has(own) || !low) {

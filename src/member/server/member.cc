@@ -57,12 +57,15 @@ Member::Member(Options options, Environment env, BootResult boot)
       maintenance_pool_(env_.maintenance_pool),
       history_guard_(HistoryGuardParams()),
       hub_(HubParams()),
+      space_gate_(SpaceGateParams()),
       driver_(DriverParams()),
       proposer_({.options = options_,
                  .clock = env_.clock,
                  .shared = shared_,
                  .driver = driver_,
                  .authorizer = authorizer_,
+                 .alarms = *boot_.alarms,
+                 .space = space_,
                  .self = boot_.self}),
       leader_calls_({.options = options_,
                      .clock = env_.clock,
@@ -81,6 +84,8 @@ Member::Member(Options options, Environment env, BootResult boot)
       jobs_({options_, env_.clock, env_.random, env_.metrics, shared_, stores_, *boot_.store,
              maintenance_pool_}),
       flush_scheduler_(FlushSchedulerParams(), boot_.initial, env_.clock.Now()),
+      space_monitor_({options_, env_.metrics, shared_, space_, *boot_.store, *boot_.cluster,
+                      *boot_.alarms, proposer_, maintenance_pool_, env_.peers, boot_.self}),
       leases_({env_.clock, shared_, *boot_.lessor, proposer_, leader_calls_}),
       membership_({options_, env_.clock, env_.metrics, shared_, *boot_.cluster, proposer_,
                    env_.peers, boot_.self}),
@@ -128,6 +133,17 @@ watch::Hub::Params Member::HubParams() {
           .revision = boot_.store->revision()};
 }
 
+SpaceGate::Params Member::SpaceGateParams() {
+  return {.options = options_,
+          .metrics = env_.metrics,
+          .shared = shared_,
+          .space = space_,
+          .alarms = *boot_.alarms,
+          .view = [this] { return View(); },
+          .lease_count = [this] { return boot_.lessor->size(); },
+          .raise_no_space = [this] { proposer_.RaiseNoSpace(); }};
+}
+
 RaftDriver::Params Member::DriverParams() {
   return {.options = options_,
           .clock = env_.clock,
@@ -139,7 +155,8 @@ RaftDriver::Params Member::DriverParams() {
           .core = CoreOptions(),
           .initial = boot_.initial,
           .need_snapshot = [this](MemberId peer) { snapshot_sender_.Request(peer); },
-          .on_conflict = [this](raft::Conflict found) { return repairs_.log.OnConflict(found); }};
+          .on_conflict = [this](raft::Conflict found) { return repairs_.log.OnConflict(found); },
+          .space_gate = &space_gate_};
 }
 
 Housekeeper::Params Member::HousekeeperParams() {
@@ -202,6 +219,7 @@ Applier::Params Member::ApplierParams() {
       .hub = hub_,
       .applied = boot_.applied,
       .conf_state = boot_.initial.conf_state,
+      .space = space_,
       .raise_no_space = [this] { proposer_.RaiseNoSpace(); },
       .compaction_begun = [this](CompactionBegun begun) { jobs_.HashCompaction(std::move(begun)); },
       .before_publish =
@@ -437,6 +455,7 @@ void Member::Maintain() {
     snapshot_sender_.CancelSnapshots();
   }
   FreeSpace();
+  space_monitor_.Tick(now);
   if (store_ok()) {
     repairs_.corruption.Tick(now);
   }

@@ -29,6 +29,7 @@
 #include "member/server/peer_calls.h"
 #include "member/server/peer_host.h"
 #include "member/server/server.h"
+#include "member/server/space_monitor.h"
 #include "member/server/store_jobs.h"
 #include "member/state/logins.h"
 #include "member/state/tracked_pool.h"
@@ -69,6 +70,7 @@ class Member : public Server, private watch::HeaderSource {
   Error CheckQuota(RequestKind kind, std::string_view request) override {
     return proposer_.CheckQuota(kind, request);
   }
+  const SpaceState& space() const override { return space_; }
 
   mvcc::ReadView View() const override { return boot_.store->View(); }
   bool ReadBarrierInline() const override { return shared_.ViewIsLinearizable(); }
@@ -132,6 +134,7 @@ class Member : public Server, private watch::HeaderSource {
   raft::CoreOptions CoreOptions() const;
   HistoryGuard::Params HistoryGuardParams();
   watch::Hub::Params HubParams();
+  SpaceGate::Params SpaceGateParams();
   RaftDriver::Params DriverParams();
   Housekeeper::Params HousekeeperParams();
   SnapshotSender::Params SenderParams();
@@ -183,6 +186,8 @@ class Member : public Server, private watch::HeaderSource {
   TrackedPool maintenance_pool_;
   HistoryGuard history_guard_;
   watch::Hub hub_;
+  SpaceState space_{options_};
+  SpaceGate space_gate_;
   RaftDriver driver_;
   Proposer proposer_;
   LeaderCalls leader_calls_;
@@ -191,6 +196,7 @@ class Member : public Server, private watch::HeaderSource {
   Housekeeper housekeeper_;
   StoreJobs jobs_;
   FlushScheduler flush_scheduler_;
+  SpaceMonitor space_monitor_;
   LeaseRouter leases_;
   MembershipChanges membership_;
   SnapshotSender snapshot_sender_;

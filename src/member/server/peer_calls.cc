@@ -139,6 +139,7 @@ constexpr Path kPaths[] = {
     {"/version", "GET"},
     {kStateHashPath, "GET"},
     {kStorePath, "POST"},
+    {kFeaturesPath, "GET"},
     {transport::kHistoryPath, "GET"},
 };
 
@@ -193,6 +194,8 @@ void PeerCalls::Handle(MemberId from, const transport::Call& call, Done done) {
     done({kHttpOk, kJson, member_.history_guard().Respond(from)});
   } else if (path == kStateHashPath) {
     done({kHttpOk, kBinary, EncodeHashSummary(member_.Facts())});
+  } else if (path == kFeaturesPath) {
+    done({kHttpOk, kJson, std::string(R"({"features":[")") + kSpaceFeature + R"("]})"});
   } else if (path == kStorePath) {
     done(GiveStore(call.body));
   } else if (call.body.size() > kLeaseBodyMax) {

@@ -10,9 +10,10 @@
 //   GET  /version                 Returns the server, cluster and storage versions.
 //   GET  /downgrade/enabled       Returns whether a downgrade is in progress.
 //
-// Three more paths exist only in Mainstay (see history_guard.h and store_repair.h in
-// member/repair):
+// Four more paths exist only in Mainstay (see space_monitor.h, and history_guard.h and
+// store_repair.h in member/repair):
 //
+//   GET  /mainstay/features       Returns the features that this member has beyond etcd's.
 //   GET  /mainstay/history        Returns which cluster history this member belongs to.
 //   GET  /mainstay/state-hash     Returns this member's recent state hashes.
 //   POST /mainstay/store          Requests a snapshot to replace the caller's faulty store.

@@ -45,6 +45,7 @@
 #include "member/request/authorize.h"
 #include "member/request/proposal.h"
 #include "member/request/reply.h"
+#include "member/space/space_state.h"
 #include "member/state/logins.h"
 #include "member/state/options.h"
 #include "member/state/removal.h"
@@ -173,8 +174,9 @@ class Server {
   // Proposes a batch of requests to Raft. Each result goes to the proposal's Responder once this
   // member has applied the request.
   //
-  // A proposal fails immediately with kTooManyRequests (the apply thread lags or the queue is
-  // full), kRequestTooLarge, kNoSpace, kStoreFault or kStopped.
+  // A proposal fails without being proposed with kRequestTooLarge, kNoSpace, kPrefixQuota, kStoreFault
+  // or kStopped. Under overload it waits for its turn, and fails with kTooManyRequests if the wait is
+  // too long. Connections take turns by RequestInfo::client_address.
   //
   // While there is no leader, a proposal waits. If a previously known leader has been gone for an
   // election timeout, the proposal fails with kNoLeader. If the proposal's deadline comes first, it
@@ -187,7 +189,10 @@ class Server {
   // Returns kOk if `request` fits in the quota. Otherwise raises the NOSPACE alarm and returns
   // kNoSpace. Only Put, Txn and LeaseGrant use up quota. The RPC layer calls this before it
   // validates a request, because etcd checks the quota first.
+  // While the store has a reserve, the result is always kOk, and Propose() checks the quota instead.
   virtual Error CheckQuota(RequestKind kind, std::string_view request) = 0;
+  // Returns the prefix quotas and the state of the reserve.
+  virtual const SpaceState& space() const = 0;
 
   // ---- Reads
   //

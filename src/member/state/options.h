@@ -106,6 +106,16 @@ struct Options {
   // How many revisions are kept if the auto-compaction mode is kRevision.
   int64_t auto_compaction_revisions = 0;
 
+  // If true, the leader compacts the oldest history when the store is almost full, and members pace
+  // the prefixes that create history too fast.
+  bool emergency_compaction = true;
+  // The recent history that an emergency compaction always keeps.
+  std::chrono::nanoseconds emergency_retention = std::chrono::seconds(30);
+  // Writes to keys with these prefixes go first under overload, and may use the reserve of a full
+  // store.
+  std::vector<std::string> protected_prefixes = {"/registry/leases/", "/registry/masterleases/",
+                                                 "compact_rev_key"};
+
   // Settings for the corruption checks, which compare hashes between members. See
   // member/repair/corruption.h.
   bool initial_corrupt_check = false;              // The feature gate InitialCorruptCheck.
@@ -133,6 +143,9 @@ struct Options {
   // index, which keeps alive the index nodes that later writes replace. See
   // store/mvcc/held_views.h.
   size_t held_view_bytes_max = 4 << 20;
+  // A quota below this size keeps etcd's behavior, because tests use such quotas to provoke the
+  // NOSPACE alarm. There is then no reserve, no pacing and no emergency compaction.
+  int64_t managed_quota_bytes_min = 16 << 20;
   // A compaction waits for slow readers that still need the old revisions. If the store grows by
   // this many bytes during that wait, their reads fail and the compaction proceeds.
   int64_t reader_growth_bytes_max = 256 << 20;
@@ -156,6 +169,8 @@ struct Options {
   int64_t quota_bytes() const {
     return quota_backend_bytes == 0 ? int64_t{2} << 30 : quota_backend_bytes;
   }
+  // Returns true if the quota is large enough for the protections against a full store.
+  bool manages_space() const { return quota_bytes() >= managed_quota_bytes_min; }
   // Returns how many bytes the store may grow while a compaction waits for slow readers that still
   // need the old revisions. Beyond this limit, their reads fail. The limit is at most an eighth of
   // the quota, so that a slow reader does not cause a NOSPACE alarm.

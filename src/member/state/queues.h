@@ -37,6 +37,9 @@ struct PendingProposal {
   // The field protects decisions that only the leader may make, such as expiring a lease. Without
   // it, a deposed leader would forward its outdated decisions to the new leader.
   Term only_term = {};
+  // Identifies the client's connection, for fair scheduling. It is 0 for the member's own proposals,
+  // which never wait behind clients' writes.
+  uint64_t connection = 0;
 };
 
 // A linearizable read that is waiting for its read index. If too many reads are waiting, the client

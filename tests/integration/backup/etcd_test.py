@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
 """Usage: MAINSTAY_ETCD=BINARY etcd_test.py BIN_DIR [TEST...]
 
-Tests backups together with a stock etcd, which must have etcdutl in the same directory. tools/interop runs this script.
+Tests backups, snapshots and a full store together with a stock etcd, which must have etcdutl in the same directory.
+tools/interop runs this script.
 """
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -12,7 +14,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
 from backups import BackupCluster, enable_auth, everything_on, now, state  # noqa: E402
-from harness import TestCase, check_output, encode, main, wait_until  # noqa: E402
+from harness import TestCase, check_output, encode, main, run, wait_until  # noqa: E402
 
 ETCD = pathlib.Path(os.environ['MAINSTAY_ETCD'])
 
@@ -39,6 +41,40 @@ class EtcdTest(TestCase):
             self.assertEqual(state(m), expected)
             m.stop()
         self.assertEqual(c.utl('snapshot', 'get', m.dir, 'k', '--print-value-only'), 'from the log\n')
+
+    def test_stock_etcd_restores_a_full_store_with_prefix_quotas(self):
+        m = self.member(f'--quota-backend-bytes={16 << 20}')
+        m.ctl('quota', 'set', '/a/', '--keys=1')
+        expected = m.contents() | m.put({f'k{i}': 'v' * 1_000_000 for i in range(16)})
+        self.assertIn('database space exceeded', m.post('kv/put', {'key': encode('k'), 'value': encode('v' * 1_000_000)})[1])
+        wait_until(lambda: 'NOSPACE' in m.ctl('alarm', 'list'), m.log)
+        m.ctl('snapshot', 'save', m.dir.parent / 'full.db')
+        m.stop()
+        shutil.rmtree(m.dir)
+        m.binary = ETCD
+        check_output(ETCD.with_name('etcdutl'), 'snapshot', 'restore', m.dir.parent / 'full.db', *m.identity_flags())
+        m.start()
+        self.assertEqual(m.contents(), expected)
+        m.ctl('alarm', 'disarm')
+        self.assertEqual(m.get('/health')[0], 200)
+
+    def test_the_reserve_and_prefix_quotas_are_off_beside_etcd_members(self):
+        c = self.cluster(3, f'--quota-backend-bytes={16 << 20}')
+        mainstay, *others = c.members
+        for member in others:
+            member.binary = ETCD
+            member.launch(f'--quota-backend-bytes={1 << 30}')
+        self.assertTrue(all(member.wait_ready() for member in others))
+        mainstay.start()
+        wait_until(lambda: re.search('Reserve: +off until .*: m., m.\n', mainstay.ctl('quota', 'status')), c.logs)
+        self.assertIn('runs etcd', run('mainstayctl', '--endpoints', others[0].address, 'quota', 'list').stderr)
+        mainstay.ctl('quota', 'set', 'k', '--keys=1')
+        mainstay.put({f'k{i}': 'v' * 1_000_000 for i in range(16)})
+        self.assertIn('database space exceeded', mainstay.post('kv/put', {'key': encode('k'), 'value': encode('v' * 1_000_000)})[1])
+        wait_until(lambda: 'NOSPACE' in others[0].ctl('alarm', 'list'), c.logs)
+        for member in c.members:
+            self.assertIn('database space exceeded', member.post('kv/put', {'key': encode('compact_rev_key')})[1])
+            self.assertEqual(member.contents(), mainstay.contents())
 
     def test_backups_work_in_a_cluster_with_etcd_members(self):
         c = self.enterContext(BackupCluster(3))

@@ -349,7 +349,7 @@ TEST_F(MemberComponentsTest, PutOverTheQuotaIsAppliedUntilTheAlarmIsRaised) {
   const std::string bytes = put.SerializeAsString();
   const DecodedEntry entry{{}, static_cast<uint32_t>(RequestKind::kPut), bytes};
   ApplyEffects effects;
-  EXPECT_EQ(state.Apply(entry, Index(1), {}, batch_, &effects).error, Error::kNoSpace);
+  EXPECT_EQ(state.Apply(entry, Index(1), {}, batch_, &effects).error, Error::kOk);
   EXPECT_TRUE(effects.over_quota);
   EXPECT_EQ(store_->revision(), 2);
   alarms.Activate({kThis, AlarmType::kNoSpace}, batch_);

@@ -1,0 +1,270 @@
+#include "member/replication/write_scheduler.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/common/coding.h"
+#include "base/common/log.h"
+#include "member/request/entry_codec.h"
+#include "member/space/prefix_usage.h"
+
+namespace mainstay::server {
+namespace {
+
+using GateAction = SpaceGate::Verdict::Action;
+
+constexpr size_t kBacklogBytesMax = 256 << 20;
+// A connection that uses less than this fraction of the queue's limits may exceed those limits.
+constexpr size_t kLightShareDivisor = 16;
+// The window is at most this fraction of the quota, so that the writes in flight on all members
+// cannot use up the reserve.
+constexpr int64_t kQuotaToWindowRatio = 128;
+// Writes up to this size may skip the queue, as long as the cost of such writes in flight is below
+// the following limits. Protected writes have the higher limit, so that others cannot crowd them out.
+constexpr size_t kExpressBytesMax = 64 << 10;
+constexpr int64_t kQuietExpressCostMax = 64 << 10;
+constexpr int64_t kProtectedExpressCostMax = 256 << 10;
+constexpr std::chrono::milliseconds kOverloadWarningWait{100};
+constexpr std::chrono::seconds kOverloadWarningInterval{10};
+
+// Returns the client's request inside the Raft entry of `write`.
+std::string_view RequestOf(const PendingProposal& write) {
+  for (WireReader reader(write.data.view()); reader.Next();) {
+    if (reader.field() == write.waiter.kind) {
+      return reader.bytes();
+    }
+  }
+  return {};
+}
+
+}  // namespace
+
+WriteScheduler::WriteScheduler(DriverContext& context,
+                               MetricRegistry& metrics,
+                               SpaceGate* gate,
+                               std::vector<PendingProposal>& ready)
+    : c_(context),
+      gate_(gate),
+      ready_(ready),
+      paced_total_(metrics.AddCounter(
+          "mainstay_writes_delayed_for_space_total",
+          "Writes that were delayed because the store or a prefix was almost full.")),
+      overload_refusals_(metrics.AddCounter("mainstay_writes_refused_for_overload_total",
+                                            "Writes that failed with \"too many requests\" because "
+                                            "they could not be proposed in time.")),
+      wait_seconds_(metrics.AddHistogram(
+          "mainstay_write_queue_duration_seconds",
+          "Time that writes waited for their turn. Writes that did not wait are not counted.",
+          ExponentialBuckets(0.001, 2, 14))),
+      window_bytes_(metrics.AddGauge(
+          "mainstay_write_window_bytes",
+          "Current limit on the writes that this member has proposed and not applied yet.")),
+      backlog_bytes_gauge_(metrics.AddGauge("mainstay_write_queue_bytes",
+                                            "Size of the writes that wait for their turn.")),
+      window_(c_.options.manages_space() ? c_.options.quota_bytes() / kQuotaToWindowRatio
+                                         : WriteWindow::kCostMax) {}
+
+bool WriteScheduler::HasSpace(MonoTime now) {
+  // The applier can also lag because of other members' writes, which the window does not count.
+  return window_.HasSpace(now) &&
+         c_.core.commit_index().value() <= c_.shared.applied_index.load() + kApplyLagMax;
+}
+
+bool WriteScheduler::MaySkipQueue(const PendingProposal& write) const {
+  if (write.data.size() > kExpressBytesMax || window_.express_cost() >= kProtectedExpressCostMax) {
+    return false;
+  }
+  return (window_.express_cost() < kQuietExpressCostMax &&
+          waiting_.Backlog(write.connection) == 0) ||
+         (gate_ != nullptr &&
+          gate_->IsProtected(static_cast<RequestKind>(write.waiter.kind), RequestOf(write)));
+}
+
+void WriteScheduler::Add(PendingProposal write, MonoTime now) {
+  Arrivals& arrivals = arrivals_[write.connection % arrivals_.size()];
+  arrivals.previous = std::exchange(arrivals.last, write.waiter.started);
+  write.waiter.connection = write.connection;
+  const bool its_turn = waiting_.empty() && HasSpace(now);
+  if (its_turn || MaySkipQueue(write)) {
+    const SpaceGate::Verdict verdict = Ask(write, now);
+    Dispatch(std::move(write), verdict, /*express=*/!its_turn, now);
+  } else {
+    Enqueue(waiting_, std::move(write));
+  }
+}
+
+bool WriteScheduler::Release(MonoTime now) {
+  bool any = false;
+  while ((retry_delayed_ || !waiting_.empty()) && HasSpace(now)) {
+    retry_delayed_ = retry_delayed_ && RetryDelayed(now);
+    any = any || retry_delayed_ || !waiting_.empty();
+    if (!waiting_.empty()) {
+      const SpaceGate::Verdict verdict = Ask(waiting_.front(), now);
+      Dispatch(Dequeue(waiting_, now), verdict, /*express=*/false, now);
+    }
+  }
+  return any;
+}
+
+bool WriteScheduler::RetryDelayed(MonoTime now) {
+  bool any = false;
+  for (auto at = delayed_.begin(); at != delayed_.end() && HasSpace(now);) {
+    Queue& queue = at->second;
+    if (!queue.empty()) {
+      const SpaceGate::Verdict verdict = Ask(queue.front(), now);
+      if (verdict.action != GateAction::kWait || verdict.queue != at->first) {
+        Dispatch(Dequeue(queue, now), verdict, /*express=*/false, now);
+        any = true;
+      }
+    }
+    at = queue.empty() ? delayed_.erase(at) : std::next(at);
+  }
+  return any;
+}
+
+SpaceGate::Verdict WriteScheduler::Ask(const PendingProposal& write, MonoTime now) {
+  if (gate_ == nullptr) {
+    return {};
+  }
+  return gate_->Decide({static_cast<RequestKind>(write.waiter.kind), RequestOf(write),
+                        window_.next_sequence(), window_.bytes()},
+                       now);
+}
+
+void WriteScheduler::Dispatch(PendingProposal write,
+                              const SpaceGate::Verdict& verdict,
+                              bool express,
+                              MonoTime now) {
+  switch (verdict.action) {
+    case GateAction::kPass:
+      write.waiter.sequence = window_.Start(write.data.size(), express, now);
+      ready_.push_back(std::move(write));
+      break;
+    case GateAction::kWait:
+      paced_total_.Add();
+      Enqueue(delayed_[verdict.queue], std::move(write));
+      break;
+    case GateAction::kRefuse:
+      Fail(write, {.error = verdict.error, .body = ErrorDetail{verdict.detail}});
+      break;
+  }
+}
+
+void WriteScheduler::Enqueue(Queue& queue, PendingProposal write) {
+  const size_t own = queue.Backlog(write.connection);
+  const bool light = own < kProposalsPendingMax / kLightShareDivisor &&
+                     own * write.data.size() < kBacklogBytesMax / kLightShareDivisor;
+  const size_t allowance = light ? 2 : 1;
+  if (backlog() >= allowance * kProposalsPendingMax ||
+      backlog_bytes_ >= allowance * kBacklogBytesMax) {
+    return Fail(write, {.error = Error::kTooManyRequests});
+  }
+  ++backlog_;
+  backlog_bytes_ += write.data.size();
+  const uint64_t connection = write.connection;
+  const uint64_t cost = write.data.size() + WriteWindow::kCostPerWrite;
+  queue.Push(connection, cost, std::move(write));
+}
+
+PendingProposal WriteScheduler::Dequeue(Queue& queue, MonoTime now) {
+  PendingProposal write = queue.Pop();
+  --backlog_;
+  backlog_bytes_ -= write.data.size();
+  wait_seconds_.Observe(Seconds(now - write.waiter.started));
+  return write;
+}
+
+void WriteScheduler::OnCommitted(const Waiter& waiter, Index index, MonoTime now) {
+  if (waiter.sequence == 0) {
+    return;
+  }
+  window_.OnCommitted(waiter.sequence, index);
+  // A quiet client sends one write at a time, so it depends on latency and not on throughput.
+  Arrivals& arrivals = arrivals_[waiter.connection % arrivals_.size()];
+  const bool alone = arrivals.last == waiter.started &&
+                     2 * (arrivals.last - arrivals.previous) > now - waiter.started;
+  if (std::exchange(arrivals.was_alone, alone) && alone) {
+    window_.OnQuietClient(now);
+  }
+}
+
+void WriteScheduler::OnApplied(Index index, MonoTime now) {
+  window_.OnApplied(index, now);
+  OnWindowMoved();
+}
+
+void WriteScheduler::OnNewLeader() {
+  window_.Abandon(kNever);
+  OnWindowMoved();
+}
+
+void WriteScheduler::OnWindowMoved() {
+  retry_delayed_ = !delayed_.empty();
+  if (gate_ != nullptr) {
+    gate_->OnFinished(window_.finished());
+  }
+}
+
+void WriteScheduler::Tick(MonoTime now) {
+  // A forwarded proposal can be lost without notice. It must not keep the window closed.
+  window_.Abandon(now - c_.options.election_timeout);
+  OnWindowMoved();
+  if (gate_ != nullptr) {
+    gate_->Tick(now);
+  }
+  WarnOfOverload(now);
+  // Refuse a write while it would still have two election timeouts to commit. A write that was
+  // proposed later than that could time out, and its client would not know the outcome.
+  FailOlderThan(now - c_.options.request_timeout() + 2 * c_.options.election_timeout,
+                c_.shared.leadership.has_leader() ? Error::kTooManyRequests : Error::kNoLeader);
+  window_bytes_.Set(static_cast<double>(window_.limit()));
+  backlog_bytes_gauge_.Set(static_cast<double>(backlog_bytes_));
+}
+
+void WriteScheduler::WarnOfOverload(MonoTime now) {
+  if (waiting_.empty() || now < next_warning_ || !c_.shared.leadership.has_leader()) {
+    return;
+  }
+  const PendingProposal& busiest = waiting_.OldestOfBusiest();
+  if (now - busiest.waiter.started < kOverloadWarningWait) {
+    return;
+  }
+  next_warning_ = now + kOverloadWarningInterval;
+  DecodedEntry entry;
+  MS_CHECK(DecodeEntry(busiest.data.view(), &entry));
+  MS_LOG(kWarn, "writes arrive faster than they can be committed; delaying the busiest connections")
+      .Str("busiest-remote", entry.header.client_address)
+      .Str("busiest-user", PrintablePrefix(entry.header.username))
+      .Unsigned("busiest-waiting-writes", waiting_.Backlog(busiest.connection))
+      .Unsigned("waiting-writes", backlog())
+      .Unsigned("waiting-bytes", backlog_bytes_)
+      .Duration("waited", now - busiest.waiter.started);
+}
+
+void WriteScheduler::FailAll(Error error) {
+  FailOlderThan(kNever, error);
+}
+
+void WriteScheduler::FailOlderThan(MonoTime time, Error error) {
+  const auto fail_if_old = [&](PendingProposal& write) {
+    if (write.waiter.started >= time) {
+      return false;
+    }
+    --backlog_;
+    backlog_bytes_ -= write.data.size();
+    Fail(write, {.error = error});
+    return true;
+  };
+  waiting_.RemoveOldest(fail_if_old);
+  for (auto& [name, queue] : delayed_) {
+    queue.RemoveOldest(fail_if_old);
+  }
+  std::erase_if(delayed_, [](const auto& named) { return named.second.empty(); });
+}
+
+void WriteScheduler::Fail(PendingProposal& write, Reply reply) {
+  overload_refusals_.Add(reply.error == Error::kTooManyRequests ? 1 : 0);
+  c_.replies.Add(write.waiter.responder, std::move(reply));
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,106 @@
+// WriteScheduler decides when each client write is proposed. Without overload, every write passes at
+// once. Otherwise the writes wait here, in front of the WriteWindow, and the connections take turns by
+// bytes. A small write skips the wait if it is protected or if its connection has no backlog.
+//
+// A write that SpaceGate delays moves to a separate queue, so that it does not block the other writes
+// of its connection.
+//
+// Threads     backlog() is thread-safe. The other methods run on the raft thread.
+// Errors      A write fails with kTooManyRequests if it has waited for 5 seconds or if the queues are
+//             full, and with the errors of SpaceGate. None of these writes has been proposed.
+// Limits      The queues hold 65,536 writes or 256 MiB. A connection with a small backlog may exceed
+//             those limits up to twice their size, so that a flood cannot lock it out.
+// Sources     docs/operations/overload.md, and decision D108.
+#pragma once
+
+#include <array>
+#include <atomic>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "base/common/metrics.h"
+#include "member/replication/driver_context.h"
+#include "member/replication/fair_queue.h"
+#include "member/replication/write_window.h"
+#include "member/space/space_gate.h"
+
+namespace mainstay::server {
+
+class WriteScheduler {
+ public:
+  // Writes that may be proposed are appended to `ready`. If `gate` is null, space is not checked.
+  WriteScheduler(DriverContext& context,
+                 MetricRegistry& metrics,
+                 SpaceGate* gate,
+                 std::vector<PendingProposal>& ready);
+
+  // Takes a client's write, and either releases, queues or refuses it.
+  void Add(PendingProposal write, MonoTime now);
+  // Releases as many queued writes as possible. Returns true if any write left the queues.
+  bool Release(MonoTime now);
+  // Reports that the released write for which `waiter` waits has been committed at `index`.
+  void OnCommitted(const Waiter& waiter, Index index, MonoTime now);
+  // Reports that another member's write has been committed. It shares the pipeline with this member's.
+  void OnForeignWrite(MonoTime now) { window_.OnQuietClient(now); }
+  // Reports that this member has applied all entries up to `index`.
+  void OnApplied(Index index, MonoTime now);
+  // Reports a leader change, in which the released writes may have been lost.
+  void OnNewLeader();
+  // Fails the writes that have waited too long, and warns about overload. Call it on every Raft tick.
+  void Tick(MonoTime now);
+  // Fails all queued writes with `error`.
+  void FailAll(Error error);
+
+  // Returns the number of queued writes.
+  size_t backlog() const { return backlog_.load(std::memory_order_relaxed); }
+
+ private:
+  using Queue = FairQueue<PendingProposal>;
+  // The arrival times of a connection's last two writes.
+  struct Arrivals {
+    MonoTime last{0}, previous{0};
+    bool was_alone =
+        false;  // True if its last committed write had no company from this connection.
+  };
+
+  bool HasSpace(MonoTime now);
+  bool MaySkipQueue(const PendingProposal& write) const;
+  SpaceGate::Verdict Ask(const PendingProposal& write, MonoTime now);
+  // Releases, delays or refuses `write`, as the verdict says.
+  void Dispatch(PendingProposal write,
+                const SpaceGate::Verdict& verdict,
+                bool express,
+                MonoTime now);
+  // Dispatches the first write of every queue in `delayed_` that SpaceGate no longer delays. Returns
+  // true if there was any.
+  bool RetryDelayed(MonoTime now);
+  void Enqueue(Queue& queue, PendingProposal write);
+  PendingProposal Dequeue(Queue& queue, MonoTime now);
+  // Fails the queued writes that arrived before `time`.
+  void FailOlderThan(MonoTime time, Error error);
+  void Fail(PendingProposal& write, Reply reply);
+  void WarnOfOverload(MonoTime now);
+  void OnWindowMoved();
+
+  DriverContext& c_;
+  SpaceGate* const gate_;
+  std::vector<PendingProposal>& ready_;
+  Counter& paced_total_;
+  Counter& overload_refusals_;
+  Histogram& wait_seconds_;
+  Gauge& window_bytes_;
+  Gauge& backlog_bytes_gauge_;
+
+  WriteWindow window_;
+  std::array<Arrivals, 1024> arrivals_;   // By connection. Connections that collide look busier.
+  Queue waiting_;                         // The writes that wait for the window.
+  std::map<std::string, Queue> delayed_;  // The writes that SpaceGate delays, by Verdict::queue.
+  // True if time has passed or writes have finished since `delayed_` was last tried in vain.
+  bool retry_delayed_ = false;
+  std::atomic<size_t> backlog_{0};
+  size_t backlog_bytes_ = 0;
+  MonoTime next_warning_ = MonoTime::min();
+};
+
+}  // namespace mainstay::server

@@ -1,0 +1,112 @@
+#include "member/replication/write_window.h"
+
+#include <algorithm>
+#include <cmath>
+
+#include "base/common/metrics.h"
+
+namespace mainstay::server {
+namespace {
+
+constexpr std::chrono::milliseconds kMarginForThroughput{100};
+constexpr std::chrono::milliseconds kMarginForLatency{5};
+constexpr std::chrono::seconds kCalibrationInterval{5};
+constexpr int64_t kInitialWindowCost = 1 << 20;
+// The base latency follows a slower measurement only by this fraction, because a single slow sync
+// says little about the pipeline.
+constexpr int kBaseRiseDivisor = 4;
+constexpr int64_t kSmallProbeCostMax = 32 << 10;
+// The window protects a quiet client for this long after its last write.
+constexpr std::chrono::seconds kQuietClientMemory{5};
+
+void UpdateBase(std::optional<std::chrono::nanoseconds>& base, std::chrono::nanoseconds latency) {
+  base = base ? std::min(latency, *base + (latency - *base) / kBaseRiseDivisor) : latency;
+}
+
+}  // namespace
+
+WriteWindow::WriteWindow(int64_t cost_max)
+    : limit_max_(std::clamp(cost_max, kCostMin, kCostMax)),
+      limit_(std::min(kInitialWindowCost, limit_max_)) {}
+
+bool WriteWindow::HasSpace(MonoTime now) {
+  if (cost_ >= limit_ && probe_) {
+    probe_->limited = true;
+  }
+  return cost_ < (now >= calibrate_at_ ? kCostMin : limit_);
+}
+
+uint64_t WriteWindow::Start(size_t bytes, bool express, MonoTime now) {
+  const Write write{static_cast<int64_t>(bytes) + kCostPerWrite, now, express};
+  const uint64_t sequence = next_sequence();
+  writes_.push_back(write);
+  if (express) {
+    express_cost_ += write.cost;
+    return sequence;
+  }
+  if (!probe_) {
+    probe_ = {sequence, now};
+  }
+  probe_->crowded = probe_->crowded || cost_ >= kCostMin;
+  cost_ += write.cost;
+  probe_->small = probe_->small && cost_ <= kSmallProbeCostMax;
+  return sequence;
+}
+
+void WriteWindow::OnCommitted(uint64_t sequence, Index index) {
+  committed_.push_back({sequence, index});
+}
+
+void WriteWindow::OnApplied(Index applied, MonoTime now) {
+  for (; !committed_.empty() && committed_.front().index <= applied; committed_.pop_front()) {
+    const uint64_t sequence = committed_.front().sequence;
+    if (probe_ && probe_->sequence == sequence) {
+      Adapt(*probe_, now);
+    }
+    while (finished_ < sequence) {
+      FinishOldest();
+    }
+  }
+}
+
+void WriteWindow::Abandon(MonoTime time) {
+  while (!writes_.empty() && writes_.front().started < time) {
+    FinishOldest();
+  }
+}
+
+void WriteWindow::FinishOldest() {
+  (writes_.front().express ? express_cost_ : cost_) -= writes_.front().cost;
+  writes_.pop_front();
+  ++finished_;
+  if (probe_ && probe_->sequence == finished_) {
+    probe_.reset();
+  }
+}
+
+void WriteWindow::Adapt(const Probe& probe, MonoTime now) {
+  const std::chrono::nanoseconds latency = now - probe.started;
+  if (!probe.crowded) {
+    UpdateBase(base_latency_, latency);
+    calibrate_at_ = now + kCalibrationInterval;
+  }
+  if (probe.small) {
+    UpdateBase(small_latency_, latency);
+  }
+  std::chrono::nanoseconds base = base_latency_.value_or(latency);
+  const bool protects = now - kQuietClientMemory < last_quiet_client_;
+  if (small_latency_ && protects) {
+    base = std::min(base, *small_latency_);
+  }
+  const std::chrono::nanoseconds target =
+      2 * base + (protects ? kMarginForLatency : kMarginForThroughput);
+  if (latency < target ? probe.limited : probe.crowded) {
+    // The next probe still sees the queue of the old limit, so each probe makes only half of the step.
+    const double factor = std::sqrt(
+        Seconds(target) / std::clamp(Seconds(latency), Seconds(target) / 2, Seconds(target) * 4));
+    limit_ = std::clamp(static_cast<int64_t>(static_cast<double>(limit_) * factor), kCostMin,
+                        limit_max_);
+  }
+}
+
+}  // namespace mainstay::server

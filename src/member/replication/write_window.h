@@ -1,0 +1,97 @@
+// WriteWindow limits the writes that one member has proposed and not applied yet. The Raft log, the
+// peer connections, the WAL and the applier all work in order of arrival. Keeping their queues short
+// is therefore the only way to let an urgent write overtake a flood.
+//
+// The limit adapts like a delay-based congestion window. It grows while a write takes less than twice
+// the latency of an uncrowded pipeline plus a margin, and shrinks otherwise. A slow disk or a distant
+// peer thus does not reduce the throughput. The margin is 100 ms, which favors throughput. While there
+// is a quiet client to protect, the margin is 5 ms, and the reference is the latency of a small write.
+//
+// Invariants  I1 Writes finish in the order of their sequence numbers. Raft keeps the order of one
+//                member's proposals, so a write that a later one overtakes has been lost.
+// Threads     The class is not thread-safe.
+// Sources     The periodic measurement of the base latency follows TCP BBR (Cardwell et al., 2016).
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <deque>
+#include <optional>
+
+#include "base/common/types.h"
+#include "base/env/clock.h"
+
+namespace mainstay::server {
+
+class WriteWindow {
+ public:
+  // The cost of a write is its size plus this number, which stands for the work that every write
+  // causes.
+  static constexpr int64_t kCostPerWrite = 1024;
+  static constexpr int64_t kCostMin = 64 << 10;
+  static constexpr int64_t kCostMax = 32 << 20;
+
+  // The window never grows beyond `cost_max`, which is clamped to [kCostMin, kCostMax].
+  explicit WriteWindow(int64_t cost_max);
+
+  // Returns true if another write may start, whatever its size.
+  bool HasSpace(MonoTime now);
+  // Records that a write of `bytes` is proposed, and returns its sequence number. An `express` write
+  // does not count against the window, but toward express_cost().
+  uint64_t Start(size_t bytes, bool express, MonoTime now);
+  // Records that the write `sequence` has been committed at `index`.
+  void OnCommitted(uint64_t sequence, Index index);
+  // Finishes the writes up to the Raft index `applied`.
+  void OnApplied(Index applied, MonoTime now);
+  // Reports a write whose client would suffer from a long pipeline.
+  void OnQuietClient(MonoTime now) { last_quiet_client_ = now; }
+  // Gives up on the writes that started before `time`, because they may have been lost.
+  void Abandon(MonoTime time);
+
+  uint64_t next_sequence() const { return finished_ + writes_.size() + 1; }
+  // Returns the sequence number up to which all writes have been applied or abandoned.
+  uint64_t finished() const { return finished_; }
+  // Returns the total size of the unfinished writes.
+  int64_t bytes() const { return cost_ + express_cost_ - kCostPerWrite * std::ssize(writes_); }
+  // Returns the total cost of the unfinished express writes.
+  int64_t express_cost() const { return express_cost_; }
+  // Returns the current limit on the cost of the other unfinished writes.
+  int64_t limit() const { return limit_; }
+
+ private:
+  struct Write {
+    int64_t cost;
+    MonoTime started;
+    bool express;
+  };
+  struct Committed {
+    uint64_t sequence;
+    Index index;
+  };
+  // The one write whose latency is being measured.
+  struct Probe {
+    uint64_t sequence;
+    MonoTime started;
+    bool crowded = false;  // More than kCostMin was in flight during the measurement.
+    bool small = true;     // Only a few small writes were in flight during the measurement.
+    bool limited = false;  // A write had to wait for the window during the measurement.
+  };
+  void FinishOldest();
+  void Adapt(const Probe& probe, MonoTime now);
+
+  const int64_t limit_max_;
+  int64_t limit_;
+  int64_t cost_ = 0;
+  int64_t express_cost_ = 0;
+  uint64_t finished_ = 0;
+  std::deque<Write> writes_;  // The unfinished writes, beginning with number finished_ + 1.
+  std::deque<Committed> committed_;
+  std::optional<Probe> probe_;
+  std::optional<std::chrono::nanoseconds> base_latency_;   // The latency of an uncrowded pipeline.
+  std::optional<std::chrono::nanoseconds> small_latency_;  // The same, for small writes only.
+  MonoTime last_quiet_client_ = MonoTime::min();
+  // From this time on, the window stays at kCostMin until `base_latency_` has been measured again.
+  MonoTime calibrate_at_ = MonoTime::min();
+};
+
+}  // namespace mainstay::server

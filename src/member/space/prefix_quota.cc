@@ -1,0 +1,81 @@
+#include "member/space/prefix_quota.h"
+
+#include <algorithm>
+
+#include "fmt/format.h"
+
+#include "base/common/json.h"
+#include "base/common/utf8.h"
+
+namespace mainstay::server {
+namespace {
+
+constexpr size_t kPatternBytesMax = 1024;
+constexpr size_t kQuotaValueBytesMax = 1024;
+
+}  // namespace
+
+std::optional<std::string_view> PrefixQuota::Match(std::string_view key) const {
+  size_t matched = 0;
+  for (const char c : pattern) {
+    if (c == '*') {
+      matched = std::min(key.find('/', matched), key.size());
+    } else if (matched == key.size() || key[matched++] != c) {
+      return std::nullopt;
+    }
+  }
+  return key.substr(0, matched);
+}
+
+double PrefixQuota::Fullness(const mvcc::Usage& usage) const {
+  const auto fraction = [](int64_t used, int64_t limit) {
+    return limit > 0 ? static_cast<double>(used) / static_cast<double>(limit) : 0;
+  };
+  return std::max(fraction(usage.live_bytes, bytes), fraction(usage.keys, keys));
+}
+
+Status CheckQuota(const PrefixQuota& quota) {
+  const std::string_view pattern = quota.pattern;
+  if (pattern.empty() || pattern.size() > kPatternBytesMax || !ValidUtf8(pattern)) {
+    return InvalidArgument(
+        fmt::format("a quota's pattern must be 1 to {} bytes of UTF-8", kPatternBytesMax));
+  }
+  for (size_t i = 0; i < pattern.size(); ++i) {
+    if (pattern[i] == '*' &&
+        ((i > 0 && pattern[i - 1] != '/') || !pattern.substr(i + 1).starts_with('/'))) {
+      return InvalidArgument(
+          "a * in a quota's pattern must be a whole path component that ends with a slash, as in "
+          "/registry/*/");
+    }
+  }
+  if (quota.bytes < 0 || quota.keys < 0 || (quota.bytes == 0 && quota.keys == 0)) {
+    return InvalidArgument("a quota needs a positive limit on bytes, on keys, or on both");
+  }
+  return absl::OkStatus();
+}
+
+std::string EncodeQuota(const PrefixQuota& quota) {
+  return fmt::format(R"({{"bytes":{},"keys":{},"warn-only":{}}})", quota.bytes, quota.keys,
+                     quota.warn_only);
+}
+
+StatusOr<PrefixQuota> DecodeQuota(std::string_view key, std::string_view value) {
+  const Json json(value.substr(0, kQuotaValueBytesMax));
+  PrefixQuota quota{std::string(key.substr(kQuotaKeyPrefix.size())), json["bytes"].Signed(),
+                    json["keys"].Signed(), json["warn-only"].Bool()};
+  if (!json.ok()) {
+    return InvalidArgument("the value is not a quota in JSON");
+  }
+  MS_RETURN_IF_ERROR(CheckQuota(quota));
+  return quota;
+}
+
+bool IsOverridden(const PrefixQuotas& all, const PrefixQuota& quota, std::string_view prefix) {
+  const auto wildcards = std::ranges::count(quota.pattern, '*');
+  return wildcards > 0 && std::ranges::any_of(all, [&](const PrefixQuota& other) {
+           return other.Match(prefix) == prefix &&
+                  std::ranges::count(other.pattern, '*') < wildcards;
+         });
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,52 @@
+// A prefix quota limits the live bytes and the number of keys under a key prefix.
+//
+// Each quota is stored as an ordinary key-value: the key is kQuotaKeyPrefix followed by the pattern,
+// and the value is JSON. Replication, snapshots, backups and etcd members therefore need no special
+// handling for quotas.
+//
+// Threads     All functions are thread-safe.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/common/status.h"
+#include "store/mvcc/usage.h"
+
+namespace mainstay::server {
+
+inline constexpr std::string_view kQuotaKeyPrefix = "__mainstay/quota/";
+inline constexpr size_t kQuotasMax = 256;
+
+struct PrefixQuota {
+  // A key prefix in which "*" stands for any one path component, as in "/registry/*/". Each matching
+  // prefix has its own limits.
+  std::string pattern;
+  int64_t bytes = 0;  // The limit on live bytes, or 0 for no limit.
+  int64_t keys = 0;   // The limit on the number of keys, or 0 for no limit.
+  bool warn_only = false;
+
+  // Returns the prefix of `key` that the pattern matches, or nullopt. The result points into `key`.
+  std::optional<std::string_view> Match(std::string_view key) const;
+  // Returns the fraction of the nearer limit that `usage` has reached. 1 means full.
+  double Fullness(const mvcc::Usage& usage) const;
+};
+using PrefixQuotas = std::vector<PrefixQuota>;
+
+// Returns InvalidArgument, with the reason, unless the pattern is well formed and the quota has at
+// least one positive limit.
+Status CheckQuota(const PrefixQuota& quota);
+// Returns the value under which `quota` is stored.
+std::string EncodeQuota(const PrefixQuota& quota);
+// Returns the quota that is stored as `key` and `value`, or InvalidArgument if it is malformed.
+// REQUIRES: `key` starts with kQuotaKeyPrefix.
+StatusOr<PrefixQuota> DecodeQuota(std::string_view key, std::string_view value);
+
+// Returns true if another quota replaces `quota` for `prefix`. That is the case if its pattern
+// matches exactly the same prefix with fewer wildcards, as "/registry/pods/" does for "/registry/*/".
+bool IsOverridden(const PrefixQuotas& all, const PrefixQuota& quota, std::string_view prefix);
+
+}  // namespace mainstay::server

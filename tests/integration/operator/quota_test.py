@@ -1,0 +1,93 @@
+#!/usr/bin/env python3
+"""Tests `mainstayctl quota`, and what an operator sees of a full store."""
+import json
+import pathlib
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import FastTestCase, check_output, encode, main, run, wait_until  # noqa: E402
+
+
+def error_of(member, *arguments, **options):
+    """Runs mainstayctl, expects it to fail, and returns its standard error."""
+    done = run('mainstayctl', '--endpoints', member.address, *arguments, **options)
+    assert done.returncode != 0, done.stdout
+    return done.stderr
+
+
+class QuotaTest(FastTestCase):
+    def test_a_quota_is_set_listed_enforced_and_deleted(self):
+        member = self.member()
+        self.assertEqual(member.ctl('quota', 'list'), '')
+        member.ctl('quota', 'set', '/registry/*/', '--keys=2', '--bytes=1.5MiB')
+        member.put({'/registry/pods/a': '1', '/registry/pods/b': '2', '/registry/jobs/a': '3'})
+        self.assertRegex(error_of(member, 'put', '/registry/pods/c', '3'), '(?s)prefix quota exceeded.*/registry/pods/ holds 2 keys')
+        self.assertEqual(member.wait_for_entry('a write exceeds a prefix quota; delete keys under the prefix or raise the quota')['prefix'],
+                         '/registry/pods/')
+        self.assertRegex(member.ctl('quota', 'list'), r'(?s)/registry/pods/ +2 of 2 +\d+ B of 1.6 MB.*/registry/jobs/ +1 of 2')
+        listed, = json.loads(member.ctl('quota', 'list', '-w', 'json'))['quotas']
+        self.assertEqual(listed['quota'], {'pattern': '/registry/*/', 'bytes': 1572864, 'keys': 2})
+        wait_until(lambda: 'mainstay_prefix_quota_used_ratio{' in member.metrics())
+
+        member.ctl('quota', 'set', '/registry/*/', '--keys=2', '--warn-only')
+        member.put({'/registry/pods/c': '3'})
+        self.assertIn('\nmainstay_prefix_quota_warnings_total 1\n', member.metrics())
+        member.ctl('quota', 'delete', '/registry/*/')
+        self.assertIn('no quota has this pattern', error_of(member, 'quota', 'delete', '/registry/*/'))
+        wait_until(lambda: 'mainstay_prefix_quota_used_ratio{' not in member.metrics())
+
+    def test_bad_input_gets_a_clear_error(self):
+        member = self.member()
+        self.assertIn('whole path component', error_of(member, 'quota', 'set', '/registry/*', '--keys=1'))
+        self.assertIn('needs a positive limit', error_of(member, 'quota', 'set', '/registry/'))
+        for size in '', '-1', '1X', '1.2.3', '1GiBB', '99999999T':
+            self.assertIn('--bytes must be a size', error_of(member, 'quota', 'set', '/a/', f'--bytes={size}'))
+        member.put({'__mainstay/quota/a': 'not JSON', 'a': 'still accepted'})
+        member.expect_log('ignoring a malformed prefix quota')
+        member.call('kv/deleterange', {'key': encode('__mainstay/quota/a')})
+        member.put({f'__mainstay/quota/{i}': '{"keys":1}' for i in range(256)})
+        self.assertIn('already 256 quotas', error_of(member, 'quota', 'set', '/a/', '--keys=1'))
+        member.ctl('quota', 'set', '255', '--keys=2')
+        for flag in '--emergency-compaction-retention=0s', '--protected-prefixes=a,':
+            self.assertIn(flag.split('=')[0], run('mainstay', flag).stderr)
+
+    def test_every_command_needs_the_root_role(self):
+        member = self.member()
+        member.ctl('user', 'add', 'alice:secret')
+        member.enable_auth()
+        for command in ['set', '/a/', '--keys=1'], ['list'], ['status'], ['delete', '/a/']:
+            self.assertIn('permission denied', error_of(member, '--user=alice:secret', 'quota', *command))
+            member.ctl('--user=root:secret', 'quota', *command)
+
+    def test_quotas_survive_a_snapshot_and_its_restore(self):
+        member = self.member()
+        member.ctl('quota', 'set', '/a/', '--keys=1')
+        member.put({'/a/1': ''})
+        snapshot = member.dir.parent / 'snapshot.db'
+        member.ctl('snapshot', 'save', snapshot)
+        restored, = self.cluster(1).members
+        check_output('mainstayutl', 'snapshot', 'restore', snapshot, '--data-dir', restored.dir, '--name', restored.name,
+                     '--initial-advertise-peer-urls', restored.peer_url, '--initial-cluster', f'{restored.name}={restored.peer_url}')
+        restored.start()
+        self.assertIn('prefix quota exceeded', error_of(restored, 'put', '/a/2', ''))
+
+    def test_a_full_store_names_its_largest_prefix_and_keeps_a_reserve(self):
+        member = self.member(f'--quota-backend-bytes={16 << 20}', '--protected-prefixes=/vital/')
+        member.put({f'/registry/secrets/{i}': 'x' * 1_000_000 for i in range(16)})
+        self.assertIn('database space exceeded', error_of(member, 'put', '/registry/secrets/last', input='x' * 1_000_000))
+        wait_until(lambda: 'alarm:NOSPACE' in member.ctl('alarm', 'list'))
+        self.assertIn('database space exceeded', error_of(member, 'put', '/registry/leases/a', ''))
+        member.put({'/vital/a': ''})
+        self.assertIn('ALARM NOSPACE', member.get('/health')[1])
+        self.assertEqual(member.get('/health?exclude=NOSPACE')[0], 200)
+        warning = member.wait_for_entry('the store is almost full; compact it, delete keys or raise --quota-backend-bytes')
+        self.assertRegex(warning['largest-prefixes'], r'^/registry/secrets/ \(1\d MB live, 0 B history\)')
+        self.assertRegex(member.ctl('quota', 'status'),
+                         r'(?s)16 MB of 17 MB \(95%\).*NOSPACE alarm: +active.*Reserve: +1.0 MB.*/registry/secrets/ +16 ')
+        self.assertRegex(member.ctl('quota', 'status', '/vital/'), r'/vital/ +1 ')
+        self.assertIn('alarm:NOSPACE', member.ctl('alarm', 'disarm'))
+        member.put({'small': ''})
+
+
+if __name__ == '__main__':
+    main()

@@ -1,0 +1,105 @@
+// Tests how WriteWindow adapts to a modeled pipeline, and the order of FairQueue.
+#include "member/replication/write_window.h"
+
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <deque>
+#include <string>
+
+#include "member/replication/fair_queue.h"
+
+namespace mainstay::server {
+namespace {
+
+using std::chrono::microseconds;
+using std::chrono::milliseconds;
+
+struct FloodResult {
+  int writes = 0;
+  std::chrono::nanoseconds slowest{0};
+};
+
+// Floods a pipeline that works on one write at a time for 10 µs, and then delays it by `delay`. Returns
+// the result of the last 20 of 30 seconds.
+FloodResult FloodPipeline(std::chrono::nanoseconds delay, bool quiet_client) {
+  struct InFlight {
+    uint64_t sequence;
+    MonoTime started, done;
+  };
+  WriteWindow window(WriteWindow::kCostMax);
+  std::deque<InFlight> writes;
+  FloodResult result;
+  for (MonoTime now{0}, busy_until{0}; now < std::chrono::seconds(30); writes.pop_front()) {
+    while (window.HasSpace(now)) {
+      busy_until = std::max(busy_until, now) + microseconds(10);
+      writes.push_back({window.Start(100, /*express=*/false, now), now, busy_until + delay});
+    }
+    now = writes.front().done;
+    if (quiet_client) {
+      window.OnQuietClient(now);
+    }
+    window.OnCommitted(writes.front().sequence, Index(writes.front().sequence));
+    window.OnApplied(Index(writes.front().sequence), now);
+    if (now > std::chrono::seconds(10)) {
+      result = {result.writes + 1, std::max(result.slowest, now - writes.front().started)};
+    }
+  }
+  return result;
+}
+
+TEST(WriteWindowTest, KeepsThePipelineBusyAndItsQueueShort) {
+  for (const milliseconds delay : {milliseconds(1), milliseconds(50)}) {
+    const FloodResult result = FloodPipeline(delay, /*quiet_client=*/true);
+    EXPECT_GT(result.writes, 1'900'000) << delay.count();
+    EXPECT_LT(result.slowest, 1.5 * (2 * delay + milliseconds(5))) << delay.count();
+  }
+}
+
+TEST(WriteWindowTest, AllowsALongerQueueIfNoQuietClientSuffers) {
+  const FloodResult result = FloodPipeline(milliseconds(1), /*quiet_client=*/false);
+  EXPECT_GT(result.slowest, milliseconds(80));
+  EXPECT_LT(result.slowest, milliseconds(160));
+}
+
+TEST(WriteWindowTest, LostWritesDoNotKeepTheWindowClosed) {
+  WriteWindow window(0);
+  const MonoTime start{0};
+  window.Start(WriteWindow::kCostMin, /*express=*/false, start);
+  const uint64_t later = window.Start(1, /*express=*/true, start);
+  EXPECT_FALSE(window.HasSpace(start));
+  EXPECT_EQ(window.bytes(), WriteWindow::kCostMin + 1);
+  window.OnCommitted(later, Index(5));
+  window.OnApplied(Index(4), start);
+  EXPECT_FALSE(window.HasSpace(start));
+  window.OnApplied(Index(5), start);
+  EXPECT_EQ(window.bytes(), 0);
+
+  const uint64_t abandoned = window.Start(WriteWindow::kCostMin, /*express=*/false, start);
+  window.Abandon(start + milliseconds(1));
+  EXPECT_TRUE(window.HasSpace(start));
+  window.OnCommitted(abandoned, Index(6));
+  window.OnApplied(Index(6), start);
+  EXPECT_EQ(window.finished(), abandoned);
+}
+
+TEST(FairQueueTest, FlowsGetEqualCostAndANewFlowGetsNoCreditForThePast) {
+  FairQueue<char> queue;
+  for (int i = 0; i < 6; ++i) {
+    queue.Push(1, 10, 'a');
+    queue.Push(2, 21, 'B');
+  }
+  EXPECT_EQ(queue.OldestOfBusiest(), 'B');
+  std::string order;
+  while (!queue.empty()) {
+    order += queue.Pop();
+    for (int i = 0; i < 3 && order.size() == 6; ++i) {
+      queue.Push(3, 10, 'c');
+    }
+  }
+  EXPECT_EQ(order, "aaBaaBacacBcBBB");
+  EXPECT_EQ(queue.Backlog(2), 0U);
+}
+
+}  // namespace
+}  // namespace mainstay::server

@@ -1,0 +1,101 @@
+// Tests the patterns of prefix quotas, the search for large prefixes, and the recognition of
+// terminating Kubernetes objects. tests/sim/overload_test.cc tests the rules that use them.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include "base/common/coding.h"
+#include "member/space/kubernetes_values.h"
+#include "member/space/prefix_usage.h"
+#include "tests/unit/member/harness.h"
+
+namespace mainstay::server {
+namespace {
+
+TEST(PrefixQuotaTest, WildcardMatchesExactlyOnePathComponent) {
+  const PrefixQuota quota{"/registry/*/"};
+  EXPECT_EQ(quota.Match("/registry/pods/default/a"), "/registry/pods/");
+  EXPECT_EQ(quota.Match("/registry/health"), std::nullopt);
+  EXPECT_EQ(quota.Match("/registry"), std::nullopt);
+  EXPECT_EQ(quota.Match("/other/pods/a"), std::nullopt);
+  EXPECT_EQ(PrefixQuota{"/*/x/*/"}.Match("/a/x/b/c"), "/a/x/b/");
+  EXPECT_EQ(PrefixQuota{"job"}.Match("jobs"), "job");
+}
+
+TEST(PrefixQuotaTest, MalformedQuotasAreRejected) {
+  for (const char* pattern : {"", "/a/*", "/a*/", "/*b/", "/**/", "\xff"}) {
+    EXPECT_FALSE(CheckQuota({pattern, 1}).ok()) << pattern;
+  }
+  EXPECT_FALSE(CheckQuota({"/a/", 0, 0}).ok());
+  EXPECT_FALSE(CheckQuota({"/a/", -1, 1}).ok());
+  const std::string key = std::string(kQuotaKeyPrefix) + "*/";
+  for (const char* value : {"", "[]", "{}", R"({"keys":"1"})"}) {
+    EXPECT_FALSE(DecodeQuota(key, value).ok()) << value;
+  }
+  EXPECT_THAT(DecodeQuota(key, EncodeQuota({"", 5, 6, true})).value(),
+              ::testing::FieldsAre("*/", 5, 6, true));
+}
+
+TEST(KubernetesValuesTest, DeletionTimestampIsFoundInEveryEncoding) {
+  const auto protobuf = [](uint32_t timestamp_field) {
+    std::string metadata, object, value("k8s\0", 4);
+    AppendBytesField(&metadata, timestamp_field, "\x08\x01");
+    AppendBytesField(&object, 1, metadata);
+    AppendBytesField(&value, 1, "type");
+    AppendBytesField(&value, 2, object);
+    return value;
+  };
+  EXPECT_TRUE(MayBeTerminatingObject(protobuf(9)));
+  EXPECT_FALSE(MayBeTerminatingObject(protobuf(8)));  // Field 8 is the creation timestamp.
+  EXPECT_FALSE(MayBeTerminatingObject(protobuf(9).substr(0, 14)));
+  EXPECT_TRUE(MayBeTerminatingObject(R"({"metadata":{"deletionTimestamp":"2026"}})"));
+  EXPECT_FALSE(MayBeTerminatingObject(R"({"metadata":{"deletionTimestamp":null}})"));
+  EXPECT_TRUE(MayBeTerminatingObject("\xd9\xd9\xf7\xa1QdeletionTimestamp"));
+  EXPECT_TRUE(MayBeTerminatingObject("k8s:enc:kms:v2:"));
+  EXPECT_FALSE(MayBeTerminatingObject("deletionTimestamp"));
+}
+
+class PrefixUsageTest : public MemberTest {
+ protected:
+  static std::vector<std::string> Names(const std::vector<PrefixUsage>& prefixes) {
+    std::vector<std::string> names;
+    for (const PrefixUsage& p : prefixes) {
+      names.push_back(p.prefix);
+    }
+    return names;
+  }
+};
+
+TEST_F(PrefixUsageTest, LargestPrefixesIncludeHistory) {
+  Start();
+  EXPECT_TRUE(LargestPrefixes(server_->View(), 3).empty());
+  for (int i = 0; i < 5; ++i) {
+    Put("/registry/pods/a", std::string(1000, 'x'));
+  }
+  Put("/registry/jobs/a", std::string(2000, 'x'));
+  Put("plain", std::string(3000, 'x'));
+  Put("/small/a", "");
+  EXPECT_THAT(Names(LargestPrefixes(server_->View(), 3)),
+              ::testing::ElementsAre("/registry/pods/", "plain", "/registry/jobs/"));
+  EXPECT_EQ(PrintablePrefix("a\n\xff"), "a\\x0a\\xff");
+}
+
+TEST_F(PrefixUsageTest, QuotaListsItsFullestPrefixes) {
+  Start();
+  for (const char* key :
+       {"/a", "/a/w/1", "/a/x/1", "/a/y/1", "/b/x", "/b/x/1", "/b/x/2", "/c/x/1", "/d/x/1"}) {
+    Put(key, "");
+  }
+  Delete("/d/x/1");
+  for (int i = 0; i < 25; ++i) {
+    Put("n/" + std::to_string(i) + "/k", "");
+  }
+  const std::vector<QuotaUsage> usage =
+      MeasureQuotas(server_->View(), {{"/*/x/", 0, 9}, {"/c/x/", 0, 9}, {"n/*/", 0, 9}});
+  EXPECT_THAT(Names(usage[0].fullest), ::testing::ElementsAre("/b/x/", "/a/x/"));
+  EXPECT_THAT(Names(usage[1].fullest), ::testing::ElementsAre("/c/x/"));
+  EXPECT_EQ(usage[2].fullest.size(), 20U);
+  EXPECT_EQ(usage[2].omitted, 5);
+}
+
+}  // namespace
+}  // namespace mainstay::server
