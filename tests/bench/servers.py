@@ -108,15 +108,15 @@ class Bench:
         path.unlink()
         return statistics.median(took) * 1000
 
-    def start(self, binary, members=1, tls=False, delay_us=0):
-        return Server(self, binary, members, tls, delay_us)
+    def start(self, binary, members=1, tls=False, delay_us=0, quota=QUOTA):
+        return Server(self, binary, members, tls, delay_us, quota)
 
 
 class Server:
     """A running cluster of one or more members on this machine. The load goes to its leader."""
 
-    def __init__(self, bench, binary, members=1, tls=False, delay_us=0):
-        self.create(bench, binary, pathlib.Path(tempfile.mkdtemp(prefix='data.', dir=bench.dir)), members)
+    def __init__(self, bench, binary, members=1, tls=False, delay_us=0, quota=QUOTA):
+        self.create(bench, binary, pathlib.Path(tempfile.mkdtemp(prefix='data.', dir=bench.dir)), members, quota)
         try:
             if tls:
                 self._use_tls()
@@ -127,10 +127,10 @@ class Server:
             self.__exit__()
             raise
 
-    def create(self, bench, binary, directory, members):
+    def create(self, bench, binary, directory, members, quota=QUOTA):
         """Sets up the cluster without starting it."""
         self.bench, self.binary, self.dir = bench, str(binary), directory
-        self.cluster = Cluster(members, f'--quota-backend-bytes={QUOTA}', work=directory)
+        self.cluster = Cluster(members, f'--quota-backend-bytes={quota}', work=directory)
         self.members, self.leader = self.cluster.members, self.cluster.members[0]
         for member in self.members:
             member.binary, member.flags = self.binary, []
