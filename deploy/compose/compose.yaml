@@ -17,6 +17,7 @@ x-settings: &settings
   ETCD_LISTEN_CLIENT_URLS: https://0.0.0.0:2379
   ETCD_LISTEN_PEER_URLS: https://0.0.0.0:2380
   ETCD_LISTEN_METRICS_URLS: http://0.0.0.0:2381
+  ETCD_AUTO_COMPACTION_RETENTION: 1h
   ETCD_CERT_FILE: /tls/own.crt
   ETCD_KEY_FILE: /tls/own.key
   ETCD_TRUSTED_CA_FILE: /tls/ca.crt

@@ -74,6 +74,37 @@ groups:
       summary: >-
         The member ended watch streams because their clients stopped reading.
         See docs/operations/client-limits.md.
+  - alert: MainstayEmergencyCompaction
+    expr: increase(mainstay_emergency_compactions_total[1h]) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        The store was almost full, so the leader compacted its history. The server log names the
+        largest prefixes.
+        See docs/operations/overload.md.
+  - alert: MainstayPrefixQuotaNearlyUsed
+    expr: max by (job, quota, prefix) (mainstay_prefix_quota_used_ratio) > 0.8
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        A key prefix uses more than 80% of its quota. Delete keys or raise the quota.
+        See docs/operations/overload.md.
+  - alert: MainstayWritesRefusedForOverload
+    expr: increase(mainstay_writes_refused_for_overload_total[10m]) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        The member refused writes that had waited too long for their turn. The server log names the
+        connection or the prefix.
+        See docs/operations/overload.md.
+  - alert: MainstaySlowLeaderDisk
+    expr: increase(mainstay_leader_slow_disk_handovers_total[1h]) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        The member handed over leadership because its disk was much slower than the others.
+        See docs/operations/overload.md.
   - alert: MainstayTlsReloadFailed
     expr: mainstay_tls_reload_failed == 1
     for: 5m

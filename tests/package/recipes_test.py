@@ -10,7 +10,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
-from harness import ROOT, TIMEOUT_S, TestCase, binary, docs, main, self_signed_certificate  # noqa: E402
+from harness import ROOT, TIMEOUT_S, TestCase, binary, docs, main, self_signed_certificate, wait_until  # noqa: E402
 
 
 class RecipesTest(TestCase):
@@ -29,6 +29,8 @@ class RecipesTest(TestCase):
         member, = cluster.members
         pem = self_signed_certificate(cluster.work, 'member')  # The TLS metrics exist only if a listener has a certificate.
         member.start('--listen-metrics-urls', f'https://127.0.0.1:{cluster.reserve_port()}', '--cert-file', pem, '--key-file', pem)
+        member.ctl('quota', 'set', '/a/', '--keys=1')
+        wait_until(lambda: 'mainstay_prefix_quota_used_ratio' in member.metrics())
         served = set(re.findall(r'mainstay_\w+', member.metrics()))
         for path in (ROOT / 'deploy/monitoring').iterdir():
             used = set(re.findall(r'mainstay_\w+', path.read_text()))

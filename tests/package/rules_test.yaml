@@ -12,6 +12,10 @@ tests:
   - {series: 'mainstay_network_memory_refusals_total', values: 3x70 3+1x70}
   - {series: 'mainstay_network_connections_refused_total', values: 3x70 3+1x70}
   - {series: 'mainstay_watch_streams_ended_unread_total', values: 3x70 3+1x70}
+  - {series: 'mainstay_emergency_compactions_total', values: 3x70 3+1x70}
+  - {series: 'mainstay_prefix_quota_used_ratio', values: 0.7x70 0.9x70}
+  - {series: 'mainstay_writes_refused_for_overload_total', values: 3x70 3+1x70}
+  - {series: 'mainstay_leader_slow_disk_handovers_total', values: 3x70 3+1x70}
   - {series: 'mainstay_tls_reload_failed', values: 0x70 1x70}
   - {series: 'mainstay_tls_certificate_invalid', values: 0x70 1x70}
   - {series: 'mainstay_tls_certificate_expiry_timestamp_seconds', values: 1300000x70 1200000x70}
@@ -29,4 +33,4 @@ tests:
   - {series: 'mainstay_backup_age_seconds{job="no backups"}', values: 99999x140}
   promql_expr_test:
   - {expr: ALERTS, eval_time: 70m, exp_samples: []}
-  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 140m, exp_samples: [{labels: '{}', value: 16}]}
+  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 140m, exp_samples: [{labels: '{}', value: 20}]}
