@@ -50,6 +50,7 @@ nav:
       - operations/replace-member.md
       - operations/compaction.md
       - operations/capacity.md
+      - operations/overload.md
       - operations/full-store.md
       - operations/snapshots.md
       - operations/quorum-loss.md
