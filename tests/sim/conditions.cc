@@ -122,6 +122,7 @@ void DrawQuotas(Dice& dice, Conditions* out) {
   if (!dice.Chance(20)) {
     return;
   }
+  out->small_quotas = true;
   out->cluster.server.managed_quota_bytes_min = 0;
   for (Machine& machine : out->cluster.machines) {
     machine.adjust_options = [quota = dice.Between(200, 260) << 10,

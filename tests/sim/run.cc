@@ -114,6 +114,9 @@ class Runner {
     cluster_.client_network.SetDelays(conditions_.client_delay_max, /*lost_percent=*/0);
     load_.MakeSteady();
     cluster_.world.RunFor(kHealing);
+    if (conditions_.small_quotas) {
+      RaiseQuotas();
+    }
     std::vector<uint64_t> before;
     for (const std::unique_ptr<Client>& client : clients_) {
       before.push_back(client->successes());
@@ -133,6 +136,26 @@ class Runner {
     cluster_.world.RunFor(kQuiet);
     for (const std::unique_ptr<Client>& client : clients_) {
       client->CheckSettled();
+    }
+  }
+
+  // Restarts each member with the default quota, and waits for a NOSPACE alarm to clear itself. Members
+  // with different small quotas can fill each other's stores at any time, even without faults.
+  void RaiseQuotas() {
+    for (const std::unique_ptr<Node>& node : cluster_.nodes) {
+      node->options().quota_backend_bytes = 0;
+      if (node->running() && !cluster_.world.failed()) {
+        node->Stop();
+        cluster_.StartAll();
+        cluster_.world.RunFor(std::chrono::seconds(5));
+      }
+    }
+    const auto has_alarm = [](const std::unique_ptr<Node>& node) {
+      return node->running() && !node->server().GetStatus().alarms.empty();
+    };
+    // A member clears its alarm after a minute, and it may have one of each form.
+    for (int i = 0; i < 5 && std::ranges::any_of(cluster_.nodes, has_alarm); ++i) {
+      cluster_.world.RunFor(kHealing);
     }
   }
 
