@@ -503,9 +503,9 @@ absl::Status Transport::RetryWithoutReport(const Attempts& how, const Send& send
 // Wraps OpenSSL's function of the same name, which gRPC calls to create each TLS connection. gRPC
 // has no hook for new connections, and OpenSSL 3.5 calls its own hook before it initializes them.
 // The definition is weak, so that a program can still link OpenSSL statically.
-extern "C" [[gnu::weak, gnu::visibility("default")]] SSL* SSL_new(SSL_CTX* context) {
+extern "C" [[gnu::weak, gnu::visibility("default")]] SSL* SSL_new(SSL_CTX* ctx) {
   static const auto create = reinterpret_cast<decltype(&SSL_new)>(::dlsym(RTLD_NEXT, "SSL_new"));
-  SSL* const ssl = create(context);
+  SSL* const ssl = create(ctx);
   if (ssl != nullptr) {
     mainstay::client::OfferWhatGoOffers(ssl);
   }

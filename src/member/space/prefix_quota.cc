@@ -20,7 +20,9 @@ std::optional<std::string_view> PrefixQuota::Match(std::string_view key) const {
   for (const char c : pattern) {
     if (c == '*') {
       matched = std::min(key.find('/', matched), key.size());
-    } else if (matched == key.size() || key[matched++] != c) {
+    } else if (matched < key.size() && key[matched] == c) {
+      ++matched;
+    } else {
       return std::nullopt;
     }
   }

@@ -272,8 +272,10 @@ SpaceGate::Verdict SpaceGate::CheckPrefixQuotas(const std::vector<Put>& puts,
                     "the prefix {} holds {} keys and {} bytes, and its quota is {}",
                     PrintablePrefix(prefix), usage.keys, usage.live_bytes, quota.pattern)};
       }
-      if (const auto pending = growth_in_flight_.find(prefix);
-          pending != growth_in_flight_.end() && Exceeds(quota, usage += pending->second, change)) {
+      if (const auto pending = growth_in_flight_.find(prefix); pending != growth_in_flight_.end()) {
+        usage += pending->second;
+      }
+      if (Exceeds(quota, usage, change)) {
         verdict = {.action = Action::kWait, .queue = "quota " + prefix};
       }
       (*growth)[prefix] = change;
