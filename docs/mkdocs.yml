@@ -56,6 +56,7 @@ nav:
       - operations/quorum-loss.md
       - operations/damaged-store.md
       - operations/damaged-wal.md
+      - operations/status.md
       - operations/monitoring.md
       - operations/slow-requests.md
       - operations/client-limits.md

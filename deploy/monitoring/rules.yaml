@@ -3,6 +3,15 @@
 groups:
 - name: mainstay
   rules:
+  - alert: MainstayFailureToleranceReduced
+    expr: min by (job) (mainstay_failure_tolerance - mainstay_failure_tolerance_when_healthy) < 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        A voter is down or cut off, so the cluster survives fewer further failures. Run
+        `mainstayctl status`.
+        See docs/operations/status.md.
   - alert: MainstayStoreFaulty
     expr: mainstay_store_faulty == 1
     for: 1m

@@ -18,6 +18,8 @@ class AdminClient {
   // Creates a client that shares the connections and the login of `client`.
   explicit AdminClient(const Client& client) : transport_(client.transport_) {}
 
+  // Returns the state of the cluster and of all its members.
+  StatusOr<ClusterStatusResponse> ClusterStatus(CallOptions call);
   // Creates or replaces a prefix quota.
   StatusOr<QuotaSetResponse> QuotaSet(const QuotaSetRequest& request, CallOptions call);
   // Deletes a prefix quota. Fails with NotFound if there is no such quota.

@@ -409,6 +409,11 @@ absl::StatusOr<pb::AuthRoleRevokePermissionResponse> Client::RoleRevokePermissio
   return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::RoleRevokePermission);
 }
 
+StatusOr<ClusterStatusResponse> AdminClient::ClusterStatus(CallOptions call) {
+  return Run(*transport_, Kind::kRepeatable, call, ClusterStatusRequest(),
+             &Admin::Stub::ClusterStatus);
+}
+
 StatusOr<QuotaSetResponse> AdminClient::QuotaSet(const QuotaSetRequest& request, CallOptions call) {
   return Run(*transport_, Kind::kRepeatable, call, request, &Admin::Stub::QuotaSet);
 }

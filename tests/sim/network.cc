@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/common/check.h"
+#include "member/server/cluster_status.h"
 #include "member/server/space_monitor.h"
 
 namespace mainstay::sim {
@@ -252,38 +253,39 @@ void Network::Links::SendCall(MemberId to,
   }
   // Deliver the request after a network delay. The request is dropped if the link is cut at the
   // time of its arrival, and the same holds for the response.
-  world.After(network_.Delay(), [&network = network_, from = node, caller_incarnation = incarnation,
-                                 self = self, to = peer->node,
-                                 callee_incarnation = peer->incarnation, number, for_any_history,
-                                 call = std::move(call)]() mutable {
-    Links* there = network.Find(to, callee_incarnation);
-    if (there == nullptr || network.IsCut(from, to)) {
-      return;
-    }
-    Links* caller = network.Find(from, caller_incarnation);
-    if (caller != nullptr &&
-        (network.implementations_[to] == Implementation::kEtcd
-             ? call.path.starts_with("/mainstay/")
-             : !network.KnowsHistories(to) &&
-                   (call.path == transport::kHistoryPath || call.path == server::kFeaturesPath))) {
-      return caller->Complete(number, transport::CallResponse{kHttpNotFound});
-    }
-    if (caller != nullptr && !for_any_history && network.KnowsHistories(from) &&
-        !network.Admits(*there, *caller)) {
-      return caller->Complete(number, transport::CallResponse{kHttpPreconditionFailed});
-    }
-    there->host->OnCall(
-        self, std::move(call),
-        [&network, from, caller_incarnation, to, number](transport::CallResponse response) {
-          network.world_.After(network.Delay(), [&network, from, caller_incarnation, to, number,
-                                                 response = std::move(response)]() mutable {
-            Links* own = network.Find(from, caller_incarnation);
-            if (own != nullptr && !network.IsCut(to, from)) {
-              own->Complete(number, std::move(response));
-            }
-          });
-        });
-  });
+  world.After(
+      network_.Delay(), [&network = network_, from = node, caller_incarnation = incarnation,
+                         self = self, to = peer->node, callee_incarnation = peer->incarnation,
+                         number, for_any_history, call = std::move(call)]() mutable {
+        Links* there = network.Find(to, callee_incarnation);
+        if (there == nullptr || network.IsCut(from, to)) {
+          return;
+        }
+        Links* caller = network.Find(from, caller_incarnation);
+        if (caller != nullptr &&
+            (network.implementations_[to] == Implementation::kEtcd
+                 ? call.path.starts_with("/mainstay/")
+                 : !network.KnowsHistories(to) &&
+                       (call.path == transport::kHistoryPath ||
+                        call.path == server::kFeaturesPath || call.path == server::kReportPath))) {
+          return caller->Complete(number, transport::CallResponse{kHttpNotFound});
+        }
+        if (caller != nullptr && !for_any_history && network.KnowsHistories(from) &&
+            !network.Admits(*there, *caller)) {
+          return caller->Complete(number, transport::CallResponse{kHttpPreconditionFailed});
+        }
+        there->host->OnCall(
+            self, std::move(call),
+            [&network, from, caller_incarnation, to, number](transport::CallResponse response) {
+              network.world_.After(network.Delay(), [&network, from, caller_incarnation, to, number,
+                                                     response = std::move(response)]() mutable {
+                Links* own = network.Find(from, caller_incarnation);
+                if (own != nullptr && !network.IsCut(to, from)) {
+                  own->Complete(number, std::move(response));
+                }
+              });
+            });
+      });
 }
 
 // ---- Snapshots

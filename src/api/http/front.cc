@@ -8,13 +8,16 @@
 #include "api/http/gateway.h"
 #include "api/http/gateway_socket.h"
 #include "api/http/profiles.h"
+#include "api/http/query.h"
 #include "api/http/websocket.h"
+#include "api/rpc/errors.h"
 #include "api/rpc/grpc_handler.h"
 #include "base/common/coding.h"
 #include "base/common/go_text.h"
 #include "base/common/http_status.h"
 #include "base/common/log.h"
 #include "net/http/http_text.h"
+#include "proto/mainstay/admin.pb.h"
 
 namespace mainstay::http {
 namespace {
@@ -69,6 +72,29 @@ void AppendField(std::string* json, std::string_view name, std::string_view raw)
   AppendJsonString(json, name);
   *json += ':';
   *json += raw;
+}
+
+// Responds with 200 if the member in the parameter `name`, or else this member, can stop without
+// costing the cluster its quorum. Responds with 503 if it cannot, and with 404 for an unknown name.
+void ServeCanStop(rpc::Loop& loop, const ExchangePtr& exchange) {
+  server::Server& server = loop.services().server();
+  const Query query(exchange->head().query);
+  const std::string name =
+      query.Has("name") ? query.First("name") : HexId(server.Header().member_id.value());
+  server.ClusterStatus(loop.Await([exchange, name](server::Reply&& reply) {
+    if (reply.error != Error::kOk) {
+      return exchange->Text(kHttpUnavailable, rpc::ErrorText(reply.error));
+    }
+    const auto& members = std::get<server::ClusterStatusResult>(reply.body).status->members();
+    const auto is_named = [&name](const MemberReport& member) {
+      return member.name() == name || HexId(member.id()) == name;
+    };
+    if (std::ranges::count_if(members, is_named) != 1) {
+      return exchange->Text(kHttpNotFound, "no single member has this name or ID");
+    }
+    const MemberReport& member = *std::ranges::find_if(members, is_named);
+    exchange->Text(member.can_stop() ? kHttpOk : kHttpUnavailable, member.can_stop_reason());
+  }));
 }
 
 std::string RefusedHostText(std::string_view host) {
@@ -187,6 +213,12 @@ bool HttpFront::ServeEndpoint(rpc::Loop& loop, const ExchangePtr& exchange) {
     return true;
   }
   if (ServeHealth(loop, health_metrics_, options_.certificate_check, exchange)) {
+    return true;
+  }
+  if (path == "/can-stop") {
+    if (exchange->RequireGet()) {
+      ServeCanStop(loop, exchange);
+    }
     return true;
   }
   if (options_.metrics_only) {

@@ -61,6 +61,15 @@ QuotaListResponse ListQuotas(const server::Server& server) {
 
 }  // namespace
 
+void ClusterStatus(const CallPtr& call, Buffer /*request*/) {
+  if (!Permitted(call, server::Access::kAdmin)) {
+    return;
+  }
+  ServerOf(*call).ClusterStatus(RespondTo(call, [](const CallPtr& c, server::Reply&& reply) {
+    ReplyWith(c, *std::get<server::ClusterStatusResult>(reply.body).status);
+  }));
+}
+
 void QuotaSet(const CallPtr& call, Buffer request) {
   QuotaSetRequest set;
   if (!Permitted(call, server::Access::kAdmin) || !ParseRequest(call, request, &set)) {

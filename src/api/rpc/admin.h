@@ -8,6 +8,7 @@
 
 namespace mainstay::rpc::admin {
 
+void ClusterStatus(const CallPtr& call, Buffer request);
 void QuotaSet(const CallPtr& call, Buffer request);
 void QuotaDelete(const CallPtr& call, Buffer request);
 void QuotaList(const CallPtr& call, Buffer request);

@@ -264,10 +264,12 @@ void AddStandardServices(std::vector<Method>* to) {
   }
 
 void AddAdmin(std::vector<Method>* to) {
-  for (Method method : {MS_ADMIN_METHOD(QuotaSet), MS_ADMIN_METHOD(QuotaDelete),
-                        MS_ADMIN_METHOD(QuotaList), MS_ADMIN_METHOD(SpaceStatus)}) {
+  for (Method method :
+       {MS_ADMIN_METHOD(ClusterStatus), MS_ADMIN_METHOD(QuotaSet), MS_ADMIN_METHOD(QuotaDelete),
+        MS_ADMIN_METHOD(QuotaList), MS_ADMIN_METHOD(SpaceStatus)}) {
     method.metrics_on_use = true;
-    method.served_to_learner = method.name == "SpaceStatus";
+    method.served_without_store = method.name == "ClusterStatus";
+    method.served_to_learner = method.served_without_store || method.name == "SpaceStatus";
     to->push_back(std::move(method));
   }
 }

@@ -146,6 +146,18 @@ void MetricRegistry::Remove(std::string_view name, const MetricLabels& labels) {
   }
 }
 
+std::vector<double> MetricRegistry::GaugeValues(std::string_view name) const {
+  std::vector<double> values;
+  MutexLock lock(mu_);
+  if (const auto family = families_.find(name);
+      family != families_.end() && family->second.type == Type::kGauge) {
+    for (const auto& [labels, at] : family->second.by_labels) {
+      values.push_back(at.read ? at.read() : at.gauge->value());
+    }
+  }
+  return values;
+}
+
 std::string MetricRegistry::RenderText() const {
   static constexpr std::string_view kTypeNames[] = {"counter", "gauge", "histogram"};
   std::string out;

@@ -90,6 +90,8 @@ class MetricRegistry {
   // Removes the metric with this name and these labels, for example when a peer leaves the cluster.
   // REQUIRES: no reference to the metric is still in use.
   void Remove(std::string_view name, const MetricLabels& labels);
+  // Returns the current values of the gauges called `name`, one for each set of labels.
+  std::vector<double> GaugeValues(std::string_view name) const;
   // Returns all metrics in the Prometheus text format (version 0.0.4), sorted by name.
   std::string RenderText() const;
 

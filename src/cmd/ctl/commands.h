@@ -17,6 +17,7 @@ Command EndpointCommand();
 Command MemberCommand();
 Command AlarmCommand();
 Command QuotaCommand();
+Command ClusterStatusCommand();
 Command DefragCommand();
 Command MoveLeaderCommand();
 Command DowngradeCommand();

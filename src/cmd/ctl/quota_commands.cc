@@ -6,17 +6,15 @@
 #include <cstdlib>
 #include <optional>
 
-#include "base/common/go_text.h"
 #include "base/common/text.h"
 #include "client/admin_client.h"
-#include "cmd/cli/table.h"
+#include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/session/session.h"
 
 namespace mainstay::cli {
 namespace {
 
-using TableRows = std::vector<std::vector<std::string>>;
 using MemberNames = google::protobuf::RepeatedPtrField<std::string>;
 
 // Parses a size such as "4096", "1.5GB" or "512Mi". Returns nullopt if the size is malformed.
@@ -39,48 +37,20 @@ std::optional<int64_t> ParseByteSize(std::string_view text) {
   return valid ? std::optional(std::llround(bytes)) : std::nullopt;
 }
 
-std::string Size(int64_t bytes) {
-  return HumanBytes(static_cast<uint64_t>(bytes));
-}
-
-// Returns the rows as a bordered table for `-w table`, and as plain columns otherwise.
-std::string RenderRows(const Session& session,
-                       const std::vector<std::string>& head,
-                       const TableRows& rows) {
-  if (rows.empty()) {
-    return "";
-  }
-  return session.printer().format() == Format::kTable
-             ? RenderTable(head, rows, TableStyleFromEnvironment())
-             : RenderColumns(head, rows);
-}
-
-int FailAdminCall(const absl::Status& status) {
-  if (absl::IsUnimplemented(status)) {
-    return Fail(kExitError,
-                "this member runs etcd or an older Mainstay, which has no prefix quotas; name a "
-                "current Mainstay member in --endpoints");
-  }
-  const std::string text = ErrorText(status);
-  return Fail(kExitError, Message(status).starts_with("mainstay: ") ? Message(status) : text);
-}
-
 std::string OffBecauseOf(const MemberNames& members) {
   return "off until these members run a current Mainstay: " +
          Join({members.begin(), members.end()}, ", ");
 }
 
 // Prints `response` in the format of -w. Both the simple format and the table format print `text`.
-int PrintAdmin(const Session& session,
-               const google::protobuf::Message& response,
-               std::string text,
-               const MemberNames& unsupported = {}) {
+int PrintQuotaResponse(const Session& session,
+                       const google::protobuf::Message& response,
+                       std::string text,
+                       const MemberNames& unsupported = {}) {
   if (!unsupported.empty()) {
     Err("Warning: prefix quotas are " + OffBecauseOf(unsupported) + "\n");
   }
-  return Print(session.printer().format() == Format::kTable
-                   ? Printed{.out = std::move(text)}
-                   : session.printer().Plain(response, std::move(text)));
+  return PrintAdminResponse(session, response, std::move(text));
 }
 
 int RunQuotaSet(Invocation& in) {
@@ -102,8 +72,8 @@ int RunQuotaSet(Invocation& in) {
   if (!response.ok()) {
     return FailAdminCall(response.status());
   }
-  return PrintAdmin(to.session, *response, fmt::format("Quota {} set\n", in.args[0]),
-                    response->unsupported_members());
+  return PrintQuotaResponse(to.session, *response, fmt::format("Quota {} set\n", in.args[0]),
+                            response->unsupported_members());
 }
 
 int RunQuotaDelete(Invocation& in) {
@@ -118,7 +88,7 @@ int RunQuotaDelete(Invocation& in) {
   if (!response.ok()) {
     return FailAdminCall(response.status());
   }
-  return PrintAdmin(to.session, *response, fmt::format("Quota {} deleted\n", in.args[0]));
+  return PrintQuotaResponse(to.session, *response, fmt::format("Quota {} deleted\n", in.args[0]));
 }
 
 void AddQuotaRows(const QuotaListResponse::Entry& entry, TableRows* rows) {
@@ -128,7 +98,7 @@ void AddQuotaRows(const QuotaListResponse::Entry& entry, TableRows* rows) {
         {quota.pattern(), prefix,
          quota.keys() > 0 ? fmt::format("{} of {}", used.keys(), quota.keys())
                           : std::to_string(used.keys()),
-         Size(used.live_bytes()) + (quota.bytes() > 0 ? " of " + Size(quota.bytes()) : ""),
+         SizeText(used.live_bytes()) + (quota.bytes() > 0 ? " of " + SizeText(quota.bytes()) : ""),
          quota.warn_only() ? "warn" : "refuse"});
   };
   for (const PrefixSpace& used : entry.prefixes()) {
@@ -159,7 +129,7 @@ int RunQuotaList(Invocation& in) {
   for (const QuotaListResponse::Entry& entry : response->quotas()) {
     AddQuotaRows(entry, &rows);
   }
-  return PrintAdmin(
+  return PrintQuotaResponse(
       to.session, *response,
       RenderRows(to.session, {"quota", "prefix", "keys", "live size", "action"}, rows),
       response->unsupported_members());
@@ -170,27 +140,23 @@ std::string SpaceSummary(const SpaceStatusResponse& status) {
   const int64_t used = total.live_bytes() + total.history_bytes();
   const std::string mixed =
       status.unsupported_members().empty() ? "" : OffBecauseOf(status.unsupported_members());
-  const std::pair<std::string_view, std::string> lines[] = {
+  const SummaryLines lines = {
       {"Store", status.quota_bytes() > 0
-                    ? fmt::format("{} of {} ({}%)", Size(used), Size(status.quota_bytes()),
+                    ? fmt::format("{} of {} ({}%)", SizeText(used), SizeText(status.quota_bytes()),
                                   used * 100 / status.quota_bytes())
-                    : Size(used) + ", without a quota"},
-      {"Live data", fmt::format("{} in {} keys", Size(total.live_bytes()), total.keys())},
-      {"History", Size(total.history_bytes())},
+                    : SizeText(used) + ", without a quota"},
+      {"Live data", fmt::format("{} in {} keys", SizeText(total.live_bytes()), total.keys())},
+      {"History", SizeText(total.history_bytes())},
       {"NOSPACE alarm", status.no_space_alarm() ? "active" : "none"},
       {"Emergency compaction",
        status.emergency_retention_seconds() > 0
            ? fmt::format("on, keeps {}s of history", status.emergency_retention_seconds())
            : "off"},
-      {"Reserve", status.reserve_bytes() > 0 ? Size(status.reserve_bytes())
+      {"Reserve", status.reserve_bytes() > 0 ? SizeText(status.reserve_bytes())
                   : mixed.empty()            ? "off, because it needs a quota of at least 16 MiB"
                                              : mixed},
       {"Prefix quotas", mixed.empty() ? "enforced" : mixed}};
-  std::string text;
-  for (const auto& [name, value] : lines) {
-    text += fmt::format("{:<22}{}\n", std::string(name) + ":", value);
-  }
-  return text;
+  return RenderSummary(lines);
 }
 
 int RunQuotaStatus(Invocation& in) {
@@ -204,13 +170,13 @@ int RunQuotaStatus(Invocation& in) {
   }
   TableRows rows;
   for (const PrefixSpace& used : response->prefixes()) {
-    rows.push_back({used.prefix(), std::to_string(used.keys()), Size(used.live_bytes()),
-                    Size(used.history_bytes())});
+    rows.push_back({used.prefix(), std::to_string(used.keys()), SizeText(used.live_bytes()),
+                    SizeText(used.history_bytes())});
   }
   const std::string table =
       RenderRows(to.session, {"prefix", "keys", "live size", "history"}, rows);
-  return PrintAdmin(to.session, *response,
-                    SpaceSummary(*response) + (rows.empty() ? "" : "\n" + table));
+  return PrintQuotaResponse(to.session, *response,
+                            SpaceSummary(*response) + (rows.empty() ? "" : "\n" + table));
 }
 
 }  // namespace

@@ -11,6 +11,7 @@
 #include "base/common/status.h"
 #include "base/common/text.h"
 #include "base/common/url.h"
+#include "base/release/release.h"
 #include "cmd/main/config.h"
 #include "cmd/main/default_host.h"
 #include "cmd/main/flag_table.h"
@@ -338,6 +339,7 @@ void FillDefaults(Config* c, Notes* notes) {
   // Cap the interval, so that adding it to the current time cannot overflow.
   c->member.compaction_sleep_interval =
       std::min<Config::Ns>(c->member.compaction_sleep_interval, std::chrono::years(1));
+  c->member.release_version = release::kVersion;
   if (c->member.snapshot_count == 0) {
     c->member.snapshot_count = 10000;
   }

@@ -8,6 +8,7 @@
 
 #include "base/common/queue.h"
 #include "base/env/clock.h"
+#include "member/replication/leader_log.h"
 #include "member/request/responder.h"
 #include "member/state/options.h"
 #include "member/state/shared_state.h"
@@ -40,6 +41,7 @@ struct DriverContext {
   // for the applier. RunOnce() sends both before it returns.
   ReplyBatch replies = {};
   std::vector<ApplyItem> to_apply = {};
+  LeaderLog leader_log = {};
 };
 
 // A queue that wakes the raft thread when an item is added while the queue is empty.

@@ -48,6 +48,10 @@ void LeaderTransfers::Begin(Transfer& transfer) {
       .Hex("transferee-member-id", transfer.to.value())
       .Bool("chosen-here", wanted == raft::kNoMember);
   transfer.from = c_.core.leader();
+  c_.leader_log.Note(!c_.shared.repair.store_ok() ? LeaderChangeCause::kStoreFaulty
+                     : wanted == raft::kNoMember  ? LeaderChangeCause::kHandedOver
+                                                  : LeaderChangeCause::kRequested,
+                     c_.clock.Now());
   running_.push_back(std::move(transfer));
 }
 

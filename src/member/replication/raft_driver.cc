@@ -156,6 +156,9 @@ bool RaftDriver::Tick(MonoTime now) {
   }
   next_tick_ += c_.options.heartbeat;
   c_.shared.leadership.OnTick(now, c_.options.heartbeat);
+  if (c_.core.leader() != raft::kNoMember) {
+    c_.leader_log.OnLeaderAlive(now - 2 * c_.options.election_timeout);
+  }
   c_.core.Tick();
   if (std::exchange(wal_is_behind_, false)) {
     c_.shared.wal.Wake();
@@ -210,6 +213,7 @@ void RaftDriver::HandOverIfDiskIsSlow() {
     return;
   }
   metrics_.slow_disk_handovers.Add();
+  c_.leader_log.Note(LeaderChangeCause::kSlowDisk, c_.clock.Now());
   MS_LOG(kWarn,
          "handing over leadership because this member's disk is much slower than the others; check "
          "the disk of the WAL")
@@ -282,6 +286,11 @@ void RaftDriver::OnMessage(raft::Message& message) {
   if (!message.entries.empty()) {
     message_bytes_ -= EntryBytesOf(message);
   }
+  if (message.type == raft::MessageType::kTimeoutNow) {
+    c_.leader_log.Note(LeaderChangeCause::kHandedOver, c_.clock.Now());
+  } else if (message.type == raft::MessageType::kVote && !seen_leader_) {
+    c_.leader_log.Note(LeaderChangeCause::kStartup, c_.clock.Now());
+  }
   if (message.type == raft::MessageType::kProp &&
       (c_.core.leader() == raft::kNoMember || c_.core.transferee() != raft::kNoMember)) {
     proposals_.HoldForwarded(std::move(message.entries));
@@ -301,6 +310,9 @@ void RaftDriver::OnReport(const PeerReport& report) {
       MaybeShortenElectionTimeout();
       break;
     case kDisconnected:
+      if (report.peer == c_.core.leader()) {
+        c_.leader_log.Note(LeaderChangeCause::kLeaderDown, c_.clock.Now());
+      }
       c_.core.ReportDisconnected(report.peer);
       break;
     case kSnapshotSent:
@@ -392,6 +404,7 @@ void RaftDriver::HandleSoftState(const raft::SoftState& state) {
   const MonoTime now = c_.clock.Now();
   const bool leads = state.role == raft::Role::kLeader;
   const bool has_leader = state.leader != raft::kNoMember;
+  RecordLeaderChange(state, now);
   if (state.leader != leadership.leader()) {
     MS_LOG(kInfo, has_leader ? "raft.node: elected leader" : "raft.node: lost leader")
         .Hex("local-member-id", c_.self.value())
@@ -419,6 +432,24 @@ void RaftDriver::HandleSoftState(const raft::SoftState& state) {
   c_.shared.timer.Wake();
   proposals_.Retry();
   reads_.RequestReadIndexes();
+}
+
+// Updates the LeaderLog. REQUIRES: `c_.shared.leadership` still holds the state before `state`.
+void RaftDriver::RecordLeaderChange(const raft::SoftState& state, MonoTime now) {
+  using enum LeaderChangeCause;
+  const Leadership& before = c_.shared.leadership;
+  if (before.leads() && state.role != raft::Role::kLeader && state.term == before.term()) {
+    // The leader has stepped down by itself, and not because of a higher term.
+    c_.leader_log.Note(!c_.shared.repair.store_ok() ? kStoreFaulty
+                       : c_.core.disk_stalled()     ? kDiskStalled
+                                                    : kLostQuorum,
+                       now);
+  } else if (state.role != raft::Role::kFollower && !before.leads()) {
+    c_.leader_log.Note(seen_leader_ ? kNoHeartbeat : kStartup, now);
+  }
+  if (state.leader != raft::kNoMember) {
+    c_.leader_log.OnLeader(state.leader, state.term, c_.clock.WallNow());
+  }
 }
 
 void RaftDriver::HandlePersist(raft::Output& output) {

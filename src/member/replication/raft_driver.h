@@ -76,6 +76,7 @@ class RaftDriver : public Task {
   PendingReads& reads() { return reads_; }
   LeaderTransfers& transfers() { return transfers_; }
   SnapshotTraffic& snapshots() { return snapshots_; }
+  const LeaderLog& leader_log() const { return c_.leader_log; }
 
   // Asks the Raft core to apply a committed configuration change. The applier calls this method
   // when it reaches the change's entry. RaftDriver wakes the applier when the core is done.
@@ -127,6 +128,7 @@ class RaftDriver : public Task {
   bool HandleAllOutput();
   void HandleOutput(raft::Output output);
   void HandleSoftState(const raft::SoftState& state);
+  void RecordLeaderChange(const raft::SoftState& state, MonoTime now);
   void HandlePersist(raft::Output& output);
   void HandleCommitted(std::vector<raft::Entry>& committed);
   void ReadLog(const raft::LogRequest& request);

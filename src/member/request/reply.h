@@ -16,6 +16,9 @@
 #include "member/request/responder.h"
 #include "store/mvcc/request.h"
 
+namespace mainstay {
+class ClusterStatusResponse;
+}
 namespace mainstay::membership {
 struct View;
 }
@@ -84,6 +87,10 @@ struct MembersResult {
   std::shared_ptr<const membership::View> members;  // The membership after the change.
 };
 
+struct ClusterStatusResult {
+  std::shared_ptr<const ClusterStatusResponse> status;  // See proto/mainstay/admin.proto.
+};
+
 // A message for the operator that explains Reply::error, for example by naming the member that is
 // down.
 struct ErrorDetail {
@@ -104,6 +111,7 @@ using ReplyBody = std::variant<std::monostate,  // No body, as in the reply to a
                                DowngradeResult,
                                MigrateResult,
                                MembersResult,
+                               ClusterStatusResult,
                                ErrorDetail>;
 
 // The times at which a write request passed each stage. They are used to log slow requests. In the

@@ -86,6 +86,7 @@ Member::Member(Options options, Environment env, BootResult boot)
       flush_scheduler_(FlushSchedulerParams(), boot_.initial, env_.clock.Now()),
       space_monitor_({options_, env_.metrics, shared_, space_, *boot_.store, *boot_.cluster,
                       *boot_.alarms, proposer_, maintenance_pool_, env_.peers, boot_.self}),
+      status_({*this, env_.clock, env_.metrics, shared_, driver_.leader_log(), env_.peers}),
       leases_({env_.clock, shared_, *boot_.lessor, proposer_, leader_calls_}),
       membership_({options_, env_.clock, env_.metrics, shared_, *boot_.cluster, proposer_,
                    env_.peers, boot_.self}),
@@ -290,23 +291,25 @@ LogRepair::Params Member::LogRepairParams() {
 }
 
 StoreRepair::Params Member::StoreRepairParams() {
-  return {.clock = env_.clock,
-          .metrics = env_.metrics,
-          .files = env_.files,
-          .pool = pool_,
-          .shared = shared_,
-          .cluster = *boot_.cluster,
-          .stores = stores_,
-          .peers = env_.peers,
-          .self = boot_.self,
-          .member_dir = boot_.dir.member,
-          .fault = boot_.store_fault,
-          .ready = [this] { return ready(); },
-          .summary = [this] { return Facts(); },
-          .receiving = [this] { return snapshot_receiver_.busy(); },
-          .hand_over = [this](absl::AnyInvocable<void(bool)> done) { HandOver(std::move(done)); },
-          .alarm_raised = [this] { return boot_.alarms->corrupt(); },
-          .raise_alarm = [this](MemberId member) { RaiseCorruptAlarm(member); }};
+  return {
+      .clock = env_.clock,
+      .metrics = env_.metrics,
+      .files = env_.files,
+      .pool = pool_,
+      .shared = shared_,
+      .cluster = *boot_.cluster,
+      .stores = stores_,
+      .peers = env_.peers,
+      .self = boot_.self,
+      .member_dir = boot_.dir.member,
+      .fault = boot_.store_fault,
+      .ready = [this] { return ready(); },
+      .summary = [this] { return Facts(); },
+      .receiving = [this] { return snapshot_receiver_.busy(); },
+      .hand_over =
+          [this](absl::AnyInvocable<void(bool)> done) { membership_.HandOver(std::move(done)); },
+      .alarm_raised = [this] { return boot_.alarms->corrupt(); },
+      .raise_alarm = [this](MemberId member) { RaiseCorruptAlarm(member); }};
 }
 
 PeerHost::Params Member::PeerHostParams() {
@@ -456,6 +459,7 @@ void Member::Maintain() {
   }
   FreeSpace();
   space_monitor_.Tick(now);
+  status_.UpdateMetrics();
   if (store_ok()) {
     repairs_.corruption.Tick(now);
   }

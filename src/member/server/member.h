@@ -19,6 +19,7 @@
 #include "member/replication/snapshot_sender.h"
 #include "member/replication/wal_task.h"
 #include "member/request/authorize.h"
+#include "member/server/cluster_status.h"
 #include "member/server/downgrade.h"
 #include "member/server/flush_scheduler.h"
 #include "member/server/housekeeper.h"
@@ -56,6 +57,7 @@ class Member : public Server, private watch::HeaderSource {
   }
   HeaderInfo Header() const override;
   MemberStatus GetStatus() const override;
+  void ClusterStatus(Responder responder) override { status_.Collect(std::move(responder)); }
   HealthInfo GetHealth() const override;
   bool has_leader() const override { return shared_.leadership.has_leader(); }
   bool is_learner() const override { return applier_.is_learner(); }
@@ -106,6 +108,7 @@ class Member : public Server, private watch::HeaderSource {
     membership_.MoveLeader(target, std::move(responder));
   }
   void HandOver(absl::AnyInvocable<void(bool handed_over)> done) override {
+    status_.OnShutdown();
     membership_.HandOver(std::move(done));
   }
   void Downgrade(DowngradeAction action, std::string_view version, Responder responder) override {
@@ -114,6 +117,7 @@ class Member : public Server, private watch::HeaderSource {
 
   // The methods below are used by PeerCalls to serve requests from other members.
   HistoryGuard& history_guard() { return history_guard_; }
+  const StatusCollector& status() const { return status_; }
   LeaseRouter& lease_router() { return leases_; }
   // Returns recent hashes of this member's state, including those computed at compactions. Peers
   // compare them with their own to detect divergence.
@@ -197,6 +201,7 @@ class Member : public Server, private watch::HeaderSource {
   StoreJobs jobs_;
   FlushScheduler flush_scheduler_;
   SpaceMonitor space_monitor_;
+  StatusCollector status_;
   LeaseRouter leases_;
   MembershipChanges membership_;
   SnapshotSender snapshot_sender_;

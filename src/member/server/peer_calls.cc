@@ -140,6 +140,7 @@ constexpr Path kPaths[] = {
     {kStateHashPath, "GET"},
     {kStorePath, "POST"},
     {kFeaturesPath, "GET"},
+    {kReportPath, "GET"},
     {transport::kHistoryPath, "GET"},
 };
 
@@ -196,6 +197,8 @@ void PeerCalls::Handle(MemberId from, const transport::Call& call, Done done) {
     done({kHttpOk, kBinary, EncodeHashSummary(member_.Facts())});
   } else if (path == kFeaturesPath) {
     done({kHttpOk, kJson, std::string(R"({"features":[")") + kSpaceFeature + R"("]})"});
+  } else if (path == kReportPath) {
+    done({kHttpOk, kProtobuf, member_.status().OwnReport()});
   } else if (path == kStorePath) {
     done(GiveStore(call.body));
   } else if (call.body.size() > kLeaseBodyMax) {

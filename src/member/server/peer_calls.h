@@ -10,10 +10,11 @@
 //   GET  /version                 Returns the server, cluster and storage versions.
 //   GET  /downgrade/enabled       Returns whether a downgrade is in progress.
 //
-// Four more paths exist only in Mainstay (see space_monitor.h, and history_guard.h and
-// store_repair.h in member/repair):
+// Five more paths exist only in Mainstay (see cluster_status.h, space_monitor.h, and history_guard.h
+// and store_repair.h in member/repair):
 //
 //   GET  /mainstay/features       Returns the features that this member has beyond etcd's.
+//   GET  /mainstay/report         Returns this member's state, for `mainstayctl status`.
 //   GET  /mainstay/history        Returns which cluster history this member belongs to.
 //   GET  /mainstay/state-hash     Returns this member's recent state hashes.
 //   POST /mainstay/store          Requests a snapshot to replace the caller's faulty store.

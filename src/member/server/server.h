@@ -149,6 +149,9 @@ class Server {
   virtual HeaderInfo Header() const = 0;
   // Returns the data for Maintenance.Status.
   virtual MemberStatus GetStatus() const = 0;
+  // Asks all members for their state, and responds with a ClusterStatusResult within about two seconds.
+  // It needs no quorum. Fails only with kTooManyRequests or kStopped.
+  virtual void ClusterStatus(Responder responder) = 0;
   // Returns the data for the health endpoints.
   virtual HealthInfo GetHealth() const = 0;
   // Returns true if this member knows a leader. Cheap enough to call for every request.
@@ -293,7 +296,8 @@ class Server {
   virtual void MoveLeader(MemberId target, Responder responder) = 0;
   // Transfers leadership to the most suitable voter before a graceful shutdown. Does nothing unless
   // this member is the leader and the cluster has other voters. If the successor does not take over
-  // within an election timeout, tries once more.
+  // within an election timeout, tries once more. In any case, ClusterStatus() on all members shows this
+  // member as stopping from now on.
   // Calls `done` once, possibly before returning. The argument is false only if the transfer
   // failed. `done` must not block.
   virtual void HandOver(absl::AnyInvocable<void(bool handed_over)> done) = 0;

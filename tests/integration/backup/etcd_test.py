@@ -68,6 +68,8 @@ class EtcdTest(TestCase):
         mainstay.start()
         wait_until(lambda: re.search('Reserve: +off until .*: m., m.\n', mainstay.ctl('quota', 'status')), c.logs)
         self.assertIn('runs etcd', run('mainstayctl', '--endpoints', others[0].address, 'quota', 'list').stderr)
+        wait_until(lambda: re.search(r'(?s)3 of 3 voters.*etcd 3.7.*etcd 3.7',
+                                     run('mainstayctl', '--endpoints', mainstay.address, 'status').stdout), c.logs)
         mainstay.ctl('quota', 'set', 'k', '--keys=1')
         mainstay.put({f'k{i}': 'v' * 1_000_000 for i in range(16)})
         self.assertIn('database space exceeded', mainstay.post('kv/put', {'key': encode('k'), 'value': encode('v' * 1_000_000)})[1])

@@ -1,0 +1,63 @@
+#include "member/replication/leader_log.h"
+
+#include <utility>
+
+namespace mainstay::server {
+
+std::string_view Describe(LeaderChangeCause cause) {
+  switch (cause) {
+    case LeaderChangeCause::kUnknown:
+      break;
+    case LeaderChangeCause::kStartup:
+      return "there was no leader after startup";
+    case LeaderChangeCause::kNoHeartbeat:
+      return "the leader sent no heartbeat for an election timeout";
+    case LeaderChangeCause::kLeaderDown:
+      return "the leader's process stopped";
+    case LeaderChangeCause::kHandedOver:
+      return "the leader handed over, for example to shut down";
+    case LeaderChangeCause::kLostQuorum:
+      return "the leader lost contact with the majority";
+    case LeaderChangeCause::kRequested:
+      return "a client moved the leadership or removed the leader";
+    case LeaderChangeCause::kDiskStalled:
+      return "the leader's disk stalled";
+    case LeaderChangeCause::kStoreFaulty:
+      return "the leader's store was faulty";
+    case LeaderChangeCause::kSlowDisk:
+      return "the leader's disk was slow";
+  }
+  return "unknown, because no responding member saw the cause";
+}
+
+void LeaderLog::Note(LeaderChangeCause cause, MonoTime now) {
+  if (cause >= cause_) {
+    cause_ = cause;
+    noted_ = now;
+  }
+}
+
+void LeaderLog::OnLeaderAlive(MonoTime stale_before) {
+  if (noted_ < stale_before) {
+    cause_ = LeaderChangeCause::kUnknown;
+  }
+}
+
+void LeaderLog::OnLeader(MemberId leader, Term term, WallTime time) {
+  const LeaderChangeCause cause = std::exchange(cause_, LeaderChangeCause::kUnknown);
+  MutexLock lock(mu_);
+  if (!changes_.empty() && changes_.back().term == term) {
+    return;
+  }
+  if (changes_.size() == kChangesMax) {
+    changes_.erase(changes_.begin());
+  }
+  changes_.push_back({time, term, leader, cause});
+}
+
+std::vector<LeaderLog::Change> LeaderLog::changes() const {
+  MutexLock lock(mu_);
+  return changes_;
+}
+
+}  // namespace mainstay::server

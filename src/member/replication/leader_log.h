@@ -1,0 +1,63 @@
+// LeaderLog remembers the last leader changes that this member has seen, and why they happened.
+//
+// Raft does not tell a member why a leadership ended. Each member records the best evidence that it has
+// seen itself. `mainstayctl status` shows the most certain reason that any member gives.
+//
+// Threads     changes() is thread-safe. The other methods run on the raft thread.
+// Limits      The log keeps 10 changes in memory, and is empty after a restart.
+#pragma once
+
+#include <cstdint>
+#include <string_view>
+#include <vector>
+
+#include "base/common/mutex.h"
+#include "base/common/types.h"
+#include "base/env/clock.h"
+
+namespace mainstay::server {
+
+// Why a leadership ended. A later value is a more direct observation than an earlier one.
+enum class LeaderChangeCause : uint8_t {
+  kUnknown,
+  kStartup,
+  kNoHeartbeat,
+  kLeaderDown,
+  kHandedOver,
+  kLostQuorum,
+  kRequested,
+  kDiskStalled,
+  kStoreFaulty,
+  kSlowDisk,
+};
+// Returns a clause for operators, such as "the leader's disk was slow".
+std::string_view Describe(LeaderChangeCause cause);
+
+class LeaderLog {
+ public:
+  static constexpr size_t kChangesMax = 10;
+  struct Change {
+    WallTime time;
+    Term term;
+    MemberId leader;
+    LeaderChangeCause cause;
+  };
+
+  // Records evidence of why the current leadership is about to end, or has just ended.
+  void Note(LeaderChangeCause cause, MonoTime now);
+  // Reports that a leader is known. Evidence from before `stale_before` is forgotten, because the
+  // leadership has outlasted it.
+  void OnLeaderAlive(MonoTime stale_before);
+  // Records that `leader` leads in `term`. Does nothing if that term is already recorded.
+  void OnLeader(MemberId leader, Term term, WallTime time);
+  // Returns the recorded changes, oldest first.
+  std::vector<Change> changes() const;
+
+ private:
+  LeaderChangeCause cause_ = LeaderChangeCause::kUnknown;
+  MonoTime noted_{0};
+  mutable Mutex mu_;
+  std::vector<Change> changes_ ABSL_GUARDED_BY(mu_);
+};
+
+}  // namespace mainstay::server

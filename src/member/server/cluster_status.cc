@@ -1,0 +1,334 @@
+#include "member/server/cluster_status.h"
+
+#include <algorithm>
+#include <atomic>
+#include <cmath>
+#include <map>
+#include <memory>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "base/common/coding.h"
+#include "base/common/json.h"
+#include "base/common/text.h"
+#include "base/wire/parse.h"
+#include "member/request/alarms.h"
+#include "member/server/peer_calls.h"
+#include "member/state/version.h"
+#include "proto/mainstay/admin.pb.h"
+
+namespace mainstay::server {
+namespace {
+
+constexpr std::chrono::milliseconds kReportTimeout{800};
+constexpr char kNotInSync[] = "is not in sync with a leader";
+constexpr size_t kStatusRequestsMax = 1024;
+// A member that is further behind would delay commits noticeably if the quorum came to depend on it.
+constexpr uint64_t kHealthyLagEntriesMax = 10'000;
+
+// The other members' responses to the three queries of a round, each sorted by member ID. An etcd
+// member has no report.
+struct StatusRound {
+  std::vector<MemberResponse> reports, versions, probes;
+  std::atomic<int> outstanding = 3;
+};
+
+int64_t UnixSeconds(WallTime time) {
+  return std::chrono::duration_cast<std::chrono::seconds>(time).count();
+}
+
+int QuorumOf(int voters) {
+  return voters / 2 + 1;
+}
+
+std::string_view ProblemOf(const HealthInfo& health) {
+  return health.fatal            ? "is stopping after a fatal error"
+         : health.store_faulty   ? "has a faulty store"
+         : health.log_incomplete ? "is recovering its WAL"
+         : health.disk_stalled   ? "has a stalled disk"
+         : !health.has_leader    ? "has no leader"
+         : !health.ready         ? "is starting"
+                                 : "";
+}
+
+bool IsOk(const MemberResponse& response) {
+  return response.result.ok() && response.result->status == kHttpOk;
+}
+
+// Returns the report of the `i`th other member.
+MemberReport ReportOf(const StatusRound& round, size_t i) {
+  MemberReport report;
+  const StatusOr<transport::CallResponse>& response = round.reports[i].result;
+  if (response.ok() && response->status == kHttpNotFound && IsOk(round.versions[i])) {
+    const std::optional<Version> version =
+        ParseServerVersion(Json(round.versions[i].result->body)["etcdserver"].String());
+    report.set_version(version ? "etcd " + version->Short() : "unknown");
+  } else if (!IsOk(round.reports[i]) || !wire::Parse(response->body, &report)) {
+    report.Clear();
+    report.set_problem("does not respond");
+  }
+  // A member that is cut off from the leader notices it only after an election timeout. The probe is a
+  // linearizable read, which fails at once.
+  if (report.problem().empty() && !IsOk(round.probes[i])) {
+    report.set_problem(kNotInSync);
+  }
+  report.set_id(round.reports[i].member.value());
+  return report;
+}
+
+std::string DisplayName(const membership::View& cluster, MemberId id) {
+  const membership::Member* const member = cluster.Find(id);
+  return member != nullptr && member->IsStarted() ? member->name : HexId(id.value());
+}
+
+// Fills in each member's name, role and lag, and the problems that only a comparison reveals.
+void CompareMembers(const membership::View& cluster, ClusterStatusResponse& status) {
+  uint64_t term = 0, leader = 0, committed = 0;
+  for (const MemberReport& report : status.members()) {
+    committed = std::max(committed, report.commit_index());
+    if (report.leader_id() != 0 && report.term() >= term) {
+      term = report.term();
+      leader = report.leader_id();
+    }
+  }
+  for (MemberReport& report : *status.mutable_members()) {
+    const membership::Member& member = *cluster.Find(MemberId(report.id()));
+    report.set_name(DisplayName(cluster, member.id));
+    report.set_role(member.is_learner          ? "learner"
+                    : report.version().empty() ? "voter"
+                    : report.id() == leader    ? "leader"
+                                               : "follower");
+    report.set_lag_entries(
+        report.detailed() ? committed - std::min(committed, report.applied_index()) : 0);
+    if (report.version().empty() && !member.IsStarted()) {
+      report.set_problem("has never started");
+    } else if (report.problem().empty() && report.detailed() && report.term() != term) {
+      report.set_problem("follows an old leader");
+    } else if ((report.problem().empty() || report.problem() == kNotInSync) &&
+               report.lag_entries() > kHealthyLagEntriesMax) {
+      report.set_problem("is catching up");
+    }
+  }
+  std::ranges::sort(*status.mutable_members(), {},
+                    [](const MemberReport& report) { return report.name(); });
+}
+
+void JudgeQuorum(ClusterStatusResponse& status) {
+  std::vector<std::string> problems;
+  for (const MemberReport& report : status.members()) {
+    if (report.role() != "learner") {
+      status.set_voters(status.voters() + 1);
+      if (!report.problem().empty()) {
+        problems.push_back(report.name() + " " + report.problem());
+      }
+    }
+  }
+  const int quorum = QuorumOf(status.voters());
+  status.set_healthy_voters(status.voters() - static_cast<int>(problems.size()));
+  status.set_failure_tolerance(status.healthy_voters() - quorum);
+  for (MemberReport& report : *status.mutable_members()) {
+    const bool learner = report.role() == "learner";
+    const int rest = status.healthy_voters() - (report.problem().empty() ? 1 : 0);
+    report.set_can_stop(learner || rest >= quorum);
+    report.set_can_stop_reason(
+        learner ? fmt::format("{} can stop, because a learner does not vote.", report.name())
+                : fmt::format("{} {} stop. Without it, {} of {} voters would be healthy, and a "
+                              "quorum needs {}.{}",
+                              report.name(), report.can_stop() ? "can" : "cannot", rest,
+                              status.voters(), quorum,
+                              report.can_stop() || problems.empty()
+                                  ? ""
+                                  : "\nProblems: " + Join(problems, ", ") + "."));
+  }
+}
+
+// The quorum was computed from this member's list of voters, which may be outdated. No member may stop if
+// another member has a different list.
+void RequireSameVoters(const membership::View& cluster, ClusterStatusResponse& status) {
+  const auto differs = [voters = cluster.Voters()](const MemberReport& report) {
+    return report.detailed() &&
+           !std::ranges::equal(report.voter_ids(), voters, {}, {}, &MemberId::value);
+  };
+  if (std::ranges::any_of(status.members(), differs)) {
+    for (MemberReport& report : *status.mutable_members()) {
+      report.set_can_stop(false);
+      report.set_can_stop_reason(
+          report.name() +
+          " cannot stop, because not all members have applied a membership change yet.");
+    }
+  }
+}
+
+void MergeLeaderChanges(ClusterStatusResponse& status) {
+  std::map<uint64_t, LeaderChange, std::greater<>> by_term;
+  for (MemberReport& report : *status.mutable_members()) {
+    for (const LeaderChange& seen : report.leader_changes()) {
+      LeaderChange& merged = by_term.try_emplace(seen.term(), seen).first->second;
+      // A member that restarted learned of the leader late, so the earliest time is the best.
+      const int64_t time = std::min(merged.time(), seen.time());
+      if (seen.certainty() > merged.certainty()) {
+        merged = seen;
+      }
+      merged.set_time(time);
+    }
+    report.clear_leader_changes();
+  }
+  for (const auto& [term, change] : by_term) {
+    if (std::cmp_less(status.leader_changes_size(), LeaderLog::kChangesMax)) {
+      *status.add_leader_changes() = change;
+    }
+  }
+}
+
+}  // namespace
+
+StatusCollector::StatusCollector(Params params)
+    : p_(params),
+      tolerance_(p_.metrics.AddGauge("mainstay_failure_tolerance",
+                                     "Voters that this member is connected to, counting itself, "
+                                     "beyond the quorum. It is negative without a quorum.")),
+      full_tolerance_(p_.metrics.AddGauge(
+          "mainstay_failure_tolerance_when_healthy",
+          "The value of mainstay_failure_tolerance while all voters are connected.")) {}
+
+void StatusCollector::UpdateMetrics() {
+  const std::vector<MemberId> voters = p_.server.Members()->Voters();
+  const auto connected = std::ranges::count_if(voters, [this](MemberId id) {
+    return id == p_.server.Header().member_id ||
+           (p_.peers != nullptr && p_.peers->ActiveSince(id) != kNever);
+  });
+  const int quorum = QuorumOf(static_cast<int>(voters.size()));
+  tolerance_.Set(static_cast<double>(connected - quorum));
+  full_tolerance_.Set(static_cast<double>(std::ssize(voters) - quorum));
+}
+
+std::string StatusCollector::OwnReport() const {
+  MemberReport report;
+  report.set_id(p_.server.Header().member_id.value());
+  report.set_detailed(true);
+  report.set_version("Mainstay " + p_.server.options().release_version);
+  report.set_problem(
+      std::string(stopping_.load() ? "is stopping" : ProblemOf(p_.server.GetHealth())));
+  const std::shared_ptr<const membership::View> cluster = p_.server.Members();
+  for (const MemberId id : cluster->Voters()) {
+    report.add_voter_ids(id.value());
+  }
+  report.set_term(p_.shared.leadership.term().value());
+  report.set_leader_id(p_.shared.leadership.leader().value());
+  report.set_commit_index(p_.shared.commit_index.load());
+  report.set_applied_index(p_.shared.applied_index.load());
+  const mvcc::Usage usage = p_.server.View().UsageOfPrefix("");
+  report.set_live_bytes(usage.live_bytes);
+  report.set_history_bytes(usage.history_bytes);
+  report.set_quota_bytes(p_.server.options().quota_bytes());
+  // TLS and backups lie outside the member, which sees them only through their metrics.
+  const auto lowest = [this](std::string_view gauge) {
+    const std::vector<double> values = p_.metrics.GaugeValues(gauge);
+    return values.empty() ? INFINITY : std::ranges::min(values);
+  };
+  if (const double expiry = lowest("mainstay_tls_certificate_expiry_timestamp_seconds");
+      std::isfinite(expiry)) {
+    report.set_certificate_expiry(static_cast<int64_t>(expiry));
+  }
+  report.set_makes_backups(std::isnormal(lowest("mainstay_backup_interval_seconds")));
+  if (const double age = lowest("mainstay_backup_age_seconds"); std::isfinite(age)) {
+    report.set_last_backup(UnixSeconds(p_.clock.WallNow()) - static_cast<int64_t>(age));
+  }
+  for (const LeaderLog::Change& seen : p_.leader_log.changes()) {
+    LeaderChange& change = *report.add_leader_changes();
+    change.set_time(UnixSeconds(seen.time));
+    change.set_term(seen.term.value());
+    change.set_leader_id(seen.leader.value());
+    change.set_reason(std::string(Describe(seen.cause)));
+    change.set_certainty(static_cast<int>(seen.cause));
+  }
+  return report.SerializeAsString();
+}
+
+void StatusCollector::Collect(Responder responder) {
+  bool starts = false;
+  {
+    MutexLock lock(mu_);
+    if (waiting_.size() < kStatusRequestsMax) {
+      waiting_.push_back(std::exchange(responder, {}));
+      starts = !std::exchange(running_, true);
+    }
+  }
+  responder.Send(Error::kTooManyRequests);  // This does nothing if the request is waiting.
+  if (starts) {
+    RunRounds();
+  }
+}
+
+Sequence StatusCollector::RunRounds() {
+  Step step;
+  while (true) {
+    std::vector<Responder> served;
+    {
+      MutexLock lock(mu_);
+      served.swap(waiting_);
+      running_ = !served.empty();
+    }
+    if (served.empty()) {
+      co_return;
+    }
+    Reply reply;
+    if (p_.shared.accepting.load()) {
+      StartRound(step);
+      reply = co_await step;
+    }
+    const auto* const result = std::get_if<ClusterStatusResult>(&reply.body);
+    for (Responder& responder : served) {
+      responder.Send(result != nullptr ? Reply{.body = *result} : Reply{.error = Error::kStopped});
+    }
+  }
+}
+
+void StatusCollector::StartRound(Step& step) {
+  const std::shared_ptr<const membership::View> cluster = p_.server.Members();
+  const MemberId self = p_.server.Header().member_id;
+  std::vector<MemberId> others;
+  for (const auto& [id, member] : cluster->members) {
+    if (id != self && p_.peers != nullptr) {
+      others.push_back(id);
+    }
+  }
+  const auto round = std::make_shared<StatusRound>();
+  // Take this member's own report now, so that it is as old as the others and shows no false lag.
+  const auto finish = [this, &step, cluster, round, own = OwnReport()] {
+    const auto status = std::make_shared<ClusterStatusResponse>();
+    status->set_time(UnixSeconds(p_.clock.WallNow()));
+    if (cluster->Find(p_.server.Header().member_id) != nullptr) {
+      MS_CHECK(wire::Parse(own, status->add_members()));
+    }
+    for (size_t i = 0; i < round->reports.size(); ++i) {
+      *status->add_members() = ReportOf(*round, i);
+    }
+    CompareMembers(*cluster, *status);
+    JudgeQuorum(*status);
+    RequireSameVoters(*cluster, *status);
+    MergeLeaderChanges(*status);
+    for (const AlarmMember& alarm : p_.server.GetHealth().alarms) {
+      status->add_alarms(AlarmName(alarm.type) + " on " + DisplayName(*cluster, alarm.member));
+    }
+    step.Complete({.body = ClusterStatusResult{status}});
+  };
+  if (others.empty()) {
+    return finish();
+  }
+  for (const auto& [path, into] :
+       {std::pair<const char*, std::vector<MemberResponse>*>{kReportPath, &round->reports},
+        {"/version", &round->versions},
+        {kDowngradeEnabledPath, &round->probes}}) {
+    QueryMembers(*p_.peers, others, {"GET", path}, kReportTimeout,
+                 [round, finish, responses = into](std::vector<MemberResponse> received) {
+                   *responses = std::move(received);
+                   if (--round->outstanding == 0) {
+                     finish();
+                   }
+                 });
+  }
+}
+
+}  // namespace mainstay::server

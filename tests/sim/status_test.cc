@@ -1,0 +1,175 @@
+// Tests that the cluster's status names the right members, problems and reasons for elections.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <optional>
+
+#include "proto/mainstay/admin.pb.h"
+#include "tests/sim/cluster.h"
+#include "tests/sim/requests.h"
+
+namespace mainstay::sim {
+namespace {
+
+using std::chrono::milliseconds;
+using std::chrono::seconds;
+using ::testing::HasSubstr;
+
+class ClusterStatusTest : public ::testing::Test {
+ protected:
+  ClusterStatusTest() {
+    cluster_.StartAll();
+    Settle();
+  }
+  void TearDown() override { EXPECT_EQ(cluster_.world.violations(), std::vector<std::string>()); }
+  // Lets ten seconds pass with a few writes, and finds the leader.
+  void Settle() {
+    for (int i = 0; i < 50; ++i) {
+      cluster_.client_network.Write(follower_, server::RequestKind::kPut, PutBytes("k", "v"),
+                                    seconds(5), [](const Response&) {});
+      cluster_.world.RunFor(milliseconds(200));
+    }
+    leader_ = cluster_.Leader();
+    follower_ = (leader_ + 1) % 3;
+  }
+  Node& At(int node) { return *cluster_.nodes.at(static_cast<size_t>(node)); }
+  server::Responder Into(std::optional<server::Reply>& reply) {
+    return server::Responder::Calling([&reply](server::Reply&& r) { reply = std::move(r); });
+  }
+  ClusterStatusResponse StatusFrom(int node) {
+    std::optional<server::Reply> reply;
+    At(node).server().ClusterStatus(Into(reply));
+    cluster_.world.RunFor(milliseconds(900));
+    return *std::get<server::ClusterStatusResult>(reply.value().body).status;
+  }
+  // Lets the cluster elect a leader, and returns the reason that the leader's status gives.
+  std::string NextReason() {
+    const int before = leader_;
+    Settle();
+    EXPECT_NE(leader_, before);
+    const ClusterStatusResponse status = StatusFrom(leader_);
+    EXPECT_EQ(status.leader_changes(0).leader_id(), At(leader_).id().value());
+    return status.leader_changes(0).reason();
+  }
+
+  static ClusterOptions Lenient() {
+    ClusterOptions options;
+    options.server.strict_reconfig_check = false;
+    return options;
+  }
+
+  Cluster cluster_{1, Lenient()};
+  int leader_ = 0, follower_ = 0;
+};
+
+TEST_F(ClusterStatusTest, EachElectionHasItsReason) {
+  EXPECT_THAT(StatusFrom(follower_).leader_changes(0).reason(), HasSubstr("after startup"));
+
+  cluster_.client_network.MoveLeader(leader_, At(follower_).id(), seconds(5),
+                                     [](const Response&) {});
+  EXPECT_THAT(NextReason(), HasSubstr("a client moved"));
+
+  At(leader_).Stop();
+  EXPECT_THAT(NextReason(), HasSubstr("process stopped"));
+  cluster_.StartAll();
+  Settle();
+
+  At(leader_).LosePower(Survival::kEverything);
+  EXPECT_THAT(NextReason(), HasSubstr("no heartbeat"));
+  cluster_.StartAll();
+  Settle();
+
+  At(leader_).server().HandOver([](bool) {});
+  EXPECT_THAT(NextReason(), HasSubstr("handed over"));
+
+  At(leader_).process().Stall("wal", cluster_.world.now() + seconds(5));
+  EXPECT_THAT(NextReason(), HasSubstr("disk stalled"));
+
+  At(leader_).process().SetSyncLatency(milliseconds(200));
+  EXPECT_THAT(NextReason(), HasSubstr("disk was slow"));
+}
+
+TEST_F(ClusterStatusTest, IsolatedLeaderReportsNoQuorumAndLaterExplainsTheElection) {
+  const int isolated = leader_;
+  for (const int other : {follower_, (leader_ + 2) % 3}) {
+    cluster_.network.Cut(isolated, other);
+    cluster_.network.Cut(other, isolated);
+  }
+  Settle();
+  const ClusterStatusResponse alone = StatusFrom(isolated);
+  EXPECT_EQ(alone.failure_tolerance(), -2);
+  EXPECT_EQ(alone.members(isolated).problem(), "has no leader");
+  const ClusterStatusResponse majority = StatusFrom(leader_);
+  EXPECT_EQ(majority.failure_tolerance(), 0);
+  EXPECT_EQ(majority.members(leader_).role(), "leader");
+  for (int node = 0; node < 3; ++node) {
+    EXPECT_EQ(majority.members(node).can_stop(), node == isolated);
+  }
+  cluster_.network.HealAll();
+  Settle();
+  EXPECT_THAT(StatusFrom(follower_).leader_changes(0).reason(), HasSubstr("lost contact"));
+}
+
+TEST_F(ClusterStatusTest, LaggingFollowerDoesNotCountForTheQuorum) {
+  At(follower_).process().Stall("apply", cluster_.world.now() + seconds(60));
+  for (int i = 0; i < 10'001; ++i) {
+    cluster_.client_network.Write(leader_, server::RequestKind::kPut, PutBytes("k", "v"),
+                                  seconds(10), [](const Response&) {});
+  }
+  cluster_.world.RunFor(seconds(5));
+  const ClusterStatusResponse status = StatusFrom(leader_);
+  EXPECT_EQ(status.members(follower_).lag_entries(), 10'001U);
+  EXPECT_EQ(status.members(follower_).problem(), "is catching up");
+  EXPECT_FALSE(status.members(leader_).can_stop());
+}
+
+TEST_F(ClusterStatusTest, NoOtherMemberCanStopWhileOneShutsDown) {
+  At(follower_).server().HandOver([](bool) {});
+  const ClusterStatusResponse status = StatusFrom(leader_);
+  EXPECT_EQ(status.members(follower_).problem(), "is stopping");
+  EXPECT_FALSE(status.members(leader_).can_stop());
+}
+
+TEST_F(ClusterStatusTest, FollowerThatHasJustLostTheLeaderDoesNotCount) {
+  const int third = (leader_ + 2) % 3;
+  cluster_.network.Cut(leader_, follower_);
+  cluster_.network.Cut(follower_, leader_);
+  EXPECT_FALSE(StatusFrom(third).members(third).can_stop());
+}
+
+TEST_F(ClusterStatusTest, MemberWithAnOutdatedMembershipLetsNobodyStop) {
+  const int third = (leader_ + 2) % 3;
+  At(follower_).process().Stall("apply", cluster_.world.now() + seconds(60));
+  At(third).Stop();
+  cluster_.world.RunFor(seconds(2));
+  At(leader_).server().ChangeMembers(
+      {.kind = server::MemberChange::Kind::kRemove, .id = At(third).id()}, {});
+  cluster_.world.RunFor(seconds(5));
+  ASSERT_EQ(At(leader_).server().Members()->members.size(), 2U);
+  EXPECT_THAT(StatusFrom(follower_).members(third).can_stop_reason(),
+              HasSubstr("membership change"));
+}
+
+TEST_F(ClusterStatusTest, EtcdMemberIsJudgedWithoutAReport) {
+  cluster_.network.ActAs(follower_, Network::Implementation::kEtcd);
+  const ClusterStatusResponse status = StatusFrom(leader_);
+  EXPECT_EQ(status.failure_tolerance(), 1);
+  EXPECT_FALSE(status.members(follower_).detailed());
+  EXPECT_EQ(status.members(follower_).version(), "etcd 3.7");
+}
+
+TEST_F(ClusterStatusTest, WaitingRequestsAreLimitedAndGetAResponseAtShutdown) {
+  std::vector<std::optional<server::Reply>> replies(1026);
+  for (std::optional<server::Reply>& reply : replies) {
+    At(leader_).server().ClusterStatus(Into(reply));
+  }
+  EXPECT_EQ(replies.back().value().error, Error::kTooManyRequests);
+  EXPECT_FALSE(replies[1024].has_value());
+  At(leader_).Stop();
+  EXPECT_EQ(std::ranges::count_if(replies, [](const auto& reply) { return !reply.has_value(); }),
+            0);
+}
+
+}  // namespace
+}  // namespace mainstay::sim
