@@ -320,7 +320,8 @@ func fill(t *testing.T, c *clientv3.Client) int {
 
 func TestRecoveryFromTheNoSpaceAlarm(t *testing.T) {
 	t.Parallel()
-	const quota = "16777216"
+	// Below 16 MiB, Mainstay behaves like etcd. From 16 MiB on, it grants leases from its reserve.
+	const quota = "16777215"
 	t.Run("only requests that need space fail", func(t *testing.T) {
 		m := startMember(t, "--quota-backend-bytes", quota)
 		c := m.newClient()
