@@ -4,10 +4,18 @@
 set(message_files
   authpb/auth.proto etcdserverpb/etcdserver.proto etcdserverpb/raft_internal.proto etcdserverpb/rpc.proto
   grpc/health/v1/health.proto grpc/reflection/v1/reflection.proto grpc/reflection/v1alpha/reflection.proto
-  leasepb/lease.proto mainstay/admin.proto membershippb/membership.proto migrationpb/migration.proto
+  leasepb/lease.proto membershippb/membership.proto migrationpb/migration.proto
   mvccpb/kv.proto raftpb/raft.proto snappb/snap.proto
   v3electionpb/v3election.proto v3lockpb/v3lock.proto versionpb/version.proto walpb/record.proto)
-set(service_files etcdserverpb/rpc.proto mainstay/admin.proto migrationpb/migration.proto
+# The service mainstay.Admin has a library of its own, ms_proto_admin. It has no generated stubs,
+# because client::AdminClient calls its methods by name.
+set(admin_files
+  mainstay/admin.proto
+  mainstay/clients.proto
+  mainstay/common.proto
+  mainstay/quota.proto
+  mainstay/status.proto)
+set(service_files etcdserverpb/rpc.proto migrationpb/migration.proto
   grpc/health/v1/health.proto v3electionpb/v3election.proto v3lockpb/v3lock.proto)
 
 find_program(PROTOC protoc REQUIRED)
@@ -15,27 +23,32 @@ find_program(GRPC_CPP_PLUGIN grpc_cpp_plugin REQUIRED)
 set(out ${CMAKE_BINARY_DIR}/generated)
 file(MAKE_DIRECTORY ${out})
 
-set(message_sources)
-foreach(file ${message_files})
-  string(REGEX REPLACE "\\.proto$" "" stem ${file})
-  add_custom_command(
-    OUTPUT ${out}/proto/${stem}.pb.cc ${out}/proto/${stem}.pb.h
-    COMMAND ${PROTOC} --proto_path=${CMAKE_SOURCE_DIR} --cpp_out=${out} proto/${file}
-    WORKING_DIRECTORY ${CMAKE_SOURCE_DIR}
-    DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/${file})
-  list(APPEND message_sources ${out}/proto/${stem}.pb.cc)
-endforeach()
-add_library(ms_proto STATIC ${message_sources})
-# protoc defines two static arrays with the same names in every generated file. These macros give the
-# arrays a per-file suffix, so that they do not collide in a unity build.
-set_target_properties(ms_proto PROPERTIES UNITY_BUILD_UNIQUE_ID MS_FILE_ID UNITY_BUILD_CODE_BEFORE_INCLUDE [[
+# Defines the static library `target` with the message classes of the given .proto files.
+function(mainstay_proto_library target)
+  set(sources)
+  foreach(file ${ARGN})
+    string(REGEX REPLACE "\\.proto$" "" stem ${file})
+    add_custom_command(
+      OUTPUT ${out}/proto/${stem}.pb.cc ${out}/proto/${stem}.pb.h
+      COMMAND ${PROTOC} --proto_path=${CMAKE_SOURCE_DIR} --cpp_out=${out} proto/${file}
+      WORKING_DIRECTORY ${CMAKE_SOURCE_DIR}
+      DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/${file})
+    list(APPEND sources ${out}/proto/${stem}.pb.cc)
+  endforeach()
+  add_library(${target} STATIC ${sources})
+  # protoc defines two static arrays with the same names in every generated file. These macros give the
+  # arrays a per-file suffix, so that they do not collide in a unity build.
+  set_target_properties(${target} PROPERTIES UNITY_BUILD_UNIQUE_ID MS_FILE_ID UNITY_BUILD_CODE_BEFORE_INCLUDE [[
 #include <google/protobuf/generated_message_reflection.h>
 #define MS_PASTE(name, id) name##id
 #define MS_SUFFIXED(name, id) MS_PASTE(name, id)
 #define schemas MS_SUFFIXED(schemas, MS_FILE_ID)
 #define file_default_instances MS_SUFFIXED(file_default_instances, MS_FILE_ID)]])
-target_include_directories(ms_proto SYSTEM PUBLIC $<BUILD_INTERFACE:${out}>)
-target_link_libraries(ms_proto PUBLIC protobuf::libprotobuf)
+  target_include_directories(${target} SYSTEM PUBLIC $<BUILD_INTERFACE:${out}>)
+  target_link_libraries(${target} PUBLIC protobuf::libprotobuf)
+endfunction()
+mainstay_proto_library(ms_proto ${message_files})
+mainstay_proto_library(ms_proto_admin ${admin_files})
 
 set(service_sources)
 foreach(file ${service_files})
@@ -49,8 +62,8 @@ foreach(file ${service_files})
   list(APPEND service_sources ${out}/proto/${stem}.grpc.pb.cc)
 endforeach()
 find_package(gRPC CONFIG REQUIRED)
-list(POP_FRONT service_sources etcd_stubs admin_stubs migration_stubs)
-add_library(ms_proto_grpc STATIC ${etcd_stubs} ${admin_stubs} ${migration_stubs})
+list(POP_FRONT service_sources etcd_stubs migration_stubs)
+add_library(ms_proto_grpc STATIC ${etcd_stubs} ${migration_stubs})
 target_link_libraries(ms_proto_grpc PUBLIC ms_proto gRPC::grpc++)
 # The stubs for the Health, Election and Lock services are separate because only tests use them.
 add_library(ms_proto_grpc_extra STATIC ${service_sources})

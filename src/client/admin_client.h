@@ -5,11 +5,13 @@
 // Errors      Errors are reported as in Client. An etcd member responds with Unimplemented.
 #pragma once
 
+#include <google/protobuf/message.h>
+
+#include <cstdint>
 #include <memory>
 
 #include "base/common/status.h"
 #include "mainstay/client.h"
-#include "proto/mainstay/admin.pb.h"
 
 namespace mainstay::client {
 
@@ -18,16 +20,24 @@ class AdminClient {
   // Creates a client that shares the connections and the login of `client`.
   explicit AdminClient(const Client& client) : transport_(client.transport_) {}
 
-  // Returns the state of the cluster and of all its members.
-  StatusOr<ClusterStatusResponse> ClusterStatus(CallOptions call);
-  // Creates or replaces a prefix quota.
-  StatusOr<QuotaSetResponse> QuotaSet(const QuotaSetRequest& request, CallOptions call);
-  // Deletes a prefix quota. Fails with NotFound if there is no such quota.
-  StatusOr<QuotaDeleteResponse> QuotaDelete(const QuotaDeleteRequest& request, CallOptions call);
-  // Returns all prefix quotas with their usage.
-  StatusOr<QuotaListResponse> QuotaList(const QuotaListRequest& request, CallOptions call);
-  // Returns how full the store is, and which protections against a full store are active.
-  StatusOr<SpaceStatusResponse> SpaceStatus(const SpaceStatusRequest& request, CallOptions call);
+  // Whether a call is sent again if its response is lost. Choose kNo if the second execution would fail.
+  enum class Retry : uint8_t { kYes, kNo };
+
+  // Calls the method that the type of `request` is named after, and returns its response. For example,
+  // a QuotaListRequest goes to Admin.QuotaList.
+  template <class Response>
+  StatusOr<Response> Call(const google::protobuf::Message& request,
+                          CallOptions call,
+                          Retry retry = Retry::kYes) {
+    Response response;
+    MS_RETURN_IF_ERROR(Call(request, &response, call, retry));
+    return response;
+  }
+  // Like the overload above, for a caller that learns the types only at run time.
+  Status Call(const google::protobuf::Message& request,
+              google::protobuf::Message* response,
+              CallOptions call,
+              Retry retry = Retry::kYes);
 
  private:
   std::shared_ptr<Transport> transport_;

@@ -1,5 +1,7 @@
 #include "mainstay/client.h"
 
+#include <grpcpp/generic/generic_stub.h>
+
 #include <utility>
 
 #include "base/common/keys.h"
@@ -7,7 +9,6 @@
 #include "client/migration_client.h"
 #include "client/transport.h"
 #include "proto/etcdserverpb/rpc.grpc.pb.h"
-#include "proto/mainstay/admin.grpc.pb.h"
 #include "proto/migrationpb/migration.grpc.pb.h"
 
 namespace mainstay::client {
@@ -409,28 +410,29 @@ absl::StatusOr<pb::AuthRoleRevokePermissionResponse> Client::RoleRevokePermissio
   return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::RoleRevokePermission);
 }
 
-StatusOr<ClusterStatusResponse> AdminClient::ClusterStatus(CallOptions call) {
-  return Run(*transport_, Kind::kRepeatable, call, ClusterStatusRequest(),
-             &Admin::Stub::ClusterStatus);
-}
-
-StatusOr<QuotaSetResponse> AdminClient::QuotaSet(const QuotaSetRequest& request, CallOptions call) {
-  return Run(*transport_, Kind::kRepeatable, call, request, &Admin::Stub::QuotaSet);
-}
-
-StatusOr<QuotaDeleteResponse> AdminClient::QuotaDelete(const QuotaDeleteRequest& request,
-                                                       CallOptions call) {
-  return Run(*transport_, Kind::kOnce, call, request, &Admin::Stub::QuotaDelete);
-}
-
-StatusOr<QuotaListResponse> AdminClient::QuotaList(const QuotaListRequest& request,
-                                                   CallOptions call) {
-  return Run(*transport_, Kind::kRepeatable, call, request, &Admin::Stub::QuotaList);
-}
-
-StatusOr<SpaceStatusResponse> AdminClient::SpaceStatus(const SpaceStatusRequest& request,
-                                                       CallOptions call) {
-  return Run(*transport_, Kind::kRepeatable, call, request, &Admin::Stub::SpaceStatus);
+Status AdminClient::Call(const google::protobuf::Message& request,
+                         google::protobuf::Message* response,
+                         CallOptions call,
+                         Retry retry) {
+  constexpr std::string_view kSuffix = "Request";
+  const std::string& type = request.GetDescriptor()->name();
+  const std::string path = "/mainstay.Admin/" + type.substr(0, type.size() - kSuffix.size());
+  return transport_->Unary(
+      retry == Retry::kYes, call,
+      [&](const std::shared_ptr<grpc::Channel>& channel, grpc::ClientContext& context) {
+        using google::protobuf::MessageLite;
+        grpc::CompletionQueue queue;
+        const auto pending =
+            grpc::TemplatedGenericStub<MessageLite, MessageLite>(channel).PrepareUnaryCall(
+                &context, path, request, &queue);
+        pending->StartCall();
+        grpc::Status status;
+        pending->Finish(response, &status, /*tag=*/&status);
+        void* tag = nullptr;
+        bool ok = false;
+        queue.Next(&tag, &ok);
+        return status;
+      });
 }
 
 StatusOr<MigrationClient> MigrationClient::Create(Options options, CallOptions login) {

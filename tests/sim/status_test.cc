@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <optional>
 
-#include "proto/mainstay/admin.pb.h"
+#include "proto/mainstay/status.pb.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/requests.h"
 

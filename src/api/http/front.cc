@@ -17,7 +17,7 @@
 #include "base/common/http_status.h"
 #include "base/common/log.h"
 #include "net/http/http_text.h"
-#include "proto/mainstay/admin.pb.h"
+#include "proto/mainstay/status.pb.h"
 
 namespace mainstay::http {
 namespace {

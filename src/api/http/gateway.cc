@@ -36,9 +36,7 @@ class GatewaySink;
 class GatewayCall : public rpc::Call {
  public:
   GatewayCall(rpc::Loop& loop, const rpc::Method& method, ExchangePtr exchange)
-      : Call(
-            loop, method, exchange->stream().peer().address, exchange->stream().peer().common_name),
-        exchange_(std::move(exchange)) {}
+      : Call(loop, method, exchange->stream().peer()), exchange_(std::move(exchange)) {}
 
   std::optional<std::string_view> Metadata(std::string_view key) const override;
   std::string_view client_address() const override {

@@ -10,7 +10,8 @@
 #include "api/rpc/protobuf.h"
 #include "base/common/coding.h"
 #include "member/space/prefix_usage.h"
-#include "proto/mainstay/admin.pb.h"
+#include "proto/mainstay/quota.pb.h"
+#include "proto/mainstay/status.pb.h"
 
 namespace mainstay::rpc::admin {
 namespace {

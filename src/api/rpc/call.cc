@@ -76,15 +76,19 @@ Call::Work::~Work() {
     call_.loop_.Charge(call_);
   }
   if (call_.ended_ && !std::exchange(call_.logged_, true)) {
-    services.request_log().OnCallEnded(call_.method_, trace);
+    services.request_log().OnCallEnded(call_.method_, trace, call_.client_->id());
     trace.request = {};
   }
 }
 
-Call::Call(Loop& loop, const Method& method, std::string_view address, std::string_view common_name)
-    : loop_(loop), method_(method), trace_(loop.host().woke_at()) {
-  trace_.subject.address.Set(address);
-  trace_.subject.user.Set(common_name);
+Call::Call(Loop& loop, const Method& method, const net::Peer& peer)
+    : loop_(loop),
+      method_(method),
+      client_(loop.services().clients().RecordOf(peer)),
+      trace_(loop.host().woke_at()) {
+  trace_.subject.address.Set(peer.address);
+  trace_.subject.user.Set(peer.common_name);
+  client_->AddStreams(method.type != MethodType::kUnary ? 1 : 0);
 }
 
 Call::~Call() {
@@ -277,6 +281,7 @@ void Call::Gone(Code code) {
 void Call::End(Code code) {
   ended_ = true;
   trace_.code = code;
+  client_->AddStreams(method_.type != MethodType::kUnary ? -1 : 0);
   for (const uint64_t timer : {deadline_timer_, handler_timer_}) {
     if (timer != 0) {
       loop_.host().Cancel(timer);

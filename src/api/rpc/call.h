@@ -24,10 +24,12 @@
 #include "api/rpc/status.h"
 #include "base/common/buffer.h"
 #include "base/env/clock.h"
+#include "net/http/http.h"
 #include "net/io/response_memory.h"
 
 namespace mainstay::rpc {
 
+class ClientRecord;
 class Loop;
 struct Method;
 
@@ -73,9 +75,8 @@ class Call : public std::enable_shared_from_this<Call> {
     MonoTime began_ = kNever;
   };
 
-  // `address` is the client's address and `common_name` comes from the client's certificate. Both
-  // are used only for logging.
-  Call(Loop& loop, const Method& method, std::string_view address, std::string_view common_name);
+  // `peer` is the connection on which the call has arrived. The call keeps no reference to it.
+  Call(Loop& loop, const Method& method, const net::Peer& peer);
   Call(const Call&) = delete;
   Call& operator=(const Call&) = delete;
   virtual ~Call();
@@ -124,6 +125,8 @@ class Call : public std::enable_shared_from_this<Call> {
   Loop& loop() { return loop_; }
   const Method& method() const { return method_; }
   MonoTime started() const { return trace_.began; }
+  // Returns the statistics of the call's connection. They stay valid after the connection has closed.
+  ClientRecord& client() const { return *client_; }
   CallTrace& trace() const { return trace_; }
   // Installs the handler for the call's stream events. Does nothing if the call has ended.
   void set_handler(std::unique_ptr<StreamHandler> handler);
@@ -165,6 +168,7 @@ class Call : public std::enable_shared_from_this<Call> {
 
   Loop& loop_;
   const Method& method_;
+  const std::shared_ptr<ClientRecord> client_;
   mutable CallTrace trace_;
   std::unique_ptr<StreamHandler> handler_;
   uint64_t deadline_timer_ = 0, handler_timer_ = 0;  // Timer IDs; 0 means that no timer is set.

@@ -78,6 +78,15 @@ struct CallSubject {
 
 // The resources that a call has used.
 struct CallUsage {
+  CallUsage& operator+=(const CallUsage& other) {
+    requests += other.requests;
+    responses += other.responses;
+    received_bytes += other.received_bytes;
+    sent_bytes += other.sent_bytes;
+    busy += other.busy;
+    return *this;
+  }
+
   uint64_t requests = 0, responses = 0;  // Numbers of messages.
   uint64_t received_bytes = 0, sent_bytes = 0;
   std::chrono::nanoseconds busy{0};  // Time that threads spent working on the call.
@@ -94,6 +103,10 @@ enum class CallPhase : uint8_t {
   kOther,      // Any other work.
   kCount
 };
+
+// The names of the phases, as the server log and Admin.SlowRequests show them.
+inline constexpr std::array<std::string_view, static_cast<size_t>(CallPhase::kCount)> kPhaseNames =
+    {"queue", "read-index", "log-sync", "apply", "read", "sending", "other"};
 
 struct CallTrace {
   explicit CallTrace(MonoTime start) : began(start), counted_until(start) {}

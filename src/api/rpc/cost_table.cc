@@ -56,11 +56,7 @@ std::chrono::nanoseconds ProcessorTime(const CallUsage& usage) {
 void ClientCost::Add(const CallSubject& other,
                      const CallUsage& used,
                      std::chrono::nanoseconds votes) {
-  usage.requests += used.requests;
-  usage.responses += used.responses;
-  usage.received_bytes += used.received_bytes;
-  usage.sent_bytes += used.sent_bytes;
-  usage.busy += used.busy;
+  usage += used;
   if (other.has_keys) {
     subject.AddKeys(other.prefix.view(), {});
   }

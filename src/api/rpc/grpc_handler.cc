@@ -15,7 +15,11 @@ namespace {
 class WireCall : public Call {
  public:
   WireCall(Loop& loop, const Method& method, net::GrpcCall& wire)
-      : Call(loop, method, wire.peer().address, wire.peer().common_name), wire_(&wire) {}
+      : Call(loop, method, wire.peer()), wire_(&wire) {
+    if (!client().has_agent()) {
+      client().set_agent(wire.Metadata("user-agent"));
+    }
+  }
 
   std::optional<std::string_view> Metadata(std::string_view key) const override {
     if (wire_ == nullptr) {

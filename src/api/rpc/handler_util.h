@@ -84,6 +84,12 @@ bool MayDo(const CallPtr& call, const Request& request) {
   return Permitted(call, operations);
 }
 
+// Records that the call's client has granted or renewed the lease `id`, for Admin.LeaseHolders.
+inline void NoteLeaseUse(Call& call, LeaseId id) {
+  call.loop().services().clients().NoteLeaseUse(id, call.client().id(), call.trace().subject,
+                                                ServerOf(call).lessor());
+}
+
 // Adds the time that a write spent in each phase (queues, WAL sync, apply) to `trace`.
 void TraceWrite(CallTrace& trace, const server::WriteTimes& times);
 

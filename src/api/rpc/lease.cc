@@ -82,6 +82,9 @@ class KeepAliveHandler : public StreamHandler {
   }
   void SendRenewal(Call& call, LeaseId id, int64_t revision, const server::Reply& reply) {
     const int64_t ttl_s = std::get<server::LeaseRenewResult>(reply.body).ttl_s;
+    if (ttl_s > 0) {
+      NoteLeaseUse(call, id);
+    }
     call.Send(EncodeLease(MakeHeader(call, revision), id, ttl_s, &call.loop().arena()));
     busy_ = false;
     Next();
@@ -122,6 +125,7 @@ void Grant(const CallPtr& call, Buffer request) {
   ProposeFor(
       call, RequestKind::kLeaseGrant, std::move(request), [](const CallPtr& c, server::Reply&& r) {
         const auto& granted = std::get<server::LeaseGrantResult>(r.body);
+        NoteLeaseUse(*c, granted.id);
         c->Reply(EncodeLease(MakeHeader(*c, r), granted.id, granted.ttl_s, &c->loop().arena()));
       });
 }

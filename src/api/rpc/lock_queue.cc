@@ -243,7 +243,9 @@ void WithLease(const CallPtr& call, LeaseId lease, LeaseFn then) {
                  if (reply.error != Error::kOk) {
                    FinishInner(call, reply.error);
                  } else if (!call->ended()) {
-                   then(std::get<server::LeaseGrantResult>(reply.body).id);
+                   const LeaseId id = std::get<server::LeaseGrantResult>(reply.body).id;
+                   NoteLeaseUse(*call, id);
+                   then(id);
                  }
                });
 }

@@ -79,7 +79,10 @@ Error FirstErrorOf(const server::Server& server, const server::Proposal& proposa
 }  // namespace
 
 Loop::Loop(Services& services, LoopHost& host)
-    : services_(services), host_(host), alive_(std::make_shared<bool>(true)) {}
+    : services_(services),
+      host_(host),
+      totals_(services.clients().NewLoopTotals()),
+      alive_(std::make_shared<bool>(true)) {}
 
 Loop::~Loop() {
   *alive_ = false;
@@ -177,14 +180,16 @@ void Loop::ContinueAfterPool(uint64_t slot) {
 }
 
 void Loop::Charge(const Call& call) {
+  const CallUsage usage = std::exchange(call.trace().uncharged, {});
+  call.client().Charge(call.trace().subject.user.view(), usage, host_.woke_at());
+  totals_->Add(usage);
   if (services_.options().log.cost_interval.count() == 0) {
     return;
   }
   if (costs_.empty()) {
     host_.After(services_.request_log().UntilIntervalEnds(), [this] { SubmitCosts(); });
   }
-  costs_.Charge(call.method().path, call.trace().subject,
-                std::exchange(call.trace().uncharged, {}));
+  costs_.Charge(call.method().path, call.trace().subject, usage);
 }
 
 // Passes this event loop's per-client totals of CPU time and traffic to the RequestLog, which

@@ -26,6 +26,7 @@
 #include "absl/functional/any_invocable.h"
 
 #include "api/rpc/call.h"
+#include "api/rpc/client_table.h"
 #include "api/rpc/cost_table.h"
 #include "base/common/buffer.h"
 #include "base/common/metrics.h"
@@ -137,7 +138,7 @@ class Loop : public server::ReplySink {
                                CallPtr call = nullptr);
 
   // Adds the call's CPU time and traffic since the previous Charge() to this event loop's
-  // per-client totals. The server log uses these totals to report the most expensive clients.
+  // per-client totals. The server log and Admin.Clients report these totals.
   void Charge(const Call& call);
 
   // Schedules `work` on the event loop. Several Post() calls in quick succession wake the event
@@ -190,6 +191,7 @@ class Loop : public server::ReplySink {
 
   Services& services_;
   LoopHost& host_;
+  const std::shared_ptr<LoopTotals> totals_;
   BufferArena arena_;
   SlotTable<Awaited> replies_;
   std::map<ConnectionKey, Turn> turns_;  // Empty unless there is a burst of replies.

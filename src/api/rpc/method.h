@@ -14,8 +14,11 @@
 #include "base/common/buffer.h"
 #include "base/common/metrics.h"
 #include "base/wire/schema.h"
+#include "member/server/server.h"
 
 namespace mainstay::rpc {
+
+class Services;
 
 enum class MethodType : uint8_t { kUnary, kServerStream, kBidiStream };
 
@@ -30,6 +33,9 @@ struct MethodMetrics {
 
 using UnaryFn = void (*)(const CallPtr& call, Buffer request);
 using StreamFn = std::unique_ptr<StreamHandler> (*)(const CallPtr& call);
+
+// Computes this member's part of an Admin method, and passes it to `done`. See admin_fanout.h.
+using PartFn = void (*)(Services& services, std::string_view request, server::AdminPartDone done);
 
 struct Method {
   std::string_view service;  // For example "etcdserverpb.KV".
@@ -52,6 +58,9 @@ struct Method {
   bool metrics_on_use = false;
   // If true, a call can wait indefinitely for other clients, so it is never logged as slow.
   bool waits_for_others = false;
+
+  // Set for an Admin method that covers the whole cluster. Other members call it over the peer port.
+  PartFn part = nullptr;
 
   std::string path = {};  // For example "/etcdserverpb.KV/Range".
   const wire::Schema* request_schema = nullptr;

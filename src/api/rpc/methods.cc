@@ -264,14 +264,32 @@ void AddStandardServices(std::vector<Method>* to) {
   }
 
 void AddAdmin(std::vector<Method>* to) {
-  for (Method method :
-       {MS_ADMIN_METHOD(ClusterStatus), MS_ADMIN_METHOD(QuotaSet), MS_ADMIN_METHOD(QuotaDelete),
-        MS_ADMIN_METHOD(QuotaList), MS_ADMIN_METHOD(SpaceStatus)}) {
+  const auto add = [to](Method method) -> Method& {
     method.metrics_on_use = true;
-    method.served_without_store = method.name == "ClusterStatus";
-    method.served_to_learner = method.served_without_store || method.name == "SpaceStatus";
-    to->push_back(std::move(method));
-  }
+    return to->emplace_back(std::move(method));
+  };
+  // Adds a method that only a member with a usable store serves. `part` is null unless the method covers
+  // the whole cluster.
+  const auto add_reading = [&add](Method method, PartFn part = nullptr) -> Method& {
+    method.served_to_learner = true;
+    method.part = part;
+    return add(std::move(method));
+  };
+  // Adds a method that also works while the member is starting or its store is faulty.
+  const auto add_diagnostic = [&add_reading](Method method, PartFn part = nullptr) {
+    add_reading(std::move(method), part).served_without_store = true;
+  };
+  add(MS_ADMIN_METHOD(QuotaSet));
+  add(MS_ADMIN_METHOD(QuotaDelete));
+  add(MS_ADMIN_METHOD(QuotaList));
+  add_reading(MS_ADMIN_METHOD(SpaceStatus));
+  add_reading(MS_ADMIN_METHOD(LeaseHolders), admin::LeaseUsesPart);
+  add_reading(MS_ADMIN_METHOD(Locks), admin::LeaseUsesPart);
+  add_diagnostic(MS_ADMIN_METHOD(ClusterStatus));
+  add_diagnostic(MS_ADMIN_METHOD(Clients), admin::ClientsPart);
+  add_diagnostic(MS_ADMIN_METHOD(KillClient), admin::KillClientPart);
+  add_diagnostic(MS_ADMIN_METHOD(Watchers), admin::WatchersPart);
+  add_diagnostic(MS_ADMIN_METHOD(SlowRequests), admin::SlowRequestsPart);
 }
 
 #undef MS_ADMIN_METHOD

@@ -21,11 +21,6 @@ constexpr size_t kCostliestShown = 3;
 // a CPU core.
 constexpr int kLoadDivisor = 1000;
 
-constexpr std::string_view kPhaseFields[] = {"time-queue", "time-read-index", "time-log-sync",
-                                             "time-apply", "time-read",       "time-sending",
-                                             "time-other"};
-static_assert(std::size(kPhaseFields) == static_cast<size_t>(CallPhase::kCount));
-
 std::string UtcText(WallTime time) {
   const int64_t micros = std::chrono::floor<std::chrono::microseconds>(time).count();
   const std::time_t seconds = micros / 1'000'000;
@@ -47,7 +42,7 @@ void AddTraceFields(const CallTrace& trace, uint64_t suppressed, LogLine& line) 
       .Num("revision", trace.revision);
   for (size_t i = 0; i < trace.spent.size(); ++i) {
     if (trace.spent[i].count() > 0) {
-      line.Duration(kPhaseFields[i], trace.spent[i]);
+      line.Duration(fmt::format("time-{}", kPhaseNames[i]), trace.spent[i]);
     }
   }
   if (suppressed > 0) {
@@ -86,7 +81,7 @@ RequestLog::RequestLog(RequestLogOptions options, Clock& clock, MetricRegistry& 
       request_lines_(metrics),
       read_lines_(metrics) {}
 
-void RequestLog::OnCallEnded(const Method& method, const CallTrace& trace) {
+void RequestLog::OnCallEnded(const Method& method, const CallTrace& trace, uint32_t client_id) {
   const bool reads = !trace.read_kind.empty();
   if (method.type != MethodType::kUnary && !reads) {
     // Do not log streams other than RangeStream. The client decides how long they stay open, so
@@ -104,6 +99,20 @@ void RequestLog::OnCallEnded(const Method& method, const CallTrace& trace) {
   if (slow || LogEnabled(LogLevel::kDebug)) {
     LogStats(method, trace, slow);
   }
+  // An Admin call may wait for a member that is down, which says nothing about the clients' requests.
+  if (took > remembered_above() && !method.waits_for_others && method.service != "mainstay.Admin") {
+    MutexLock lock(mu_);
+    if (recent_.size() == kSlowCallsMax) {
+      recent_.pop_front();
+    }
+    recent_.push_back({method.name, client_id, trace.subject, trace.counted_until, took,
+                       trace.spent, trace.code, trace.request_bytes, trace.response_bytes});
+  }
+}
+
+std::vector<SlowCall> RequestLog::RecentSlowCalls() {
+  MutexLock lock(mu_);
+  return {recent_.begin(), recent_.end()};
 }
 
 void RequestLog::LogStats(const Method& method, const CallTrace& trace, bool slow) {

@@ -1,15 +1,17 @@
 // RequestLog writes the server log lines about client requests. It reports slow requests, every
 // request at the debug level, and periodically the most expensive clients
-// (docs/operations/slow-requests.md).
+// (docs/operations/slow-requests.md). It also remembers the last slow requests for Admin.SlowRequests.
 //
 // Invariants  I1 No log line contains a value, a password or a token.
-// Threads     All methods are thread-safe. A request that is not logged takes no lock.
+// Threads     All methods are thread-safe. A request that is neither logged nor slow takes no lock.
 // Limits      server::SlowLineLimit limits the rate of each type of warning.
 // Sources     The log texts follow etcd: server/etcdserver/api/v3rpc/interceptor.go and
 //             txn/util.go.
 #pragma once
 
+#include <algorithm>
 #include <chrono>
+#include <deque>
 #include <vector>
 
 #include "api/rpc/call_trace.h"
@@ -32,12 +34,33 @@ struct RequestLogOptions {
   std::chrono::nanoseconds cost_interval{0};
 };
 
+inline constexpr size_t kSlowCallsMax = 256;
+
+// What RequestLog remembers of a slow call. The fields have the same meaning as in CallTrace.
+struct SlowCall {
+  std::string_view method;
+  uint32_t client_id;
+  CallSubject subject;
+  MonoTime ended;
+  std::chrono::nanoseconds took;
+  decltype(CallTrace::spent) spent;
+  Code code;
+  uint64_t request_bytes, response_bytes;
+};
+
 class RequestLog {
  public:
   RequestLog(RequestLogOptions options, Clock& clock, MetricRegistry& metrics);
 
-  // Logs a finished call if it was slow, or if the log level is debug.
-  void OnCallEnded(const Method& method, const CallTrace& trace);
+  // Logs a finished call if it was slow, or if the log level is debug. `client_id` identifies the call's
+  // connection in RecentSlowCalls().
+  void OnCallEnded(const Method& method, const CallTrace& trace, uint32_t client_id);
+
+  // Returns the last kSlowCallsMax calls that took longer than remembered_above(), oldest first.
+  std::vector<SlowCall> RecentSlowCalls();
+  std::chrono::nanoseconds remembered_above() const {
+    return std::min(options_.slow_request, options_.slow_read);
+  }
 
   // Returns the time until the most expensive clients are logged next. REQUIRES:
   // RequestLogOptions::cost_interval > 0.
@@ -63,6 +86,7 @@ class RequestLog {
 
   Mutex mu_;
   std::vector<ClientCost> costs_ ABSL_GUARDED_BY(mu_);
+  std::deque<SlowCall> recent_ ABSL_GUARDED_BY(mu_);
 };
 
 }  // namespace mainstay::rpc

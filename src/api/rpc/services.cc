@@ -11,6 +11,16 @@ namespace mainstay::rpc {
 namespace {
 
 constexpr std::string_view kTypeNames[] = {"unary", "server_stream", "bidi_stream"};
+constexpr size_t kFanoutsMax = 32;
+
+// Increments `count` until the result is destroyed. Returns null if `count` has reached `max`.
+std::shared_ptr<void> ReserveSlot(const std::shared_ptr<std::atomic<size_t>>& count, size_t max) {
+  if (count->fetch_add(1) >= max) {
+    count->fetch_sub(1);
+    return nullptr;
+  }
+  return {count.get(), [count](void*) { count->fetch_sub(1); }};
+}
 
 }  // namespace
 
@@ -31,9 +41,22 @@ Services::Services(Params params)
     }
   }
   MakeMetrics();
+  p_.server.SetAdminPartHandler(
+      [this](std::string_view name, std::string_view request, server::AdminPartDone done) {
+        const Method* const method = Find("/mainstay.Admin/" + std::string(name));
+        if (method == nullptr || method->part == nullptr) {
+          return done(absl::UnimplementedError("does not know the method"));
+        }
+        if (!method->served_without_store && !p_.server.store_ok()) {
+          return done(absl::UnavailableError("has a faulty store"));
+        }
+        method->part(*this, request, std::move(done));
+      });
 }
 
-Services::~Services() = default;
+Services::~Services() {
+  p_.server.SetAdminPartHandler(nullptr);
+}
 
 void Services::MakeMethodMetrics(const Method& method) {
   const MetricLabels labels = {
@@ -218,11 +241,11 @@ void Services::ObserveRead(ReadType type, bool success, MonoTime started) {
 }
 
 std::shared_ptr<void> Services::ReserveSnapshotSlot() {
-  if (snapshots_->fetch_add(1) >= p_.options.snapshots_max) {
-    snapshots_->fetch_sub(1);
-    return nullptr;
-  }
-  return {snapshots_.get(), [count = snapshots_](void*) { count->fetch_sub(1); }};
+  return ReserveSlot(snapshots_, p_.options.snapshots_max);
+}
+
+std::shared_ptr<void> Services::ReserveFanoutSlot() {
+  return ReserveSlot(fanouts_, kFanoutsMax);
 }
 
 }  // namespace mainstay::rpc

@@ -22,6 +22,7 @@
 
 #include "api/rpc/call.h"
 #include "api/rpc/call_queue.h"
+#include "api/rpc/client_table.h"
 #include "api/rpc/loop.h"
 #include "api/rpc/method.h"
 #include "api/rpc/request_log.h"
@@ -168,6 +169,7 @@ class Services {
   const SnapshotOpener& open_snapshot() const { return p_.open_snapshot; }
   ServicesMetrics& metrics() { return metrics_; }
   RequestLog& request_log() { return request_log_; }
+  ClientTable& clients() { return clients_; }
   // Returns the queue for password hashing. A hash takes tens of milliseconds, so only one runs at
   // a time and the rest of the pool stays free for reads.
   CallQueue& passwords() { return passwords_; }
@@ -184,6 +186,9 @@ class Services {
   // null if all are in use. The slot is released when the last copy of the pointer is destroyed, on
   // any thread.
   std::shared_ptr<void> ReserveSnapshotSlot();
+  // Like ReserveSnapshotSlot(), for an Admin call that covers the whole cluster. These calls share the
+  // peer connections with lease renewals, so only a few may run at once.
+  std::shared_ptr<void> ReserveFanoutSlot();
 
  private:
   Error CheckGate(Call& call, bool stream);
@@ -207,12 +212,14 @@ class Services {
   const std::shared_ptr<std::atomic<size_t>> abandoned_bytes_ =
       std::make_shared<std::atomic<size_t>>(0);
   RequestLog request_log_{p_.options.log, p_.clock, p_.metrics};
+  ClientTable clients_{p_.clock, p_.metrics};
   Counter* ranges_ = nullptr;
   Histogram* range_seconds_[2] = {};
   Histogram* read_seconds_[static_cast<size_t>(ReadType::kCount)][2] = {};
   // The number of snapshot downloads in progress. It is a shared_ptr because a download may finish
   // on the worker pool, and decrement the counter, after this object is destroyed.
   const std::shared_ptr<std::atomic<size_t>> snapshots_ = std::make_shared<std::atomic<size_t>>(0);
+  const std::shared_ptr<std::atomic<size_t>> fanouts_ = std::make_shared<std::atomic<size_t>>(0);
 };
 
 }  // namespace mainstay::rpc

@@ -38,18 +38,17 @@ std::string PathText(const std::string& program, const std::vector<const Command
 // Returns the subcommand that is called `name`, or else the only one whose name starts with `name`.
 // Returns null if there is no match or the prefix is ambiguous.
 const Command* Match(const Command& parent, std::string_view name) {
-  const Command* by_prefix = nullptr;
-  int matches = 0;
+  std::vector<const Command*> standard, extensions;
   for (const Command& command : parent.subcommands) {
     if (command.name == name) {
       return &command;
     }
     if (std::string_view(command.name).starts_with(name)) {
-      by_prefix = &command;
-      ++matches;
+      (command.extension ? extensions : standard).push_back(&command);
     }
   }
-  return matches == 1 ? by_prefix : nullptr;
+  const std::vector<const Command*>& matches = standard.empty() ? extensions : standard;
+  return matches.size() == 1 ? matches[0] : nullptr;
 }
 
 // Returns the index of the first argument that is neither a flag nor the value of a flag. The

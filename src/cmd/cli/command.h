@@ -47,6 +47,9 @@ struct Command {
   std::function<int(Invocation&)> run{};
   std::vector<Command> subcommands{};
   bool plain_usage_line = false;  // If true, the usage line does not end with "[flags]".
+  // True for a command that etcdctl lacks. An abbreviation selects it only if it matches no command of
+  // etcdctl, so that `wat` still means `watch` although `watchers` exists.
+  bool extension = false;
 };
 
 // The parsed command line, which is passed to Command::run.

@@ -102,7 +102,6 @@ std::string RenderTable(const std::vector<std::string>& head,
 
 std::string RenderColumns(const std::vector<std::string>& head,
                           const std::vector<std::vector<std::string>>& rows) {
-  constexpr size_t kGap = 2;
   std::vector<std::vector<std::string>> lines = {head};
   for (std::string& heading : lines[0]) {
     heading = Title(heading);
@@ -117,7 +116,7 @@ std::string RenderColumns(const std::vector<std::string>& head,
   std::string out;
   for (const std::vector<std::string>& line : lines) {
     for (size_t i = 0; i < widths.size(); ++i) {
-      out += line[i] + std::string(widths[i] - Width(line[i]) + kGap, ' ');
+      out += line[i] + std::string(widths[i] - Width(line[i]) + kColumnGap, ' ');
     }
     out.erase(out.find_last_not_of(' ') + 1);
     out += '\n';

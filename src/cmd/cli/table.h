@@ -23,6 +23,9 @@ std::string RenderTable(const std::vector<std::string>& head,
                         const std::vector<std::vector<std::string>>& rows,
                         TableStyle style);
 
+// The number of spaces between two columns of RenderColumns().
+inline constexpr size_t kColumnGap = 2;
+
 // Like RenderTable(), but without borders and with left-aligned cells, as kubectl prints its lists.
 std::string RenderColumns(const std::vector<std::string>& head,
                           const std::vector<std::vector<std::string>>& rows);

@@ -9,9 +9,64 @@
 #include "cmd/cli/table.h"
 
 namespace mainstay::cli {
+namespace {
+
+// Returns `rows` with the widest columns shortened, so that RenderColumns() fits in kOutputColumns.
+TableRows FitRows(const std::vector<std::string>& head, TableRows rows) {
+  constexpr size_t kShortenedWidthMin = 10;
+  std::vector<size_t> widths;
+  size_t total = kColumnGap * (head.size() - 1);
+  for (size_t column = 0; column < head.size(); ++column) {
+    size_t width = head[column].size();
+    for (const std::vector<std::string>& row : rows) {
+      width = std::max(width, row[column].size());
+    }
+    widths.push_back(width);
+    total += width;
+  }
+  for (; total > kOutputColumns && std::ranges::max(widths) > kShortenedWidthMin; --total) {
+    --*std::ranges::max_element(widths);
+  }
+  for (std::vector<std::string>& row : rows) {
+    for (size_t column = 0; column < row.size(); ++column) {
+      row[column] = Shortened(row[column], widths[column]);
+    }
+  }
+  return rows;
+}
+
+}  // namespace
 
 std::string SizeText(int64_t bytes) {
   return HumanBytes(static_cast<uint64_t>(bytes));
+}
+
+std::string SpanText(int64_t seconds) {
+  constexpr std::pair<int64_t, char> kUnits[] = {{86400, 'd'}, {3600, 'h'}, {60, 'm'}};
+  const auto* const unit =
+      std::ranges::find_if(kUnits, [seconds](const auto& u) { return seconds >= 2 * u.first; });
+  return unit == std::end(kUnits) ? fmt::format("{}s", seconds)
+                                  : fmt::format("{}{}", seconds / unit->first, unit->second);
+}
+
+std::string RelativeTime(int64_t then, int64_t now) {
+  return then > now ? "in " + SpanText(then - now) : SpanText(now - then) + " ago";
+}
+
+std::string Shortened(std::string_view text, size_t width) {
+  if (text.size() <= width) {
+    return std::string(text);
+  }
+  const size_t tail = (width - 2) / 2;
+  return fmt::format("{}..{}", text.substr(0, width - 2 - tail), text.substr(text.size() - tail));
+}
+
+std::string RenderMissing(const google::protobuf::RepeatedPtrField<MissingMember>& missing) {
+  std::string text;
+  for (const MissingMember& member : missing) {
+    text += fmt::format("Not included: {} {}.\n", member.name(), member.reason());
+  }
+  return text;
 }
 
 std::string RenderSummary(const SummaryLines& lines) {
@@ -34,7 +89,7 @@ std::string RenderRows(const Session& session,
   }
   return session.printer().format() == Format::kTable
              ? RenderTable(head, rows, TableStyleFromEnvironment())
-             : RenderColumns(head, rows);
+             : RenderColumns(head, FitRows(head, rows));
 }
 
 int PrintAdminResponse(const Session& session,

@@ -8,18 +8,34 @@
 #include <vector>
 
 #include "cmd/session/session.h"
+#include "proto/mainstay/common.pb.h"
 
 namespace mainstay::cli {
+
+// The heading under which `mainstayctl --help` lists the commands that look inside a cluster.
+inline constexpr char kInspectionGroup[] = "Inspection commands";
+// The number of columns that the output of those commands fits in.
+inline constexpr size_t kOutputColumns = 100;
 
 using TableRows = std::vector<std::vector<std::string>>;
 using SummaryLines = std::vector<std::pair<std::string_view, std::string>>;
 
 // Formats a size, such as "2.1 GB".
 std::string SizeText(int64_t bytes);
+// Formats a number of seconds in its largest sensible unit, such as "90s", "5m" or "12d".
+std::string SpanText(int64_t seconds);
+// Formats the time `then` relative to `now`, such as "5m ago" or "in 12d". Both are in seconds.
+std::string RelativeTime(int64_t then, int64_t now);
+// Returns `text` if it has at most `width` bytes, and otherwise its start and end around "..".
+// REQUIRES: `text` is ASCII, and width > 2.
+std::string Shortened(std::string_view text, size_t width);
+// Returns one line for each member whose part is missing from a response, or an empty string.
+std::string RenderMissing(const google::protobuf::RepeatedPtrField<MissingMember>& missing);
 // Returns one line of the form "Name: value" for each element, with the values aligned.
 std::string RenderSummary(const SummaryLines& lines);
 // Returns the rows as a bordered table for `-w table`, and as plain columns otherwise. The result is
-// empty if there are no rows.
+// empty if there are no rows. In plain columns, the widest cells are shortened until a line fits in
+// kOutputColumns. The cells must be ASCII.
 std::string RenderRows(const Session& session,
                        const std::vector<std::string>& head,
                        const TableRows& rows);

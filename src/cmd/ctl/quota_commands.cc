@@ -11,6 +11,7 @@
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/session/session.h"
+#include "proto/mainstay/quota.pb.h"
 
 namespace mainstay::cli {
 namespace {
@@ -68,7 +69,8 @@ int RunQuotaSet(Invocation& in) {
   request.mutable_quota()->set_warn_only(in.flags.Bool("warn-only"));
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  const auto response = client::AdminClient(*to.client).QuotaSet(request, to.session.Timed());
+  const auto response =
+      client::AdminClient(*to.client).Call<QuotaSetResponse>(request, to.session.Timed());
   if (!response.ok()) {
     return FailAdminCall(response.status());
   }
@@ -84,7 +86,9 @@ int RunQuotaDelete(Invocation& in) {
   request.set_pattern(in.args[0]);
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  const auto response = client::AdminClient(*to.client).QuotaDelete(request, to.session.Timed());
+  const auto response =
+      client::AdminClient(*to.client)
+          .Call<QuotaDeleteResponse>(request, to.session.Timed(), client::AdminClient::Retry::kNo);
   if (!response.ok()) {
     return FailAdminCall(response.status());
   }
@@ -121,7 +125,8 @@ int RunQuotaList(Invocation& in) {
   }
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  const auto response = client::AdminClient(*to.client).QuotaList({}, to.session.Timed());
+  const auto response = client::AdminClient(*to.client)
+                            .Call<QuotaListResponse>(QuotaListRequest(), to.session.Timed());
   if (!response.ok()) {
     return FailAdminCall(response.status());
   }
@@ -164,7 +169,8 @@ int RunQuotaStatus(Invocation& in) {
   request.mutable_prefixes()->Add(in.args.begin(), in.args.end());
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  const auto response = client::AdminClient(*to.client).SpaceStatus(request, to.session.Timed());
+  const auto response =
+      client::AdminClient(*to.client).Call<SpaceStatusResponse>(request, to.session.Timed());
   if (!response.ok()) {
     return FailAdminCall(response.status());
   }

@@ -6,18 +6,30 @@
 namespace mainstay::cli {
 
 Command MainstayctlRoot() {
-  return {
-      .name = "mainstayctl",
-      .summary = "Command-line client for Mainstay and etcd",
-      .inherited_flags = GlobalFlags(),
-      .subcommands = {
-          GetCommand(),        PutCommand(),           DeleteCommand(),     TxnCommand(),
-          CompactionCommand(), AlarmCommand(),         DefragCommand(),     EndpointCommand(),
-          MoveLeaderCommand(), WatchCommand(),         VersionCommand(),    LeaseCommand(),
-          MemberCommand(),     SnapshotCommand(),      LockCommand(),       ElectCommand(),
-          AuthCommand(),       UserCommand(),          RoleCommand(),       CheckCommand(),
-          CompletionCommand(), DowngradeCommand(),     MakeMirrorCommand(), LiveMigrateCommand(),
-          QuotaCommand(),      ClusterStatusCommand(), OptionsCommand(),    HelpCommand()}};
+  Command root{.name = "mainstayctl",
+               .summary = "Command-line client for Mainstay and etcd",
+               .inherited_flags = GlobalFlags(),
+               .subcommands = {
+                   GetCommand(),        PutCommand(),       DeleteCommand(),     TxnCommand(),
+                   CompactionCommand(), AlarmCommand(),     DefragCommand(),     EndpointCommand(),
+                   MoveLeaderCommand(), WatchCommand(),     VersionCommand(),    LeaseCommand(),
+                   MemberCommand(),     SnapshotCommand(),  LockCommand(),       ElectCommand(),
+                   AuthCommand(),       UserCommand(),      RoleCommand(),       CheckCommand(),
+                   CompletionCommand(), DowngradeCommand(), MakeMirrorCommand(), OptionsCommand(),
+                   HelpCommand()}};
+  const auto add_extension = [&root](Command command) {
+    command.extension = true;
+    root.subcommands.push_back(std::move(command));
+  };
+  add_extension(LiveMigrateCommand());
+  add_extension(QuotaCommand());
+  add_extension(ClusterStatusCommand());
+  add_extension(ClientsCommand());
+  add_extension(WatchersCommand());
+  add_extension(LeasesCommand());
+  add_extension(LocksCommand());
+  add_extension(SlowCommand());
+  return root;
 }
 
 }  // namespace mainstay::cli

@@ -2,30 +2,18 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <cstdlib>
 
 #include "base/common/coding.h"
 #include "base/common/text.h"
 #include "client/admin_client.h"
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/commands.h"
+#include "proto/mainstay/status.pb.h"
 
 namespace mainstay::cli {
 namespace {
 
 constexpr int kLeaderChangesShown = 5;
-
-// Formats the time `then` relative to `now`, such as "5m ago" or "in 12d". Both are in seconds.
-std::string RelativeTime(int64_t then, int64_t now) {
-  constexpr std::pair<int64_t, char> kUnits[] = {{86400, 'd'}, {3600, 'h'}, {60, 'm'}};
-  const int64_t seconds = std::abs(now - then);
-  const auto* const unit =
-      std::ranges::find_if(kUnits, [seconds](const auto& u) { return seconds >= 2 * u.first; });
-  const std::string span = unit == std::end(kUnits)
-                               ? fmt::format("{}s", seconds)
-                               : fmt::format("{}{}", seconds / unit->first, unit->second);
-  return then > now ? "in " + span : span + " ago";
-}
 
 std::string HealthLine(const ClusterStatusResponse& status) {
   const int tolerance = status.failure_tolerance();
@@ -136,7 +124,8 @@ int RunClusterStatus(Invocation& in) {
   }
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  const auto status = client::AdminClient(*to.client).ClusterStatus(to.session.Timed());
+  const auto status = client::AdminClient(*to.client)
+                          .Call<ClusterStatusResponse>(ClusterStatusRequest(), to.session.Timed());
   if (!status.ok()) {
     return FailAdminCall(status.status());
   }
@@ -157,7 +146,7 @@ Command ClusterStatusCommand() {
               "cluster can survive, the last backup, the certificates' expiry, and why the\n"
               "leader changed. One endpoint is enough, and no quorum is needed. The exit code is\n"
               "1 if the cluster has no quorum.",
-          .group = "Cluster maintenance commands",
+          .group = kInspectionGroup,
           .flags = {{"can-stop", 0, FlagType::kString, "",
                      "Exit with 0 only if the cluster keeps its quorum without this member"}},
           .run = RunClusterStatus};

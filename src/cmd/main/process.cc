@@ -221,6 +221,7 @@ class Process {
     services_ = std::make_unique<rpc::Services>(rpc::Services::Params{
         RpcOptions(config_), *server_, SystemClock(), *read_pool_, *long_response_pool_,
         *maintenance_pool_, *metrics_, server::OpenSnapshot});
+    services_->clients().set_server(net_.get());
     grpc_front_ = std::make_unique<rpc::GrpcFront>(*services_);
     http::FrontOptions front = config_.front;
     front.mainstay_version = release::kVersion;

@@ -88,7 +88,7 @@ struct MembersResult {
 };
 
 struct ClusterStatusResult {
-  std::shared_ptr<const ClusterStatusResponse> status;  // See proto/mainstay/admin.proto.
+  std::shared_ptr<const ClusterStatusResponse> status;  // See proto/mainstay/status.proto.
 };
 
 // A message for the operator that explains Reply::error, for example by naming the member that is

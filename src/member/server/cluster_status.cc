@@ -14,9 +14,10 @@
 #include "base/common/text.h"
 #include "base/wire/parse.h"
 #include "member/request/alarms.h"
+#include "member/server/admin_parts.h"
 #include "member/server/peer_calls.h"
 #include "member/state/version.h"
-#include "proto/mainstay/admin.pb.h"
+#include "proto/mainstay/status.pb.h"
 
 namespace mainstay::server {
 namespace {
@@ -75,11 +76,6 @@ MemberReport ReportOf(const StatusRound& round, size_t i) {
   }
   report.set_id(round.reports[i].member.value());
   return report;
-}
-
-std::string DisplayName(const membership::View& cluster, MemberId id) {
-  const membership::Member* const member = cluster.Find(id);
-  return member != nullptr && member->IsStarted() ? member->name : HexId(id.value());
 }
 
 // Fills in each member's name, role and lag, and the problems that only a comparison reveals.

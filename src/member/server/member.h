@@ -19,6 +19,7 @@
 #include "member/replication/snapshot_sender.h"
 #include "member/replication/wal_task.h"
 #include "member/request/authorize.h"
+#include "member/server/admin_parts.h"
 #include "member/server/cluster_status.h"
 #include "member/server/downgrade.h"
 #include "member/server/flush_scheduler.h"
@@ -58,6 +59,15 @@ class Member : public Server, private watch::HeaderSource {
   HeaderInfo Header() const override;
   MemberStatus GetStatus() const override;
   void ClusterStatus(Responder responder) override { status_.Collect(std::move(responder)); }
+  void AskOtherMembers(std::string_view method,
+                       std::string_view request,
+                       std::chrono::nanoseconds timeout,
+                       absl::AnyInvocable<void(std::vector<AdminPart>)> then) override {
+    admin_parts_.Ask(method, request, timeout, std::move(then));
+  }
+  void SetAdminPartHandler(AdminPartHandler handler) override {
+    admin_parts_.SetHandler(std::move(handler));
+  }
   HealthInfo GetHealth() const override;
   bool has_leader() const override { return shared_.leadership.has_leader(); }
   bool is_learner() const override { return applier_.is_learner(); }
@@ -89,6 +99,7 @@ class Member : public Server, private watch::HeaderSource {
   }
   std::vector<LeaseId> Leases() const override { return boot_.lessor->Leases(); }
   std::vector<std::string> LeaseKeys(LeaseId id) const override { return boot_.lessor->Keys(id); }
+  const lease::Lessor& lessor() const override { return *boot_.lessor; }
 
   watch::Hub& hub() override { return hub_; }
   std::shared_ptr<const membership::View> Members() const override { return boot_.cluster->view(); }
@@ -118,6 +129,7 @@ class Member : public Server, private watch::HeaderSource {
   // The methods below are used by PeerCalls to serve requests from other members.
   HistoryGuard& history_guard() { return history_guard_; }
   const StatusCollector& status() const { return status_; }
+  AdminParts& admin_parts() { return admin_parts_; }
   LeaseRouter& lease_router() { return leases_; }
   // Returns recent hashes of this member's state, including those computed at compactions. Peers
   // compare them with their own to detect divergence.
@@ -202,6 +214,7 @@ class Member : public Server, private watch::HeaderSource {
   FlushScheduler flush_scheduler_;
   SpaceMonitor space_monitor_;
   StatusCollector status_;
+  AdminParts admin_parts_{*this, env_.peers};
   LeaseRouter leases_;
   MembershipChanges membership_;
   SnapshotSender snapshot_sender_;

@@ -164,7 +164,8 @@ void PeerCalls::Handle(MemberId from, const transport::Call& call, Done done) {
     }
   }
   const bool promote = path.starts_with(kPromotePath);
-  if (promote) {
+  const bool admin = path.starts_with(kAdminPartPath);
+  if (promote || admin) {
     method = "POST";
   }
   if (method.empty()) {
@@ -183,6 +184,8 @@ void PeerCalls::Handle(MemberId from, const transport::Call& call, Done done) {
   }
   if (promote) {
     Promote(call.path.substr(std::size(kPromotePath) - 1), call.authorization, std::move(done));
+  } else if (admin) {
+    member_.admin_parts().Serve(call, std::move(done));
   } else if (path == "/members") {
     done({kHttpOk, kJson, MembersToJson(*member_.Members())});
   } else if (path == transport::kHashKvPath) {

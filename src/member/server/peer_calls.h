@@ -10,9 +10,10 @@
 //   GET  /version                 Returns the server, cluster and storage versions.
 //   GET  /downgrade/enabled       Returns whether a downgrade is in progress.
 //
-// Five more paths exist only in Mainstay (see cluster_status.h, space_monitor.h, and history_guard.h
-// and store_repair.h in member/repair):
+// Six more paths exist only in Mainstay (see admin_parts.h, cluster_status.h, space_monitor.h, and
+// history_guard.h and store_repair.h in member/repair):
 //
+//   POST /mainstay/admin/<method> Returns this member's part of an Admin method.
 //   GET  /mainstay/features       Returns the features that this member has beyond etcd's.
 //   GET  /mainstay/report         Returns this member's state, for `mainstayctl status`.
 //   GET  /mainstay/history        Returns which cluster history this member belongs to.

@@ -26,6 +26,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <span>
@@ -51,6 +52,7 @@
 #include "member/state/removal.h"
 #include "raft/types.h"
 #include "store/backend/backend.h"
+#include "store/lease/lessor.h"
 #include "store/membership/cluster.h"
 #include "store/mvcc/store.h"
 #include "store/watch/hub.h"
@@ -112,6 +114,21 @@ struct HealthInfo {
   std::vector<AlarmMember> alarms;
 };
 
+// One member's part of an Admin method that covers the whole cluster. See Server::AskOtherMembers().
+struct AdminPart {
+  std::string member;     // The member's name, or its ID in hexadecimal if it has never started.
+  std::string message{};  // The encoded part.
+  // Why the part is missing, such as "does not respond", or empty if `message` is valid.
+  std::string problem{};
+};
+// Receives a member's encoded part, or an error whose text continues the member's name.
+using AdminPartDone = absl::AnyInvocable<void(StatusOr<std::string>)>;
+// Computes this member's part of the Admin method `method`, and passes it to `done` on any thread.
+// `request` comes from another member and is not validated. The handler must not block. It fails with
+// Unimplemented if it does not know the method.
+using AdminPartHandler =
+    std::function<void(std::string_view method, std::string_view request, AdminPartDone done)>;
+
 // One cluster member. The top of this file describes threading and errors. Its counterpart in etcd
 // is EtcdServer in server/etcdserver.
 class Server {
@@ -152,6 +169,15 @@ class Server {
   // Asks all members for their state, and responds with a ClusterStatusResult within about two seconds.
   // It needs no quorum. Fails only with kTooManyRequests or kStopped.
   virtual void ClusterStatus(Responder responder) = 0;
+  // Asks all other members for their part of the Admin method `method`, and calls `then` once on any
+  // thread, within `timeout`. `then` must not block. It needs no quorum. `request` may have 64 KiB.
+  virtual void AskOtherMembers(std::string_view method,
+                               std::string_view request,
+                               std::chrono::nanoseconds timeout,
+                               absl::AnyInvocable<void(std::vector<AdminPart>)> then) = 0;
+  // Sets the function that serves AskOtherMembers() of the other members, or removes it if `handler`
+  // is null. Waits until the previous handler has returned.
+  virtual void SetAdminPartHandler(AdminPartHandler handler) = 0;
   // Returns the data for the health endpoints.
   virtual HealthInfo GetHealth() const = 0;
   // Returns true if this member knows a leader. Cheap enough to call for every request.
@@ -242,6 +268,8 @@ class Server {
   // Returns the keys that are attached to a lease, for permission checks. Returns no keys if the
   // lease does not exist.
   virtual std::vector<std::string> LeaseKeys(LeaseId id) const = 0;
+  // Returns this member's copy of the leases, for commands that inspect them.
+  virtual const lease::Lessor& lessor() const = 0;
 
   // ---- Watches
   //

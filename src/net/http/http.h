@@ -35,11 +35,16 @@ inline constexpr uint32_t kHttp2RefusedStream = 0x7;
 inline constexpr uint32_t kHttp2Cancel = 0x8;
 inline constexpr uint32_t kHttp2EnhanceYourCalm = 0xb;
 
-// Identifies the remote end of a connection. It does not change while the connection is open.
+// Identifies the remote end of a connection. It does not change after the TLS handshake.
 struct Peer {
   std::string address;  // "ip:port", or the path of a Unix socket.
   bool tls = false;
   std::string common_name;  // Subject CN of the verified client certificate, or empty.
+  // When that certificate expires, in seconds since the Unix epoch, or 0 if there is none.
+  int64_t certificate_expiry = 0;
+  MonoTime opened{};  // When the connection was accepted.
+  // State that the request handlers keep for the connection. Only its event loop may use this field.
+  mutable std::shared_ptr<void> context{};
 };
 
 // A list of header fields in the order of arrival. Names are in lower case. Fields with the same

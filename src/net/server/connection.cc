@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "base/common/log.h"
+#include "base/x509/verify.h"
 
 namespace mainstay::net {
 namespace {
@@ -78,8 +79,8 @@ Connection::Connection(int fd,
       options_(options),
       listener_(listener),
       on_gone_(std::move(on_gone)),
-      memory_(budget),
-      opened_(loop.clock().Now()) {
+      memory_(budget) {
+  peer_.opened = loop.clock().Now();
   peer_.address = std::move(address);
   if (listener.tls == nullptr) {
     phase_ = Phase::kPreface;
@@ -215,6 +216,9 @@ void Connection::OnAddressChecked(const std::string& refusal) {
     return Close();
   }
   peer_.common_name = ClientCommonName(io_.ssl());
+  if (const X509* const leaf = SSL_get0_peer_certificate(io_.ssl())) {
+    peer_.certificate_expiry = x509::ValidityOf(*leaf).end;
+  }
   const unsigned char* chosen = nullptr;
   unsigned length = 0;
   SSL_get0_alpn_selected(io_.ssl(), &chosen, &length);
@@ -524,7 +528,7 @@ void Connection::OnTick(MonoTime now) {
   }
   if (phase_ != Phase::kServing) {
     // Time out a client that has not finished the TLS handshake or has sent no HTTP data.
-    if (now - opened_ > options_.handshake_timeout) {
+    if (now - peer_.opened > options_.handshake_timeout) {
       Close();
     }
     return;

@@ -49,6 +49,10 @@ class Connection : public Pollable, public SessionHost {
   const Peer& peer() override { return peer_; }
   MemoryAccount& memory() override { return memory_; }
 
+  // Returns true once peer() is final, which is after the TLS handshake if there is one.
+  bool identified() const { return phase_ == Phase::kPreface || phase_ == Phase::kServing; }
+  // Closes the connection at once, which cancels the requests in progress.
+  void Close();
   // Closes the connection gracefully, once the requests in progress have finished. If the client
   // has not sent any HTTP data yet, closes the connection immediately.
   void Shutdown();
@@ -87,7 +91,6 @@ class Connection : public Pollable, public SessionHost {
   void Begin(bool http2);
   void Linger();
   void Drain();
-  void Close();
   void RejectLog(std::string_view reason);
 
   SocketIo io_;
@@ -104,7 +107,6 @@ class Connection : public Pollable, public SessionHost {
   MemoryCharge out_charge_{memory_};
   std::unique_ptr<Session> session_;
   OutQueue out_;
-  MonoTime opened_;
   MonoTime linger_since_{};
   // The time since which the socket has accepted no output, or kNever if output is not blocked.
   MonoTime stalled_since_ = kNever;

@@ -501,6 +501,23 @@ void Server::DrainConnections() {
   }
 }
 
+void Server::VisitConnections(const std::function<bool(const Peer&)>& visit) {
+  for (const auto& loop : impl_->loops) {
+    loop->Post([at = loop.get(), visit] {
+      std::vector<Connection*> unwanted;
+      at->ForEach([&](Pollable& item) {
+        auto* const connection = dynamic_cast<Connection*>(&item);
+        if (connection != nullptr && connection->identified() && visit(connection->peer())) {
+          unwanted.push_back(connection);
+        }
+      });
+      for (Connection* const connection : unwanted) {
+        connection->Close();
+      }
+    });
+  }
+}
+
 void Server::Shutdown(std::chrono::nanoseconds timeout) {
   impl_->stopping.store(true);
   for (const auto& loop : impl_->loops) {

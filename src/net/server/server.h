@@ -4,8 +4,8 @@
 //
 // Role        The owner calls Listen() for each address, then Start(), and finally Accept() when
 //             the member is ready for requests.
-// Threads     DrainConnections() is thread-safe. The owner's thread calls all other methods.
-//             Connections run on the event loops.
+// Threads     DrainConnections() and VisitConnections() are thread-safe. The owner's thread calls
+//             all other methods. Connections run on the event loops.
 // Errors      A bind error includes the address. A listener that runs out of file descriptors
 //             pauses briefly and then resumes.
 // Limits      See ServerOptions.
@@ -118,6 +118,10 @@ class Server {
   // clients to switch to another member. Requests in progress are completed, and the server keeps
   // accepting new connections. This method is thread-safe.
   void DrainConnections();
+  // Calls `visit` for each connection that is past its TLS handshake, and closes those at once for which it returns true. This
+  // method is thread-safe and returns immediately. Each event loop then calls its own copy of `visit`,
+  // and destroys the copy afterwards.
+  void VisitConnections(const std::function<bool(const Peer&)>& visit);
   // Stops accepting connections and gracefully closes the open ones. Waits up to `timeout` for them
   // to finish, then drops the rest and stops the event loops.
   void Shutdown(std::chrono::nanoseconds timeout);

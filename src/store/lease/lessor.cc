@@ -285,6 +285,15 @@ void Lessor::CheckInvariants() const {
   MS_CHECK(primary || (state_->expiries.empty() && state_->checkpoints.empty()));
 }
 
+bool Lessor::Inspect(LeaseId id, absl::FunctionRef<void(int64_t, const KeySet&)> visit) const {
+  MutexLock lock(state_->mu);
+  const Lease* const lease = state_->Find(id);
+  if (lease != nullptr) {
+    visit(lease->ttl_seconds, lease->keys);
+  }
+  return lease != nullptr;
+}
+
 size_t Lessor::size() const {
   MutexLock lock(state_->mu);
   return state_->leases.size();

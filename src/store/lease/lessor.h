@@ -27,7 +27,9 @@
 #include <string_view>
 #include <vector>
 
+#include "absl/container/btree_set.h"
 #include "absl/functional/any_invocable.h"
+#include "absl/functional/function_ref.h"
 
 #include "base/common/error.h"
 #include "base/common/metrics.h"
@@ -88,6 +90,9 @@ struct RenewResult {
   // `cleared_round`. Renew() can then detect a newer checkpoint, which must be cleared too.
   uint64_t checkpoint_round = 0;
 };
+
+// The keys that are attached to one lease.
+using KeySet = absl::btree_set<std::string>;
 
 struct TimeToLive {
   int64_t granted_ttl_seconds = 0;
@@ -198,6 +203,10 @@ class Lessor {
   std::vector<LeaseId> Leases() const;
   // Returns the lease's keys in ascending order, or no keys if the lease does not exist.
   std::vector<std::string> Keys(LeaseId id) const;
+  // Calls `visit` with the lease's granted TTL in seconds and its keys, without copying the keys. Returns
+  // false, without calling `visit`, if the lease does not exist. `visit` runs under the lessor's lock,
+  // so it must be quick and must not call the lessor.
+  bool Inspect(LeaseId id, absl::FunctionRef<void(int64_t, const KeySet&)> visit) const;
   // Returns the number of leases.
   size_t size() const;
   // Checks all leases, and aborts the process if they are inconsistent. Used by tests.

@@ -8,7 +8,6 @@
 #include <string_view>
 #include <vector>
 
-#include "absl/container/btree_set.h"
 #include "absl/container/flat_hash_map.h"
 
 #include "base/common/metrics.h"
@@ -39,7 +38,7 @@ struct Lease {
   // detect a checkpoint that may be in the Raft log but is not applied yet.
   uint64_t checkpoint_round = 0;
   bool checkpoint_queued = false;  // True if State::checkpoints has a timer for this lease.
-  absl::btree_set<std::string> keys;
+  KeySet keys;
 };
 
 using Waiter = absl::AnyInvocable<void()>;

@@ -185,6 +185,12 @@ void Hub::CloseStream(StreamId stream) {
   impl_->inbox(stream).Push(message::Close{stream.number});
 }
 
+void Hub::Inspect(const std::function<void(const WatcherState&)>& visit) {
+  for (const std::unique_ptr<Shard>& shard : impl_->shards) {
+    shard->inbox()->Push(message::Inspect{visit});
+  }
+}
+
 void Hub::OnDrained(StreamId stream, size_t bytes) {
   if (bytes > 0) {
     impl_->inbox(stream).Push(Drained{stream.number, bytes});

@@ -38,9 +38,11 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "base/common/buffer.h"
@@ -98,6 +100,19 @@ struct StreamOptions {
   // several messages, each with whole events. As in etcd, the value is --max-request-bytes + 512
   // KiB.
   size_t fragment_bytes = (1536 << 10) + (512 << 10);
+  uint64_t owner = 0;  // Any number that identifies the stream's client. Hub::Inspect() reports it.
+};
+
+// The state of one watcher, as Hub::Inspect() reports it.
+struct WatcherState {
+  uint64_t owner;  // See StreamOptions::owner.
+  int64_t id;
+  std::string_view key;
+  std::string_view range_end;  // As in CreateRequest.
+  int64_t lag_revisions;  // The revisions that the watcher must catch up on, or 0 if it is synced.
+  // The size of the responses in the stream's buffer, and how long the oldest of them has waited.
+  size_t unread_bytes;
+  std::chrono::nanoseconds unread_for;
 };
 
 // The fields of an etcdserverpb.WatchCreateRequest, and the result of its permission check.
@@ -248,6 +263,10 @@ class Hub {
   // Tells the hub that `bytes` more bytes from StreamSink::Send() have been written to the client
   // or discarded. This frees space in the stream's buffer for further responses.
   void OnDrained(StreamId stream, size_t bytes);
+  // Calls `visit` for each watcher. This method is thread-safe and returns immediately. Each shard then
+  // calls its own copy of `visit`, and destroys the copy afterwards. The caller must limit the number of
+  // inspections in progress.
+  void Inspect(const std::function<void(const WatcherState&)>& visit);
 
  private:
   struct Impl;

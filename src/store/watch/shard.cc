@@ -186,6 +186,8 @@ void Shard::Handle(ShardMessage message) {
     CancelAllAsCompacted(all->revision);
   } else if (const auto* end = std::get_if<message::EndAllStreams>(&message)) {
     EndAllStreams(end->error);
+  } else if (const auto* inspect = std::get_if<message::Inspect>(&message)) {
+    HandleInspect(*inspect);
   } else if (auto* history = std::get_if<message::History>(&message)) {
     HandleHistory(std::move(*history));
   } else if (const auto* create = std::get_if<message::Create>(&message)) {
@@ -195,6 +197,26 @@ void Shard::Handle(ShardMessage message) {
     HandleRequest(cancel->stream, std::move(message));
   } else if (const auto* progress = std::get_if<message::Progress>(&message)) {
     HandleRequest(progress->stream, std::move(message));
+  }
+}
+
+void Shard::HandleInspect(const message::Inspect& message) const {
+  constexpr std::string_view kNoEnd("\0", 1);
+  for (const auto& [number, stream] : streams_) {
+    for (const auto& [id, watcher] : stream->watchers) {
+      if (watcher->state == Watcher::State::kCompacted) {
+        continue;
+      }
+      const KeyRange& range = watcher->range;
+      const bool lags = watcher->state == Watcher::State::kUnsynced;
+      message.visit({.owner = stream->options.owner,
+                     .id = id,
+                     .key = range.key,
+                     .range_end = range.kind == KeyRange::Kind::kFromKey ? kNoEnd : range.end,
+                     .lag_revisions = lags ? std::max<int64_t>(seen_ - watcher->cursor + 1, 0) : 0,
+                     .unread_bytes = stream->credit.bytes(),
+                     .unread_for = now_ - std::min(now_, stream->credit.oldest())});
+    }
   }
 }
 

@@ -74,6 +74,9 @@ struct CancelAllAsCompacted {
 struct EndAllStreams {
   Error error;
 };
+struct Inspect {
+  std::function<void(const WatcherState&)> visit;
+};
 struct History {
   HistorySource::Request request;
   Error error = Error::kOk;
@@ -87,6 +90,7 @@ using ShardMessage = std::variant<message::Open,
                                   message::Close,
                                   message::CancelAllAsCompacted,
                                   message::EndAllStreams,
+                                  message::Inspect,
                                   message::History>;
 
 // A flow control report: `bytes` more bytes of a stream's buffered responses have been written to
@@ -203,6 +207,7 @@ class Shard : public Task {
   void HandleCancel(Stream& stream, int64_t watch_id);
   void HandleClose(uint64_t number);
   void HandleDrained(const Drained& drained);
+  void HandleInspect(const message::Inspect& message) const;
   void CancelAllAsCompacted(int64_t revision);
   // Runs a create, cancel or progress request. If the stream's send buffer has no space for the
   // response, the request waits in Stream::deferred instead.

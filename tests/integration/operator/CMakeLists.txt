@@ -1,7 +1,15 @@
 add_executable(damage_store damage_store.cc)
 target_link_libraries(damage_store PRIVATE ms_datadir)
 
-foreach(name connections quota requests snapshots startup status tools)
+foreach(name
+    clients
+    connections
+    quota
+    requests
+    snapshots
+    startup
+    status
+    tools)
   mainstay_script_test(operator_${name} ${name}_test.py)
 endforeach()
 if(MAINSTAY_SANITIZER)

@@ -1,0 +1,153 @@
+#include "api/rpc/client_table.h"
+
+#include <algorithm>
+#include <cmath>
+
+#include "api/rpc/cost_table.h"
+#include "net/server/server.h"
+
+namespace mainstay::rpc {
+namespace {
+
+// A record takes a sample of its usage this often. A rate covers between one and two such periods.
+constexpr std::chrono::seconds kRateSamplePeriod{5};
+constexpr size_t kLeasesBetweenSweepsMin = 1024;
+// Multiplying by an odd number maps distinct 32-bit numbers to distinct IDs. It also scatters them, so
+// that a mistyped ID is unlikely to name another connection.
+constexpr uint32_t kClientIdMultiplier = 0x9e3779b1;
+
+// Adds to a counter that only one thread changes, which needs no atomic read-modify-write instruction.
+void AddAsOnlyWriter(std::atomic<uint64_t>& counter, uint64_t amount) {
+  counter.store(counter.load(std::memory_order_relaxed) + amount, std::memory_order_relaxed);
+}
+
+}  // namespace
+
+ClientRecord::ClientRecord(uint32_t id, const net::Peer& peer, std::shared_ptr<void> certificate)
+    : id_(id),
+      last_active_(peer.opened),
+      newer_{peer.opened},
+      older_{peer.opened},
+      certificate_(std::move(certificate)) {
+  user_.Set(peer.common_name);
+}
+
+void ClientRecord::Charge(std::string_view user, const CallUsage& usage, MonoTime now) {
+  if (now - newer_.time >= kRateSamplePeriod) {
+    const Sample sample{now, usage_};
+    // After a long pause, the previous sample would make a busy connection look almost idle.
+    older_ = now - newer_.time >= 2 * kRateSamplePeriod ? sample : newer_;
+    newer_ = sample;
+  }
+  usage_ += usage;
+  last_active_ = now;
+  if (!user.empty() && user != user_.view()) {
+    user_.Set(user);
+  }
+}
+
+ClientRecord::Rates ClientRecord::RecentRates(MonoTime now) const {
+  if (now - last_active_ >= 2 * kRateSamplePeriod) {
+    return {};
+  }
+  using Seconds = std::chrono::duration<double>;
+  const Sample& since = now - newer_.time >= kRateSamplePeriod ? newer_ : older_;
+  const double seconds = std::max(1.0, Seconds(now - since.time).count());
+  return {static_cast<double>(usage_.requests - since.usage.requests) / seconds,
+          Seconds(ProcessorTime(usage_) - ProcessorTime(since.usage)).count() / seconds};
+}
+
+void LoopTotals::Add(const CallUsage& usage) {
+  AddAsOnlyWriter(requests_, usage.requests);
+  AddAsOnlyWriter(responses_, usage.responses);
+  AddAsOnlyWriter(received_bytes_, usage.received_bytes);
+  AddAsOnlyWriter(sent_bytes_, usage.sent_bytes);
+  AddAsOnlyWriter(busy_ns_, static_cast<uint64_t>(usage.busy.count()));
+}
+
+CallUsage LoopTotals::Read() const {
+  return {requests_.load(), responses_.load(), received_bytes_.load(), sent_bytes_.load(),
+          std::chrono::nanoseconds(busy_ns_.load())};
+}
+
+// The first number comes from the clock, so that members and their restarts hand out different IDs.
+ClientTable::ClientTable(Clock& clock, MetricRegistry& metrics)
+    : clock_(clock), next_number_(static_cast<uint32_t>(clock.WallNow().count())) {
+  metrics.AddGaugeFn(
+      "mainstay_client_certificate_expiry_timestamp_seconds",
+      "When the first certificate of a connected client expires, in seconds since the "
+      "Unix epoch. It is +Inf if no client with a certificate is connected.",
+      [expiries = expiries_] {
+        MutexLock lock(expiries->mu);
+        return expiries->times.empty() ? HUGE_VAL : static_cast<double>(*expiries->times.begin());
+      });
+}
+
+std::shared_ptr<void> ClientTable::TrackCertificate(int64_t expiry) {
+  MutexLock lock(expiries_->mu);
+  return {expiries_.get(), [expiries = expiries_, at = expiries_->times.insert(expiry)](void*) {
+            MutexLock erasing(expiries->mu);
+            expiries->times.erase(at);
+          }};
+}
+
+std::shared_ptr<ClientRecord> ClientTable::RecordOf(const net::Peer& peer) {
+  if (peer.context == nullptr) {
+    peer.context = std::make_shared<ClientRecord>(
+        next_number_.fetch_add(1) * kClientIdMultiplier, peer,
+        peer.certificate_expiry != 0 ? TrackCertificate(peer.certificate_expiry) : nullptr);
+  }
+  return std::static_pointer_cast<ClientRecord>(peer.context);
+}
+
+void ClientTable::VisitConnections(
+    std::function<bool(const net::Peer&, const ClientRecord&)> visit) {
+  if (server_ != nullptr) {
+    server_->VisitConnections([this, visit = std::move(visit)](const net::Peer& peer) {
+      return visit(peer, *RecordOf(peer));
+    });
+  }
+}
+
+std::shared_ptr<LoopTotals> ClientTable::NewLoopTotals() {
+  MutexLock lock(mu_);
+  return totals_.emplace_back(std::make_shared<LoopTotals>());
+}
+
+CallUsage ClientTable::Totals() const {
+  MutexLock lock(mu_);
+  CallUsage sum;
+  for (const std::shared_ptr<LoopTotals>& totals : totals_) {
+    sum += totals->Read();
+  }
+  return sum;
+}
+
+void ClientTable::NoteLeaseUse(LeaseId lease,
+                               uint32_t client_id,
+                               const CallSubject& subject,
+                               const lease::Lessor& lessor) {
+  const LeaseUse use{client_id, clock_.Now(), subject.address, subject.user};
+  MutexLock lock(mu_);
+  if (const auto known = lease_uses_.find(lease.value()); known != lease_uses_.end()) {
+    known->second = use;
+    return;
+  }
+  // A sweep reads the whole table, so the interval grows with the table. Each new lease then pays for
+  // a constant share of the work.
+  if (leases_until_sweep_-- == 0) {
+    absl::erase_if(lease_uses_,
+                   [&lessor](const auto& entry) { return !lessor.Exists(LeaseId(entry.first)); });
+    leases_until_sweep_ = std::max(kLeasesBetweenSweepsMin, lease_uses_.size() / 2);
+  }
+  if (lease_uses_.size() < kLeaseUsesMax) {
+    lease_uses_.emplace(lease.value(), use);
+  }
+}
+
+std::vector<std::pair<int64_t, LeaseUse>> ClientTable::LeaseUses() const {
+  MutexLock lock(mu_);
+  return {lease_uses_.begin(), lease_uses_.end()};
+}
+
+}  // namespace mainstay::rpc

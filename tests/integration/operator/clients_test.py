@@ -1,0 +1,158 @@
+#!/usr/bin/env python3
+"""Plants a heavy client, a stalled watcher, a lease leak, a contended lock and a slow write, and finds them with mainstayctl."""
+import json
+import pathlib
+import re
+import socket
+import ssl
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import TIMEOUT_S, FastTestCase, encode, http2, http_get, main, run, self_signed_certificate, wait_until  # noqa: E402
+
+COMMANDS = 'clients', 'watchers', 'leases', 'locks', 'slow'
+
+
+def ctl(member, *arguments):
+    return run('mainstayctl', '--endpoints', member.address, '--command-timeout=60s', '--dial-timeout=60s', *arguments)
+
+
+def address_of(sock):
+    return '{}:{}'.format(*sock.getsockname())
+
+
+def post(connection, path, request):
+    """Sends a gateway request on an open connection, and returns the response."""
+    connection.request('POST', '/v3/' + path, json.dumps(request))
+    response = connection.getresponse()
+    body = response.read()
+    assert response.status == 200, body
+    return json.loads(body)
+
+
+def field(number, data):
+    return bytes([number << 3 | 2, len(data)]) + data
+
+
+class ClientsTest(FastTestCase):
+    def shown(self, member, pattern, *arguments):
+        """Runs a command until its output matches `pattern`, and returns the match."""
+        match = wait_until(lambda: re.search(pattern, member.ctl(*arguments), re.M), lambda: member.ctl(*arguments))
+        self.assertLessEqual(max(map(len, match.string.splitlines())), 100)
+        return match
+
+    def watch_without_reading(self, member, key, range_end=b''):
+        """Opens a watch whose client grants no flow-control credit beyond the initial 64 KiB. Returns the socket."""
+        sock = self.enterContext(socket.create_connection(('127.0.0.1', member.port), TIMEOUT_S))
+        request = field(1, field(1, key) + field(2, range_end))
+        sock.sendall(http2.HANDSHAKE + http2.grpc_headers(1, '/etcdserverpb.Watch/Watch') +
+                     http2.frame(http2.DATA, 0, 1, len(request).to_bytes(5, 'big') + request))
+        return sock
+
+    def test_one_endpoint_finds_what_clients_of_other_members_do(self):
+        first, second, third = self.cluster(3).start()
+        with self.subTest('a stalled watcher'):
+            stalled = self.watch_without_reading(first, b'/registry/pods/', b'/registry/pods0')
+            self.watch_without_reading(second, b'/registry/pods/a\x1b[2J' + b'x' * 90)
+            self.watch_without_reading(second, b'/registry/secrets/', b'/registry/secrets0')
+            self.shown(third, 'Showing 1 of 3 watchers', 'watchers', '--limit=1')
+            first.put({f'/registry/pods/{i}': 'x' * 400_000 for i in range(6)})
+            match = self.shown(third, rf'\AKEYS.*\n/registry/pods/\* +(\w+) +{first.name} +{address_of(stalled)} +[1-9] +unread for \d+s\n'
+                               rf'/registry/pods/a\\x1b.* {second.name} .* 0 +current\n\Z', 'watchers', '/registry/pods/')
+            self.assertIn(f'from {address_of(stalled)} to {first.name}', third.ctl('clients', 'kill', match[1]))
+            while stalled.recv(1 << 20):
+                pass
+            self.shown(third, 'Showing 1 of 2 watchers', 'watchers', '--limit=1')
+            self.assertIn('no connection has this ID', ctl(third, 'clients', 'kill', match[1]).stderr)
+
+        with self.subTest('a heavy client'):
+            heavy = second.connect()
+
+            def is_first():
+                for _ in range(3):
+                    post(heavy, 'kv/range', {'key': encode('/'), 'range_end': encode('0')})
+                return re.match(rf'ID.*\n\w{{8}} +{second.name} +{address_of(heavy.sock)} .* MB\n', third.ctl('clients'))
+            wait_until(is_first, lambda: third.ctl('clients'))
+
+        with self.subTest('a lease leak'):
+            leaker = first.connect()
+            for i in range(30):
+                lease = post(leaker, 'lease/grant', {'TTL': 7200})['ID']
+                post(leaker, 'kv/put', {'key': encode(f'/sessions/{i}'), 'lease': lease})
+            post(leaker, 'lease/revoke', {'ID': lease})
+            for member in first, second, third:
+                member.call('lease/grant', {'TTL': 600})
+            self.shown(third, rf'\ALEASES.*\n29 +29 +2h +\w{{8}} +{address_of(leaker.sock)} +- +/sessions/\d+\n'
+                       r'3 +0 +10m +\(3\) +127.0.0.1 +- +-\n\Z', 'leases')
+
+        with self.subTest('a contended lock'):
+            # The waiter's key sorts first, so only the create revisions give the right order.
+            holder, waiter = first.connect(), second.connect()
+            post(holder, 'lease/grant', {'TTL': 600, 'ID': 0xbb})
+            post(holder, 'lock/lock', {'name': encode('jobs/nightly'), 'lease': 0xbb})
+            post(waiter, 'lease/grant', {'TTL': 600, 'ID': 0xaa})
+            second.begin_call('lock/lock', {'name': encode('jobs/nightly'), 'lease': 0xaa})
+            self.shown(third, rf'\ANAME.*\njobs/nightly +holds +0+bb +10m +\w{{8}} +{address_of(holder.sock)}\n'
+                       rf'jobs/nightly +waits \(1\) +0+aa +10m +\w{{8}} +{address_of(waiter.sock)}\n\Z', 'locks')
+            self.assertEqual(third.ctl('locks', 'other'), 'No lock holders or waiters.\n')
+
+        with self.subTest('a renewal moves a lease to the renewing client'):
+            renewer = third.connect()
+            post(renewer, 'lease/keepalive', {'ID': 0xbb})
+            self.shown(first, f'holds .* {address_of(renewer.sock)}$', 'locks')
+
+        with self.subTest('a member is down'):
+            first.kill()
+            for command in COMMANDS:
+                self.shown(third, f'^Not included: {first.name} does not respond.$', command)
+                self.assertEqual(json.loads(third.ctl(command, '-w', 'json'))['missing'][0]['name'], first.name)
+            self.shown(third, '^29 +29 +2h +unknown ', 'leases')
+
+    def test_slow_says_where_a_write_waited(self):
+        leader, follower = self.cluster(2).start()
+        follower.pause()
+        leader.post('kv/put', {'key': encode('/slow/key'), 'value': encode('secret')})  # Fails after the request timeout.
+        follower.resume()
+        match = self.shown(follower, rf'{leader.name} +\d+ms +log-sync \d+% +Put \(failed\) +/slow/key ', 'slow')
+        self.assertIn('log-sync: The write waited for the disks', re.sub(' +', ' ', match.string))
+
+    def test_clients_reports_certificates(self):
+        cluster = self.cluster(1)
+        member, = cluster.members
+        pem = self_signed_certificate(cluster.work, 'api-server')
+        member.tls = ssl.create_default_context(cafile=pem)
+        member.tls.load_cert_chain(pem)
+        metrics_port = cluster.reserve_port()
+        member.start('--cert-file', pem, '--key-file', pem, '--trusted-ca-file', pem, '--client-cert-auth',
+                     f'--listen-metrics-urls=http://127.0.0.1:{metrics_port}')
+        idle = member.connect()
+        idle.connect()
+        expiry = ssl.cert_time_to_seconds(idle.sock.getpeercert()['notAfter'])
+
+        def listed():
+            connections = json.loads(member.ctl('--cacert', pem, '--cert', pem, '--key', pem, 'clients', '-w', 'json'))['connections']
+            return next((c for c in connections if c['client']['address'] == address_of(idle.sock)), None)
+        connection = wait_until(listed)
+        self.assertEqual((connection['client']['user'], connection['certificate_expiry']), ('api-server', expiry))
+
+        def metric():
+            return float(re.search(r'\nmainstay_client_certificate_expiry_timestamp_seconds (.*)', http_get(metrics_port, '/metrics')[1])[1])
+        self.assertEqual(metric(), expiry)
+        idle.close()
+        wait_until(lambda: metric() == float('inf'))
+
+    def test_the_commands_need_the_root_role(self):
+        member = self.member()
+        member.ctl('user', 'add', 'alice:secret')
+        member.enable_auth()
+        for command in *([name] for name in COMMANDS), ['clients', 'kill', '01234567']:
+            self.assertIn('permission denied', ctl(member, '--user=alice:secret', *command).stderr)
+        self.assertRegex(member.ctl('--user=root:secret', 'clients'), r':\d+ +root ')
+
+    def test_abbreviations_keep_the_meaning_that_they_have_in_etcdctl(self):
+        for short, name in ('wat', 'watch'), ('le', 'lease'), ('loc', 'lock'), ('mo', 'move-leader'), ('cli', 'clients'):
+            self.assertRegex(run('mainstayctl', short, '--help').stdout, rf'Usage:\s+mainstayctl {name}\b')
+
+
+if __name__ == '__main__':
+    main()
