@@ -14,7 +14,8 @@ set(admin_files
   mainstay/clients.proto
   mainstay/common.proto
   mainstay/quota.proto
-  mainstay/status.proto)
+  mainstay/status.proto
+  mainstay/usage.proto)
 set(service_files etcdserverpb/rpc.proto migrationpb/migration.proto
   grpc/health/v1/health.proto v3electionpb/v3election.proto v3lockpb/v3lock.proto)
 
