@@ -57,6 +57,7 @@ nav:
       - operations/damaged-store.md
       - operations/damaged-wal.md
       - operations/status.md
+      - operations/clients.md
       - operations/monitoring.md
       - operations/slow-requests.md
       - operations/client-limits.md

@@ -21,9 +21,9 @@ def address_of(sock):
     return '{}:{}'.format(*sock.getsockname())
 
 
-def post(connection, path, request):
+def post(connection, path, request, headers=()):
     """Sends a gateway request on an open connection, and returns the response."""
-    connection.request('POST', '/v3/' + path, json.dumps(request))
+    connection.request('POST', '/v3/' + path, json.dumps(request), dict(headers))
     response = connection.getresponse()
     body = response.read()
     assert response.status == 200, body
@@ -106,12 +106,13 @@ class ClientsTest(FastTestCase):
             for command in COMMANDS:
                 self.shown(third, f'^Not included: {first.name} does not respond.$', command)
                 self.assertEqual(json.loads(third.ctl(command, '-w', 'json'))['missing'][0]['name'], first.name)
-            self.shown(third, '^29 +29 +2h +unknown ', 'leases')
+            self.shown(third, '^30 +29 +2h +unknown ', 'leases')
 
     def test_slow_says_where_a_write_waited(self):
         leader, follower = self.cluster(2).start()
         follower.pause()
-        leader.post('kv/put', {'key': encode('/slow/key'), 'value': encode('secret')})  # Fails after the request timeout.
+        leader.headers = {'Grpc-Timeout': '500m'}
+        self.assertNotEqual(leader.post('kv/put', {'key': encode('/slow/key'), 'value': encode('v')})[0], 200)
         follower.resume()
         match = self.shown(follower, rf'{leader.name} +\d+ms +log-sync \d+% +Put \(failed\) +/slow/key ', 'slow')
         self.assertIn('log-sync: The write waited for the disks', re.sub(' +', ' ', match.string))
@@ -136,7 +137,8 @@ class ClientsTest(FastTestCase):
         self.assertEqual((connection['client']['user'], connection['certificate_expiry']), ('api-server', expiry))
 
         def metric():
-            return float(re.search(r'\nmainstay_client_certificate_expiry_timestamp_seconds (.*)', http_get(metrics_port, '/metrics')[1])[1])
+            metrics = http_get(metrics_port, '/metrics')[1]
+            return float(re.search(r'\nmainstay_client_certificate_expiry_timestamp_seconds (.*)', metrics)[1])
         self.assertEqual(metric(), expiry)
         idle.close()
         wait_until(lambda: metric() == float('inf'))
@@ -147,7 +149,9 @@ class ClientsTest(FastTestCase):
         member.enable_auth()
         for command in *([name] for name in COMMANDS), ['clients', 'kill', '01234567']:
             self.assertIn('permission denied', ctl(member, '--user=alice:secret', *command).stderr)
-        self.assertRegex(member.ctl('--user=root:secret', 'clients'), r':\d+ +root ')
+        connection = member.connect()
+        post(connection, 'kv/range', {'key': encode('k')}, {'Authorization': member.log_in()})
+        self.shown(member, f'{address_of(connection.sock)} +root ', '--user=root:secret', 'clients')
 
     def test_abbreviations_keep_the_meaning_that_they_have_in_etcdctl(self):
         for short, name in ('wat', 'watch'), ('le', 'lease'), ('loc', 'lock'), ('mo', 'move-leader'), ('cli', 'clients'):
