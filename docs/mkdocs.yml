@@ -58,6 +58,7 @@ nav:
       - operations/damaged-wal.md
       - operations/status.md
       - operations/clients.md
+      - operations/console.md
       - operations/monitoring.md
       - operations/slow-requests.md
       - operations/client-limits.md

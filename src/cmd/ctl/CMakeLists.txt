@@ -1,12 +1,31 @@
 mainstay_library(ctl
   SRCS admin_output.cc
        client_commands.cc
+       console_command.cc console/access.cc console/handler.cc
        status_command.cc
        auth_commands.cc check_commands.cc cluster_commands.cc concurrency_commands.cc fetch.cc kv_commands.cc
        kv_requests.cc lease_commands.cc member_commands.cc migrate_command.cc migrate_copy.cc migrate_source.cc
        mirror_command.cc distributed_lock.cc quota_commands.cc root.cc snapshot_commands.cc txn_language.cc watch_command.cc
-  DEPS common env membership snapshot transport backup client cli session utl
+  DEPS common env net membership snapshot transport backup client cli session utl
   LIBS ms_proto_admin)
+
+# Embeds the console's web page and Chart.js. The generated file is compiled separately, so that a
+# change to the page does not recompile the commands.
+find_file(MAINSTAY_CHART_JS chart.min.js PATHS /usr/share/javascript/chart.js NO_CMAKE_FIND_ROOT_PATH
+  DOC "The file chart.min.js of Chart.js 3.9")
+if(NOT MAINSTAY_CHART_JS)
+  message(FATAL_ERROR "Chart.js is missing. Run tools/install_dependencies, or set MAINSTAY_CHART_JS.")
+endif()
+set(page_files api.js charts.js clients.js console.css dom.js format.js history.js icon.svg index.html
+  main.js overview.js space.js treemap.js)
+list(TRANSFORM page_files PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/console/page/)
+list(APPEND page_files ${MAINSTAY_CHART_JS})
+set(embedded ${CMAKE_BINARY_DIR}/generated/console_files.cc)
+add_custom_command(OUTPUT ${embedded} DEPENDS ${page_files} console/embed_files.cmake VERBATIM
+  COMMAND ${CMAKE_COMMAND} "-DFILES=${page_files}" -DOUTPUT=${embedded}
+          -P ${CMAKE_CURRENT_SOURCE_DIR}/console/embed_files.cmake)
+target_sources(ms_ctl PRIVATE ${embedded})
+set_source_files_properties(${embedded} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
 add_executable(mainstayctl main.cc)
 target_link_libraries(mainstayctl PRIVATE ms_ctl)

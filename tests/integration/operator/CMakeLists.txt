@@ -12,6 +12,7 @@ foreach(name
     tools)
   mainstay_script_test(operator_${name} ${name}_test.py)
 endforeach()
+mainstay_script_test(operator_console console_test.py)
 if(MAINSTAY_SANITIZER)
   set(memory_flags --no-rss --puts=3000)
 endif()

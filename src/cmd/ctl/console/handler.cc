@@ -1,0 +1,215 @@
+#include "cmd/ctl/console/handler.h"
+
+#include <fmt/format.h>
+#include <google/protobuf/util/json_util.h>
+
+#include <algorithm>
+#include <string>
+#include <string_view>
+#include <utility>
+
+#include "base/common/go_text.h"
+#include "base/common/http_status.h"
+#include "base/common/text.h"
+#include "cmd/ctl/console/files.h"
+#include "net/io/loop_gate.h"
+#include "proto/mainstay/clients.pb.h"
+#include "proto/mainstay/history.pb.h"
+#include "proto/mainstay/status.pb.h"
+#include "proto/mainstay/usage.pb.h"
+
+namespace mainstay::cli {
+namespace {
+
+constexpr size_t kConsoleBodyBytesMax = 64 << 10;
+constexpr int kConsoleCallThreads = 8;
+constexpr size_t kConsoleCallsWaitingMax = 32;
+constexpr std::string_view kConsoleApiPrefix = "/api/";
+constexpr std::string_view kConsoleJsonType = "application/json";
+
+// The page may load only its own files. The last two directives make the browser refuse to parse any
+// string as HTML or as a script.
+constexpr std::string_view kConsoleSecurityPolicy =
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; "
+    "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
+    "require-trusted-types-for 'script'; trusted-types 'none'";
+
+struct ConsoleResponse {
+  int status = kHttpOk;
+  std::string body;
+  std::string_view content_type = "text/plain; charset=utf-8";
+};
+
+// Parses `json` as a Request, calls the method that takes it, and returns the result as JSON.
+template <class Request, class Response>
+ConsoleResponse CallWithJson(client::AdminClient& admin,
+                             const client::CallOptions& call,
+                             const std::string& json) {
+  namespace util = google::protobuf::util;
+  Request request;
+  if (const auto parsed = util::JsonStringToMessage(json, &request); !parsed.ok()) {
+    return {kHttpBadRequest, "The request is invalid: " + parsed.ToString()};
+  }
+  const StatusOr<Response> response = admin.Call<Response>(request, call);
+  if (!response.ok()) {
+    return {kHttpUnavailable,
+            fmt::format(R"({{"code":{},"message":{}}})", static_cast<int>(response.status().code()),
+                        JsonString(Message(response.status()))),
+            kConsoleJsonType};
+  }
+  util::JsonPrintOptions options;
+  options.always_print_primitive_fields = true;
+  options.preserve_proto_field_names = true;
+  std::string body;
+  if (const auto printed = util::MessageToJsonString(*response, &body, options); !printed.ok()) {
+    return {kHttpInternalError, "The response has no JSON form: " + printed.ToString()};
+  }
+  return {kHttpOk, std::move(body), kConsoleJsonType};
+}
+
+struct ConsoleMethod {
+  std::string_view name;
+  ConsoleResponse (*call)(client::AdminClient&, const client::CallOptions&, const std::string&);
+};
+
+// The only methods that a browser can reach. Never add a method that changes the cluster or
+// returns values.
+constexpr ConsoleMethod kConsoleMethods[] = {
+    {"ClusterStatus", CallWithJson<ClusterStatusRequest, ClusterStatusResponse>},
+    {"Clients", CallWithJson<ClientsRequest, ClientsResponse>},
+    {"Watchers", CallWithJson<WatchersRequest, WatchersResponse>},
+    {"SlowRequests", CallWithJson<SlowRequestsRequest, SlowRequestsResponse>},
+    {"Usage", CallWithJson<UsageRequest, UsageResponse>},
+    {"HotKeys", CallWithJson<HotKeysRequest, HotKeysResponse>},
+    {"KeyHistory", CallWithJson<KeyHistoryRequest, KeyHistoryResponse>},
+};
+
+// Returns true if `authority`, the value of a Host header, names the loopback interface. Any other
+// name may belong to a web site that has pointed its DNS record at 127.0.0.1 (DNS rebinding). The
+// port is not compared, because an SSH tunnel can have another port at the browser's end.
+bool NamesLoopback(std::string_view authority) {
+  if (const size_t colon = authority.rfind(':');
+      colon != std::string_view::npos && ToInteger<uint16_t>(authority.substr(colon + 1))) {
+    authority = authority.substr(0, colon);
+  }
+  return authority == "127.0.0.1" || authority == "localhost" || authority == "[::1]";
+}
+
+// Returns the secret in the request's Authorization header, or an empty string.
+std::string_view BearerSecret(const net::RequestHead& head) {
+  constexpr std::string_view kScheme = "Bearer ";
+  const std::string_view value = head.headers.Get("authorization");
+  return value.starts_with(kScheme) ? value.substr(kScheme.size()) : std::string_view();
+}
+
+ConsoleResponse ConsoleFileAt(const std::string& path) {
+  for (const ConsoleFile& file : ConsoleFiles()) {
+    if (path == fmt::format("/{}", file.name) || (path == "/" && file.name == "index.html")) {
+      return {kHttpOk, std::string(file.content), file.content_type};
+    }
+  }
+  return {kHttpNotFound, "The console has no such file."};
+}
+
+}  // namespace
+
+class ConsoleHandler::HttpRequest : public net::StreamSink {
+ public:
+  HttpRequest(ConsoleHandler& handler, net::Stream& stream)
+      : handler_(handler), stream_(&stream), gate_(net::LoopGate::Open(stream.loop())) {}
+  ~HttpRequest() override { gate_->Close(); }
+
+  size_t held_bytes() const override { return body_.size(); }
+  void OnClosed() override { stream_ = nullptr; }
+  void OnBody(Buffer data) override {
+    if (body_.size() + data.size() > kConsoleBodyBytesMax) {
+      return Respond({kHttpTooLarge, "The request is larger than 64 KiB."});
+    }
+    body_ += data.view();
+  }
+  void OnEnd() override {
+    if (stream_ == nullptr) {
+      return;
+    }
+    const net::RequestHead& head = stream_->head();
+    if (!NamesLoopback(head.authority)) {
+      Respond({kHttpForbidden, "Open the console as 127.0.0.1 or localhost."});
+    } else if (head.headers.Has("origin") &&
+               head.headers.Get("origin") != "http://" + head.authority) {
+      Respond({kHttpForbidden, "The console accepts no requests from other pages."});
+    } else if (head.method == "GET") {
+      Respond(ConsoleFileAt(head.path));
+    } else if (head.method == "POST" && head.path == "/session") {
+      OpenSession(head);
+    } else if (head.method == "POST" && head.path.starts_with(kConsoleApiPrefix)) {
+      CallCluster(head);
+    } else {
+      Respond({kHttpMethodNotAllowed, "The console does not support this request."});
+    }
+  }
+
+ private:
+  // Sends the response, unless a response has been sent or the browser has gone.
+  void Respond(const ConsoleResponse& response) {
+    if (net::Stream* const stream = std::exchange(stream_, nullptr)) {
+      stream->Respond(response.status,
+                      {{"content-type", response.content_type},
+                       {"content-security-policy", kConsoleSecurityPolicy},
+                       {"cache-control", "no-store"},
+                       {"cross-origin-opener-policy", "same-origin"},
+                       {"cross-origin-resource-policy", "same-origin"},
+                       {"referrer-policy", "same-origin"},
+                       {"x-content-type-options", "nosniff"}},
+                      Buffer::Copy(response.body));
+    }
+  }
+
+  void OpenSession(const net::RequestHead& head) {
+    const std::optional<std::string> secret = handler_.access_.OpenSession(BearerSecret(head));
+    if (!secret.has_value()) {
+      return Respond({kHttpUnauthorized, "This link has been used, or a newer one replaced it."});
+    }
+    // If another user has stolen the token, this line is how the operator notices.
+    Err("A browser has opened the link.\n");
+    Respond({kHttpOk,
+             fmt::format(R"({{"secret":"{}","endpoints":{}}})", *secret,
+                         JsonString(Join(handler_.session_.endpoints(), ", "))),
+             kConsoleJsonType});
+  }
+
+  void CallCluster(const net::RequestHead& head) {
+    if (!handler_.access_.HasSession(BearerSecret(head))) {
+      return Respond({kHttpUnauthorized, "This tab has no session."});
+    }
+    const std::string_view name = std::string_view(head.path).substr(kConsoleApiPrefix.size());
+    const auto* const method = std::ranges::find(kConsoleMethods, name, &ConsoleMethod::name);
+    if (method == std::end(kConsoleMethods)) {
+      return Respond({kHttpNotFound, "The console does not offer this method."});
+    }
+    // The pool's thread must not use `this`, because the browser can go away at any time.
+    auto call = [this, method, &handler = handler_, gate = gate_, json = std::move(body_)] {
+      ConsoleResponse result = method->call(handler.admin_, handler.session_.Timed(), json);
+      gate->Post([this, response = std::move(result)] { Respond(response); });
+    };
+    if (!handler_.calls_->TrySubmit(std::move(call))) {
+      Respond({kHttpTooManyRequests, "Too many requests are waiting for the cluster."});
+    }
+  }
+
+  ConsoleHandler& handler_;
+  net::Stream* stream_;  // Null once the response was sent or the browser has gone.
+  const std::shared_ptr<net::LoopGate> gate_;
+  std::string body_;
+};
+
+ConsoleHandler::ConsoleHandler(const ConnectedSession& cluster, ConsoleAccess& access)
+    : session_(cluster.session),
+      access_(access),
+      admin_(*cluster.client),
+      calls_(NewThreadPool("console", kConsoleCallThreads, kConsoleCallsWaitingMax)) {}
+
+std::unique_ptr<net::StreamSink> ConsoleHandler::OnRequest(net::Stream& stream) {
+  return std::make_unique<HttpRequest>(*this, stream);
+}
+
+}  // namespace mainstay::cli

@@ -1,0 +1,103 @@
+// Builds and updates the page's elements. Keys and client names are hostile input, so text only
+// ever becomes a text node or an attribute value. Nothing is parsed as HTML.
+
+/** Returns the element with this ID. */
+export const byId = (id) => document.getElementById(id);
+
+/**
+ * Returns a new element. `selector` is a tag with optional classes, such as "span.badge.good".
+ * The first of `contents` can be an object of attributes. The others are elements, strings and
+ * arrays of those. The values false, null and undefined are left out.
+ */
+export function element(selector, ...contents) {
+  const [tag, ...classes] = selector.split('.');
+  const node = document.createElement(tag);
+  node.classList.add(...classes);
+  const {style, ...attributes} = contents[0]?.constructor === Object ? contents.shift() : {};
+  // The Content-Security-Policy forbids the style attribute, but allows the style object.
+  Object.assign(node.style, style);
+  for (const [name, value] of Object.entries(attributes)) {
+    node.setAttribute(name, value);
+  }
+  node.append(...contents.flat(Infinity).filter((child) => (child ?? false) !== false));
+  return node;
+}
+
+/**
+ * Replaces the children of the element `id` with `contents`. Elements are updated in place where
+ * possible, so that a refresh does not disturb the focus, the text selection or a click.
+ */
+export function render(id, ...contents) {
+  updateChildren(byId(id), element('div', contents));
+}
+
+function updateChildren(node, model) {
+  const wanted = [...model.childNodes];
+  wanted.forEach((child, i) => {
+    const present = node.childNodes[i];
+    if (!present) {
+      node.append(child);
+    } else if (present.nodeName !== child.nodeName) {
+      present.replaceWith(child);
+    } else if (!present.isEqualNode(child)) {
+      updateNode(present, child);
+    }
+  });
+  while (node.childNodes.length > wanted.length) {
+    node.lastChild.remove();
+  }
+}
+
+function updateNode(node, model) {
+  if (node.nodeType === Node.TEXT_NODE) {
+    node.data = model.data;
+    return;
+  }
+  for (const name of node.getAttributeNames().filter((name) => !model.hasAttribute(name))) {
+    node.removeAttribute(name);
+  }
+  for (const {name, value} of model.attributes) {
+    if (name === 'style') {
+      node.style.cssText = value;
+    } else {
+      node.setAttribute(name, value);
+    }
+  }
+  updateChildren(node, model);
+}
+
+/** Returns the address of a view of this page, such as "#history?key=a". */
+export const viewAddress = (view, parameters) => `#${view}?${new URLSearchParams(parameters)}`;
+
+/** Returns a link to a view of this page. */
+export const link = (view, parameters, ...contents) =>
+  element('a', {href: viewAddress(view, parameters)}, contents);
+
+/** Returns a short colored label. `tone` is "good", "warn", "bad", "accent" or "neutral". */
+export const badge = (tone, text) => element(`span.badge.${tone}`, text);
+
+/** Returns a box with a message. `tone` is "warn", "bad" or "neutral". */
+export const notice = (tone, title, text) =>
+  element(`div.notice.${tone}`, element('strong', title), ' ', text);
+
+/** Returns the text that stands in for a missing table or picture. */
+export const placeholder = (text) => element('p.placeholder', text);
+
+/** Returns a horizontal bar. Each of `parts` is [class name, fraction of the width]. */
+export const meter = (...parts) => element('div.meter', parts.map(([name, fraction]) =>
+  element(`span.${name}`, {style: {width: `${Math.min(1, fraction) * 100}%`}})));
+
+/**
+ * Returns a table with one line for each of `rows`, or `emptyText` if there are none. A column is
+ * [heading, function from a row to the cell's contents, optional class name].
+ */
+export function table(columns, rows, emptyText) {
+  if (rows.length === 0) {
+    return placeholder(emptyText);
+  }
+  const cell = (tag, name, contents) => element(name ? `${tag}.${name}` : tag, [contents]);
+  return element('div.scroll', element('table',
+    element('thead', element('tr', columns.map(([heading, , name]) => cell('th', name, heading)))),
+    element('tbody', rows.map((row) =>
+      element('tr', columns.map(([, contentsOf, name]) => cell('td', name, contentsOf(row))))))));
+}

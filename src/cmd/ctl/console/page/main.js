@@ -1,0 +1,147 @@
+// Starts the console: opens the session, shows the view that the address selects, and refreshes it.
+//
+// A view is a module with two functions. load(parameters) calls the cluster and returns the data,
+// and show(data, parameters) renders that data. The parameters come from the address, as in
+// "#history?key=a". A view can also export its own refreshMs. The overview is different: it is
+// refreshed even while it is hidden, so that its charts have no gaps.
+import {ApiError, SessionError, call, endpoints, openSession} from './api.js';
+import * as clients from './clients.js';
+import {badge, byId, notice, render} from './dom.js';
+import {visible} from './format.js';
+import * as keyHistory from './history.js';
+import * as overview from './overview.js';
+import * as space from './space.js';
+
+const REFRESH_MS = 2000;
+const VIEWS = new Map([['clients', clients], ['history', keyHistory], ['space', space]]);
+const TOKEN_PREFIX = '#token=';
+
+let paused = false;
+let sessionEnded = false;
+let stopViewRefresh = () => {};
+
+const errorNotice = (error) => notice('bad', error.title, visible(error.message));
+
+function endSession(error) {
+  sessionEnded = true;
+  document.body.className = 'no-session';
+  render('cluster-notices', errorNotice(error));
+}
+
+/**
+ * Calls load() now and then repeatedly, with one call at a time. Passes each result to show(), and
+ * each ApiError to fail(). Returns a function that stops the calls and drops a pending result.
+ */
+function refresh({load, show, fail, refreshMs = REFRESH_MS, onlyIfVisible = false}) {
+  let stopped = false;
+  async function run() {
+    const outcome = await load().then((data) => ({data}), (error) => ({error}));
+    if (stopped || sessionEnded) {
+      return;
+    }
+    setTimeout(runUnlessPaused, refreshMs);
+    if (!outcome.error) {
+      show(outcome.data);
+    } else if (outcome.error instanceof SessionError) {
+      endSession(outcome.error);
+    } else if (outcome.error instanceof ApiError) {
+      fail(outcome.error);
+    } else {
+      throw outcome.error;
+    }
+  }
+  function runUnlessPaused() {
+    if (stopped) {
+      return;
+    }
+    if (paused || (onlyIfVisible && document.hidden)) {
+      setTimeout(runUnlessPaused, REFRESH_MS);
+    } else {
+      run();
+    }
+  }
+  run();
+  return () => {
+    stopped = true;
+  };
+}
+
+function refreshOverview() {
+  refresh({
+    load: () => call('ClusterStatus'),
+    show(status) {
+      document.body.classList.remove('unreachable');
+      overview.showStatus(status);
+    },
+    fail(error) {
+      document.body.classList.add('unreachable');
+      render('health', badge('bad', 'No data'));
+      render('cluster-notices', errorNotice(error));
+      overview.showStatusGap();
+    },
+  });
+  refresh({
+    load: () => call('Clients', {limit: 1}),
+    show: (response) => overview.showTraffic(response.totals),
+    fail: () => overview.showTraffic([]),
+  });
+}
+
+function showSelectedView() {
+  if (location.hash.startsWith(TOKEN_PREFIX)) {
+    location.reload(); // The operator has pasted a new link into this tab.
+    return;
+  }
+  const [, wanted, query] = location.hash.match(/^#?([^?]*)(.*)$/);
+  const name = VIEWS.has(wanted) ? wanted : 'overview';
+  for (const view of document.querySelectorAll('.view')) {
+    view.hidden = view.id !== name;
+  }
+  for (const tab of document.querySelectorAll('nav a')) {
+    tab.ariaCurrent = tab.hash === `#${name}` ? 'page' : null;
+  }
+  stopViewRefresh();
+  render('view-notices');
+  if (VIEWS.has(name)) {
+    refreshView(name, new URLSearchParams(query));
+  }
+}
+
+function refreshView(name, parameters) {
+  const view = VIEWS.get(name);
+  // Until the first response arrives, the view still shows the data of its previous parameters.
+  byId(name).classList.add('outdated');
+  stopViewRefresh = refresh({
+    refreshMs: view.refreshMs,
+    onlyIfVisible: true, // A forgotten tab should not keep a member measuring its store.
+    load: () => view.load(parameters),
+    show(data) {
+      byId(name).classList.remove('outdated');
+      render('view-notices');
+      view.show(data, parameters);
+    },
+    fail(error) {
+      byId(name).classList.add('outdated');
+      render('view-notices', errorNotice(error));
+    },
+  });
+}
+
+async function start() {
+  if (location.hash.startsWith(TOKEN_PREFIX)) {
+    const token = location.hash.slice(TOKEN_PREFIX.length);
+    history.replaceState(null, '', '#overview');
+    await openSession(token).catch(endSession);
+  }
+  window.addEventListener('hashchange', showSelectedView);
+  byId('pause').addEventListener('click', () => {
+    paused = !paused;
+    render('pause', paused ? 'Resume' : 'Pause');
+    byId('pause').classList.toggle('primary', paused);
+  });
+  render('endpoints', endpoints());
+  showSelectedView();
+  refreshOverview();
+}
+
+start();

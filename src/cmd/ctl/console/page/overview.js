@@ -1,0 +1,181 @@
+// Shows the overview: the cluster's health, its members, its leader changes and the live charts.
+import {LiveChart} from './charts.js';
+import {badge, element, meter, notice, placeholder, render} from './dom.js';
+import {brief, count, duration, hexId, plural, size, visible} from './format.js';
+
+const LEADER_CHANGES_SHOWN = 4;
+const CERTIFICATE_WARNING_SECONDS = 30 * 86400;
+
+const charts = {
+  requests: new LiveChart('requests', brief),
+  traffic: new LiveChart('traffic', size),
+  store: new LiveChart('store', size),
+  lag: new LiveChart('lag', brief),
+};
+
+let memberNames = [];
+// The previous counters of each member, from which showTraffic() computes rates.
+let previous = {time: 0, counters: new Map()};
+
+const usedBytes = (member) => Number(member.live_bytes) + Number(member.history_bytes);
+
+// Turns [name, value] pairs into chart values. Every member gets a series, even without a value, so
+// that it has the same color in all charts.
+function byMember(pairs) {
+  const values = new Map(pairs);
+  return new Map(memberNames.map((name) => [visible(name), values.get(name) ?? null]));
+}
+
+// Returns the tone and the label of the cluster's health.
+function healthOf(status) {
+  if (status.failure_tolerance < 0) {
+    return ['bad', 'No quorum'];
+  }
+  if (status.alarms.length > 0) {
+    return ['bad', 'Alarm'];
+  }
+  const degraded = status.members.some((member) => member.problem);
+  return degraded ? ['warn', 'Degraded'] : ['good', 'Healthy'];
+}
+
+function clusterNotices(status) {
+  const problems = visible(status.members.filter((member) => member.problem)
+    .map((member) => `${member.name} ${member.problem}.`).join(' '));
+  return [
+    status.failure_tolerance < 0 ?
+      notice('bad', 'The cluster has no quorum.', problems) :
+      problems !== '' && notice('warn', 'The cluster is degraded.', problems),
+    status.alarms.length > 0 && notice('bad', 'Active alarms:', visible(status.alarms.join(', '))),
+  ];
+}
+
+const figure = (title, tone, value, detail) => element('section.figure',
+  element('h2', title), element(`div.value.${tone}`, value), element('div.muted', detail));
+
+function votersFigure({voters, healthy_voters: healthy, failure_tolerance: tolerance}) {
+  const value = `${healthy} of ${voters}`;
+  if (tolerance < 0) {
+    return figure('Healthy voters', 'bad', value, 'Too few for a quorum');
+  }
+  return figure('Healthy voters', healthy < voters ? 'warn' : 'good', value, tolerance === 0 ?
+    'Cannot survive another failure' :
+    `Can survive ${plural(tolerance, 'more failure')}`);
+}
+
+function storeFigure(member) {
+  if (!member) {
+    return figure('Store', 'neutral', 'Unknown', 'No member reports its size');
+  }
+  const quota = Number(member.quota_bytes);
+  const percent = Math.floor(usedBytes(member) / quota * 100);
+  return figure('Store', quota > 0 && percent >= 80 ? 'warn' : 'neutral', size(usedBytes(member)),
+    quota > 0 ? `${percent}% of the quota of ${size(quota)}` : 'There is no quota');
+}
+
+function backupFigure({members, time}) {
+  const newest = Math.max(...members.map((member) => Number(member.last_backup)));
+  if (newest > 0) {
+    return figure('Last backup', 'neutral', `${duration(time - newest)} ago`, 'Verified');
+  }
+  return members.some((member) => member.makes_backups) ?
+    figure('Last backup', 'warn', 'Unknown', 'No responding member knows one') :
+    figure('Last backup', 'neutral', 'None', 'No responding member has --backup-to');
+}
+
+function certificateFigure({members, time}) {
+  const [first] = members.filter((member) => member.certificate_expiry > 0)
+    .sort((a, b) => a.certificate_expiry - b.certificate_expiry);
+  if (!first) {
+    return figure('Certificates', 'neutral', 'None', 'No responding member has one');
+  }
+  const left = first.certificate_expiry - time;
+  return left > 0 ?
+    figure('Certificates', left < CERTIFICATE_WARNING_SECONDS ? 'warn' : 'neutral',
+      `${duration(left)} left`, `The first expires on ${visible(first.name)}`) :
+    figure('Certificates', 'bad', 'Expired', `${duration(-left)} ago on ${visible(first.name)}`);
+}
+
+function memberDetails(member) {
+  if (member.detailed) {
+    const whole = member.quota_bytes > 0 ? member.quota_bytes : Infinity;
+    return [
+      meter(['live', member.live_bytes / whole], ['old', member.history_bytes / whole]),
+      element('div.spread.muted',
+        element('span', `${size(member.live_bytes)} live, ${size(member.history_bytes)} history`),
+        element('span', `lag ${count(member.lag_entries)}`)),
+    ];
+  }
+  return member.version !== '' &&
+    element('div.muted', 'Runs etcd or an older Mainstay, which reports no details');
+}
+
+function memberCard(member) {
+  const tone = member.problem === '' ? 'good' : member.version === '' ? 'bad' : 'warn';
+  return element(`div.member.${tone}`,
+    element('div.spread',
+      element('span', element('strong', visible(member.name)), ' ',
+        badge(member.role === 'leader' ? 'accent' : 'neutral', member.role)),
+      element('span.state', member.problem || 'healthy')),
+    element('div.spread.muted',
+      element('span', visible(member.version)), element('span.key', hexId(member.id))),
+    memberDetails(member));
+}
+
+function topology(members) {
+  const leader = members.find((member) => member.role === 'leader');
+  const others = members.filter((member) => member !== leader);
+  return element('div.topology',
+    element('div.source', leader ? memberCard(leader) : element('div.member.vacant', 'No leader')),
+    others.length > 0 && element('ul', others.map((member) => element('li', memberCard(member)))));
+}
+
+function leaderChanges({leader_changes: changes, members, time}) {
+  if (changes.length === 0) {
+    return placeholder('No member remembers a leader change.');
+  }
+  const nameOf = (id) => visible(members.find((member) => member.id === id)?.name ?? hexId(id));
+  return element('ol.timeline', changes.slice(0, LEADER_CHANGES_SHOWN).map((change) => element('li',
+    element('div.spread',
+      element('span', element('strong', nameOf(change.leader_id)), ` in term ${change.term}`),
+      element('span.muted', `${duration(time - change.time)} ago`)),
+    element('div.muted', visible(change.reason)))));
+}
+
+/** Shows a ClusterStatusResponse, in the overview and above every view. */
+export function showStatus(status) {
+  const [tone, label] = healthOf(status);
+  const detailed = status.members.filter((member) => member.detailed);
+  const [fullest] = [...detailed].sort((a, b) => usedBytes(b) - usedBytes(a));
+  render('health', badge(tone, label));
+  render('cluster-notices', clusterNotices(status));
+  render('summary',
+    votersFigure(status), storeFigure(fullest), backupFigure(status), certificateFigure(status));
+  render('topology', topology(status.members));
+  render('elections', leaderChanges(status));
+  memberNames = status.members.map((member) => member.name);
+  charts.lag.add(byMember(detailed.map((member) => [member.name, Number(member.lag_entries)])));
+  charts.store.add(new Map(fullest &&
+    [['live', Number(fullest.live_bytes)], ['history', Number(fullest.history_bytes)]]));
+}
+
+/** Records in the charts that the cluster's status is unknown at this time. */
+export function showStatusGap() {
+  charts.lag.add(new Map());
+  charts.store.add(new Map());
+}
+
+/** Adds the rates since the previous call to the charts. `totals` is from a ClientsResponse. */
+export function showTraffic(totals) {
+  const time = performance.now() / 1000;
+  const rateOf = ({member, counters}, name) =>
+    Number(BigInt(counters[name]) - BigInt(previous.counters.get(member)[name])) /
+    (time - previous.time);
+  // A member has no rate if it is new, or if a restart has reset its counters.
+  const known = totals.filter((total) => previous.counters.has(total.member) &&
+    Object.keys(total.counters).every((name) => rateOf(total, name) >= 0));
+  const sumOf = (name) => known.reduce((sum, total) => sum + rateOf(total, name), 0);
+  charts.requests.add(byMember(known.map((total) => [total.member, rateOf(total, 'requests')])));
+  charts.traffic.add(new Map(known.length === 0 ? [] :
+    [['received', sumOf('received_bytes')], ['sent', sumOf('sent_bytes')]]));
+  previous = {time, counters: new Map(totals.map((total) => [total.member, total.counters]))};
+}
