@@ -11,6 +11,7 @@
 #include "base/common/log.h"
 #include "base/common/status.h"
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/member_argument.h"
 #include "cmd/session/session.h"
 
 namespace mainstay::cli {
@@ -335,10 +336,6 @@ int RunMoveLeader(Invocation& in) {
   if (in.args.size() != 1) {
     return Fail(kExitBadArguments, "move-leader command needs 1 argument");
   }
-  const Parsed<uint64_t> target = GoParseUint(in.args[0], 16);
-  if (!target.ok()) {
-    return Fail(kExitBadArguments, target.error);
-  }
   Session session;
   MS_RETURN_IF_FAILED(session.Open(in));
   for (const std::string& endpoint : session.endpoints()) {
@@ -351,13 +348,16 @@ int RunMoveLeader(Invocation& in) {
     if (status->header().member_id() != status->leader()) {
       continue;
     }
-    const auto response = client->MoveLeader(target.value, session.Timed());
+    uint64_t target = 0;
+    MS_RETURN_IF_FAILED(
+        ResolveMember(session, *client, in.args[0], GoParseUint(in.args[0], 16).error, target));
+    const auto response = client->MoveLeader(target, session.Timed());
     if (!response.ok()) {
       return Fail(kExitError, ErrorText(response.status()));
     }
     return Print(session.printer().Plain(
         *response,
-        fmt::format("Leadership transferred from {:x} to {:x}\n", status->leader(), target.value)));
+        fmt::format("Leadership transferred from {:x} to {:x}\n", status->leader(), target)));
   }
   return Fail(kExitBadArguments,
               fmt::format("no leader endpoint given at [{}]", fmt::join(session.endpoints(), " ")));
@@ -451,11 +451,11 @@ Command AlarmCommand() {
 
 Command MoveLeaderCommand() {
   return {.name = "move-leader",
-          .arguments = "<transferee-member-id>",
+          .arguments = "<name or ID>",
           .summary = "Transfers leadership to another member",
           .description =
-              "Transfers leadership to the member with the given hexadecimal ID. --endpoints\n"
-              "must include the current leader.",
+              "Transfers leadership to the member with the given name or hexadecimal ID.\n"
+              "--endpoints must include the current leader.",
           .group = std::string(kClusterGroup),
           .run = RunMoveLeader};
 }

@@ -7,6 +7,7 @@
 #include "base/common/text.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/kv_requests.h"
+#include "cmd/ctl/member_argument.h"
 #include "cmd/session/session.h"
 
 namespace mainstay::cli {
@@ -74,16 +75,19 @@ int RunAdd(Invocation& in) {
   return code;
 }
 
-int ParseMember(const Invocation& in, uint64_t& id) {
+// Connects to the cluster, and sets `id` to the member that the only argument names.
+int ConnectToChange(Invocation& in, ConnectedSession& to, uint64_t& id) {
   if (in.args.size() != 1) {
     return Fail(kExitBadArguments, "member ID is not provided");
   }
-  const Parsed<uint64_t> parsed = GoParseUint(in.args[0], 16);
-  id = parsed.value;
-  return parsed.ok()
-             ? kExitOk
-             : Fail(kExitBadArguments,
-                    fmt::format("bad member ID arg ({}), expecting ID in Hex", parsed.error));
+  if (in.flags.Has("peer-urls") && in.flags.String("peer-urls").empty()) {
+    return Fail(kExitBadArguments, "member peer urls not provided");
+  }
+  MS_RETURN_IF_FAILED(to.Open(in));
+  return ResolveMember(
+      to.session, *to.client, in.args[0],
+      fmt::format("bad member ID arg ({}), expecting ID in Hex", GoParseUint(in.args[0], 16).error),
+      id);
 }
 
 // Prints the response to a change of member `id`, or its error, and returns the exit code. `done`
@@ -103,36 +107,72 @@ int PrintMemberChange(const Session& session,
 
 int RunRemove(Invocation& in) {
   uint64_t id = 0;
-  MS_RETURN_IF_FAILED(ParseMember(in, id));
   ConnectedSession to;
-  MS_RETURN_IF_FAILED(to.Open(in));
+  MS_RETURN_IF_FAILED(ConnectToChange(in, to, id));
   return PrintMemberChange(to.session, id, "removed from",
                            to.client->MemberRemove(id, to.session.Timed()));
 }
 
 int RunUpdate(Invocation& in) {
   uint64_t id = 0;
-  MS_RETURN_IF_FAILED(ParseMember(in, id));
-  const std::string& urls = in.flags.String("peer-urls");
-  if (urls.empty()) {
-    return Fail(kExitBadArguments, "member peer urls not provided");
-  }
   ConnectedSession to;
-  MS_RETURN_IF_FAILED(to.Open(in));
+  MS_RETURN_IF_FAILED(ConnectToChange(in, to, id));
+  const std::string& urls = in.flags.String("peer-urls");
   return PrintMemberChange(to.session, id, "updated in",
                            to.client->MemberUpdate(id, Split(urls, ','), to.session.Timed()));
 }
 
 int RunPromote(Invocation& in) {
   uint64_t id = 0;
-  MS_RETURN_IF_FAILED(ParseMember(in, id));
   ConnectedSession to;
-  MS_RETURN_IF_FAILED(to.Open(in));
+  MS_RETURN_IF_FAILED(ConnectToChange(in, to, id));
   return PrintMemberChange(to.session, id, "promoted in",
                            to.client->MemberPromote(id, to.session.Timed()));
 }
 
 }  // namespace
+
+int ResolveMember(const Session& session,
+                  client::Client& client,
+                  const std::string& text,
+                  std::string_view unknown,
+                  uint64_t& id) {
+  // A hexadecimal number of this length is taken as an ID without asking the cluster.
+  constexpr size_t kCertainIdDigits = 15;
+  const Parsed<uint64_t> number = GoParseUint(text, 16);
+  id = number.value;
+  if (number.ok() && text.size() >= kCertainIdDigits) {
+    return kExitOk;
+  }
+  // Read the list without a quorum, so that the change itself reports why it cannot be made.
+  const auto list = client.MemberList(/*linearizable=*/false, session.Timed());
+  if (!list.ok()) {
+    return Fail(kExitError, ErrorText(list.status()));
+  }
+  std::vector<std::string> matches;
+  for (const pb::Member& member : list->members()) {
+    if (number.ok() && member.id() == number.value) {
+      id = number.value;
+      return kExitOk;
+    }
+    if (!text.empty() && member.name() == text) {
+      id = member.id();
+      matches.push_back(fmt::format("{:x}", id));
+    }
+  }
+  if (matches.size() > 1) {
+    return Fail(kExitBadArguments,
+                fmt::format("several members are named {}; use one of the IDs {}", GoQuote(text),
+                            Join(matches, ", ")));
+  }
+  if (matches.empty() && !number.ok()) {
+    const int code = Fail(kExitBadArguments, unknown);
+    Err(fmt::format("Hint: no member is named {}; `member list` shows the names and IDs\n",
+                    GoQuote(text)));
+    return code;
+  }
+  return kExitOk;
+}
 
 Command MemberCommand() {
   const FlagSpec urls{"peer-urls", 0, FlagType::kString, "",
@@ -145,11 +185,11 @@ Command MemberCommand() {
                          "add the member as a learner, which does not vote until it is promoted"}},
               .run = RunAdd};
   Command remove{.name = "remove",
-                 .arguments = "<memberID>",
+                 .arguments = "<name or ID>",
                  .summary = "Removes a member from the cluster",
                  .run = RunRemove};
   Command update{.name = "update",
-                 .arguments = "<memberID> [options]",
+                 .arguments = "<name or ID> [options]",
                  .summary = "Changes a member's peer URLs",
                  .flags = {urls},
                  .run = RunUpdate};
@@ -164,7 +204,7 @@ Command MemberCommand() {
                  "l for a linearizable read, or s for a serializable read, which may be stale"}},
       .run = RunMemberList};
   Command promote{.name = "promote",
-                  .arguments = "<memberID>",
+                  .arguments = "<name or ID>",
                   .summary = "Promotes a learner to a voting member",
                   .run = RunPromote};
   return {.name = "member",

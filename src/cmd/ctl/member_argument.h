@@ -1,0 +1,22 @@
+// Finds the member that a command-line argument names.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "cmd/session/session.h"
+
+namespace mainstay::cli {
+
+// Sets `id` to the member that `text` names, which is a member name or a hexadecimal ID. If a name
+// is also the ID of a member, the ID wins. A hexadecimal number that matches no member is passed
+// on, so that the server rejects it. For any other text, the function prints `unknown`, which is
+// etcdctl's error for a malformed ID. Returns an exit code.
+int ResolveMember(const Session& session,
+                  client::Client& client,
+                  const std::string& text,
+                  std::string_view unknown,
+                  uint64_t& id);
+
+}  // namespace mainstay::cli
