@@ -1,8 +1,8 @@
 find_package(ZLIB REQUIRED)
 mainstay_library(utl
-  SRCS compressed_snapshot.cc drill_command.cc inspect_commands.cc local_snapshot.cc restore_command.cc scratch_dir.cc
+  SRCS cert_commands.cc compressed_snapshot.cc drill_command.cc inspect_commands.cc local_snapshot.cc restore_command.cc scratch_dir.cc
        snapshot_source.cc stopped_member.cc undelete.cc utility_commands.cc
-  DEPS common env backend membership snapshot datadir takeover backup client cli session
+  DEPS common env x509 backend membership snapshot datadir takeover backup client cli session
   LIBS ZLIB::ZLIB)
 
 add_executable(mainstayutl main.cc)

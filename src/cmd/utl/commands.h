@@ -15,6 +15,7 @@ Command SnapshotDiffCommand();
 Command SnapshotUnpackCommand();
 // Each of these functions returns the top-level command that it is named after, with its
 // subcommands.
+Command UtilityCertCommand();
 Command UtilityRestoreCommand();
 Command UtilityDrillCommand();
 Command UtilityLogCommand();

@@ -182,11 +182,13 @@ Command MainstayutlRoot() {
                       SnapshotGetCommand(), SnapshotDiffCommand(), SnapshotUnpackCommand()}};
   return {
       .name = "mainstayutl",
-      .summary = "Works on the snapshot files, backups and data directories of Mainstay and etcd",
+      .summary =
+          "Works on the snapshot files, backups, data directories and certificates of a cluster",
       .inherited_flags = UtilityFlags(),
       .subcommands = {hashkv, snapshot, UtilityRestoreCommand(), UtilityDrillCommand(),
                       UtilityLogCommand(), UtilityDefragCommand(), UtilityExportCommand(),
-                      MigrateCommand(), CompletionCommand(), VersionCommand()}};
+                      UtilityCertCommand(), MigrateCommand(), CompletionCommand(),
+                      VersionCommand()}};
 }
 
 }  // namespace mainstay::cli
