@@ -48,6 +48,7 @@ nav:
       - operations/authentication.md
       - operations/rolling-restart.md
       - operations/replace-member.md
+      - operations/member-commands.md
       - operations/compaction.md
       - operations/capacity.md
       - operations/overload.md

@@ -47,6 +47,7 @@ struct Config {
   // Member flags.
   std::string name = "default";
   std::string data_dir, wal_dir;
+  std::string member_address;
   uint64_t heartbeat_ms = 100, election_ms = 1000;
   std::vector<std::string> listen_peer_urls{"http://localhost:2380"};
   std::vector<std::string> listen_client_urls{"http://localhost:2379"};
@@ -62,6 +63,8 @@ struct Config {
   std::string initial_cluster_state = "new";
   std::string initial_cluster_token = "etcd-cluster";
   std::vector<std::string> advertise_client_urls{"http://localhost:2379"};
+  std::vector<std::string> join_urls;
+  std::string replace, join_credentials_file;
   std::vector<std::string> discovery_endpoints;
   std::string discovery_token, discovery_cert, discovery_key, discovery_cacert, discovery_user,
       discovery_password, discovery_srv, discovery_srv_name, discovery_fallback = "exit";
@@ -72,6 +75,7 @@ struct Config {
   std::string v2_deprecation = "write-only";
 
   // TLS flags.
+  std::string certs_dir;
   TlsConfig client_tls, peer_tls;
   uint64_t self_signed_cert_validity_years = 1;
   std::vector<std::string> cipher_suites;
@@ -128,6 +132,10 @@ ParseOutcome ParseCommandLine(const std::vector<std::string>& args,
 // Checks `config` and fills in the defaults that depend on other settings. Returns the first error,
 // in etcd's wording, or an empty string. Appends warnings to `notes`.
 std::string Validate(Config* config, std::vector<ParseOutcome::Note>* notes);
+
+// Sets the flags that --certs-dir and --member-address stand for, unless they are set already.
+// Returns an error message, or an empty string on success. Validate() calls this function first.
+std::string ExpandShorthands(Config* config);
 
 // Loads the YAML configuration file into `config`. Returns an error message, or an empty string on
 // success. Appends a warning to `notes` for each unknown key.

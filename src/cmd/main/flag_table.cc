@@ -218,6 +218,11 @@ const FlagRow kMemberFlags[] = {
      .value = Into(&server::Options::initial_election_tick_advance),
      .help = "Shorten the first election timeout after startup, so that the cluster elects a "
              "leader sooner."},
+    {.name = "member-address",
+     .value = Into(&Config::member_address),
+     .help = "HOST or HOST:PORT at which clients reach this member. Other members use the next "
+             "port, and the default ports are 2379 and 2380. It sets the listen and advertise "
+             "URLs that are not given. With a host name, the member listens on 0.0.0.0."},
     {.name = "listen-peer-urls",
      .value = Urls(&Config::listen_peer_urls),
      .help = "Comma-separated URLs on which to listen for other members."},
@@ -299,6 +304,18 @@ const FlagRow kMemberFlags[] = {
 };
 
 const FlagRow kClusteringFlags[] = {
+    {.name = "join",
+     .value = Urls(&Config::join_urls),
+     .help = "Comma-separated client URLs of a running cluster. A member without data adds itself "
+             "as a learner, and a learner promotes itself when it has caught up. A voter ignores "
+             "the flag. It takes precedence over --initial-cluster."},
+    {.name = "replace",
+     .value = Into(&Config::replace),
+     .help = "Name or ID of a dead member that --join removes before it adds this member."},
+    {.name = "join-credentials-file",
+     .value = Into(&Config::join_credentials_file),
+     .help = "Path of a file with NAME:PASSWORD of a user with the root role. --join needs it if "
+             "the cluster has authentication enabled."},
     {.name = "initial-advertise-peer-urls",
      .value = Urls(&Config::initial_advertise_peer_urls),
      .help = "Comma-separated URLs at which other members reach this member. They are stored at "
@@ -403,6 +420,11 @@ const FlagRow kClusteringFlags[] = {
 };
 
 const FlagRow kSecurityFlags[] = {
+    {.name = "certs-dir",
+     .value = Into(&Config::certs_dir),
+     .help =
+         "Directory from 'mainstayutl cert member'. It turns on mutual TLS for clients and "
+         "peers, by setting the certificate, key, CA and allowed-name flags that are not given."},
     {.name = "cert-file",
      .value = Into(&Config::client_tls, &TlsConfig::cert_file),
      .help = "Path of the TLS server certificate for client connections."},
@@ -411,10 +433,10 @@ const FlagRow kSecurityFlags[] = {
      .help = "Path of the private key for --cert-file."},
     {.name = "client-cert-file",
      .value = Into(&Config::client_tls, &TlsConfig::client_cert_file),
-     .no_effect = "the JSON gateway runs in-process and does not connect to the client port"},
+     .help = "Path of the client certificate that --join presents. The default is --cert-file."},
     {.name = "client-key-file",
      .value = Into(&Config::client_tls, &TlsConfig::client_key_file),
-     .no_effect = "the JSON gateway runs in-process and does not connect to the client port"},
+     .help = "Path of the private key for --client-cert-file."},
     {.name = "client-cert-auth",
      .value = Into(&Config::client_tls, &TlsConfig::client_cert_auth),
      .help = "Require clients to present a certificate. If authentication is enabled, the "

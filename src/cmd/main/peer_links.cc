@@ -110,4 +110,23 @@ net::ClientTlsOptions DiscoveryTls(const Config& config) {
   return out;
 }
 
+net::ClientTlsOptions JoinTls(const Config& config) {
+  const TlsConfig& tls = config.client_tls;
+  net::ClientTlsOptions out = DialTls(config, tls, /*self_signed=*/tls.auto_tls && tls.empty());
+  // These settings restrict the clients of this member, not the servers that it connects to.
+  out.allowed_names.clear();
+  out.allowed_common_names.clear();
+  out.crl_file.clear();
+  return out;
+}
+
+UrlCaller UrlCallerWith(net::ClientTlsOptions tls) {
+  // CallUrl() reads the TLS files anew each time, so they need not be watched for changes.
+  tls.watch = {};
+  return [tls = std::move(tls)](const std::string& url, const transport::Call& call,
+                                std::chrono::nanoseconds timeout) {
+    return transport::CallUrl(url, call, tls, timeout);
+  };
+}
+
 }  // namespace mainstay::main

@@ -1,5 +1,5 @@
-// Converts the peer flags to the options of the peer transport, and the --discovery-* TLS flags to
-// client options.
+// Converts the peer flags to the options of the peer transport, and the TLS flags for discovery and
+// --join to client options.
 #pragma once
 
 #include <string>
@@ -7,6 +7,7 @@
 
 #include "base/common/status.h"
 #include "cmd/main/config.h"
+#include "cmd/main/running_cluster.h"
 #include "member/transport/network.h"
 #include "net/tls/tls.h"
 
@@ -18,5 +19,11 @@ StatusOr<transport::NetworkOptions> PeerNetworkOptions(const Config& config);
 
 // Returns the TLS options for connecting to the discovery cluster.
 net::ClientTlsOptions DiscoveryTls(const Config& config);
+
+// Returns the TLS options with which --join connects to the client ports of other members.
+net::ClientTlsOptions JoinTls(const Config& config);
+
+// Returns a function that sends one HTTP request to a URL, using the TLS options `tls`.
+UrlCaller UrlCallerWith(net::ClientTlsOptions tls);
 
 }  // namespace mainstay::main

@@ -38,6 +38,7 @@
 #include "base/release/release.h"
 #include "cmd/main/component_options.h"
 #include "cmd/main/first_boot.h"
+#include "cmd/main/join.h"
 #include "cmd/main/listen.h"
 #include "cmd/main/lock_memory.h"
 #include "cmd/main/login_tokens.h"
@@ -118,6 +119,7 @@ constexpr StartStep kTakeOver{"failed to take over the data directory of etcd",
 constexpr StartStep kBootstrap{"failed to bootstrap the member",
                                "check --name, --initial-advertise-peer-urls, --initial-cluster and "
                                "--initial-cluster-state"};
+constexpr StartStep kJoin{"failed to join the cluster", "see docs/operations/replace-member.md"};
 constexpr StartStep kDiscover{"discovery failed", "check the --discovery-* flags"};
 
 // The stop signal (SIGTERM or SIGINT) that was received, or 0.
@@ -146,16 +148,6 @@ server::BackendFactory StoreOpener(const backend::RocksOptions& options) {
     std::packaged_task<decltype(open())()> task(open);
     auto opened = task.get_future();
     return thread->TrySubmit(std::move(task)) ? opened.get() : open();
-  };
-}
-
-// Returns a function that sends one HTTP request to a URL, using the TLS options `tls`.
-UrlCaller UrlCallerWith(net::ClientTlsOptions tls) {
-  // CallUrl() reads the TLS files anew each time, so they need not be watched for changes.
-  tls.watch = {};
-  return [tls = std::move(tls)](const std::string& url, const transport::Call& call,
-                                std::chrono::nanoseconds timeout) {
-    return transport::CallUrl(url, call, tls, timeout);
   };
 }
 
@@ -474,6 +466,10 @@ class Process {
         membership::ParseInitialCluster(config_.initial_cluster).value_or(server::UrlsByName()),
         call_peer_);
     observers_.push_back(executor_->Start("peer-report", *peer_reporter_));
+    if (!config_.join_urls.empty()) {
+      promoter_.emplace(config_, SystemJoinTools(config_, call_peer_), SystemClock(), *server_);
+      observers_.push_back(executor_->Start("promote", *promoter_));
+    }
     if (!tls_monitor_->empty()) {
       observers_.push_back(executor_->Start("tls", *tls_monitor_));
     }
@@ -532,6 +528,12 @@ class Process {
   // to a running cluster.
   Status SetBootstrapOptions(server::Options* options) {
     if (!server::HasMember(DataFileSystem(), *options)) {
+      if (!config_.join_urls.empty()) {
+        step_ = kJoin;
+        MS_ASSIGN_OR_RETURN(options->join,
+                            JoinCluster(config_, SystemJoinTools(config_, call_peer_)));
+        return absl::OkStatus();
+      }
       const bool discovers = !config_.discovery_endpoints.empty() || !config_.discovery_srv.empty();
       step_ = discovers ? kDiscover : kBootstrap;
       const FirstBootTools tools{
@@ -641,6 +643,7 @@ class Process {
   std::vector<std::unique_ptr<rpc::NetLoop>> net_loops_;
   std::unique_ptr<MigrationPort> migration_;
   std::unique_ptr<PeerReporter> peer_reporter_;
+  std::optional<Promoter> promoter_;
   std::vector<std::unique_ptr<TaskHandle>> observers_;
   std::atomic<bool> failed_{false}, ready_{false}, cannot_serve_{false};
   Status fatal_;

@@ -39,9 +39,7 @@ int LogRemoval(const Status& status, bool served) {
   LogLine(served ? LogLevel::kWarn : LogLevel::kFatal, __FILE__, __LINE__,
           "data-dir used by this member must be removed")
       .Error(Message(status))
-      .Str("advice",
-           "to rejoin, run `mainstayctl member add`, empty the data directory, and start with "
-           "--initial-cluster-state existing");
+      .Str("advice", "to rejoin, empty the data directory and start with --join");
   FlushLog();
   return served ? 0 : 1;
 }

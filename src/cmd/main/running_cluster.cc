@@ -162,8 +162,8 @@ bool IsDowngrading(const std::vector<membership::Member>& others,
   return false;
 }
 
-// Returns true if at least one other member reports a cluster version that this member can join,
-// and none reports an incompatible version.
+}  // namespace
+
 bool IsCompatible(const std::vector<membership::Member>& others,
                   const UrlCaller& call_url,
                   std::chrono::nanoseconds timeout) {
@@ -192,8 +192,6 @@ bool IsCompatible(const std::vector<membership::Member>& others,
   }
   return !versions.empty();
 }
-
-}  // namespace
 
 StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
                                                    const UrlCaller& call_url,

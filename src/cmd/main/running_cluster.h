@@ -24,6 +24,12 @@ namespace mainstay::main {
 using UrlCaller = std::function<StatusOr<transport::UrlResponse>(
     const std::string& url, const transport::Call& call, std::chrono::nanoseconds timeout)>;
 
+// Returns true if at least one other member reports a cluster version that this member can join,
+// and none reports an incompatible version.
+bool IsCompatible(const std::vector<membership::Member>& others,
+                  const UrlCaller& call_url,
+                  std::chrono::nanoseconds timeout);
+
 struct JoinParams {
   const std::string& name;            // The name of this member.
   const server::UrlsByName& cluster;  // The parsed --initial-cluster.

@@ -139,6 +139,10 @@ StartStep ExplainFailure(StartStep step, const Status& error) {
   if (text.starts_with("listen ")) {
     step = {"failed to listen", "check the --listen-*-urls flags"};
   }
+  // An error from the cluster's authentication is not about files.
+  if (text.find("etcdserver: permission denied") != std::string::npos) {
+    return step;
+  }
   for (const KnownCause& cause : kKnownCauses) {
     if (text.find(cause.words) != std::string::npos) {
       return {step.message, cause.advice};
@@ -193,6 +197,7 @@ void WarnOfContradictingFlags(const Config& config,
   // hash of its peer URLs and the token. If that hash differs from the stored ID, the token has
   // probably changed.
   if (config.was_set("initial-cluster-token") && config.initial_cluster_state == "new" &&
+      config.join_urls.empty() &&
       membership::ComputeMemberId(own->peer_urls, config.initial_cluster_token) != self) {
     WarnOfIgnoredFlag(
         config, "initial-cluster-token", config.initial_cluster_token, "(another token)",

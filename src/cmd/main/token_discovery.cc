@@ -5,10 +5,9 @@
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 
-#include "api/http/json.h"
-#include "base/common/http_status.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
+#include "cmd/main/gateway_client.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
 namespace mainstay::main {
@@ -29,7 +28,7 @@ class Discovery {
  public:
   Discovery(const DiscoveryParams& params, MemberId id, const UrlCaller& call_url)
       : params_(params),
-        call_url_(call_url),
+        gateway_{call_url, params.endpoints, params.user, params.password, params.request_timeout},
         prefix_("/_etcd/registry/" + params.token),
         own_key_(fmt::format("{}/members/{:x}", prefix_, id.value())) {}
 
@@ -87,7 +86,7 @@ class Discovery {
     etcdserverpb::RangeRequest request;
     request.set_key(prefix_ + "/_config/size");
     etcdserverpb::RangeResponse response;
-    MS_RETURN_IF_ERROR(Call("/v3/kv/range", request, &response));
+    MS_RETURN_IF_ERROR(gateway_.Call("/v3/kv/range", request, &response));
     if (response.kvs().empty()) {
       return FailedPrecondition("discovery: size key not found");
     }
@@ -105,7 +104,7 @@ class Discovery {
     // follows '/' in ASCII.
     request.set_range_end(prefix_ + "/members0");
     etcdserverpb::RangeResponse response;
-    MS_RETURN_IF_ERROR(Call("/v3/kv/range", request, &response));
+    MS_RETURN_IF_ERROR(gateway_.Call("/v3/kv/range", request, &response));
     members_.clear();
     for (const mvccpb::KeyValue& kv : response.kvs()) {
       if (kv.value().find('=') == std::string::npos) {
@@ -128,68 +127,11 @@ class Discovery {
     request.set_key(own_key_);
     request.set_value(member);
     etcdserverpb::PutResponse response;
-    return Call("/v3/kv/put", request, &response);
-  }
-
-  // Logs in to the discovery cluster if a user is configured, and stores the auth token in `token`.
-  // Call() logs in before every request, so expired tokens need no handling.
-  Status Login(std::string* token) {
-    if (params_.user.empty()) {
-      return absl::OkStatus();
-    }
-    etcdserverpb::AuthenticateRequest request;
-    request.set_name(params_.user);
-    request.set_password(params_.password);
-    etcdserverpb::AuthenticateResponse response;
-    MS_RETURN_IF_ERROR(Exchange("/v3/auth/authenticate", request, {}, &response));
-    *token = response.token();
-    return absl::OkStatus();
-  }
-
-  template <class Request, class Response>
-  Status Call(const std::string& path, const Request& request, Response* response) {
-    std::string token;
-    MS_RETURN_IF_ERROR(Login(&token));
-    return Exchange(path, request, token, response);
-  }
-
-  // Sends `request` as JSON to each endpoint in turn, and parses the first successful response.
-  template <class Request, class Response>
-  Status Exchange(const std::string& path,
-                  const Request& request,
-                  const std::string& token,
-                  Response* response) {
-    MS_ASSIGN_OR_RETURN(std::string json, http::BytesToJson(Request::descriptor()->full_name(),
-                                                            request.SerializeAsString()));
-    transport::Call call{.method = "POST",
-                         .path = path,
-                         .content_type = "application/json",
-                         .body = std::move(json),
-                         .authorization = token};
-    Status last = Unavailable("no discovery endpoint");
-    for (const std::string& endpoint : params_.endpoints) {
-      const StatusOr<transport::UrlResponse> got =
-          call_url_(endpoint, call, params_.request_timeout);
-      if (!got.ok()) {
-        last = got.status();
-        continue;
-      }
-      if (got->response.status != kHttpOk) {
-        last = Unavailable(fmt::format("{}{}: HTTP status {}: {}", endpoint, path,
-                                       got->response.status, got->response.body));
-        continue;
-      }
-      MS_ASSIGN_OR_RETURN(
-          const std::string bytes,
-          http::JsonToBytes(Response::descriptor()->full_name(), got->response.body));
-      return response->ParseFromString(bytes) ? absl::OkStatus()
-                                              : Unavailable(endpoint + path + ": invalid response");
-    }
-    return last;
+    return gateway_.Call("/v3/kv/put", request, &response);
   }
 
   const DiscoveryParams& params_;
-  const UrlCaller& call_url_;
+  const GatewayClient gateway_;
   const std::string prefix_;
   const std::string own_key_;
   size_t size_ = 0;

@@ -318,6 +318,23 @@ std::string CheckClustering(Config* c) {
   return {};
 }
 
+std::string CheckJoin(Config* c) {
+  if (c->join_urls.empty()) {
+    return c->replace.empty() && c->join_credentials_file.empty()
+               ? ""
+               : "--replace and --join-credentials-file need --join";
+  }
+  if (!c->discovery_endpoints.empty() || !c->discovery_srv.empty()) {
+    return "--join cannot be combined with discovery, which creates a new cluster";
+  }
+  if (!c->was_set("initial-advertise-peer-urls") &&
+      c->initial_advertise_peer_urls == Config().initial_advertise_peer_urls) {
+    return "--join needs --member-address or --initial-advertise-peer-urls, so that the cluster "
+           "can reach this member";
+  }
+  return {};
+}
+
 void FillDefaults(Config* c, Notes* notes) {
   if (c->data_dir.empty()) {
     c->data_dir = c->name + ".etcd";
@@ -404,11 +421,14 @@ bool Config::serves_client_tls() const {
 }
 
 std::string Validate(Config* config, std::vector<ParseOutcome::Note>* notes) {
+  if (std::string error = ExpandShorthands(config); !error.empty()) {
+    return error;
+  }
   AdvertiseThisHost(config, notes);
   for (const auto& check : std::initializer_list<std::string (*)(Config*)>{
            [](Config* c) { return CheckLogging(*c); }, [](Config* c) { return CheckClustering(c); },
            [](Config* c) { return CheckListeners(*c); }, [](Config* c) { return CheckTls(c); },
-           [](Config* c) { return CheckTiming(*c); }, SetAutoCompaction,
+           [](Config* c) { return CheckTiming(*c); }, SetAutoCompaction, CheckJoin,
            [](Config* c) { return CheckSpaceSettings(c->member); },
            [](Config* c) { return backup::CheckSettings(c->backups); }}) {
     if (std::string error = check(config); !error.empty()) {

@@ -195,7 +195,7 @@ start_three_members() {
   local flags=(--dir "$work" --port "$first_port" --bin "$bin")
   if [ "$scheme" = https ]; then
     flags+=(--tls)
-    ctl+=(--cacert "$work/pki/ca.crt" --cert "$work/pki/client.crt" --key "$work/pki/client.key")
+    ctl+=(--cacert "$work/certs/admin/ca.crt" --cert "$work/certs/admin/client.crt" --key "$work/certs/admin/client.key")
   fi
   spawn cluster "$root/tools/three_members" "${flags[@]}"
   wait_for_log cluster '^three members serve'

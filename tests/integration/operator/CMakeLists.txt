@@ -4,6 +4,7 @@ target_link_libraries(damage_store PRIVATE ms_datadir)
 foreach(name
     clients
     connections
+    join
     quota
     requests
     snapshots

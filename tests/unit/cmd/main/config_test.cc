@@ -55,6 +55,43 @@ TEST(FlagTest, WildcardListenAddressAdvertisesTheDefaultHost) {
   EXPECT_EQ(out.config.advertise_client_urls.at(0), "http://localhost:2379");
 }
 
+TEST(FlagTest, AddressAndCertificateDirectoryTurnOnMutualTls) {
+  const ParseOutcome out = Parse({"--name=a", "--member-address=10.0.0.1", "--certs-dir=d"});
+  ASSERT_FALSE(out.exit_code) << FailureOf(out);
+  EXPECT_THAT(out.config.listen_client_urls, ElementsAre("https://10.0.0.1:2379"));
+  EXPECT_THAT(out.config.advertise_client_urls, ElementsAre("https://10.0.0.1:2379"));
+  EXPECT_THAT(out.config.listen_peer_urls, ElementsAre("https://10.0.0.1:2380"));
+  EXPECT_EQ(out.config.initial_cluster, "a=https://10.0.0.1:2380");
+  EXPECT_EQ(out.config.client_tls.key_file, "d/server.key");
+  EXPECT_EQ(out.config.peer_tls.trusted_ca_file, "d/ca.crt");
+  EXPECT_TRUE(out.config.client_tls.client_cert_auth && out.config.peer_tls.client_cert_auth);
+  EXPECT_THAT(out.config.peer_tls.allowed_cn, ElementsAre("mainstay-peer"));
+}
+
+TEST(FlagTest, EtcdFlagsOverrideTheShorthands) {
+  const ParseOutcome out = Parse({"--member-address=m1.example:7000", "--certs-dir=d",
+                                  "--client-cert-auth=false", "--peer-cert-allowed-hostname=h"},
+                                 {"ETCD_LISTEN_PEER_URLS=https://10.0.0.1:9"});
+  ASSERT_FALSE(out.exit_code) << FailureOf(out);
+  EXPECT_THAT(out.config.listen_client_urls, ElementsAre("https://0.0.0.0:7000"));
+  EXPECT_THAT(out.config.listen_peer_urls, ElementsAre("https://10.0.0.1:9"));
+  EXPECT_THAT(out.config.initial_advertise_peer_urls, ElementsAre("https://m1.example:7001"));
+  EXPECT_FALSE(out.config.client_tls.client_cert_auth);
+  EXPECT_TRUE(out.config.peer_tls.allowed_cn.empty());
+  EXPECT_THAT(Parse({"--member-address=::1"}).config.listen_peer_urls,
+              ElementsAre("http://[::1]:2380"));
+}
+
+TEST(FlagTest, RejectsIncompleteShorthandsAndJoins) {
+  for (const std::string address : {"0.0.0.0", "https://a", "a:0", "a:65535", "a,b"}) {
+    EXPECT_THAT(FailureOf(Parse({"--member-address=" + address})),
+                StartsWith("invalid --member-address"));
+  }
+  EXPECT_THAT(FailureOf(Parse({"--certs-dir=d"})), StartsWith("--certs-dir needs"));
+  EXPECT_THAT(FailureOf(Parse({"--replace=m3"})), HasSubstr("need --join"));
+  EXPECT_THAT(FailureOf(Parse({"--join=http://a:1"})), StartsWith("--join needs"));
+}
+
 TEST(FlagTest, BooleanFlagTakesNoSeparateValue) {
   const ParseOutcome out = Parse({"--pre-vote", "false"});
   EXPECT_EQ(out.exit_code, 1);

@@ -1,0 +1,155 @@
+#!/usr/bin/env python3
+"""Usage: [MAINSTAY_ETCD=BINARY] join_test.py BIN_DIR [TEST...]
+
+Tests `mainstay --join`, `mainstayutl cert` and member names in mainstayctl. With MAINSTAY_ETCD, the first member of each
+cluster runs etcd. tools/interop sets that variable.
+"""
+import os
+import pathlib
+import ssl
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import FastTestCase, check_output, main, run, wait_until  # noqa: E402
+
+VOTER = 'this member is now a voter'
+
+
+def cert(directory, *arguments):
+    return check_output('mainstayutl', 'cert', *arguments, cwd=directory)
+
+
+class JoinTest(FastTestCase):
+    def secure_cluster(self, size):
+        """Returns members with mutual TLS. Only the first runs, and the others have the flags to join it."""
+        cluster = self.cluster(size)
+        first = cluster.members[0]
+        cert(cluster.work, 'client', 'admin')
+        self.admin = cluster.work / 'certs/admin'
+        for member in cluster.members:
+            cert(cluster.work, 'member', member.name, '127.0.0.1')
+            certs = cluster.work / 'certs' / member.name
+            member.peer_url = member.peer_url.replace('http:', 'https:')
+            member.tls = ssl.create_default_context(cafile=certs / 'ca.crt')
+            member.tls.load_cert_chain(certs / 'server.crt', certs / 'server.key')
+            if member is not first:
+                member.flags += ['--certs-dir', certs, '--join', f'https://{first.address}']
+        # Give the first member etcd's own flags, so that it can run either server.
+        first.binary = os.environ.get('MAINSTAY_ETCD', first.binary)
+        first.flags += ['--initial-cluster', f'm1={first.peer_url}']
+        own = cluster.work / 'certs/m1'
+        for prefix, stem in (('--', 'server'), ('--peer-', 'peer')):
+            first.flags += [f'{prefix}cert-file={own / stem}.crt', f'{prefix}key-file={own / stem}.key',
+                            f'{prefix}trusted-ca-file={own}/ca.crt', f'{prefix}client-cert-auth']
+        first.start()
+        return cluster.members
+
+    def ctl(self, member, *arguments):
+        return run('mainstayctl', '--endpoints', f'https://{member.address}', '--cacert', self.admin / 'ca.crt', '--cert',
+                   self.admin / 'client.crt', '--key', self.admin / 'client.key', '--command-timeout=60s', '--dial-timeout=60s',
+                   *arguments)
+
+    def voters(self, member):
+        """Returns the IDs of all members by name, and checks that none of them is a learner."""
+        members = member.call('cluster/member/list', {'linearizable': True})['members']
+        self.assertEqual([one for one in members if one.get('isLearner')], [])
+        return {one['name']: int(one['ID']) for one in members}
+
+    def test_a_cluster_with_mutual_tls_grows_and_replaces_a_dead_member(self):
+        m1, m2, m3, m4 = self.secure_cluster(4)
+        written = m1.put({'key': 'value'})
+        for member in (m2, m3):
+            member.launch()
+        for member in (m2, m3):
+            member.expect_log(VOTER)
+        before = self.voters(m1)
+        self.assertCountEqual(before, ['m1', 'm2', 'm3'])
+        self.assertRegex(m4.startup_error('--replace=m3'), r'member m3 \(\w+\) is alive')
+
+        # Replace m3 at its own address, and kill the replacement as soon as the cluster has added it.
+        m3.kill()
+        m3.dir.rename(m3.dir.with_suffix('.old'))
+        m3.flags.append('--replace=m3')
+        m3.launch()
+        m3.expect_log('added this member to the cluster as a learner')
+        m3.kill()
+        m3.start()
+        wait_until(lambda: not m3.call('maintenance/status', {}).get('isLearner'), m3.log)
+        after = self.voters(m3)
+        self.assertEqual([name for name in after if after[name] != before[name]], ['m3'])
+        self.assertEqual(m3.contents(), written)
+
+        # A voter ignores both flags, and a removed member stays removed.
+        m3.kill()
+        m3.start()
+        self.assertEqual(self.voters(m3), after)
+        m3.kill()
+        removed = wait_until(lambda: self.ctl(m2, 'member', 'remove', 'm3').stdout, m2.log)
+        self.assertRegex(removed, f'^Member +{after["m3"]:x} removed from cluster')
+        self.assertIn('permanently removed', m3.startup_error())
+        self.assertCountEqual(self.voters(m1), ['m1', 'm2'])
+
+    def test_a_join_needs_a_root_password_and_resumes_its_promotion(self):
+        m1, m2 = self.secure_cluster(2)
+        m1.enable_auth()
+        m1.log_in()
+        self.assertIn('set --join-credentials-file', m2.startup_error())
+        credentials = m1.cluster.work / 'credentials'
+        m2.flags += ['--join-credentials-file', credentials]
+        credentials.write_text('root:wrong\n')
+        self.assertIn('authentication failed', m2.startup_error())
+
+        # Start m2 as a learner that was added by hand. Its promotion needs the password too.
+        m1.call('cluster/member/add', {'peerURLs': [m2.peer_url], 'isLearner': True})
+        m2.start('--join=', '--join-credentials-file=', '--initial-cluster-state=existing')
+        m2.kill()
+        m2.start()
+        self.assertIn('authentication failed', m2.wait_for_entry('cannot promote this member yet; retrying')['error'])
+        m2.kill()
+        credentials.write_text('root:secret\n')
+        m2.start()
+        m2.expect_log(VOTER)
+        self.assertCountEqual(self.voters(m1), ['m1', 'm2'])
+        self.assertNotIn('secret', m2.log())
+
+    def test_member_commands_accept_names_that_look_like_ids(self):
+        member, = self.cluster(1).members
+        member.name = 'db1'
+        member.start()
+        own = f'{int(member.call("maintenance/status", {})["leader"]):x}'
+        self.assertRegex(member.ctl('member', 'update', 'db1', '--peer-urls', member.peer_url), f'^Member +{own} updated')
+        self.assertEqual(member.ctl('move-leader', 'db1'), f'Leadership transferred from {own} to {own}\n')
+        for name, code, error in (('db1', 1, 'can only promote a learner'), ('db2', 1, 'member not found'),
+                                  ('m2', 128, 'no member is named "m2"')):
+            done = run('mainstayctl', '--endpoints', member.address, '--command-timeout=60s', 'member', 'promote', name)
+            self.assertEqual(done.returncode, code)
+            self.assertIn(error, done.stderr)
+
+    def test_certificates_are_private_renewable_and_never_overwritten_silently(self):
+        member, = self.secure_cluster(1)
+        work = member.cluster.work
+
+        def files():
+            return {str(path.relative_to(work)): path.read_bytes() for path in work.glob('c*/**/*.*')}
+
+        before = files()
+        self.assertEqual({(work / name).stat().st_mode & 0o777 for name in before if name.endswith('.key')}, {0o600})
+        cert(work, 'ca', '--ca-dir=other')
+        for arguments, error in ((['member', 'm1', '127.0.0.1'], 'already has'), (['ca'], 'already holds a CA'),
+                                 (['renew', 'certs/m1', '--ca-dir=other'], 'belongs to another CA'),
+                                 (['client', 'mainstay-peer'], 'peer port'), (['member', 'm2', 'a,IP:10.0.0.1'], 'no IP address')):
+            done = run('mainstayutl', 'cert', *arguments, cwd=work)
+            self.assertEqual(done.returncode, 1)
+            self.assertIn(error, done.stderr)
+        self.assertEqual(files(), before)
+
+        cert(work, 'renew', 'certs/m1', 'certs/admin', '--days=2')
+        self.assertCountEqual([name for name, content in files().items() if content != before[name]],
+                              ['certs/m1/server.crt', 'certs/m1/peer.crt', 'certs/admin/client.crt'])
+        member.kill()
+        member.start()
+        self.assertEqual(self.ctl(member, 'put', 'a', 'b').stdout, 'OK\n')
+
+
+if __name__ == '__main__':
+    main()
