@@ -62,6 +62,8 @@ nav:
       - operations/console.md
       - operations/monitoring.md
       - operations/slow-requests.md
+      - operations/audit-log.md
+      - operations/tracing.md
       - operations/client-limits.md
       - operations/proxy.md
       - operations/troubleshooting.md

@@ -151,6 +151,9 @@ void Call::CountSent(uint64_t bytes) {
 // points into the connection's input buffer, so a long-lived call would otherwise keep that whole
 // buffer in memory.
 void Call::ReleaseRequest() {
+  for (const auto& observer : observers_) {
+    observer->OnReleasingRequest();
+  }
   trace_.description =
       wire::Describe(*method_.request_schema, std::exchange(trace_.request, {}).view());
 }
@@ -192,7 +195,7 @@ void Call::Finish(GrpcStatus status) {
   // Keep this call alive, because the transport may drop its reference while it writes the status.
   const CallPtr self = shared_from_this();
   const Work work(*this);
-  End(status.code);
+  End(status);
   DoFinish(status);
 }
 
@@ -202,7 +205,7 @@ void Call::FinishUnread(GrpcStatus status) {
   }
   const CallPtr self = shared_from_this();
   const Work work(*this);
-  End(status.code);
+  End(status);
   DoFinishUnread(status);
 }
 
@@ -274,11 +277,15 @@ void Call::Gone(Code code) {
   if (!ended_) {
     const CallPtr self = shared_from_this();
     const Work work(*this);
-    End(code);
+    End({code, {}});
   }
 }
 
-void Call::End(Code code) {
+void Call::End(const GrpcStatus& status) {
+  for (const auto& observer : observers_) {
+    observer->OnEnd(status);
+  }
+  const Code code = status.code;
   ended_ = true;
   trace_.code = code;
   client_->AddStreams(method_.type != MethodType::kUnary ? -1 : 0);

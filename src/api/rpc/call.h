@@ -19,7 +19,9 @@
 #include <memory>
 #include <optional>
 #include <string_view>
+#include <vector>
 
+#include "api/rpc/call_observer.h"
 #include "api/rpc/call_trace.h"
 #include "api/rpc/status.h"
 #include "base/common/buffer.h"
@@ -128,6 +130,8 @@ class Call : public std::enable_shared_from_this<Call> {
   // Returns the statistics of the call's connection. They stay valid after the connection has closed.
   ClientRecord& client() const { return *client_; }
   CallTrace& trace() const { return trace_; }
+  // Returns the observers of the audit log and the tracer. Without these features, there are none.
+  const std::vector<std::unique_ptr<CallObserver>>& observers() const { return observers_; }
   // Installs the handler for the call's stream events. Does nothing if the call has ended.
   void set_handler(std::unique_ptr<StreamHandler> handler);
 
@@ -162,7 +166,7 @@ class Call : public std::enable_shared_from_this<Call> {
   virtual void DoFinishUnread(const GrpcStatus& status) = 0;
 
  private:
-  void End(Code code);
+  void End(const GrpcStatus& status);
   void CountSent(uint64_t bytes);
   void ReleaseRequest();
 
@@ -171,6 +175,7 @@ class Call : public std::enable_shared_from_this<Call> {
   const std::shared_ptr<ClientRecord> client_;
   mutable CallTrace trace_;
   std::unique_ptr<StreamHandler> handler_;
+  std::vector<std::unique_ptr<CallObserver>> observers_;
   uint64_t deadline_timer_ = 0, handler_timer_ = 0;  // Timer IDs; 0 means that no timer is set.
   // The server-wide total size of queued requests whose clients have disconnected. This pointer is
   // null until Release() adds this call's request to the total. The destructor subtracts the

@@ -14,6 +14,7 @@
 #include <atomic>
 #include <chrono>
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -153,6 +154,13 @@ struct CallTrace {
   int64_t response_count = 0;  // Number of keys in the range, or number of keys deleted.
   int64_t revision = 0;
   Code code = Code::kOk;
+
+  // The following fields are for the audit log and for spans.
+  bool identified = false;  // True once IdentifyCaller() has looked at the client's credentials.
+  std::optional<bool> txn_succeeded;
+  int64_t granted_lease = 0;
+  // When a write entered Raft, and when its result was ready. Both are 0 until it has been applied.
+  MonoTime proposed_at{0}, applied_at{0};
 };
 
 }  // namespace mainstay::rpc

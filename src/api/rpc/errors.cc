@@ -161,6 +161,15 @@ GrpcStatus ToStatus(Error error) {
   return {entry.code, std::string(entry.text)};
 }
 
+std::string_view FixedErrorText(const GrpcStatus& status) {
+  for (const ErrorEntry& entry : kErrorTable) {
+    if (entry.text == status.message) {
+      return entry.text;
+    }
+  }
+  return {};
+}
+
 GrpcStatus ReadFailureStatus(const absl::Status& cause) {
   if (absl::IsDataLoss(cause) || IsTransientDiskError(Message(cause))) {
     return {Code::kUnavailable,

@@ -21,6 +21,9 @@ Code ErrorCode(Error error);
 std::string_view ErrorText(Error error);
 // Returns the status code and the message of `error` together.
 GrpcStatus ToStatus(Error error);
+// Returns the message of `status` if it is the message of an Error, and otherwise an empty string.
+// Other messages can quote the request, including its values and passwords.
+std::string_view FixedErrorText(const GrpcStatus& status);
 // Returns the status for a client whose read from the store failed with `cause`. A transient disk
 // error or a checksum mismatch becomes Unavailable, which clients retry. Any other cause becomes
 // Error::kInternal.

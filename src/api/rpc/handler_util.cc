@@ -25,6 +25,8 @@ void TraceWrite(CallTrace& trace, const server::WriteTimes& times) {
   if (times.apply_began == MonoTime{0}) {
     return;
   }
+  trace.proposed_at = times.appended;
+  trace.applied_at = times.replied;
   trace.Lap(CallPhase::kQueue, times.appended);
   trace.Lap(CallPhase::kLogSync, times.committed);
   trace.Lap(CallPhase::kQueue, times.apply_began);
@@ -78,6 +80,7 @@ std::optional<std::string_view> TokenOf(const Call& call) {
 }
 
 ErrorOr<server::RequestInfo> IdentifyCaller(const Call& call) {
+  call.trace().identified = true;
   server::RequestInfo who;
   who.client_address = std::string(call.client_address());
   server::Server& server = ServerOf(call);

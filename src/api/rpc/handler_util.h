@@ -100,9 +100,13 @@ Loop::ReplyFn OnSuccess(const CallPtr& call, Then then) {
   return [call, then = std::move(then)](server::Reply&& reply) mutable {
     TraceWrite(call->trace(), reply.times);
     const Call::Work work(*call);
-    if (reply.error != Error::kOk) {
+    if (call->ended()) {
+      for (const auto& observer : call->observers()) {
+        observer->OnLateReply(reply);
+      }
+    } else if (reply.error != Error::kOk) {
       FinishError(call, reply);
-    } else if (!call->ended()) {
+    } else {
       then(call, std::move(reply));
     }
   };

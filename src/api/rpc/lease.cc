@@ -57,6 +57,9 @@ class KeepAliveHandler : public StreamHandler {
     busy_ = true;
     const LeaseId id = pending_.front();
     pending_.pop_front();
+    for (const auto& observer : call_.observers()) {
+      observer->OnRenewalBegan(id.value());
+    }
     const server::Operation renew[] = {{.access = server::Access::kAuthenticated},
                                        {.access = server::Access::kWriteLease, .lease = id}};
     if (!Permitted(call_.shared_from_this(), renew)) {
@@ -86,6 +89,9 @@ class KeepAliveHandler : public StreamHandler {
       NoteLeaseUse(call, id);
     }
     call.Send(EncodeLease(MakeHeader(call, revision), id, ttl_s, &call.loop().arena()));
+    for (const auto& observer : call.observers()) {
+      observer->OnRenewalEnded();
+    }
     busy_ = false;
     Next();
   }
@@ -126,6 +132,7 @@ void Grant(const CallPtr& call, Buffer request) {
       call, RequestKind::kLeaseGrant, std::move(request), [](const CallPtr& c, server::Reply&& r) {
         const auto& granted = std::get<server::LeaseGrantResult>(r.body);
         NoteLeaseUse(*c, granted.id);
+        c->trace().granted_lease = granted.id.value();
         c->Reply(EncodeLease(MakeHeader(*c, r), granted.id, granted.ttl_s, &c->loop().arena()));
       });
 }

@@ -188,6 +188,11 @@ void Services::Begin(const CallPtr& call) {
                    [&] { MakeMethodMetrics(method); });
   }
   method.metrics.started->Add();
+  for (const auto& recorder : recorders_) {
+    if (std::unique_ptr<CallObserver> observer = recorder->Observe(*call)) {
+      call->observers_.push_back(std::move(observer));
+    }
+  }
   if (RefusesWhileStarting(method)) {
     return FinishAsNotReady(*call);
   }

@@ -134,6 +134,9 @@ class Services {
   // function before the method serves its first RPC.
   void MakeMethodMetrics(const Method& method);
 
+  // Lets `recorders` observe every call. Call this method before the first call begins.
+  void set_recorders(CallRecorders recorders) { recorders_ = std::move(recorders); }
+
   // Admits a new call, or ends it with an error. The call is rejected if the member is starting or
   // its store is damaged or has diverged. As in etcd, the call is also rejected in these cases:
   //   - This member is a learner, and learners do not serve the method.
@@ -205,6 +208,7 @@ class Services {
   std::vector<std::once_flag> used_;
   absl::flat_hash_map<absl::string_view, const Method*> by_path_;
   absl::flat_hash_map<absl::string_view, const Method*> by_route_;
+  CallRecorders recorders_;
   std::atomic<bool> starting_{false};
   ServicesMetrics metrics_;
   CallQueue passwords_{/*running_max=*/1, /*waiting_max=*/1000};

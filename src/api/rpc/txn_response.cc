@@ -110,6 +110,7 @@ void SendTxnResponse(const CallPtr& call,
                      const mvcc::TxnResult& result,
                      Error if_slow) {
   call->trace().request_count = std::ssize(result.responses);
+  call->trace().txn_succeeded = result.succeeded;
   if (call->RefusedAsTooLarge(result.record_bytes)) {
     return;
   }

@@ -74,7 +74,11 @@ class WatchHandler : public StreamHandler, public HubListener {
       case etcdserverpb::WatchRequest::kCreateRequest: {
         watch::CreateRequest create = ToCreateRequest(std::move(*request.mutable_create_request()));
         call_.trace().subject.AddKeys(create.key, create.range_end);
-        create.refused = Refusal(create);
+        const Error refusal = Refusal(create);
+        create.refused = refusal == Error::kOk ? std::string() : RefusalReason(refusal);
+        for (const auto& observer : call_.observers()) {
+          observer->OnWatchCreate(message.view(), refusal);
+        }
         taken = stream_.Create(std::move(create));
         break;
       }
@@ -134,13 +138,12 @@ class WatchHandler : public StreamHandler, public HubListener {
       call_.SetInputPaused(false);
     }
   }
-  // Checks that the client may read the watched keys. Returns an empty string if so, and otherwise
-  // the cancel_reason for the WatchResponse.
-  std::string Refusal(const watch::CreateRequest& create) const {
+  // Checks that the client may read the watched keys. Returns kOk if so, and otherwise the error.
+  Error Refusal(const watch::CreateRequest& create) const {
     if (create.start_revision < 0) {
       // Skip the permission check for a negative start revision. watch::Hub will reject that
       // revision as compacted, and the client should get that error instead of a permission error.
-      return {};
+      return Error::kOk;
     }
     // Check the read permission for the watched range. An empty key stands for the smallest key,
     // "\0". A `range_end` of "\0" requires permission for all keys from `key` on.
@@ -148,8 +151,7 @@ class WatchHandler : public StreamHandler, public HubListener {
         .access = server::Access::kRead,
         .key = create.key.empty() ? std::string_view("\0", 1) : std::string_view(create.key),
         .range_end = create.range_end};
-    const Error error = CheckPermission(call_, {&read, 1});
-    return error == Error::kOk ? std::string() : RefusalReason(error);
+    return CheckPermission(call_, {&read, 1});
   }
 
   Call& call_;

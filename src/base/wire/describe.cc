@@ -1,5 +1,8 @@
 #include "base/wire/describe.h"
 
+#include <algorithm>
+#include <utility>
+
 #include "google/protobuf/descriptor.h"
 
 #include "base/common/coding.h"
@@ -8,26 +11,46 @@
 namespace mainstay::wire {
 namespace {
 
-constexpr size_t kDescribedKeyBytesMax = 256;
-// DescribeFields() stops adding fields once the description has this many bytes. Each nested
-// message adds text, so this also limits the recursion depth.
-constexpr size_t kDescriptionBytes = 1024;
+using google::protobuf::Descriptor;
+using google::protobuf::FieldDescriptor;
 
-std::string DescribeNumber(const google::protobuf::FieldDescriptor& field, const WireReader& r) {
-  if (field.type() == google::protobuf::FieldDescriptor::TYPE_BOOL) {
-    return r.varint() != 0 ? "true" : "false";
+struct DescriptionLimits {
+  size_t key_bytes;
+  // No more fields are added once the description has this many bytes. Each nested message adds
+  // text, so this also limits the recursion depth.
+  size_t total_bytes;
+};
+constexpr DescriptionLimits kTextLimits{.key_bytes = 256, .total_bytes = 1024};
+constexpr DescriptionLimits kJsonLimits{.key_bytes = 1024, .total_bytes = 256 << 10};
+// A message that is nested deeper than this appears in JSON as one string, in the form of
+// Describe(). Tools such as jq stop at the first line of a file that is nested too deeply.
+constexpr int kJsonDepthMax = 16;
+
+// The string and bytes fields that DescribeAsJson() shows. None of them may hold a secret.
+constexpr std::string_view kShownTextFields[] = {"key",    "range_end", "name",    "user",
+                                                 "role",   "peerURLs",  "version", "pattern",
+                                                 "prefix", "prefixes",  "member",  "id"};
+// The fields that hold a lease ID or a member ID. As JSON numbers, IDs would lose precision.
+constexpr std::string_view kIdFields[] = {"ID", "lease", "memberID", "targetID"};
+
+std::string DescribeNumber(const FieldDescriptor& field, uint64_t number) {
+  if (field.type() == FieldDescriptor::TYPE_BOOL) {
+    return number != 0 ? "true" : "false";
   }
   const google::protobuf::EnumValueDescriptor* const named =
-      field.enum_type() != nullptr ? field.enum_type()->FindValueByNumber(r.i32()) : nullptr;
-  return named != nullptr ? named->name() : std::to_string(r.i64());
+      field.enum_type() != nullptr
+          ? field.enum_type()->FindValueByNumber(static_cast<int32_t>(number))
+          : nullptr;
+  return named != nullptr ? named->name() : std::to_string(static_cast<int64_t>(number));
 }
 
 // Appends a description of each field in `bytes` to `out`, each followed by a space.
-void DescribeFields(const google::protobuf::Descriptor& type,
+void DescribeFields(const Descriptor& type,
                     std::string_view bytes,
+                    const DescriptionLimits& limits,
                     std::string& out) {
   for (WireReader r(bytes); r.Next();) {
-    if (out.size() >= kDescriptionBytes) {
+    if (out.size() >= limits.total_bytes) {
       out += "... ";
       return;
     }
@@ -37,25 +60,127 @@ void DescribeFields(const google::protobuf::Descriptor& type,
     }
     const std::string& name = field->name();
     if (r.type() == WireType::kVarint) {
-      out += name + ":" + DescribeNumber(*field, r) + " ";
+      out += name + ":" + DescribeNumber(*field, r.varint()) + " ";
     } else if (field->message_type() != nullptr) {
       out += name + ":<";
-      DescribeFields(*field->message_type(), r.bytes(), out);
+      DescribeFields(*field->message_type(), r.bytes(), limits, out);
       out += "> ";
     } else if (name == "key" || name == "range_end") {
-      out += name + ":" + GoQuote(r.bytes().substr(0, kDescribedKeyBytesMax));
-      out += r.bytes().size() > kDescribedKeyBytesMax ? "... " : " ";
+      out += name + ":" + GoQuote(r.bytes().substr(0, limits.key_bytes));
+      out += r.bytes().size() > limits.key_bytes ? "... " : " ";
     } else if (name == "value") {
       out += "value_size:" + std::to_string(r.bytes().size()) + " ";
     }
   }
 }
 
+void AppendJsonNumber(const FieldDescriptor& field, uint64_t number, std::string& out) {
+  if (std::ranges::count(kIdFields, field.name()) > 0) {
+    out += '"' + HexId(number) + '"';
+  } else if (field.enum_type() != nullptr) {
+    out += '"' + DescribeNumber(field, number) + '"';
+  } else {
+    out += DescribeNumber(field, number);
+  }
+}
+
+// Appends the comma that precedes a field, unless the field is the first of its object.
+void AppendJsonSeparator(std::string& out) {
+  if (out.back() != '{') {
+    out += ',';
+  }
+}
+
+void AppendJsonObject(const Descriptor& type, std::string_view bytes, int depth, std::string& out);
+
+// Appends the value of the field at which `r` is positioned. Appends several values, separated by
+// commas, if the field is a packed list of numbers.
+void AppendJsonValue(const FieldDescriptor& field,
+                     const WireReader& r,
+                     int depth,
+                     std::string& out) {
+  if (field.message_type() != nullptr && depth < kJsonDepthMax) {
+    AppendJsonObject(*field.message_type(), r.bytes(), depth + 1, out);
+  } else if (field.message_type() != nullptr) {
+    std::string text;
+    const size_t left = kJsonLimits.total_bytes - std::min(out.size(), kJsonLimits.total_bytes);
+    DescribeFields(*field.message_type(), r.bytes(), {kJsonLimits.key_bytes, left}, text);
+    AppendJsonString(&out, text);
+  } else if (field.cpp_type() != FieldDescriptor::CPPTYPE_STRING) {
+    bool first = true;
+    ForEachVarint(r, [&](uint64_t number) {
+      out += std::exchange(first, false) ? "" : ",";
+      AppendJsonNumber(field, number, out);
+      return out.size() < kJsonLimits.total_bytes;
+    });
+  } else if (field.name() == "value") {
+    out += std::to_string(r.bytes().size());
+  } else {
+    AppendJsonString(&out, PrintableText(r.bytes()));
+  }
+}
+
+void AppendJsonObject(const Descriptor& type, std::string_view bytes, int depth, std::string& out) {
+  out += '{';
+  // The repeated field whose array is open. In canonical form, its elements are adjacent.
+  const FieldDescriptor* list = nullptr;
+  bool truncated = false;
+  for (WireReader r(bytes); r.Next();) {
+    if (out.size() >= kJsonLimits.total_bytes) {
+      truncated = true;
+      break;
+    }
+    const FieldDescriptor* const field = type.FindFieldByNumber(static_cast<int>(r.field()));
+    const bool is_text = field != nullptr && field->cpp_type() == FieldDescriptor::CPPTYPE_STRING;
+    const bool size_only = is_text && field->name() == "value";
+    if (field == nullptr ||
+        (is_text && !size_only && std::ranges::count(kShownTextFields, field->name()) == 0)) {
+      continue;
+    }
+    if (field != list) {
+      out += list != nullptr ? "]" : "";
+      list = field->is_repeated() ? field : nullptr;
+      AppendJsonSeparator(out);
+      out.append("\"").append(field->name()).append(size_only ? "_size\":" : "\":");
+      out += list != nullptr ? "[" : "";
+    } else {
+      out += ',';
+    }
+    AppendJsonValue(*field, r, depth, out);
+  }
+  out += list != nullptr ? "]" : "";
+  if (truncated) {
+    AppendJsonSeparator(out);
+    out += R"("truncated":true)";
+  }
+  out += '}';
+}
+
 }  // namespace
+
+std::string PrintableText(std::string_view text) {
+  const std::string_view shown = text.substr(0, kJsonLimits.key_bytes);
+  const auto plain = [](char c) { return c >= ' ' && c <= '~' && c != '"' && c != '\\'; };
+  std::string out(shown);
+  if (!std::ranges::all_of(shown, plain)) {
+    const std::string quoted = GoQuote(shown);
+    out = quoted.substr(1, quoted.size() - 2);
+  }
+  if (shown.size() < text.size()) {
+    out += "\\...";
+  }
+  return out;
+}
+
+std::string DescribeAsJson(const Schema& schema, std::string_view bytes) {
+  std::string out;
+  AppendJsonObject(schema.type(), bytes, 1, out);
+  return out;
+}
 
 std::string Describe(const Schema& schema, std::string_view bytes) {
   std::string out;
-  DescribeFields(schema.type(), bytes, out);
+  DescribeFields(schema.type(), bytes, kTextLimits, out);
   if (!out.empty()) {
     out.pop_back();
   }

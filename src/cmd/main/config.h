@@ -93,6 +93,15 @@ struct Config {
   std::string log_rotation_config_json =
       R"({"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false})";
 
+  // The flags of the audit log and of tracing.
+  std::string audit_log_file;
+  std::vector<std::string> audit_log_excluded_users;
+  std::string audit_log_rotation_json = R"({"maxsize": 100, "maxbackups": 10})";
+  bool tracing_enabled = false;
+  std::string tracing_address = "localhost:4317", tracing_service_name = "etcd",
+              tracing_instance_id;
+  int64_t tracing_sampling_rate = 0;
+
   // The flags from the "Unsafe" section of --help.
   bool force_new_cluster = false;
 

@@ -578,22 +578,37 @@ const FlagRow kMonitoringFlags[] = {
              "disables this log line."},
 };
 
+const FlagRow kAuditFlags[] = {
+    {.name = "audit-log-file",
+     .value = Into(&Config::audit_log_file),
+     .help = "Record each client request as a line of JSON in this file, without values."},
+    {.name = "audit-log-exclude-users",
+     .value = Into(&Config::audit_log_excluded_users),
+     .help =
+         "Comma-separated users or certificate common names, such as that of the Kubernetes API "
+         "server. Their requests for keys and leases are recorded only if they are refused."},
+    {.name = "audit-log-rotation-config-json",
+     .value = Into(&Config::audit_log_rotation_json),
+     .help = "Rotation of the audit log, in the format of --log-rotation-config-json."},
+};
+
 const FlagRow kTracingFlags[] = {
     {.name = "enable-distributed-tracing",
-     .value = Discard<bool>(),
-     .no_effect = "tracing is not supported"},
+     .value = Into(&Config::tracing_enabled),
+     .help = "Export OpenTelemetry spans for client requests."},
     {.name = "distributed-tracing-address",
-     .value = Discard<std::string>("localhost:4317"),
-     .no_effect = "tracing is not supported"},
+     .value = Into(&Config::tracing_address),
+     .help = "HOST:PORT of the collector, which must accept OTLP over gRPC without TLS."},
     {.name = "distributed-tracing-service-name",
-     .value = Discard<std::string>("etcd"),
-     .no_effect = "tracing is not supported"},
+     .value = Into(&Config::tracing_service_name),
+     .help = "The service.name of the spans. Use the same name on all members."},
     {.name = "distributed-tracing-instance-id",
-     .value = Discard<std::string>(),
-     .no_effect = "tracing is not supported"},
+     .value = Into(&Config::tracing_instance_id),
+     .help = "The service.instance.id of the spans. Use a different ID on each member."},
     {.name = "distributed-tracing-sampling-rate",
-     .value = Discard<int64_t>(),
-     .no_effect = "tracing is not supported"},
+     .value = Into(&Config::tracing_sampling_rate),
+     .help = "How many of a million requests without a trace context are traced. A request with a "
+             "trace context is traced if its client has sampled it."},
 };
 
 const FlagRow kFeatureFlags[] = {
@@ -721,6 +736,7 @@ const std::vector<FlagRow>& FlagTable() {
     add("Security", kSecurityFlags);
     add("Auth", kAuthFlags);
     add("Monitoring and logging", kMonitoringFlags);
+    add("Audit log", kAuditFlags);
     add("Tracing", kTracingFlags);
     add("Features", kFeatureFlags);
     add("Backups", kBackupFlags);

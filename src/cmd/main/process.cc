@@ -36,6 +36,7 @@
 #include "base/env/systemd.h"
 #include "base/profile/heap.h"
 #include "base/release/release.h"
+#include "cmd/main/call_recorders.h"
 #include "cmd/main/component_options.h"
 #include "cmd/main/first_boot.h"
 #include "cmd/main/join.h"
@@ -113,6 +114,7 @@ constexpr StartStep kLoadTokenKeys{"failed to set up authentication tokens",
                                    "check --auth-token and the key files that it names"};
 constexpr StartStep kSetUpBackups{"failed to set up backups",
                                   "check the --backup-* flags and the files that they name"};
+constexpr StartStep kOpenAuditLog{"failed to open the audit log", "check the --audit-log-* flags"};
 constexpr StartStep kListen{"failed to listen", "check the --listen-*-urls flags"};
 constexpr StartStep kTakeOver{"failed to take over the data directory of etcd",
                               "see \"If the takeover fails\" in docs/migration/takeover.md"};
@@ -204,6 +206,8 @@ class Process {
     server::Options options = ServerOptions(config_);
     MS_RETURN_IF_ERROR(AwaitDataDir(options));
     MS_RETURN_IF_ERROR(LoadFiles(&options));
+    step_ = kOpenAuditLog;
+    MS_ASSIGN_OR_RETURN(rpc::CallRecorders recorders, OpenCallRecorders(config_, *metrics_));
     MS_RETURN_IF_ERROR(BindPeerPort());
     MS_RETURN_IF_ERROR(BindClientPorts());
     MS_RETURN_IF_ERROR(CheckTakeover(options));
@@ -214,6 +218,7 @@ class Process {
         RpcOptions(config_), *server_, SystemClock(), *read_pool_, *long_response_pool_,
         *maintenance_pool_, *metrics_, server::OpenSnapshot});
     services_->clients().set_server(net_.get());
+    services_->set_recorders(std::move(recorders));
     grpc_front_ = std::make_unique<rpc::GrpcFront>(*services_);
     http::FrontOptions front = config_.front;
     front.mainstay_version = release::kVersion;

@@ -30,6 +30,14 @@ Status RemoveIfPresent(const std::string& path) {
                                                            : ErrnoStatus("remove " + path, errno);
 }
 
+// Returns true if the last byte of the file is readable and is not a newline.
+bool EndsInsideLine(const std::string& path) {
+  std::ifstream in(path, std::ios::binary);
+  char last = '\n';
+  in.seekg(-1, std::ios::end).get(last);
+  return last != '\n';
+}
+
 // Compresses the file `path` to "<path>.gz" and deletes the original. The original is deleted last,
 // so an interrupted compression is simply repeated by the next call.
 Status GzipIfPresent(const std::string& path) {
@@ -94,6 +102,11 @@ Status RotatingLog::Open() {
   if (error) {
     file_.close();
     return ErrnoStatus("rotate log output " + path_.string(), error.value());
+  }
+  if (EndsInsideLine(path_)) {
+    // A crash or a full disk has cut off the last line. End it, so that the next line is intact.
+    file_ << '\n';
+    ++bytes_;
   }
   cleaning_ = {};  // Destroying the old future blocks until the previous cleanup has finished.
   cleaning_ = std::async(std::launch::async, [this, now = clock_.WallNow()] {

@@ -1,5 +1,5 @@
-// RotatingLog is a server log file with size-based rotation, configured by
-// --log-rotation-config-json as in etcd.
+// RotatingLog is a file of the server log or the audit log with size-based rotation, configured as
+// by etcd's --log-rotation-config-json.
 //
 // Role        When "etcd.log" is full, it is renamed to a name such as
 //             "etcd-2006-01-02T15-04-05.000.log". Rotated files are compressed or deleted at

@@ -12,6 +12,7 @@
 #include "base/common/text.h"
 #include "base/common/url.h"
 #include "base/release/release.h"
+#include "cmd/main/call_recorders.h"
 #include "cmd/main/config.h"
 #include "cmd/main/default_host.h"
 #include "cmd/main/flag_table.h"
@@ -429,6 +430,7 @@ std::string Validate(Config* config, std::vector<ParseOutcome::Note>* notes) {
            [](Config* c) { return CheckLogging(*c); }, [](Config* c) { return CheckClustering(c); },
            [](Config* c) { return CheckListeners(*c); }, [](Config* c) { return CheckTls(c); },
            [](Config* c) { return CheckTiming(*c); }, SetAutoCompaction, CheckJoin,
+           [](Config* c) { return CheckCallRecorders(*c); },
            [](Config* c) { return CheckSpaceSettings(c->member); },
            [](Config* c) { return backup::CheckSettings(c->backups); }}) {
     if (std::string error = check(config); !error.empty()) {

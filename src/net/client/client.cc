@@ -5,13 +5,11 @@
 #include <netinet/tcp.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
-#include <sys/un.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <array>
 #include <cerrno>
-#include <cstring>
 #include <system_error>
 
 #include "fmt/format.h"
@@ -19,6 +17,7 @@
 #include "base/common/check.h"
 #include "net/http/http1_parser.h"
 #include "net/io/socket_io.h"
+#include "net/io/unix_address.h"
 
 namespace mainstay::net {
 namespace {
@@ -443,16 +442,11 @@ void Exchange::Begin() {
     return End(Ended::Kind::kNotReached, *std::move(failure));
   }
   if (url_.unix_socket) {
-    sockaddr_un address{};
-    address.sun_family = AF_UNIX;
-    if (url_.host.size() >= sizeof address.sun_path) {
-      return End(Ended::Kind::kNotReached, "unix socket's path is too long");
+    const StatusOr<SocketAddress> address = UnixAddress(url_.host);
+    if (!address.ok()) {
+      return End(Ended::Kind::kNotReached, std::string(Message(address.status())));
     }
-    std::memcpy(address.sun_path, url_.host.data(), url_.host.size());
-    SocketAddress only;
-    std::memcpy(&only.storage, &address, sizeof address);
-    only.length = sizeof address;
-    addresses_ = {only};
+    addresses_ = {*address};
     return DialNext();
   }
   lookup_ =

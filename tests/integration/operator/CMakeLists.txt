@@ -2,6 +2,7 @@ add_executable(damage_store damage_store.cc)
 target_link_libraries(damage_store PRIVATE ms_datadir)
 
 foreach(name
+    audit
     clients
     connections
     join
@@ -10,7 +11,8 @@ foreach(name
     snapshots
     startup
     status
-    tools)
+    tools
+    tracing)
   mainstay_script_test(operator_${name} ${name}_test.py)
 endforeach()
 mainstay_script_test(operator_console console_test.py)

@@ -23,14 +23,24 @@ def _hpack_string(text):
     return bytes([size] if size < 127 else [127, (size - 127) & 127 | 128, (size - 127) >> 7]) + text.encode()
 
 
+def _headers(stream, flags, fields):
+    block = b''.join(b'\0' + _hpack_string(name) + _hpack_string(value) for name, value in fields.items())
+    return frame(HEADERS, END_HEADERS | flags, stream, block)
+
+
 def grpc_headers(stream, path, **metadata):
     """Returns the HEADERS frame that begins a call of a method such as '/etcdserverpb.KV/Put'."""
     fields = {':method': 'POST', ':scheme': 'http', ':path': path, ':authority': 'localhost',
               'content-type': 'application/grpc', 'te': 'trailers', **metadata}
-    block = b''.join(b'\0' + _hpack_string(name) + _hpack_string(value) for name, value in fields.items())
-    return frame(HEADERS, END_HEADERS, stream, block)
+    return _headers(stream, 0, fields)
 
 
 def grpc_call(stream, path, request, **metadata):
     """Returns the frames of a complete call. `request` is a serialized message that fits into one frame."""
     return grpc_headers(stream, path, **metadata) + frame(DATA, END_STREAM, stream, len(request).to_bytes(5, 'big') + request)
+
+
+def grpc_response(stream, code):
+    """Returns the frames with which a server ends a call with the status `code`, after one empty message."""
+    return (_headers(stream, 0, {':status': '200', 'content-type': 'application/grpc'}) + frame(DATA, 0, stream, bytes(5)) +
+            _headers(stream, END_STREAM, {'grpc-status': str(code)}))

@@ -355,6 +355,44 @@ TEST_F(ConfigFileTest, SettingWithoutEffectCausesAWarning) {
   EXPECT_TRUE(WarnsOf(Load("client-cert-auth: true"), "client-cert-auth"));
 }
 
+TEST_F(ConfigFileTest, TracingHasTheKeysOfEtcd) {
+  const Config config = Load(
+                            "enable-distributed-tracing: true\n"
+                            "distributed-tracing-address: collector:4317\n"
+                            "distributed-tracing-service-name: store\n"
+                            "distributed-tracing-instance-id: one\n"
+                            "experimental-distributed-tracing-sampling-rate: 100\n")
+                            .config;
+  EXPECT_TRUE(config.tracing_enabled);
+  EXPECT_EQ(config.tracing_address, "collector:4317");
+  EXPECT_EQ(config.tracing_service_name, "store");
+  EXPECT_EQ(config.tracing_instance_id, "one");
+  EXPECT_EQ(config.tracing_sampling_rate, 100);
+}
+
+TEST(FlagTest, TracingFlagsAreCheckedOnlyIfTracingIsEnabled) {
+  for (const std::string flag :
+       {"--distributed-tracing-sampling-rate=-1", "--distributed-tracing-sampling-rate=1000001",
+        "--distributed-tracing-address=http://collector:4317"}) {
+    EXPECT_EQ(Parse({flag}).exit_code, std::nullopt) << flag;
+    EXPECT_THAT(FailureOf(Parse({flag, "--enable-distributed-tracing"})), HasSubstr("tracing"));
+  }
+  for (const std::string address :
+       {"[::1]:4317", ":4317", "dns:///otel:4317", "unix:///run/otel"}) {
+    EXPECT_EQ(Parse({"--enable-distributed-tracing", "--distributed-tracing-address=" + address})
+                  .exit_code,
+              std::nullopt)
+        << address;
+  }
+}
+
+TEST(FlagTest, AuditLogFlagsThatCannotWorkAreRejected) {
+  EXPECT_THAT(FailureOf(Parse({"--audit-log-exclude-users=a"})), HasSubstr("--audit-log-file"));
+  EXPECT_THAT(FailureOf(Parse({"--audit-log-file=f", "--audit-log-exclude-users=a,"})),
+              HasSubstr("1 to 63 bytes"));
+  EXPECT_THAT(FailureOf(Parse({"--audit-log-file=f", "--log-outputs=f"})), HasSubstr("must not"));
+}
+
 TEST_F(ConfigFileTest, DurationWithAUnitIsRejected) {
   EXPECT_THAT(FailureOf(Load("watch-progress-notify-interval: 5s\n")),
               HasSubstr("expected a number of nanoseconds"));

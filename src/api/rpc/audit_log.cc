@@ -1,0 +1,241 @@
+#include "api/rpc/audit_log.h"
+
+#include <algorithm>
+#include <iterator>
+#include <optional>
+#include <utility>
+
+#include "absl/time/time.h"
+#include "fmt/format.h"
+
+#include "api/rpc/handler_util.h"
+#include "base/common/coding.h"
+#include "base/common/go_text.h"
+#include "base/wire/describe.h"
+
+namespace mainstay::rpc {
+namespace {
+
+// Appends a JSON field with a string value. `text` may come from a client.
+void AppendAuditText(std::string& line, std::string_view name, std::string_view text) {
+  line.append(",\"").append(name).append("\":");
+  AppendJsonString(&line, wire::PrintableText(text));
+}
+
+// Returns the fields with which every line begins, without the closing brace.
+std::string BeginAuditLine(WallTime time, std::string_view member_name) {
+  std::string line = absl::FormatTime(R"({"time":"%Y-%m-%dT%H:%M:%E6SZ")",
+                                      absl::FromUnixNanos(time.count()), absl::UTCTimeZone());
+  AppendAuditText(line, "member", member_name);
+  return line;
+}
+
+// Returns true for the methods that a Kubernetes API server calls all the time.
+bool IsRoutineMethod(const Method& method) {
+  return method.service == "etcdserverpb.KV" || method.service == "etcdserverpb.Watch" ||
+         method.service == "etcdserverpb.Lease" ||
+         method.path == "/etcdserverpb.Maintenance/Status";
+}
+
+// Returns true if a call with this code was ended by its client or by the client's deadline.
+bool EndedByClient(Code code) {
+  return code == Code::kCancelled || code == Code::kDeadlineExceeded;
+}
+
+// The part of an audit record that says what became of the request.
+struct AuditOutcome {
+  std::optional<Code> code{};  // Empty while the call is in progress.
+  std::string_view error{};
+  int64_t revision = 0;
+  std::optional<bool> txn_succeeded{};
+  std::optional<int64_t> key_count{};
+  int64_t granted_lease = 0;
+  bool late = false;
+
+  bool refused() const { return code.has_value() && code != Code::kOk && !EndedByClient(*code); }
+  void AppendTo(std::string& line) const {
+    AppendAuditText(line, "result", code.has_value() ? CodeName(*code) : "Started");
+    const auto out = std::back_inserter(line);
+    if (!error.empty()) {
+      AppendAuditText(line, "error", error);
+    }
+    if (revision != 0) {
+      fmt::format_to(out, R"(,"revision":{})", revision);
+    }
+    if (txn_succeeded.has_value()) {
+      fmt::format_to(out, R"(,"succeeded":{})", *txn_succeeded);
+    }
+    if (key_count.has_value()) {
+      fmt::format_to(out, R"(,"count":{})", *key_count);
+    }
+    if (granted_lease != 0) {
+      AppendAuditText(line, "lease", HexId(static_cast<uint64_t>(granted_lease)));
+    }
+    line += late ? R"(,"late":true)" : "";
+  }
+};
+
+class AuditObserver : public CallObserver {
+ public:
+  AuditObserver(const AuditLogOptions& options, BackgroundRecordQueue& queue, Call& call)
+      : options_(options), queue_(queue), call_(call) {}
+
+  // The client decides how long this call lasts, so record the request now and again at its end.
+  void OnReleasingRequest() override {
+    DescribeRequest();
+    Record(OutcomeOfCall(std::nullopt));
+  }
+
+  void OnWatchCreate(std::string_view request, Error refusal) override {
+    const AuditOutcome outcome{.code = ErrorCode(refusal), .error = ErrorText(refusal)};
+    if (!IsLeftOut(outcome)) {
+      Write(wire::DescribeAsJson(*call_.method().request_schema, request), outcome);
+    }
+  }
+
+  void OnEnd(const GrpcStatus& status) override {
+    AuditOutcome outcome = OutcomeOfCall(status.code);
+    outcome.error = FixedErrorText(status);
+    if (call_.method().type != MethodType::kBidiStream || outcome.refused()) {
+      Record(outcome);
+    }
+  }
+
+  // The client has gone, but its write was applied nevertheless. Record the result of the write.
+  void OnLateReply(const server::Reply& reply) override {
+    if (reply.times.apply_began == MonoTime{0} || !described_) {
+      return;
+    }
+    AuditOutcome outcome{.code = ErrorCode(reply.error),
+                         .error = ErrorText(reply.error),
+                         .revision = reply.revision,
+                         .late = true};
+    if (const auto* txn = std::get_if<mvcc::TxnResult>(&reply.body)) {
+      outcome.txn_succeeded = txn->succeeded;
+    } else if (const auto* deleted = std::get_if<mvcc::DeleteResult>(&reply.body)) {
+      outcome.key_count = deleted->deleted;
+    } else if (const auto* granted = std::get_if<server::LeaseGrantResult>(&reply.body)) {
+      outcome.granted_lease = granted->id.value();
+    }
+    Record(outcome);
+  }
+
+ private:
+  AuditOutcome OutcomeOfCall(std::optional<Code> code) const {
+    const CallTrace& trace = call_.trace();
+    const std::string_view name = call_.method().name;
+    const bool counts_keys = code == Code::kOk && (name == "Range" || name == "DeleteRange");
+    return {.code = code,
+            .revision = trace.revision,
+            .txn_succeeded = trace.txn_succeeded,
+            .key_count = counts_keys ? std::optional(trace.response_count) : std::nullopt,
+            .granted_lease = trace.granted_lease};
+  }
+
+  // Returns the name of the call's user. A call that is refused early has not looked at its token.
+  std::string_view User() {
+    if (!call_.trace().identified && ServerOf(call_).authorizer().enabled() &&
+        call_.method().name != "Authenticate") {
+      // An invalid token leaves the user as it is, and the call has its own result.
+      (void)IdentifyCaller(call_);
+    }
+    return call_.trace().subject.user.view();
+  }
+
+  bool IsLeftOut(const AuditOutcome& outcome) {
+    return std::ranges::count(options_.excluded_users, User()) > 0 && !outcome.refused() &&
+           IsRoutineMethod(call_.method());
+  }
+
+  void DescribeRequest() {
+    if (const Buffer& request = call_.trace().request;
+        !std::exchange(described_, true) && !request.empty()) {
+      request_ = wire::DescribeAsJson(*call_.method().request_schema, request.view());
+    }
+  }
+
+  void Record(const AuditOutcome& outcome) {
+    if (!IsLeftOut(outcome)) {
+      DescribeRequest();
+      Write(request_, outcome);
+    }
+  }
+
+  void Write(std::string_view request, const AuditOutcome& outcome) {
+    std::string line =
+        BeginAuditLine(call_.loop().services().clock().WallNow(), options_.member_name);
+    AppendAuditText(line, "user", User());
+    AppendAuditText(line, "client", call_.trace().subject.address.view());
+    AppendAuditText(line, "method", call_.method().path);
+    line.append(R"(,"request":)").append(request);
+    outcome.AppendTo(line);
+    line += "}\n";
+    queue_.Add(line);
+  }
+
+  const AuditLogOptions& options_;
+  BackgroundRecordQueue& queue_;
+  Call& call_;
+  std::string request_ = "{}";  // The description of the request, once `described_` is true.
+  bool described_ = false;
+};
+
+class AuditLog : public CallRecorder {
+ public:
+  AuditLog(AuditLogOptions options, AppendLinesFn append, MetricRegistry& metrics)
+      : options_(std::move(options)),
+        queue_("audit", AuditQueueParams(options_, std::move(append), SystemClock(), metrics)) {}
+
+  std::unique_ptr<CallObserver> Observe(Call& call) override {
+    if (call.method().service.starts_with("grpc.")) {
+      return nullptr;  // Health checks and reflection reveal and change no data.
+    }
+    return std::make_unique<AuditObserver>(options_, queue_, call);
+  }
+
+ private:
+  const AuditLogOptions options_;
+  BackgroundRecordQueue queue_;
+};
+
+}  // namespace
+
+RecordQueue::Params AuditQueueParams(const AuditLogOptions& options,
+                                     AppendLinesFn append,
+                                     const Clock& clock,
+                                     MetricRegistry& metrics) {
+  auto write = [append = std::move(append), member_name = options.member_name](
+                   const RecordBatch& batch) mutable -> StatusOr<uint64_t> {
+    std::string lines = batch.bytes;
+    if (batch.dropped > 0) {
+      lines += fmt::format("{},\"dropped_records\":{}}}\n",
+                           BeginAuditLine(batch.dropped_at, member_name), batch.dropped);
+    }
+    lines.pop_back();
+    if (const Status appended = append(lines); !appended.ok()) {
+      return Unavailable(Message(appended));
+    }
+    return uint64_t{0};
+  };
+  return {.bytes_max = options.queue_bytes_max,
+          .batch_bytes = 64 << 10,
+          .delay = std::chrono::milliseconds(100),
+          .retry_delay = std::chrono::seconds(1),
+          .write = std::move(write),
+          .failure_message = "failed to write the audit log; check the disk of --audit-log-file",
+          .clock = clock,
+          .written = metrics.AddCounter("mainstay_audit_records_written_total",
+                                        "Records that were written to the audit log."),
+          .dropped = metrics.AddCounter(
+              "mainstay_audit_records_dropped_total",
+              "Records that are missing from the audit log because its disk was too slow or "
+              "failed.")};
+}
+
+std::unique_ptr<CallRecorder> NewAuditLog(AuditLogOptions options,
+                                          AppendLinesFn append,
+                                          MetricRegistry& metrics) {
+  return std::make_unique<AuditLog>(std::move(options), std::move(append), metrics);
+}
+
+}  // namespace mainstay::rpc

@@ -1,0 +1,125 @@
+#include "cmd/main/call_recorders.h"
+
+#include <algorithm>
+#include <cstdlib>
+#include <map>
+#include <utility>
+
+#include "absl/strings/str_replace.h"
+#include "fmt/format.h"
+
+#include "api/http/query.h"
+#include "api/rpc/audit_log.h"
+#include "api/rpc/tracer.h"
+#include "base/common/log.h"
+#include "base/common/text.h"
+#include "base/release/release.h"
+#include "cmd/main/rotating_log.h"
+
+namespace mainstay::main {
+namespace {
+
+// Parses --distributed-tracing-address, which has one of the forms that gRPC for Go accepts.
+StatusOr<net::Url> CollectorUrl(std::string_view address) {
+  if (address.starts_with("unix:")) {
+    return net::ParseUrl(address);
+  }
+  if (constexpr std::string_view kDns = "dns:///"; address.starts_with(kDns)) {
+    address.remove_prefix(kDns.size());
+  }
+  if (address.find('/') != address.npos || address.find(':') == address.npos) {
+    return InvalidArgument("not a host and a port");
+  }
+  return net::ParseUrl(
+      fmt::format("http://{}{}", address.starts_with(':') ? "localhost" : "", address));
+}
+
+// Returns the resource attributes of the spans. As in etcd, the flags override the variable
+// OTEL_RESOURCE_ATTRIBUTES, which has the form "key=value,key=value" with percent escapes.
+std::map<std::string, std::string> TraceResource(const Config& config) {
+  std::map<std::string, std::string> resource;
+  // NOLINTNEXTLINE(concurrency-mt-unsafe): No thread changes the environment.
+  const char* const variable = std::getenv("OTEL_RESOURCE_ATTRIBUTES");
+  for (const std::string_view pair : Split(variable != nullptr ? variable : "", ',')) {
+    if (const size_t equals = pair.find('='); equals != pair.npos) {
+      // Decode the value as that of a URL query, in which '+' and '&' would be special.
+      const std::string value =
+          absl::StrReplaceAll(ToAbsl(Trim(pair.substr(equals + 1))), {{"+", "%2B"}, {"&", "%26"}});
+      resource[std::string(Trim(pair.substr(0, equals)))] = http::Query("v=" + value).First("v");
+    } else if (!Trim(pair).empty()) {
+      MS_LOG(kWarn, "ignoring an item of OTEL_RESOURCE_ATTRIBUTES that is not key=value")
+          .Str("item", pair);
+    }
+  }
+  resource["service.name"] = config.tracing_service_name;
+  if (!config.tracing_instance_id.empty()) {
+    resource["service.instance.id"] = config.tracing_instance_id;
+  }
+  return resource;
+}
+
+std::string CheckTracing(const Config& config) {
+  // The misspelled prefix is etcd's.
+  constexpr std::string_view kInvalid = "distributed tracing configurition is not valid";
+  if (config.tracing_sampling_rate < 0) {
+    return fmt::format("{}: (tracing sampling rate must be positive)", kInvalid);
+  }
+  if (config.tracing_sampling_rate > rpc::kSamplingRateMax) {
+    return fmt::format("{}: (tracing sampling rate must be less than {})", kInvalid,
+                       rpc::kSamplingRateMax);
+  }
+  if (!CollectorUrl(config.tracing_address).ok()) {
+    return fmt::format(
+        "invalid --distributed-tracing-address \"{}\"; expected HOST:PORT without a scheme, such "
+        "as "
+        "localhost:4317, or unix:///PATH",
+        config.tracing_address);
+  }
+  return {};
+}
+
+}  // namespace
+
+std::string CheckCallRecorders(const Config& config) {
+  for (const char* flag : {"audit-log-exclude-users", "audit-log-rotation-config-json"}) {
+    if (config.audit_log_file.empty() && config.was_set(flag)) {
+      return fmt::format("--{} requires --audit-log-file", flag);
+    }
+  }
+  for (const std::string& user : config.audit_log_excluded_users) {
+    if (user.empty() || user.size() > rpc::kExcludedUserBytesMax) {
+      return fmt::format("each name in --audit-log-exclude-users must have 1 to {} bytes",
+                         rpc::kExcludedUserBytesMax);
+    }
+  }
+  if (!config.audit_log_file.empty() &&
+      std::ranges::count(config.log_outputs, config.audit_log_file) > 0) {
+    return "--audit-log-file must not be one of the files in --log-outputs";
+  }
+  return config.tracing_enabled ? CheckTracing(config) : "";
+}
+
+StatusOr<rpc::CallRecorders> OpenCallRecorders(const Config& config, MetricRegistry& metrics) {
+  rpc::CallRecorders recorders;
+  if (!config.audit_log_file.empty()) {
+    MS_ASSIGN_OR_RETURN(const Rotation rotation, ParseRotation(config.audit_log_rotation_json));
+    auto file = std::make_unique<RotatingLog>(config.audit_log_file, rotation, SystemClock());
+    MS_RETURN_IF_ERROR(file->Open());
+    recorders.push_back(rpc::NewAuditLog(
+        {.member_name = config.name, .excluded_users = config.audit_log_excluded_users},
+        [file = std::move(file)](std::string_view lines) { return file->Append(lines); }, metrics));
+    MS_LOG(kInfo, "writing an audit log").Str("path", config.audit_log_file);
+  }
+  if (config.tracing_enabled) {
+    MS_ASSIGN_OR_RETURN(net::Url collector, CollectorUrl(config.tracing_address));
+    recorders.push_back(rpc::NewTracer({.collector = std::move(collector),
+                                        .sampling_rate = config.tracing_sampling_rate,
+                                        .resource = TraceResource(config),
+                                        .version = std::string(release::kVersion)},
+                                       SystemRandom(), metrics));
+    MS_LOG(kInfo, "distributed tracing setup enabled").Str("address", config.tracing_address);
+  }
+  return recorders;
+}
+
+}  // namespace mainstay::main
