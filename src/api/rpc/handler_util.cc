@@ -82,7 +82,11 @@ std::optional<std::string_view> TokenOf(const Call& call) {
 ErrorOr<server::RequestInfo> IdentifyCaller(const Call& call) {
   call.trace().identified = true;
   server::RequestInfo who;
-  who.client_address = std::string(call.client_address());
+  // The trace still has the address if the connection is gone. An empty address would make a lease
+  // revocation look like an expiry.
+  const CallSubject& subject = call.trace().subject;
+  const std::string_view address = call.client_address();
+  who.client_address = address.empty() ? subject.address.view() : address;
   server::Server& server = ServerOf(call);
   if (server.authorizer().enabled()) {
     server::Credentials credentials{.token = TokenOf(call), .certificate = std::nullopt};
@@ -99,6 +103,9 @@ ErrorOr<server::RequestInfo> IdentifyCaller(const Call& call) {
     if (!who.username.empty()) {
       call.trace().subject.user.Set(who.username);
     }
+  }
+  if (who.username.empty()) {
+    who.certificate_name = subject.user.view();
   }
   return who;
 }

@@ -10,6 +10,7 @@
 #include "base/common/fault_injection.h"
 #include "base/common/log.h"
 #include "base/wire/describe.h"
+#include "member/apply/write_origin.h"
 #include "member/datadir/etcd_v2.h"
 #include "member/request/request_kinds.h"
 
@@ -206,8 +207,14 @@ bool Applier::ApplyRequest(ApplyItem& item) {
     p_.before_publish(item.entry.data.view());
   }
   ApplyEffects effects;
+  const int64_t revision_before = p_.state.store.revision();
   Reply reply =
       decoded ? p_.state.Apply(entry, index, start, batch_, &effects) : SkipMalformed(entry, index);
+  if (p_.state.store.revision() != revision_before) {
+    if (const std::optional<mvcc::WriteOrigin> origin = OriginOfWrite(entry)) {
+      p_.state.store.RecordOrigin(*origin);
+    }
+  }
   const auto took = p_.clock.Now() - start;
   if (effects.over_quota) {
     p_.raise_no_space();
@@ -296,6 +303,7 @@ void Applier::Commit() {
     if (!compactions_begun_.empty()) {
       MS_FAILPOINT(compactBeforeCommitScheduledCompact);
     }
+    p_.state.store.WriteOrigins(batch_);
     MS_FAILPOINT(beforeCommit);
     if (!Write(last_)) {
       return;

@@ -130,6 +130,7 @@ ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
     return Error::kRequestTooLarge;
   }
   header.client_address = proposal.info.client_address;
+  header.certificate_name = proposal.info.certificate_name;
   header.wall_time_ns = p_.clock.WallNow().count();
   header.proposer = p_.self.value();
   out.data = EncodeEntry(header, out.waiter.kind, proposal.request.view());

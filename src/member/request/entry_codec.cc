@@ -85,6 +85,9 @@ bool ScanEntry(std::string_view data, DecodedEntry* out, size_t* known) {
       case VarintTag(field::log_request::kProposer):
         out->header.proposer = r.varint();
         break;
+      case BytesTag(field::log_request::kCertificateName):
+        out->header.certificate_name = r.bytes();
+        break;
       default:
         if (r.type() == WireType::kBytes &&
             r.field() >= static_cast<uint32_t>(RequestKind::kRange) &&
@@ -141,7 +144,8 @@ size_t EncodedEntrySize(const EntryHeader& header, uint32_t kind, std::string_vi
          BytesFieldSize(field::log_request::kClientAddress, header.client_address.size()) +
          VarintFieldSize(field::log_request::kWallTime,
                          static_cast<uint64_t>(header.wall_time_ns)) +
-         VarintFieldSize(field::log_request::kProposer, header.proposer);
+         VarintFieldSize(field::log_request::kProposer, header.proposer) +
+         BytesFieldSize(field::log_request::kCertificateName, header.certificate_name.size());
 }
 
 Buffer EncodeEntry(const EntryHeader& header, uint32_t kind, std::string_view request) {
@@ -159,6 +163,7 @@ Buffer EncodeEntry(const EntryHeader& header, uint32_t kind, std::string_view re
   at =
       PutVarintField(at, field::log_request::kWallTime, static_cast<uint64_t>(header.wall_time_ns));
   at = PutVarintField(at, field::log_request::kProposer, header.proposer);
+  at = PutBytesField(at, field::log_request::kCertificateName, header.certificate_name);
   const auto size = static_cast<size_t>(at - out.data());
   MS_CHECK_EQ(size, out.size());
   return std::move(out).Finish(size);

@@ -24,6 +24,7 @@ struct EntryHeader {
   std::string_view client_address = {};
   int64_t wall_time_ns = 0;
   uint64_t proposer = 0;  // ID of the proposing member, or 0 if etcd proposed the entry.
+  std::string_view certificate_name = {};  // See RequestInfo::certificate_name.
 };
 
 // Returns the payload of a Raft entry: an encoded InternalRaftRequest that holds `header` and

@@ -17,6 +17,8 @@ struct RequestInfo {
   std::string username;  // Empty for an anonymous client.
   uint64_t auth_revision = 0;
   std::string client_address;  // The client's "ip:port", recorded for auditing.
+  // The common name of an anonymous client's certificate, recorded for auditing. It grants nothing.
+  std::string certificate_name{};
 };
 
 // A client request that is ready to be proposed.

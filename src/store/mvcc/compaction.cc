@@ -14,7 +14,7 @@ constexpr std::string_view kMetaBucket = "meta";
 constexpr std::string_view kScheduled = "scheduledCompactRev";
 // The work limit of one compaction step, in units of about a microsecond. The limit is low, because
 // the step runs on the apply thread and delays other writes. Examining a backend entry costs 1
-// unit, and deleting one costs kRemovalCost units.
+// unit, and deleting or writing one costs kRemovalCost units.
 constexpr size_t kStepCostMax = 400;
 constexpr size_t kRemovalCost = 4;
 // Each compaction step writes a "removal entry" to the backend, which lists the versions that it
@@ -43,29 +43,70 @@ bool Store::compacting() const {
   return impl_->finished < impl_->compact_revision;
 }
 
-void Store::Impl::CompactKey(std::string_view key,
-                             int64_t at,
-                             backend::WriteBatch& batch,
-                             std::string* removals) {
+// Deletes the versions of `key` that a compaction at revision `at` makes unreadable. Returns the
+// revision of the version at or before `at` that is kept, if there is one.
+std::optional<Revision> Store::Impl::CompactKey(std::string_view key,
+                                                int64_t at,
+                                                backend::WriteBatch& batch,
+                                                std::string* removals) {
   const Position position = tree.Find(key);
   // Set `first` to the newest version that must be deleted. All older versions are deleted with it.
   // As in etcd, compaction keeps all versions after revision `at`. It also keeps the newest version
   // at or before `at`, unless that version is a tombstone from before `at`.
   const VersionInfo* first = position.record != nullptr ? position.record->At(at) : nullptr;
+  std::optional<Revision> kept;
   if (first != nullptr && !MS_FAULT(kLoseBoundary) &&
       (!first->tombstone || (first->mod == at && !MS_FAULT(kLoseTombstone)))) {
+    kept = first->revision();
     first = first->older();
   }
   if (first == nullptr) {
-    return;
+    return kept;
   }
   for (const VersionInfo* v = first; v != nullptr; v = v->older()) {
     batch.Delete(RevisionEntryKey(v->revision(), v->tombstone));
+    if (v->mod < kept_records_end) {
+      batch.Delete(KeptRecordKey(v->revision()));
+    }
     ++entries_removed;
   }
   AppendRemoval(removals, {key, first->revision()});
   totals.changes += IndexWeight(key);
   DropVersions(position, first);
+  return kept;
+}
+
+// Continues the running compaction's scan for one step. Returns true if the scan has reached its end.
+bool Store::Impl::ScanForCompaction(backend::WriteBatch& batch, std::string* removals) {
+  const int64_t removed_before = entries_removed;
+  const size_t changes_before = batch.count();
+  for (size_t looked_at = 0; job->Valid(); ++looked_at) {
+    if (static_cast<size_t>(entries_removed - removed_before) >= options.compaction_batch ||
+        looked_at + kRemovalCost * (batch.count() - changes_before) >= kStepCostMax) {
+      return false;
+    }
+    const StatusOr<RevisionEntry> entry = DecodeRevisionEntry(job->key(), job->value());
+    if (!entry.ok()) {
+      batch.Invalidate(entry.status());
+      return false;
+    }
+    const Revision scanned = entry->version.revision();
+    if (job_journal->DropBlockBefore(scanned.main, batch)) {
+      continue;
+    }
+    // The journal keeps the block with revision `job_to`, and the next compaction scans that revision
+    // again.
+    if (CompactKey(entry->user_key, job_to, batch, removals) == scanned && scanned.main < job_to) {
+      job_journal->Keep(scanned, batch);
+    }
+    job->Next();
+  }
+  while (job->status().ok() && job_journal->DropBlockBefore(job_to, batch)) {
+    if (kRemovalCost * (batch.count() - changes_before) >= kStepCostMax) {
+      return false;
+    }
+  }
+  return true;
 }
 
 // Adds a "removal entry" to the batch, which lists the versions that this compaction step deleted.
@@ -130,39 +171,33 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
     // Create one iterator and reuse it for all steps of this compaction. The iterator does not see
     // later writes. That is safe, because new writes have higher revisions, which lie outside the
     // scanned range.
-    s.job = s.backend.NewIterator(nullptr, RevisionEntryLowerBound(s.finished < 0 ? 0 : s.finished),
+    const int64_t from = std::max<int64_t>(s.finished, 0);
+    s.job = s.backend.NewIterator(nullptr, RevisionEntryLowerBound(from),
                                   RevisionEntryLowerBound(s.job_to + 1));
+    s.job_journal.emplace(s.backend, from, s.job_to);
   }
-  backend::Iterator& scan = *s.job;
+  const size_t changes_before = batch.count();
   std::string removals;
-  const int64_t removed_before = s.entries_removed;
-  for (size_t looked_at = 0; scan.Valid(); scan.Next(), ++looked_at) {
-    const auto removed = static_cast<size_t>(s.entries_removed - removed_before);
-    if (removed >= s.options.compaction_batch ||
-        looked_at + kRemovalCost * removed >= kStepCostMax) {
-      break;
-    }
-    const StatusOr<RevisionEntry> entry = DecodeRevisionEntry(scan.key(), scan.value());
-    if (!entry.ok()) {
-      batch.Invalidate(entry.status());
-      break;
-    }
-    s.CompactKey(entry->user_key, s.job_to, batch, &removals);
-  }
+  const bool at_end = s.ScanForCompaction(batch, &removals);
   if (!removals.empty()) {
     s.AddRemovalEntry(removals, batch);
   }
-  if (!scan.status().ok()) {
-    // Reading the backend failed. Drop the iterator, so that the next step restarts the scan. There
-    // is no need to report the error. The backend checks its own files after a failed read, and
-    // stops the member if they are damaged.
-    s.job = nullptr;
-    return !removals.empty();
-  }
-  if (scan.Valid() || !batch.status().ok()) {
+  const bool failed = !s.job->status().ok() || !s.job_journal->status().ok();
+  if (!at_end && !failed) {
     return true;
   }
   s.job = nullptr;
+  s.job_journal.reset();
+  if (failed) {
+    // Reading the backend failed, so the next step restarts the scan. There is no need to report the
+    // error. The backend checks its own files after a failed read, and stops the member if they are
+    // damaged.
+    return batch.count() > changes_before;
+  }
+  if (!batch.status().ok()) {
+    return true;
+  }
+  s.kept_records_end = std::max(s.kept_records_end, s.job_to);
   s.finished = s.job_to;
   s.job_to = -1;
   backend::PutBucketEntry(batch, kMetaBucket, kFinished, RevisionKey({s.finished, 0}, false));

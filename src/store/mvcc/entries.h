@@ -6,6 +6,7 @@
 // - 'x' + sequence number: a removal entry. It lists the versions that one compaction step deleted.
 //   Startup drops those versions from the index checkpoint (the key index as last saved to disk).
 // - 'i': the IDs of the last two index checkpoints that this store wrote.
+// - 'j' and 'o': the write journal, which write_journal.h defines.
 //
 // Sources     docs/internals/on-disk-format.md gives the byte layout.
 #pragma once

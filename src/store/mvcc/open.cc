@@ -296,6 +296,7 @@ StatusOr<std::unique_ptr<Store>> Store::Open(backend::Backend& backend, Options 
                       ReadCompactionRevision(backend, "scheduledCompactRev"));
   MS_ASSIGN_OR_RETURN(impl->finished, ReadCompactionRevision(backend, "finishedCompactRev"));
   impl->compact_revision = std::max(impl->compact_revision, impl->finished);
+  impl->kept_records_end = impl->compact_revision;
   // Initialize the store's revision to the compaction revision. LoadIndex() raises it if the
   // backend holds a newer write. The stored writes alone are not enough: if the last writes were
   // deletes, compaction may have removed their tombstones.

@@ -80,6 +80,7 @@ void Store::Impl::Finish(Txn* txn, WriteContext& context) {
     // A write advances the revision by exactly one (I1 in store.h).
     MS_CHECK(txn->main == revision + 1);
     revision = txn->main;
+    revision_changes = txn->sub;
   }
 }
 
@@ -336,6 +337,14 @@ int64_t Store::DeleteKeys(const std::vector<std::string>& keys, WriteContext& co
   }
   impl_->Finish(&txn, context);
   return impl_->revision;
+}
+
+void Store::RecordOrigin(const WriteOrigin& origin) {
+  impl_->journal.Add({impl_->revision, impl_->revision_changes, origin});
+}
+
+void Store::WriteOrigins(backend::WriteBatch& batch) {
+  impl_->journal.MoveTo(batch);
 }
 
 void Store::Import(Revision at, bool tombstone, const Record& fields, WriteContext& context) {

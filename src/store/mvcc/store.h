@@ -51,6 +51,10 @@ namespace mainstay::mvcc {
 class ReadView;
 struct PublishedState;
 struct ViewHold;
+struct RetainedVersion;  // These three types are defined in key_history.h.
+struct TimePosition;
+struct VersionQuery;
+struct WriteOrigin;  // Defined in write_journal.h.
 
 // A suspended ReadView, for a reader that has to wait, for example for a slow client. An ordinary
 // ReadView pins old copies of index nodes, so its memory cost grows with every write to the store.
@@ -191,6 +195,16 @@ class ReadView {
   // exist then. Returns an error if reading the backend fails. This method does not validate `at`,
   // so pass a positive revision that CheckRevision() accepts.
   StatusOr<Buffer> Get(std::string_view key, int64_t at) const;
+
+  // Calls `visit` for each retained version that `query` selects, newest first. The argument is valid
+  // only during the call. Returns true if the query's limit has cut off older versions. Blocks on the
+  // disk, and fails if the backend cannot be read.
+  StatusOr<bool> ForEachVersion(const VersionQuery& query,
+                                const std::function<void(const RetainedVersion&)>& visit) const;
+  // Returns the writes around the time `time_ms`, in milliseconds since the Unix epoch. Releases this
+  // view, and then scans the write journal from compact_revision() on. Fails if the backend cannot be
+  // read.
+  StatusOr<TimePosition> FindTime(int64_t time_ms) &&;
 
   // The result of ReadHistory().
   struct History {
@@ -421,6 +435,12 @@ class Store {
   // afterwards. If none of the keys exists, the revision does not advance.
   // REQUIRES: `keys` is sorted.
   int64_t DeleteKeys(const std::vector<std::string>& keys, WriteContext& context);
+  // Records in the write journal when and by whom the current revision was written.
+  // REQUIRES: the last write has advanced the revision, and was not an Import().
+  void RecordOrigin(const WriteOrigin& origin);
+  // Adds the origins that were recorded since the last call to `batch`. Call this just before the
+  // batch is written, because the additions differ between members and must not be hashed.
+  void WriteOrigins(backend::WriteBatch& batch);
   // Imports one put or delete from another cluster during a migration, and keeps its original
   // revision `at`. No watch event is produced. For a tombstone, `fields` has only the key. Unlike
   // other writes, imports may skip revisions, and may spread one revision over several batches.

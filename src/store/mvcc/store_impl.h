@@ -11,6 +11,7 @@
 #include "store/mvcc/index_checkpoint.h"
 #include "store/mvcc/published_state.h"
 #include "store/mvcc/store.h"
+#include "store/mvcc/write_journal.h"
 
 namespace mainstay::mvcc {
 
@@ -126,10 +127,11 @@ struct Store::Impl {
 
   // These functions implement the steps of a compaction. They are defined in compaction.cc.
   bool ReadersAllowRemoval();
-  void CompactKey(std::string_view key,
-                  int64_t at,
-                  backend::WriteBatch& batch,
-                  std::string* removals);
+  std::optional<Revision> CompactKey(std::string_view key,
+                                     int64_t at,
+                                     backend::WriteBatch& batch,
+                                     std::string* removals);
+  bool ScanForCompaction(backend::WriteBatch& batch, std::string* removals);
   void AddRemovalEntry(std::string_view removals, backend::WriteBatch& batch);
 
   backend::Backend& backend;
@@ -141,6 +143,7 @@ struct Store::Impl {
   Position last_found;
   Garbage garbage;
   int64_t revision = 1;
+  int64_t revision_changes = 0;  // The number of puts and deletes that the last write made.
   int64_t compact_revision = -1;
   IndexTotals totals;
   // Sequence number of the oldest "removal entry" in the backend. Each compaction step writes one
@@ -149,6 +152,7 @@ struct Store::Impl {
   Status read_failure;
   BufferArena arena;
   BatchRecords batch_records;
+  JournalWriter journal;
   bool keeps_events = true;
   std::vector<EventBatch> events;
   // For each watch event in `events`, the revision of the key's previous version, or {0, 0} if
@@ -164,6 +168,9 @@ struct Store::Impl {
   // The iterator with which the running compaction scans the backend. It is positioned where the
   // next compaction step continues.
   std::unique_ptr<backend::Iterator> job;
+  std::optional<JournalSweep> job_journal;  // Follows `job` through the write journal.
+  // Only versions before this revision can have a kept record in the write journal.
+  int64_t kept_records_end = -1;
   // The most recently published state, which Store::View() returns. Store::current_ keeps it alive.
   std::weak_ptr<PublishedState> published;
   // Lets a compaction wait for the readers that started before it, which may still read the

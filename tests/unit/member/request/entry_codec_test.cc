@@ -19,7 +19,8 @@ EntryHeader SomeHeader() {
           .auth_revision = 9,
           .client_address = "10.0.0.1:50000",
           .wall_time_ns = 123456789,
-          .proposer = 0x8e9e05c52164694d};
+          .proposer = 0x8e9e05c52164694d,
+          .certificate_name = "apiserver"};
 }
 
 std::string PutBytes(std::string key, std::string value) {
@@ -41,6 +42,7 @@ TEST(EntryCodecTest, ProtobufParsesTheEncodedEntry) {
   EXPECT_EQ(request.mainstay_client_address(), "10.0.0.1:50000");
   EXPECT_EQ(request.mainstay_wall_time_ns(), 123456789);
   EXPECT_EQ(request.mainstay_proposer(), 0x8e9e05c52164694d);
+  EXPECT_EQ(request.mainstay_certificate_name(), "apiserver");
   EXPECT_EQ(request.SerializeAsString(), entry.view());
 }
 
@@ -65,6 +67,7 @@ TEST(EntryCodecTest, DecodesItsOwnBytes) {
   EXPECT_EQ(out.header.username, "ann");
   EXPECT_EQ(out.header.client_address, "10.0.0.1:50000");
   EXPECT_EQ(out.header.wall_time_ns, 123456789);
+  EXPECT_EQ(out.header.certificate_name, "apiserver");
   EXPECT_EQ(PeekRequestId(entry.view()), 77u);
 }
 

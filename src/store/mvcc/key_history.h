@@ -1,0 +1,52 @@
+// The arguments and results of ReadView::ForEachVersion() and ReadView::FindTime(), which answer
+// questions about the past from the key index and the write journal (write_journal.h).
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+#include <string_view>
+
+#include "store/mvcc/write_journal.h"
+
+namespace mainstay::mvcc {
+
+// Selects versions of one key.
+struct VersionQuery {
+  std::string_view key;
+  int64_t max_revision = INT64_MAX;
+  bool only_deletes = false;
+  size_t limit = SIZE_MAX;
+};
+
+// One put or delete of a key that has not been compacted.
+struct RetainedVersion {
+  int64_t revision = 0;
+  bool deleted = false;
+  int64_t version = 0;  // etcd's count of the puts since the key was created.
+  int64_t value_bytes = 0;
+  // For a delete, this is the lease of the deleted version, or 0 if that version is gone.
+  int64_t lease = 0;
+  std::optional<JournalRecord> record{};  // Absent if the write journal has no record of the write.
+};
+
+// A write may wait for a leader or for its turn after it got its time, and so be committed after
+// writes with later times. A difference of more than this many milliseconds is blamed on the clocks.
+inline constexpr int64_t kTimeDisorderMaxMs = 10'000;
+
+// The readable revisions with a known time that are closest to a point in time.
+struct TimePosition {
+  struct Write {
+    int64_t revision = 0;
+    int64_t time_ms = 0;
+  };
+  std::optional<Write> after{};   // The first write with a later time.
+  std::optional<Write> before{};  // The last write with a known time that precedes `after`.
+  // A write that follows `after`, although its time is more than kTimeDisorderMaxMs before the point.
+  std::optional<Write> contradiction{};
+  // The store's revision at the point in time. It is absent unless there is no contradiction, and
+  // `before` is directly followed by `after` or is the current revision.
+  std::optional<int64_t> revision{};
+};
+
+}  // namespace mainstay::mvcc
