@@ -59,6 +59,7 @@ nav:
       - operations/damaged-wal.md
       - operations/status.md
       - operations/clients.md
+      - operations/history.md
       - operations/console.md
       - operations/monitoring.md
       - operations/slow-requests.md

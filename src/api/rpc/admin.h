@@ -27,6 +27,12 @@ void WatchersPart(Services& services, std::string_view request, server::AdminPar
 void SlowRequests(const CallPtr& call, Buffer request);
 void SlowRequestsPart(Services& services, std::string_view request, server::AdminPartDone done);
 
+// admin_history.cc.
+void KeyHistory(const CallPtr& call, Buffer request);
+void KeyHistoryPart(Services& services, std::string_view request, server::AdminPartDone done);
+void RevisionAtTime(const CallPtr& call, Buffer request);
+void RevisionAtTimePart(Services& services, std::string_view request, server::AdminPartDone done);
+
 // admin_leases.cc.
 void LeaseHolders(const CallPtr& call, Buffer request);
 void Locks(const CallPtr& call, Buffer request);

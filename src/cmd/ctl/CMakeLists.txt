@@ -1,6 +1,7 @@
 mainstay_library(ctl
   SRCS admin_output.cc
        client_commands.cc
+       history_command.cc value_diff.cc value_lines.cc
        console_command.cc console/access.cc console/handler.cc
        status_command.cc
        auth_commands.cc check_commands.cc cluster_commands.cc concurrency_commands.cc fetch.cc kv_commands.cc
@@ -8,6 +9,16 @@ mainstay_library(ctl
        mirror_command.cc distributed_lock.cc quota_commands.cc root.cc snapshot_commands.cc txn_language.cc watch_command.cc
   DEPS common env net membership snapshot transport backup client cli session utl
   LIBS ms_proto_admin)
+
+# dtl 1.20 has a const method that assigns to a field, which Clang 19 rejects. Use a corrected copy of
+# its headers.
+find_path(DTL_INCLUDE_DIR dtl/dtl.hpp REQUIRED)
+set(dtl_copy ${CMAKE_BINARY_DIR}/generated)
+file(COPY ${DTL_INCLUDE_DIR}/dtl DESTINATION ${dtl_copy} PATTERN Diff.hpp EXCLUDE)
+file(READ ${DTL_INCLUDE_DIR}/dtl/Diff.hpp dtl_diff)
+string(REPLACE "enableTrivial () const" "enableTrivial ()" dtl_diff "${dtl_diff}")
+file(CONFIGURE OUTPUT ${dtl_copy}/dtl/Diff.hpp CONTENT "@dtl_diff@" @ONLY)
+target_include_directories(ms_ctl SYSTEM PRIVATE ${dtl_copy})
 
 # Embeds the console's web page and Chart.js. The generated file is compiled separately, so that a
 # change to the page does not recompile the commands.

@@ -18,6 +18,7 @@ Command MemberCommand();
 Command AlarmCommand();
 Command QuotaCommand();
 Command ClusterStatusCommand();
+Command HistoryCommand();
 Command ConsoleCommand();
 Command ClientsCommand();
 Command WatchersCommand();

@@ -6,6 +6,7 @@
 #include "base/common/go_text.h"
 #include "base/common/status.h"
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/history_command.h"
 #include "cmd/ctl/kv_requests.h"
 #include "cmd/ctl/txn_language.h"
 #include "cmd/session/session.h"
@@ -18,8 +19,17 @@ constexpr std::string_view kKvGroup = "Key-value commands";
 int RunGet(Invocation& in) {
   pb::RangeRequest request;
   MS_RETURN_IF_FAILED(MakeGet(in.flags, in.args, request));
+  int64_t time_ms = 0;
+  if (in.flags.Changed("at")) {
+    MS_RETURN_IF_FAILED(ParseAtFlag(in.flags, time_ms));
+  }
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
+  if (in.flags.Changed("at")) {
+    int64_t revision = 0;
+    MS_RETURN_IF_FAILED(FindRevisionAt(to, time_ms, request.serializable(), revision));
+    request.set_revision(revision);
+  }
   const absl::StatusOr<pb::RangeResponse> response =
       in.flags.Bool("stream") ? to.client->RangeStream(request, to.session.Timed())
                               : to.client->Range(request, to.session.Timed());
@@ -184,11 +194,16 @@ int RunTxn(Invocation& in) {
 }  // namespace
 
 Command GetCommand() {
+  // GetFlags() lacks --at, because a read inside a transaction cannot use it.
+  std::vector<FlagSpec> flags = GetFlags();
+  flags.push_back(
+      {"at", 0, FlagType::kString, "",
+       "read the keys as they were at this time, such as -10m or 2026-05-17T09:30:00Z"});
   return {.name = "get",
           .arguments = "[options] <key> [range_end]",
-          .summary = "Reads a key, or the range of keys [key, range_end)",
+          .summary = "Reads a key or a range of keys, now or at an earlier time (--at -10m)",
           .group = std::string(kKvGroup),
-          .flags = GetFlags(),
+          .flags = std::move(flags),
           .run = RunGet};
 }
 

@@ -24,6 +24,7 @@ Command MainstayctlRoot() {
   add_extension(LiveMigrateCommand());
   add_extension(QuotaCommand());
   add_extension(ClusterStatusCommand());
+  add_extension(HistoryCommand());
   add_extension(ConsoleCommand());
   add_extension(ClientsCommand());
   add_extension(WatchersCommand());

@@ -5,6 +5,7 @@ foreach(name
     audit
     clients
     connections
+    history
     join
     quota
     requests

@@ -1,0 +1,143 @@
+#!/usr/bin/env python3
+"""Tests `mainstayctl history` and `mainstayctl get --at`."""
+import datetime
+import json
+import pathlib
+import sys
+import time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import TIMEOUT_S, FastTestCase, check_output, encode, main, run, self_signed_certificate, wait_until  # noqa: E402
+
+
+def revisions(member, key, *arguments):
+    return json.loads(member.ctl('history', key, '-w', 'json', *arguments)).get('revisions', [])
+
+
+def error_of(member, *arguments):
+    done = run('mainstayctl', '--endpoints', member.address, f'--command-timeout={TIMEOUT_S}s', f'--dial-timeout={TIMEOUT_S}s', *arguments)
+    assert done.returncode != 0 and not done.stdout, done
+    return done.stderr
+
+
+def now_ms():
+    return time.time_ns() // 1_000_000
+
+
+def moment():
+    """Returns an RFC 3339 time after all finished writes and before all later ones."""
+    start = now_ms()
+    wait_until(lambda: now_ms() > start, interval=0.001)
+    return (datetime.datetime.fromtimestamp(0, datetime.timezone.utc) + datetime.timedelta(milliseconds=start)).isoformat()
+
+
+class HistoryTest(FastTestCase):
+    def test_history_names_who_wrote_and_deleted_in_every_way(self):
+        member = self.member('--heartbeat-interval=20', '--election-timeout=200')
+        member.ctl('user', 'add', 'alice:secret')
+        member.enable_auth()
+        member.log_in()
+        member.call('auth/role/add', {'name': 'writer'})
+        member.call('auth/role/grant', {'name': 'writer', 'perm': {'permType': 'READWRITE', 'key': encode('k'), 'range_end': encode('l')}})
+        member.call('auth/user/grant', {'user': 'alice', 'role': 'writer'})
+        alice, root = '--user=alice:secret', '--user=root:secret'
+        began = now_ms()
+        lease = int(member.call('lease/grant', {'TTL': 600})['ID'])
+        for arguments, stdin in ((['del', 'k'], ''), (['del', '--prefix', 'k'], ''), (['txn'], '\ndel k\n\n\n'),
+                                 (['lease', 'revoke', f'{lease:x}'], '')):
+            member.put({'k2': 'other'})
+            member.call('kv/put', {'key': encode('k'), 'value': encode('12345'), 'lease': lease})
+            member.ctl(alice, *arguments, input=stdin)
+        # On a slow machine, the lease can expire before the put.
+        wait_until(lambda: member.post('kv/put', {'key': encode('k'), 'lease': member.call('lease/grant', {'TTL': 1})['ID']})[0] == 200)
+        wait_until(lambda: 'k' not in member.contents())
+
+        listed = revisions(member, 'k', root)
+        self.assertEqual([(r['cause'], r.get('user'), r['changes']) for r in listed if r.get('deleted')], [
+            ('lease expiry', None, 1), ('lease revoke', 'alice', 1), ('transaction', 'alice', 1), ('range delete', 'alice', 2),
+            ('delete', 'alice', 1)])
+        self.assertEqual([(r['user'], r['value_bytes'], r['lease']) for r in listed[3::2]], [('root', 5, lease)] * 4)
+        self.assertEqual([r.get('client_address', '').split(':')[0] for r in listed], [''] + ['127.0.0.1'] * 9)
+        self.assertTrue(all(began <= r['time_ms'] <= now_ms() and r['member'] == member.name for r in listed), listed)
+        self.assertRegex(member.ctl(root, 'history', 'k', '--deletes', '--limit=1', f'--rev={listed[5]["revision"]}'),
+                         r'deleted at revision 7, \w+ ago, by a range delete that changed 2 keys\nUser: +alice\n'
+                         r'Client: +127.0.0.1:\d+, connected to m1\n(.|\n)*\n7 +\S+Z +range delete +- +alice .*\n\n.*--rev=6')
+        self.assertIn('permission denied', error_of(member, alice, 'history', 'k'))
+        self.assertIn('permission denied', error_of(member, alice, 'get', 'k', '--at=-0s'))
+
+        # The writer of a key is known for as long as its version exists.
+        member.call('kv/compaction', {'revision': listed[0]['revision'], 'physical': True})
+        kept = revisions(member, 'k2', root)
+        self.assertEqual([(r['user'], r['read_revision']) for r in kept], [('root', listed[0]['revision'])])
+        member.kill()
+        member.start()
+        self.assertEqual(revisions(member, 'k2', root), kept)
+
+    def test_diff_and_get_at_read_the_past_until_it_is_compacted(self):
+        member = self.member()
+        start = moment()
+        member.put({'app/a': '{"replicas":1,"image":"web"}', 'app/b': 'old'})
+        first = moment()
+        member.put({'app/a': '{"replicas":2,"image":"web"}'})
+        member.ctl('del', 'app/b')
+        second = moment()
+        member.put({'app/a': '{"replicas":2,"image":"db"}'})
+        self.assertEqual(member.ctl('get', '--prefix', 'app/', '--at', first, '--keys-only').split(), ['app/a', 'app/b'])
+        self.assertEqual(member.ctl('get', '--prefix', 'app/', '--at', second), 'app/a\n{"replicas":2,"image":"web"}\n')
+        self.assertIn('"db"', member.ctl('get', 'app/a', '--at', '-0s', '--consistency=s'))
+        self.assertRegex(member.ctl('history', 'app/a', '--diff'),
+                         r'^--- revision 4 .*\n\+\+\+ revision 6 .*\n@@ .*\n'
+                         r' {\n   "replicas": 2,\n-  "image": "web"\n\+  "image": "db"\n }\n$')
+        self.assertIn('-  "replicas": 1,\n+  "replicas": 2,\n   "image"', member.ctl('history', 'app/a', '--from=3', '--rev=5'))
+        self.assertIn('--- (the key did not exist)', member.ctl('history', 'app/a', '--diff', '--rev=2'))
+        self.assertEqual(json.loads(member.ctl('history', 'app/b', '--diff', '-w', 'json'))['diff'], '@@ -1,1 +0,0 @@\n-old\n')
+        for at, error in ((start, 'before the first write'), ('-10h', 'before the first write'), ('2199-01-01T00:00:00Z', 'in the future'),
+                          ('10m', 'negative duration'), ('', 'negative duration')):
+            self.assertIn(error, error_of(member, 'get', 'app/a', '--at', at))
+        self.assertIn('choose one', error_of(member, 'get', 'app/a', '--at=-1s', '--rev=2'))
+
+        member.ctl('compaction', '5')
+        self.assertRegex(error_of(member, 'get', 'app/a', '--at', first), r'has been compacted; the earliest .* \(revision 5\)')
+        self.assertIn('"web"', member.ctl('get', 'app/a', '--at', second))
+        self.assertIn('+  "image": "db"', member.ctl('history', 'app/a', '--diff'))
+        self.assertIn('revision 2 has been compacted', error_of(member, 'history', 'app/a', '--from=2'))
+        self.assertEqual(member.ctl('history', 'nothing'),
+                         'The key has no retained revision.\nThe history before revision 5 has been compacted.\n')
+
+    def test_a_member_without_records_asks_the_others_and_never_guesses(self):
+        cluster = self.cluster(3)
+        first, second, third = cluster.members
+        pem = self_signed_certificate(cluster.work, 'client', '/CN=evil\x1b[2J' + 'x' * 50)
+        secure = f'https://127.0.0.1:{cluster.reserve_port()}'
+        first.flags += [f'--listen-client-urls=http://{first.address},{secure}', '--client-cert-auth',
+                        *(f'--{flag}-file={pem}' for flag in ('cert', 'key', 'trusted-ca'))]
+        cluster.start()
+        first.put({'ready': ''})
+        check_output('mainstayctl', '--endpoints', secure, '--cacert', pem, '--cert', pem, '--key', pem, f'--command-timeout={TIMEOUT_S}s',
+                     f'--dial-timeout={TIMEOUT_S}s', 'put', 'k', 'one')
+        between = moment()
+        second.put({'k': 'two'})
+        expected = revisions(second, 'k')
+        self.assertEqual([(r['member'], r.get('user'), r.get('user_from_certificate')) for r in expected[-2:]],
+                         [('m2', None, None), ('m1', r'evil\x1b[2J' + 'x' * 50, True)])
+        shown = second.ctl('history', 'k')
+        self.assertLessEqual(max(map(len, shown.splitlines())), 100, shown)
+
+        # The third member gets a new store from a snapshot, which has no write journal.
+        third.stop()
+        (third.dir / 'member/store/CURRENT').unlink()
+        third.start()
+        third.expect_log('applied snapshot')
+        third.contents()
+        wait_until(lambda: revisions(third, 'k') == expected, lambda: third.ctl('history', 'k'))
+        self.assertEqual(third.ctl('get', 'k', '--at', between), 'k\none\n')
+
+        first.kill()
+        second.kill()
+        self.assertRegex(third.ctl('history', 'k', '--consistency=s'),
+                         r'unknown +put +3 B +unknown +unknown\n\nUnknown: No member has a record.*\nNot included: m1 ')
+        self.assertRegex(error_of(third, 'get', 'k', '--at', between, '--consistency=s'), 'have no recorded time.*The member m2 ')
+
+
+if __name__ == '__main__':
+    main()
