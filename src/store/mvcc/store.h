@@ -191,6 +191,11 @@ class ReadView {
   // history. Returns nullopt if the store is smaller. Sampling offsets finds the large prefixes
   // without a scan. The result is valid as long as this view.
   std::optional<std::string_view> KeyAtByteOffset(int64_t offset) const;
+  // Returns the offset at which `key` starts or would start in that layout, in O(log n) time.
+  int64_t ByteOffsetOf(std::string_view key) const;
+  // Returns the `count` keys with `prefix` whose current versions are largest, the largest first. It
+  // takes O(count * log n) time. The results are valid as long as this view.
+  std::vector<std::string_view> LargestKeys(std::string_view prefix, size_t count) const;
   // Returns the encoded key-value of `key` at revision `at`, or an empty buffer if the key did not
   // exist then. Returns an error if reading the backend fails. This method does not validate `at`,
   // so pass a positive revision that CheckRevision() accepts.
@@ -220,6 +225,20 @@ class ReadView {
   // compact_revision(). A failed Status means that the backend could not be read.
   StatusOr<ErrorOr<History>> ReadHistory(
       int64_t from, int64_t to, size_t bytes_max, size_t revisions_max, bool prev_kv) const;
+
+  // One put or delete, without its value.
+  struct Write {
+    std::string_view key;  // Valid only while the visitor of ForEachWrite() runs.
+    int64_t revision = 0;
+    int64_t bytes = 0;  // The space that the version occupies, as in Usage.
+    bool is_delete = false;
+  };
+  // Calls `visit` for each write of the revisions `from` to `to`, inclusive and in order, until `visit`
+  // returns false. It reads no values. Returns an error if reading the backend fails.
+  // REQUIRES: from > compact_revision() and to <= revision().
+  Status ForEachWrite(int64_t from,
+                      int64_t to,
+                      const std::function<bool(const Write&)>& visit) const;
 
   // The result of HashKv(), with the fields of etcd's HashKVResponse.
   struct KvHash {

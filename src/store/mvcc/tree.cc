@@ -5,6 +5,8 @@
 #include <cstdlib>
 #include <cstring>
 #include <new>
+#include <queue>
+#include <tuple>
 #include <utility>
 
 #include "base/common/check.h"
@@ -57,6 +59,7 @@ struct Leaf : Node {
 struct Inner : Node {
   const Node* children[kFanout];
   Usage usages[kFanout];
+  uint32_t largest[kFanout];
   const char* separators[kFanout];
 };
 
@@ -159,6 +162,39 @@ Usage UsageOf(const Node* node) {
   return UsageOfFirst(node, node->count);
 }
 
+// Returns the record's Usage::live_bytes.
+uint32_t LiveBytes(const KeyRecord* record) {
+  return record->live() ? static_cast<uint32_t>(LogicalBytes(record->newest)) : 0;
+}
+// Returns the highest LiveBytes() in one slot of a leaf or an inner node.
+uint32_t LargestAt(const Node* node, int slot) {
+  return node->leaf ? LiveBytes(AsLeaf(node).records[slot]) : AsInner(node).largest[slot];
+}
+// Returns the highest LiveBytes() under `node`. The result is known to be at most `bound`, so the
+// search stops at a slot of that size.
+uint32_t LargestIn(const Node* node, uint32_t bound = UINT32_MAX) {
+  uint32_t largest = 0;
+  for (int i = 0; i < node->count && largest < bound; ++i) {
+    largest = std::max(largest, LargestAt(node, i));
+  }
+  return largest;
+}
+// Updates inner.largest[at] after the LiveBytes() of one key under that child changed from `before` to
+// `after`. The child is searched only if its largest key has shrunk.
+void UpdateLargest(Inner& inner, int at, uint32_t before, uint32_t after) {
+  uint32_t& largest = inner.largest[at];
+  if (after >= largest) {
+    largest = after;
+  } else if (before == largest) {
+    largest = LargestIn(inner.children[at], before);
+  }
+}
+// Computes the usage and the largest key of one child from that child's slots.
+void Summarize(Inner& inner, int at) {
+  inner.usages[at] = UsageOf(inner.children[at]);
+  inner.largest[at] = LargestIn(inner.children[at]);
+}
+
 template <class T>
 void InsertAt(T* array, int count, int at, T value) {
   std::memmove(array + at + 1, array + at, static_cast<size_t>(count - at) * sizeof(T));
@@ -239,17 +275,23 @@ void TreeEditor::Replace(const Position& old, const KeyRecord* record, Garbage* 
   const Usage change = record->usage() - old.record->usage();
   garbage->Add(old.record, old.record->newest.block_bytes());
   const Node** link = &root_;
-  for (size_t depth = 0;; ++depth) {
+  Inner* ancestors[kTreeDepthMax];
+  size_t depth = 0;
+  for (;; ++depth) {
     Node* node = Own(*link, garbage);
     *link = node;
     const uint8_t at = old.path[depth];
     if (node->leaf) {
       static_cast<Leaf*>(node)->records[at] = record;
-      return;
+      break;
     }
     auto* inner = static_cast<Inner*>(node);
     inner->usages[at] += change;
     link = &inner->children[at];
+    ancestors[depth] = inner;
+  }
+  while (change.live_bytes != 0 && depth-- > 0) {
+    UpdateLargest(*ancestors[depth], old.path[depth], LiveBytes(old.record), LiveBytes(record));
   }
 }
 
@@ -272,8 +314,8 @@ void TreeEditor::Set(const Position& at, const KeyRecord* record, Garbage* garba
     top->count = 2;
     top->children[0] = root;
     top->children[1] = split.right;
-    top->usages[0] = UsageOf(root);
-    top->usages[1] = UsageOf(split.right);
+    Summarize(*top, 0);
+    Summarize(*top, 1);
     top->separators[0] = split.separator;
     root = top;
   }
@@ -320,11 +362,12 @@ Node* TreeEditor::InsertIn(const Node* node,
   MS_DCHECK(at == ChildOf(*inner, record->key()));
   Split below;
   inner->children[at] = InsertIn(inner->children[at], path + 1, record, &below, garbage);
-  inner->usages[at] += record->usage();
   if (below.right == nullptr) {
+    inner->usages[at] += record->usage();
+    UpdateLargest(*inner, at, 0, LiveBytes(record));
     return inner;
   }
-  inner->usages[at] = UsageOf(inner->children[at]);
+  Summarize(*inner, at);
   Inner* target = inner;
   int place = at;
   if (inner->count == kFanout) {
@@ -333,6 +376,7 @@ Node* TreeEditor::InsertIn(const Node* node,
     right->count = static_cast<uint16_t>(kFanout - keep);
     std::memcpy(right->children, inner->children + keep, right->count * sizeof(inner->children[0]));
     std::memcpy(right->usages, inner->usages + keep, right->count * sizeof(inner->usages[0]));
+    std::memcpy(right->largest, inner->largest + keep, right->count * sizeof(inner->largest[0]));
     std::memcpy(right->separators, inner->separators + keep,
                 (right->count - 1U) * sizeof(inner->separators[0]));
     split->separator = inner->separators[keep - 1];
@@ -345,6 +389,7 @@ Node* TreeEditor::InsertIn(const Node* node,
   }
   InsertAt(target->children, target->count, place + 1, below.right);
   InsertAt(target->usages, target->count, place + 1, UsageOf(below.right));
+  InsertAt(target->largest, target->count, place + 1, LargestIn(below.right));
   InsertAt(target->separators, target->count - 1, place, below.separator);
   ++target->count;
   return inner;
@@ -385,6 +430,7 @@ Node* TreeEditor::RemoveIn(const Node* node,
   inner->usages[at] = inner->usages[at] - *removed;
   if (child != nullptr) {
     inner->children[at] = child;
+    UpdateLargest(*inner, at, static_cast<uint32_t>(removed->live_bytes), 0);
     return inner;
   }
   if (inner->count == 1) {
@@ -395,6 +441,7 @@ Node* TreeEditor::RemoveIn(const Node* node,
   garbage->Add(inner->separators[separator], 4 + SeparatorKey(inner->separators[separator]).size());
   EraseAt(inner->children, inner->count, at);
   EraseAt(inner->usages, inner->count, at);
+  EraseAt(inner->largest, inner->count, at);
   EraseAt(inner->separators, inner->count - 1, separator);
   --inner->count;
   return inner;
@@ -411,13 +458,14 @@ void LeafRun::Add(const KeyRecord* record) {
   if (leaves_.empty() || leaves_.back().node->count == kFill) {
     // Start a new leaf. Its Node::birth is 0, so a TreeEditor treats the leaf as old and copies it
     // before the first edit.
-    leaves_.push_back({NewNode<Leaf>(0), record->key(), {}});
+    leaves_.push_back({NewNode<Leaf>(0), record->key(), {}, 0});
   }
   Child& last = leaves_.back();
   auto* leaf = static_cast<Leaf*>(const_cast<Node*>(last.node));
   leaf->tags[leaf->count] = static_cast<char>(TagOf(record->key()));
   leaf->records[leaf->count++] = record;
   last.usage += record->usage();
+  last.largest = std::max(last.largest, LiveBytes(record));
 }
 
 void TreeEditor::BulkLoad(std::span<const LeafRun> runs) {
@@ -438,11 +486,12 @@ void TreeEditor::BulkLoad(std::span<const LeafRun> runs) {
         const LeafRun::Child& child = level[i + static_cast<size_t>(c)];
         inner->children[c] = child.node;
         inner->usages[c] = child.usage;
+        inner->largest[c] = child.largest;
         if (c > 0) {
           inner->separators[c - 1] = MakeSeparator(child.first);
         }
       }
-      above.push_back({inner, level[i].first, UsageOf(inner)});
+      above.push_back({inner, level[i].first, UsageOf(inner), LargestIn(inner)});
     }
     level = std::move(above);
   }
@@ -496,6 +545,46 @@ const KeyRecord* FindByteOffset(const Node* root, int64_t offset) {
     node = AsInner(node).children[at];
   }
   return nullptr;
+}
+
+std::vector<const KeyRecord*> FindLargest(const Node* root, std::string_view prefix, size_t count) {
+  // A slot that has not been examined yet. Among slots of equal size the deepest comes first, or else a
+  // tree of equal values would be searched level by level.
+  struct Candidate {
+    uint32_t largest;
+    int depth, slot;
+    const Node* node;
+    bool operator<(const Candidate& other) const {
+      return std::tie(largest, depth, other.slot) < std::tie(other.largest, other.depth, slot);
+    }
+  };
+  std::priority_queue<Candidate> candidates;
+  const auto add_slots = [&](const Node* node, int depth) {
+    const int first =
+        node->leaf ? LowerBound(AsLeaf(node), prefix) : ChildOf(AsInner(node), prefix);
+    const auto overlaps_prefix = [&](int slot) {
+      return node->leaf ? AsLeaf(node).records[slot]->key().starts_with(prefix)
+                        : slot == first ||
+                              SeparatorKey(AsInner(node).separators[slot - 1]).starts_with(prefix);
+    };
+    for (int slot = first; slot < node->count && overlaps_prefix(slot); ++slot) {
+      candidates.push({LargestAt(node, slot), depth, slot, node});
+    }
+  };
+  if (root != nullptr) {
+    add_slots(root, 0);
+  }
+  std::vector<const KeyRecord*> found;
+  while (found.size() < count && !candidates.empty() && candidates.top().largest > 0) {
+    const Candidate next = candidates.top();
+    candidates.pop();
+    if (next.node->leaf) {
+      found.push_back(AsLeaf(next.node).records[next.slot]);
+    } else {
+      add_slots(AsInner(next.node).children[next.slot], next.depth + 1);
+    }
+  }
+  return found;
 }
 
 void DestroyTree(const Node* root) {

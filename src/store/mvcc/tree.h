@@ -3,7 +3,7 @@
 // writer copies each node the first time that a batch modifies it.
 //
 // Invariants  Leaves hold their keys in order. In an inner node, usages[i] is the Usage of all
-//             keys under child i.
+//             keys under child i, and largest[i] is the highest Usage::live_bytes of one of them.
 //             A Position is valid only until the next Set() or Remove().
 // Threads     Any thread may read a published root while it holds that root's PublishedState. Only
 //             the apply thread edits the tree.
@@ -61,6 +61,7 @@ class LeafRun {
     const Node* node;
     std::string_view first;
     Usage usage;
+    uint32_t largest;
   };
   std::vector<Child> leaves_;
 };
@@ -130,6 +131,9 @@ Usage TotalUsage(const Node* root);
 // Returns the first KeyRecord at which the running total of Usage::bytes(), in key order, exceeds
 // `offset`. Returns null if the whole tree has at most `offset` bytes.
 const KeyRecord* FindByteOffset(const Node* root, int64_t offset);
+// Returns the `count` live KeyRecords under `prefix` whose newest versions are largest, the largest
+// first. It visits only the nodes on the paths to those KeyRecords and to both ends of the prefix.
+std::vector<const KeyRecord*> FindLargest(const Node* root, std::string_view prefix, size_t count);
 // Frees all memory of the tree, including its KeyRecords and their versions. REQUIRES: the tree has
 // no readers.
 void DestroyTree(const Node* root);

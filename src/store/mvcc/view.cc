@@ -161,6 +161,33 @@ std::optional<std::string_view> ReadView::KeyAtByteOffset(int64_t offset) const 
   return record != nullptr ? std::optional(record->key()) : std::nullopt;
 }
 
+int64_t ReadView::ByteOffsetOf(std::string_view key) const {
+  return UsageBefore(published_->root, key).bytes();
+}
+
+std::vector<std::string_view> ReadView::LargestKeys(std::string_view prefix, size_t count) const {
+  std::vector<std::string_view> keys;
+  for (const KeyRecord* record : FindLargest(published_->root, prefix, count)) {
+    keys.push_back(record->key());
+  }
+  return keys;
+}
+
+Status ReadView::ForEachWrite(int64_t from,
+                              int64_t to,
+                              const std::function<bool(const Write&)>& visit) const {
+  const auto scan = published_->shared->backend.NewIterator(nullptr, RevisionEntryLowerBound(from),
+                                                            RevisionEntryLowerBound(to + 1));
+  for (; scan->Valid(); scan->Next()) {
+    MS_ASSIGN_OR_RETURN(const RevisionEntry entry, DecodeRevisionEntry(scan->key(), scan->value()));
+    const KeyVersion& version = entry.version;
+    if (!visit({entry.user_key, version.mod, LogicalBytes(version), version.tombstone})) {
+      break;
+    }
+  }
+  return scan->status();
+}
+
 StatusOr<Buffer> ReadView::Get(std::string_view key, int64_t at) const {
   const KeyRecord* record = FindKey(published_->root, key);
   const VersionInfo* v = record != nullptr ? record->LiveAt(at) : nullptr;

@@ -4,6 +4,7 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <cstdlib>
 #include <iterator>
 #include <map>
@@ -46,6 +47,22 @@ void Compare(const Kept& kept) {
   EXPECT_EQ(TotalUsage(kept.root), usage);
 }
 
+void CompareLargest(const Kept& kept, const std::string& prefix, size_t count) {
+  std::vector<uint32_t> expected, found;
+  for (const auto& [key, version] : kept.model) {
+    if (key.starts_with(prefix) && !version.tombstone) {
+      expected.push_back(version.bytes);
+    }
+  }
+  std::ranges::sort(expected, std::greater());
+  expected.resize(std::min(expected.size(), count));
+  for (const KeyRecord* record : FindLargest(kept.root, prefix, count)) {
+    EXPECT_TRUE(record->key().starts_with(prefix)) << record->key();
+    found.push_back(record->newest.bytes);
+  }
+  EXPECT_EQ(found, expected) << prefix;
+}
+
 TEST(TreeEditorDeathTest, AnEditInvalidatesPositions) {
   TreeEditor tree(nullptr);
   Garbage garbage;
@@ -81,7 +98,9 @@ TEST(TreeEditorTest, AgreesWithAMap) {
       tree.Remove(key, &garbage);
       model.erase(known);
     } else {
-      const KeyVersion version{.mod = step, .tombstone = random.Below(4) == 0};
+      const KeyVersion version{.mod = step,
+                               .bytes = static_cast<uint32_t>(random.Below(1000)),
+                               .tombstone = random.Below(4) == 0};
       tree.Set(tree.Find(key, hint), KeyRecord::Make(key, version), &garbage);
       model[key] = version;
     }
@@ -95,8 +114,29 @@ TEST(TreeEditorTest, AgreesWithAMap) {
   }
   for (const Kept& kept : versions) {
     Compare(kept);
+    CompareLargest(kept, "", kKeys);
+    CompareLargest(kept, "key4", 10);
+    CompareLargest(kept, "key77", 100);
+    CompareLargest(kept, "other", 1);
   }
   garbage.Free();
+  DestroyTree(tree.root());
+}
+
+TEST(TreeEditorTest, ABulkLoadedTreeFindsItsLargestValues) {
+  SeededRandom random(12);
+  Kept kept{};
+  for (uint64_t i = 0; i < kKeys; ++i) {
+    kept.model[KeyOf(i)] = {.bytes = static_cast<uint32_t>(random.Below(100'000))};
+  }
+  LeafRun run;
+  for (const auto& [key, version] : kept.model) {
+    run.Add(KeyRecord::Make(key, version));
+  }
+  TreeEditor tree(nullptr);
+  tree.BulkLoad({&run, 1});
+  kept.root = tree.root();
+  CompareLargest(kept, "", 200);
   DestroyTree(tree.root());
 }
 
