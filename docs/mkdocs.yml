@@ -58,6 +58,7 @@ nav:
       - operations/damaged-store.md
       - operations/damaged-wal.md
       - operations/status.md
+      - operations/usage.md
       - operations/clients.md
       - operations/history.md
       - operations/console.md

@@ -17,6 +17,10 @@ void QuotaDelete(const CallPtr& call, Buffer request);
 void QuotaList(const CallPtr& call, Buffer request);
 void SpaceStatus(const CallPtr& call, Buffer request);
 
+// admin_usage.cc.
+void Usage(const CallPtr& call, Buffer request);
+void HotKeys(const CallPtr& call, Buffer request);
+
 // admin_clients.cc. A function whose name ends in "Part" is a PartFn (admin_fanout.h).
 void Clients(const CallPtr& call, Buffer request);
 void ClientsPart(Services& services, std::string_view request, server::AdminPartDone done);

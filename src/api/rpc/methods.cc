@@ -283,6 +283,8 @@ void AddAdmin(std::vector<Method>* to) {
   add(MS_ADMIN_METHOD(QuotaDelete));
   add(MS_ADMIN_METHOD(QuotaList));
   add_reading(MS_ADMIN_METHOD(SpaceStatus));
+  add_reading(MS_ADMIN_METHOD(Usage));
+  add_reading(MS_ADMIN_METHOD(HotKeys));
   add_reading(MS_ADMIN_METHOD(KeyHistory), admin::KeyHistoryPart);
   add_reading(MS_ADMIN_METHOD(RevisionAtTime), admin::RevisionAtTimePart);
   add_reading(MS_ADMIN_METHOD(LeaseHolders), admin::LeaseUsesPart);

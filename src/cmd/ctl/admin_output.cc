@@ -11,8 +11,8 @@
 namespace mainstay::cli {
 namespace {
 
-// Returns `rows` with the widest columns shortened, so that RenderColumns() fits in kOutputColumns.
-TableRows FitRows(const std::vector<std::string>& head, TableRows rows) {
+// Returns `rows` with the widest columns shortened, so that RenderColumns() fits in `columns`.
+TableRows FitRows(const std::vector<std::string>& head, TableRows rows, size_t columns) {
   constexpr size_t kShortenedWidthMin = 10;
   std::vector<size_t> widths;
   size_t total = kColumnGap * (head.size() - 1);
@@ -24,7 +24,7 @@ TableRows FitRows(const std::vector<std::string>& head, TableRows rows) {
     widths.push_back(width);
     total += width;
   }
-  for (; total > kOutputColumns && std::ranges::max(widths) > kShortenedWidthMin; --total) {
+  for (; total > columns && std::ranges::max(widths) > kShortenedWidthMin; --total) {
     --*std::ranges::max_element(widths);
   }
   for (std::vector<std::string>& row : rows) {
@@ -81,6 +81,12 @@ std::string RenderSummary(const SummaryLines& lines) {
   return text;
 }
 
+std::string RenderFittedColumns(const std::vector<std::string>& head,
+                                const TableRows& rows,
+                                size_t columns) {
+  return RenderColumns(head, FitRows(head, rows, columns));
+}
+
 std::string RenderRows(const Session& session,
                        const std::vector<std::string>& head,
                        const TableRows& rows) {
@@ -89,7 +95,7 @@ std::string RenderRows(const Session& session,
   }
   return session.printer().format() == Format::kTable
              ? RenderTable(head, rows, TableStyleFromEnvironment())
-             : RenderColumns(head, FitRows(head, rows));
+             : RenderFittedColumns(head, rows, kOutputColumns);
 }
 
 int PrintAdminResponse(const Session& session,

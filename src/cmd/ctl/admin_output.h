@@ -39,6 +39,10 @@ std::string RenderSummary(const SummaryLines& lines);
 std::string RenderRows(const Session& session,
                        const std::vector<std::string>& head,
                        const TableRows& rows);
+// Like RenderRows(), but always returns plain columns, and fits them in a width of `columns`.
+std::string RenderFittedColumns(const std::vector<std::string>& head,
+                                const TableRows& rows,
+                                size_t columns);
 // Prints `response` in the format of -w, and returns the exit code. Both the simple format and the table
 // format print `text`.
 int PrintAdminResponse(const Session& session,

@@ -20,6 +20,8 @@ Command QuotaCommand();
 Command ClusterStatusCommand();
 Command HistoryCommand();
 Command ConsoleCommand();
+Command DuCommand();
+Command TopCommand();
 Command ClientsCommand();
 Command WatchersCommand();
 Command LeasesCommand();

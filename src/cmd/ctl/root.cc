@@ -26,6 +26,8 @@ Command MainstayctlRoot() {
   add_extension(ClusterStatusCommand());
   add_extension(HistoryCommand());
   add_extension(ConsoleCommand());
+  add_extension(DuCommand());
+  add_extension(TopCommand());
   add_extension(ClientsCommand());
   add_extension(WatchersCommand());
   add_extension(LeasesCommand());

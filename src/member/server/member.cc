@@ -84,8 +84,9 @@ Member::Member(Options options, Environment env, BootResult boot)
       jobs_({options_, env_.clock, env_.random, env_.metrics, shared_, stores_, *boot_.store,
              maintenance_pool_}),
       flush_scheduler_(FlushSchedulerParams(), boot_.initial, env_.clock.Now()),
-      space_monitor_({options_, env_.metrics, shared_, space_, *boot_.store, *boot_.cluster,
-                      *boot_.alarms, proposer_, maintenance_pool_, env_.peers, boot_.self}),
+      space_monitor_({options_, env_.clock, env_.metrics, shared_, space_, *boot_.store,
+                      *boot_.cluster, *boot_.alarms, proposer_, maintenance_pool_, env_.peers,
+                      boot_.self}),
       status_({*this, env_.clock, env_.metrics, shared_, driver_.leader_log(), env_.peers}),
       leases_({env_.clock, shared_, *boot_.lessor, proposer_, leader_calls_}),
       membership_({options_, env_.clock, env_.metrics, shared_, *boot_.cluster, proposer_,
@@ -459,6 +460,9 @@ void Member::Maintain() {
   }
   FreeSpace();
   space_monitor_.Tick(now);
+  if (ready() && store_ok()) {
+    space_monitor_.SampleUsage(now);
+  }
   status_.UpdateMetrics();
   if (store_ok()) {
     repairs_.corruption.Tick(now);

@@ -26,6 +26,8 @@ constexpr size_t kPrefixesInWarning = 3;
 constexpr int kCompactionsPerRetention = 6;
 // From this share of the quota on, a compaction takes all the history that it may, and not just half.
 constexpr int64_t kUrgentPercent = 85;
+// A store of up to this size has so few keys that the timer thread samples it.
+constexpr int64_t kInlineSampleBytesMax = 16 << 10;
 constexpr char kQuotaFullnessMetric[] = "mainstay_prefix_quota_used_ratio";
 
 }  // namespace
@@ -67,6 +69,26 @@ void SpaceMonitor::Tick(MonoTime now) {
       exporting_.store(false);
     }
   }
+}
+
+void SpaceMonitor::SampleUsage(MonoTime now) {
+  const mvcc::ReadView view = p_.store.View();
+  p_.space.samples().AddTotal(view, now);
+  if (now < next_sample_ || sampling_.exchange(true)) {
+    return;
+  }
+  const auto sample = [this] {
+    p_.space.samples().AddGroups(p_.store.View(), p_.clock.Now());
+    sampling_.store(false);
+  };
+  // The pool has a low priority, so the first sample of a new cluster could miss its first writes there.
+  if (view.UsageOfPrefix("").bytes() <= kInlineSampleBytesMax) {
+    sample();
+  } else if (!p_.pool.TrySubmit(sample)) {
+    sampling_.store(false);
+    return;
+  }
+  next_sample_ = now + kGroupSampleInterval;
 }
 
 void SpaceMonitor::PollMembers(MonoTime now) {

@@ -1,6 +1,6 @@
 // SpaceMonitor does the periodic work that keeps the store from filling up. It runs emergency
-// compactions, warns about an almost full store, exports the usage as metrics, and finds out whether
-// all members support the reserve and prefix quotas.
+// compactions, warns about an almost full store, samples the usage and exports it as metrics, and finds
+// out whether all members support the reserve and prefix quotas.
 //
 // Threads     Tick() runs on the timer thread, about once per second. Responses from Raft, from peers
 //             and from the worker pool arrive on other threads.
@@ -34,6 +34,7 @@ class SpaceMonitor {
  public:
   struct Params {
     const Options& options;
+    const Clock& clock;
     MetricRegistry& metrics;
     const SharedState& shared;
     SpaceState& space;
@@ -49,6 +50,9 @@ class SpaceMonitor {
 
   // Does the work that is due at `now`.
   void Tick(MonoTime now);
+  // Adds the samples of the store's size that are due at `now`. Call it after Tick(), but only once the
+  // member is ready, so that the entries that it applies at startup do not count as growth.
+  void SampleUsage(MonoTime now);
 
  private:
   struct Sample {
@@ -68,14 +72,14 @@ class SpaceMonitor {
   Gauge& live_bytes_;
   Gauge& history_bytes_;
   Gauge& unsupported_members_;
-  // These flags are true while a compaction, a poll or ExportQuotas() is outstanding.
-  std::atomic<bool> compacting_{false}, polling_{false}, exporting_{false};
+  // These flags are true while a compaction, a poll, ExportQuotas() or a sample is outstanding.
+  std::atomic<bool> compacting_{false}, polling_{false}, exporting_{false}, sampling_{false};
   std::set<MetricLabels> exported_;  // Belongs to ExportQuotas() while `exporting_` is true.
 
   // The fields below are used only on the timer thread.
   std::deque<Sample> samples_;    // The store's revision during the retention period, oldest first.
   std::vector<MemberId> polled_;  // The members of the last poll.
-  MonoTime next_poll_{0}, next_warning_{0}, next_compaction_{0}, next_export_{0};
+  MonoTime next_poll_{0}, next_warning_{0}, next_compaction_{0}, next_export_{0}, next_sample_{0};
 };
 
 }  // namespace mainstay::server

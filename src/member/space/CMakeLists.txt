@@ -1,4 +1,5 @@
 mainstay_library(space
-  SRCS kubernetes_values.cc pacer.cc prefix_quota.cc prefix_usage.cc space_gate.cc space_state.cc
+  SRCS hot_keys.cc kubernetes_values.cc pacer.cc prefix_quota.cc prefix_usage.cc space_gate.cc space_state.cc
+       usage_report.cc usage_samples.cc
   DEPS common env mvcc request state
-  LIBS absl::flat_hash_map)
+  LIBS ms_proto_admin absl::flat_hash_map)

@@ -1,8 +1,14 @@
 #include "member/space/kubernetes_values.h"
 
+#include <algorithm>
 #include <cstdint>
+#include <optional>
+#include <utility>
+#include <vector>
 
 #include "base/common/coding.h"
+#include "base/common/json.h"
+#include "base/common/text.h"
 
 namespace mainstay::server {
 namespace {
@@ -13,6 +19,20 @@ constexpr std::string_view kCborMagic = "\xd9\xd9\xf7";
 constexpr uint32_t kRawObjectField = 2;          // In runtime.Unknown.
 constexpr uint32_t kMetadataField = 1;           // In every object.
 constexpr uint32_t kDeletionTimestampField = 9;  // In ObjectMeta.
+constexpr uint32_t kManagedFieldsField = 17;     // In ObjectMeta.
+constexpr uint32_t kManagerField = 1;            // In ManagedFieldsEntry.
+constexpr uint32_t kManagedTimeField = 4;        // In ManagedFieldsEntry.
+constexpr uint32_t kSecondsField = 1;            // In Time.
+constexpr size_t kManagerBytesMax = 128;         // The API server enforces the same limit.
+constexpr size_t kManagersMax = 3;
+
+// The resources whose directory under kKubernetesPrefix differs from their name.
+constexpr std::pair<std::string_view, std::string_view> kRenamedResources[] = {
+    {"controllers", "replicationcontrollers"},
+    {"ingress", "ingresses"},
+    {"minions", "nodes"},
+    {"services/endpoints", "endpoints"},
+    {"services/specs", "services"}};
 
 // Returns the first length-delimited field `number` of `message`, or an empty string.
 std::string_view FirstField(std::string_view message, uint32_t number) {
@@ -24,13 +44,69 @@ std::string_view FirstField(std::string_view message, uint32_t number) {
   return {};
 }
 
+// Returns the ObjectMeta of a value that starts with kProtobufMagic, or an empty string.
+std::string_view ProtobufMetadata(std::string_view value) {
+  return FirstField(FirstField(value.substr(kProtobufMagic.size()), kRawObjectField),
+                    kMetadataField);
+}
+
+// Collects the managers of the managedFields entries that have the latest time.
+template <class Time>
+class LatestManagers {
+ public:
+  void Add(std::string_view manager, const Time& time) {
+    if (manager.empty() || time < latest_) {
+      return;
+    }
+    if (latest_ < time) {
+      latest_ = time;
+      names_.clear();
+    }
+    manager = manager.substr(0, kManagerBytesMax);
+    if (names_.size() < kManagersMax && std::ranges::find(names_, manager) == names_.end()) {
+      names_.emplace_back(manager);
+    }
+  }
+  std::string Text() const { return Join(names_, ","); }
+
+ private:
+  Time latest_{};
+  std::vector<std::string> names_;
+};
+
+std::string LastProtobufManager(std::string_view value) {
+  LatestManagers<int64_t> managers;
+  for (WireReader metadata(ProtobufMetadata(value)); metadata.Next();) {
+    if (metadata.tag() == BytesTag(kManagedFieldsField)) {
+      WireReader time(FirstField(metadata.bytes(), kManagedTimeField));
+      const bool has_seconds = time.Next() && time.tag() == VarintTag(kSecondsField);
+      managers.Add(FirstField(metadata.bytes(), kManagerField), has_seconds ? time.i64() : 0);
+    }
+  }
+  return managers.Text();
+}
+
+std::string LastJsonManager(std::string_view value) {
+  // The times are in UTC and have a fixed width, so they can be compared as text.
+  LatestManagers<std::string> managers;
+  for (const Json& entry : Json(value)["metadata"]["managedFields"].Items()) {
+    managers.Add(entry["manager"].String(), entry["time"].String());
+  }
+  return managers.Text();
+}
+
+// Returns the path component that starts at `from`, or nullopt if no slash follows it.
+std::optional<std::string_view> DirectoryAt(std::string_view key, size_t from) {
+  const size_t slash = key.find('/', from);
+  return slash == std::string_view::npos ? std::nullopt
+                                         : std::optional(key.substr(from, slash - from));
+}
+
 }  // namespace
 
 bool MayBeTerminatingObject(std::string_view value) {
   if (value.starts_with(kProtobufMagic)) {
-    const std::string_view object =
-        FirstField(value.substr(kProtobufMagic.size()), kRawObjectField);
-    return !FirstField(FirstField(object, kMetadataField), kDeletionTimestampField).empty();
+    return !FirstField(ProtobufMetadata(value), kDeletionTimestampField).empty();
   }
   // Custom resources are stored as JSON or CBOR. A search for the field's name can also match
   // elsewhere in the object. That is tolerable, because the reserve is bounded.
@@ -41,6 +117,52 @@ bool MayBeTerminatingObject(std::string_view value) {
     return value.find("deletionTimestamp") != std::string_view::npos;
   }
   return value.starts_with(kEncryptedMagic);
+}
+
+std::string LastManagerOf(std::string_view value) {
+  if (value.starts_with(kProtobufMagic)) {
+    return LastProtobufManager(value);
+  }
+  if (value.starts_with('{')) {
+    return LastJsonManager(value);
+  }
+  return value.starts_with(kEncryptedMagic) ? "(encrypted)" : "";
+}
+
+KubernetesKey ParseKubernetesKey(std::string_view key) {
+  if (!key.starts_with(kKubernetesPrefix)) {
+    return {};
+  }
+  size_t end = kKubernetesPrefix.size();
+  std::optional<std::string_view> directory = DirectoryAt(key, end);
+  // The name of an API group contains a dot, and is followed by the name of the resource.
+  if (directory && (*directory == "services" || directory->find('.') != std::string_view::npos)) {
+    end += directory->size() + 1;
+    directory = DirectoryAt(key, end);
+  }
+  if (!directory) {
+    return {};
+  }
+  end += directory->size() + 1;
+  // An object's name contains no slash, so a further directory is a namespace.
+  return {key.substr(0, end), DirectoryAt(key, end).value_or("")};
+}
+
+std::string KubernetesResourceOf(std::string_view key) {
+  std::string_view path = ParseKubernetesKey(key).resource_prefix;
+  if (path.empty()) {
+    return "";
+  }
+  path.remove_prefix(kKubernetesPrefix.size());
+  path.remove_suffix(1);
+  for (const auto& [directory, name] : kRenamedResources) {
+    if (path == directory) {
+      return std::string(name);
+    }
+  }
+  const std::optional<std::string_view> group = DirectoryAt(path, 0);
+  return group ? std::string(path.substr(group->size() + 1)) + "." + std::string(*group)
+               : std::string(path);
 }
 
 }  // namespace mainstay::server

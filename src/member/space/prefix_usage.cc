@@ -6,12 +6,13 @@
 #include "fmt/format.h"
 
 #include "base/common/keys.h"
+#include "member/space/kubernetes_values.h"
 
 namespace mainstay::server {
 namespace {
 
 constexpr size_t kPrintableBytesMax = 256;
-constexpr int64_t kByteOffsetSamples = 128;
+constexpr size_t kLargestPrefixSteps = 256;
 constexpr size_t kFullestMax = 20;
 constexpr size_t kPrefixesExaminedMax = 200'000;
 
@@ -83,18 +84,51 @@ std::string PrintablePrefix(std::string_view prefix) {
   return prefix.size() > kPrintableBytesMax ? out + "..." : out;
 }
 
-std::vector<PrefixUsage> LargestPrefixes(const mvcc::ReadView& view, size_t count) {
-  const int64_t total = view.UsageOfPrefix("").bytes();
-  std::vector<PrefixUsage> out;
-  for (int64_t sample = 0; sample < kByteOffsetSamples && total > 0; ++sample) {
-    const std::string_view key =
-        view.KeyAtByteOffset(total * sample / kByteOffsetSamples).value_or("");
-    const std::string_view group = KeyGroupOf(key);
-    const std::string_view name = group.empty() ? key : group;
-    if (std::ranges::find(out, name, &PrefixUsage::prefix) == out.end()) {
-      out.push_back(
-          {std::string(name), group.empty() ? view.UsageOf({key, {}}) : view.UsageOfPrefix(group)});
+Subgroup SubgroupOf(std::string_view parent, std::string_view key) {
+  key = key.substr(0, kGroupPrefixBytesMax);
+  const std::string_view resource = ParseKubernetesKey(key).resource_prefix;
+  if (resource.size() > parent.size()) {
+    return {resource};
+  }
+  // The directory of a key such as /registry/health would contain resources, and groups must not overlap.
+  const bool beside_resources = resource.empty() && key.starts_with(kKubernetesPrefix);
+  const size_t slash = key.find('/', std::max<size_t>(parent.size(), 1));
+  if (beside_resources || slash == std::string_view::npos) {
+    return {key, key.size() < kGroupPrefixBytesMax};
+  }
+  return {key.substr(0, slash + 1)};
+}
+
+// Walks through the parent's bytes, as ReadView::KeyAtByteOffset() lays them out. The first half of the
+// steps go from one subgroup to the next. The other steps are spread evenly over the remaining bytes, so
+// they cannot miss a subgroup that is larger than the distance between two steps.
+SubgroupList ListSubgroups(const mvcc::ReadView& view, std::string_view parent, size_t count) {
+  SubgroupList out;
+  int64_t offset = view.ByteOffsetOf(parent);
+  const int64_t end = offset + view.UsageOfPrefix(parent).bytes();
+  for (int64_t group_end = offset; offset < end;) {
+    const Subgroup group = SubgroupOf(parent, view.KeyAtByteOffset(offset).value_or(""));
+    const mvcc::Usage usage =
+        group.is_key ? view.UsageOf({group.prefix, {}}) : view.UsageOfPrefix(group.prefix);
+    out.groups.push_back({group, usage});
+    const int64_t start = offset == group_end ? offset : view.ByteOffsetOf(group.prefix);
+    out.skipped_bytes_max = std::max(out.skipped_bytes_max, start - group_end);
+    group_end = start + usage.bytes();
+    const auto steps_left = static_cast<int64_t>(count - std::min(count, out.groups.size()));
+    const int64_t stride =
+        out.groups.size() < count / 2 ? 0 : (end - offset + steps_left) / (steps_left + 1);
+    offset = std::max(group_end, offset + stride);
+    if (offset >= end) {
+      out.skipped_bytes_max = std::max(out.skipped_bytes_max, end - group_end);
     }
+  }
+  return out;
+}
+
+std::vector<PrefixUsage> LargestPrefixes(const mvcc::ReadView& view, size_t count) {
+  std::vector<PrefixUsage> out;
+  for (const auto& [group, usage] : ListSubgroups(view, "", kLargestPrefixSteps).groups) {
+    out.push_back({std::string(group.prefix), usage});
   }
   std::ranges::stable_sort(out, std::greater(),
                            [](const PrefixUsage& p) { return p.usage.bytes(); });

@@ -13,7 +13,8 @@ foreach(name
     startup
     status
     tools
-    tracing)
+    tracing
+    usage)
   mainstay_script_test(operator_${name} ${name}_test.py)
 endforeach()
 mainstay_script_test(operator_console console_test.py)

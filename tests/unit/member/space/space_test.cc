@@ -1,5 +1,5 @@
-// Tests the patterns of prefix quotas, the search for large prefixes, and the recognition of
-// terminating Kubernetes objects. tests/sim/overload_test.cc tests the rules that use them.
+// Tests the patterns of prefix quotas, the search for large prefixes, and the interpretation of
+// Kubernetes keys and values. tests/sim/overload_test.cc tests the rules that use them.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -52,6 +52,63 @@ TEST(KubernetesValuesTest, DeletionTimestampIsFoundInEveryEncoding) {
   EXPECT_TRUE(MayBeTerminatingObject("\xd9\xd9\xf7\xa1QdeletionTimestamp"));
   EXPECT_TRUE(MayBeTerminatingObject("k8s:enc:kms:v2:"));
   EXPECT_FALSE(MayBeTerminatingObject("deletionTimestamp"));
+}
+
+// Returns a protobuf object whose managedFields have the given managers and times.
+std::string ManagedObject(const std::vector<std::pair<std::string, uint64_t>>& managers) {
+  std::string metadata, object, value("k8s\0", 4);
+  for (const auto& [manager, written] : managers) {
+    std::string time, entry;
+    AppendVarintField(&time, 1, written);
+    AppendBytesField(&entry, 1, manager);
+    AppendBytesField(&entry, 4, time);
+    AppendBytesField(&metadata, 17, entry);
+  }
+  AppendBytesField(&object, 1, metadata);
+  AppendBytesField(&value, 2, object);
+  return value;
+}
+
+constexpr std::string_view kManagedJson = R"({"metadata":{"managedFields":[
+    {"manager":"operator","time":"2026-01-02T00:00:00Z"}, {"manager":"untimed"},
+    {"manager":"helm","time":"2026-01-01T23:59:59Z"}]}})";
+
+TEST(KubernetesValuesTest, TheNewestManagedFieldsEntryNamesTheWriter) {
+  EXPECT_EQ(LastManagerOf(ManagedObject({{"kubectl", 5}, {"kubelet", 9}, {"scheduler", 7}})),
+            "kubelet");
+  EXPECT_EQ(LastManagerOf(ManagedObject({{"a", 9}, {"a", 9}, {"b", 9}, {"c", 9}, {"d", 9}})),
+            "a,b,c");
+  EXPECT_EQ(LastManagerOf(kManagedJson), "operator");
+  EXPECT_EQ(LastManagerOf("k8s:enc:kms:v2:"), "(encrypted)");
+}
+
+TEST(KubernetesValuesTest, HostileValuesHaveNoWriterOrAShortOne) {
+  for (const std::string& value : {ManagedObject({{"kubelet", 9}}), std::string(kManagedJson)}) {
+    for (size_t size = 0; size < value.size(); ++size) {
+      EXPECT_EQ(LastManagerOf(value.substr(0, size)), "") << size;
+    }
+  }
+  for (const char* value : {R"({"metadata":1})", R"({"metadata":{"managedFields":{}}})",
+                            R"({"metadata":{"managedFields":[1,null,{"manager":2,"time":[]}]}})"}) {
+    EXPECT_EQ(LastManagerOf(value), "") << value;
+  }
+  EXPECT_EQ(LastManagerOf(R"({"a":)" + std::string(100'000, '[')), "");
+  EXPECT_EQ(LastManagerOf(ManagedObject({{std::string(100'000, 'x'), 1}})).size(), 128U);
+}
+
+TEST(KubernetesValuesTest, KeysNameTheirResourceAndNamespace) {
+  const auto parsed = [](std::string_view key) {
+    return KubernetesResourceOf(key) + " in " + std::string(ParseKubernetesKey(key).namespace_name);
+  };
+  EXPECT_EQ(parsed("/registry/pods/team/a"), "pods in team");
+  EXPECT_EQ(parsed("/registry/minions/node.example.com"), "nodes in ");
+  EXPECT_EQ(parsed("/registry/services/specs/team/a"), "services in team");
+  EXPECT_EQ(parsed("/registry/services/endpoints/team/a"), "endpoints in team");
+  EXPECT_EQ(parsed("/registry/example.com/widgets/team/a"), "widgets.example.com in team");
+  EXPECT_EQ(parsed("/registry/example.com/gadgets/a"), "gadgets.example.com in ");
+  for (const char* other : {"/registry/health", "/registry/example.com/a", "/app/pods/team/a"}) {
+    EXPECT_EQ(parsed(other), " in ") << other;
+  }
 }
 
 class PrefixUsageTest : public MemberTest {

@@ -1,0 +1,133 @@
+#!/usr/bin/env python3
+"""Tests `mainstayctl du` and `mainstayctl top`. tests/unit/member/space/usage_test.cc tests their figures in detail."""
+import fcntl
+import json
+import os
+import pathlib
+import pty
+import signal
+import sys
+import termios
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import TIMEOUT_S, FastTestCase, main, run, wait_until  # noqa: E402
+
+HOT_KEY = '/registry/example.com/widgets/team-b/hot'
+HOT_VALUE = json.dumps({'metadata': {'managedFields': [{'manager': 'widget-operator', 'time': '2026-01-01T00:00:00Z'}]}})
+LEAVE_SCREEN = b'\x1b[?1049l'  # An xterm returns to its previous content when it receives these bytes.
+
+
+def ctl(member, *arguments):
+    return run('mainstayctl', '--endpoints', member.address, '--command-timeout=60s', '--dial-timeout=60s', *arguments)
+
+
+def write_hot_key(member, times):
+    for _ in range(times):
+        member.put({HOT_KEY: HOT_VALUE})
+
+
+class Terminal:
+    """Runs `top` on a pseudo-terminal."""
+
+    def __init__(self, member, kind='xterm'):
+        self.outer, self.inner = pty.openpty()
+        os.set_blocking(self.outer, False)
+        termios.tcsetwinsize(self.inner, (24, 40))
+        self.settings = termios.tcgetattr(self.inner)
+        environment = {name: value for name, value in os.environ.items() if name not in ('LINES', 'COLUMNS')}
+        self.process = member.spawn_ctl('top', '--interval=100ms', f'--command-timeout={TIMEOUT_S}s', stdin=self.inner, stdout=self.inner,
+                                        env=environment | {'TERM': kind}, start_new_session=True,
+                                        preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0)).process
+        self.output = b''
+        member.cluster.close_later(self)
+
+    def close(self):
+        os.close(self.outer)
+        os.close(self.inner)
+
+    def wait_for(self, text):
+        def arrived():
+            try:
+                self.output += os.read(self.outer, 1 << 16)
+            except BlockingIOError:
+                pass
+            return text in self.output
+        wait_until(arrived, lambda: self.output)
+
+
+class UsageTest(FastTestCase):
+    def test_du_and_top_find_planted_answers_through_a_follower(self):
+        leader, follower, third = self.cluster(3).start()
+        leader.put({f'/registry/secrets/team-a/{i}': 's' * 30000 for i in range(4)})
+        leader.put({'/registry/minions/node': 'n' * 50000, '/app/\x1b[2J' + 'long' * 100: 'x' * 40000})
+        follower.contents()
+        follower.kill()
+        follower.start()
+        wait_until(lambda: 'Growth: 0 of live data' in follower.ctl('du'), lambda: follower.ctl('du'))
+        leader.put({f'/registry/events/team-b/{i}': 'e' * 5000 for i in range(2)})
+        write_hot_key(leader, 5)
+        follower.contents()
+
+        du = follower.ctl('du')
+        self.assertRegex(du, rf'Growth: +\+10 kB of live data in the last \w+, since {follower.name} started\n'
+                             r'Grew most: /registry/events/, \+10 kB\n')
+        self.assertRegex(du, r'GROWTH\n/registry/secrets/ +4 +120 kB +0 B +54% +0\n/registry/minions/ \(nodes\) ')
+        self.assertRegex(du, r'LARGEST VALUES +SIZE\n/registry/minions/node +50 kB\n/app/\\x1b\[2Jlong')
+        self.assertRegex(follower.ctl('du', '--sort-by=growth', '--limit=1'), r'GROWTH\n/registry/events/ .*\n\(other keys\) +7 ')
+        self.assertRegex(follower.ctl('du', '--by-namespace', '-d2'), r'GROWTH\nteam-a .*\n  /registry/secrets/team-a/ ')
+        self.assertRegex(follower.ctl('du', '/registry/events/'), r'GROWTH\n/registry/events/team-b/0 +1 ')
+        self.assertEqual(follower.ctl('du', '/none'), 'No key has this prefix.\n')
+        self.assertEqual(json.loads(follower.ctl('du', '-w', 'json'))['root']['keys'], 9)
+
+        connection = leader.begin_call('maintenance/status', {})
+        connection.getresponse().read()
+        third.kill()
+        top = follower.ctl('top', '--since=10m', '--limit=100')
+        self.assertRegex(top, rf'WRITTEN BY\n5 .* {HOT_KEY} +widget-operator\n')
+        self.assertRegex(top, r'PREFIX\n5 .* /registry/example.com/widgets/\n2 .* /registry/events/\n')
+        self.assertRegex(top, r'NAMESPACE\n7 .* team-b\n')
+        self.assertRegex(top, rf' {leader.name} +127.0.0.1:{connection.sock.getsockname()[1]} ')
+        self.assertIn(f'Not included: {third.name} ', top)
+        self.assertEqual(json.loads(follower.ctl('top', '--since=10m', '-w', 'json'))['writes']['total']['writes'], 7)
+        self.assertLessEqual(max(map(len, (du + top).splitlines())), 100)
+
+    def test_the_live_view_refreshes_follows_a_resize_and_restores_the_terminal(self):
+        member = self.member()
+        write_hot_key(member, 1)
+        terminal = Terminal(member)
+        terminal.wait_for(b'WRITES')
+        self.assertNotEqual(termios.tcgetattr(terminal.inner), terminal.settings)
+        member.put({'~~~~': ''})
+        terminal.wait_for(b'~~~~')
+        self.assertNotIn(HOT_KEY.encode(), terminal.output)
+        termios.tcsetwinsize(terminal.inner, (30, 120))
+        terminal.wait_for(HOT_KEY.encode())
+        os.write(terminal.outer, b'q')
+        interrupted = Terminal(member)
+        interrupted.wait_for(b'WRITES')
+        interrupted.process.send_signal(signal.SIGTERM)
+        for ended in terminal, interrupted:
+            ended.wait_for(LEAVE_SCREEN)
+            self.assertEqual(ended.process.wait(TIMEOUT_S), 0)
+            self.assertEqual(termios.tcgetattr(ended.inner), ended.settings)
+
+        for kind in 'dumb', 'no-such-terminal':
+            plain = Terminal(member, kind)
+            plain.wait_for(b'REQ/S')
+            self.assertEqual(plain.process.wait(TIMEOUT_S), 0)
+            self.assertNotIn(b'\x1b', plain.output)
+
+    def test_both_commands_check_their_arguments_and_need_the_root_role(self):
+        member = self.member()
+        for arguments in ['du', '--since=2h'], ['du', '--sort-by=name'], ['du', '-d9'], ['top', 'a', 'b'], ['top', '--interval=0']:
+            self.assertEqual(ctl(member, *arguments).returncode, 128, arguments)
+        self.assertIn('at most 512 bytes', ctl(member, 'du', 'k' * 513).stderr)
+        member.ctl('user', 'add', 'alice:secret')
+        member.enable_auth()
+        for command in 'du', 'top':
+            self.assertIn('permission denied', ctl(member, command, '--user=alice:secret').stderr)
+            self.assertEqual(ctl(member, command, '--user=root:secret').returncode, 0)
+
+
+if __name__ == '__main__':
+    main()
