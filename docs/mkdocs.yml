@@ -58,6 +58,8 @@ nav:
       - operations/damaged-store.md
       - operations/damaged-wal.md
       - operations/status.md
+      - operations/doctor.md
+      - operations/support-bundle.md
       - operations/usage.md
       - operations/clients.md
       - operations/history.md

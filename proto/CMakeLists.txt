@@ -13,6 +13,7 @@ set(admin_files
   mainstay/admin.proto
   mainstay/clients.proto
   mainstay/common.proto
+  mainstay/diagnostics.proto
   mainstay/history.proto
   mainstay/quota.proto
   mainstay/status.proto

@@ -139,6 +139,14 @@ groups:
       summary: >-
         The member's certificate or one of its issuers expires within 14 days. Renew it.
         See docs/operations/renew-certificates.md.
+  # A client may be connected only briefly, so this rule looks at the last hour.
+  - alert: MainstayClientCertificateExpiresSoon
+    expr: min_over_time(mainstay_client_certificate_expiry_timestamp_seconds[1h]) - time() < 14 * 86400
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        The certificate of a client expires within 14 days. `mainstayctl doctor` names the client.
+        See docs/operations/doctor.md.
   - alert: MainstayBuildsDiffer
     expr: count by (job) (count by (job, version, commit) (mainstay_build_info)) > 1
     for: 1h

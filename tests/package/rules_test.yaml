@@ -21,6 +21,7 @@ tests:
   - {series: 'mainstay_tls_reload_failed', values: 0x70 1x70}
   - {series: 'mainstay_tls_certificate_invalid', values: 0x70 1x70}
   - {series: 'mainstay_tls_certificate_expiry_timestamp_seconds', values: 1300000x70 1200000x70}
+  - {series: 'mainstay_client_certificate_expiry_timestamp_seconds', values: Inf 1300000x99 1200000 1300000x40}
   - {series: 'mainstay_network_memory_bytes', values: 70x70 90x70}
   - {series: 'mainstay_network_memory_limit_bytes', values: 100x140}
   - {series: 'mainstay_build_info{commit="a"}', values: 1x140}
@@ -35,4 +36,4 @@ tests:
   - {series: 'mainstay_backup_age_seconds{job="no backups"}', values: 99999x140}
   promql_expr_test:
   - {expr: ALERTS, eval_time: 70m, exp_samples: []}
-  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 140m, exp_samples: [{labels: '{}', value: 21}]}
+  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 140m, exp_samples: [{labels: '{}', value: 22}]}

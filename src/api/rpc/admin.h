@@ -31,6 +31,10 @@ void WatchersPart(Services& services, std::string_view request, server::AdminPar
 void SlowRequests(const CallPtr& call, Buffer request);
 void SlowRequestsPart(Services& services, std::string_view request, server::AdminPartDone done);
 
+// admin_diagnostics.cc.
+void Diagnostics(const CallPtr& call, Buffer request);
+void DiagnosticsPart(Services& services, std::string_view request, server::AdminPartDone done);
+
 // admin_history.cc.
 void KeyHistory(const CallPtr& call, Buffer request);
 void KeyHistoryPart(Services& services, std::string_view request, server::AdminPartDone done);

@@ -290,6 +290,7 @@ void AddAdmin(std::vector<Method>* to) {
   add_reading(MS_ADMIN_METHOD(LeaseHolders), admin::LeaseUsesPart);
   add_reading(MS_ADMIN_METHOD(Locks), admin::LeaseUsesPart);
   add_diagnostic(MS_ADMIN_METHOD(ClusterStatus));
+  add_diagnostic(MS_ADMIN_METHOD(Diagnostics), admin::DiagnosticsPart);
   add_diagnostic(MS_ADMIN_METHOD(Clients), admin::ClientsPart);
   add_diagnostic(MS_ADMIN_METHOD(KillClient), admin::KillClientPart);
   add_diagnostic(MS_ADMIN_METHOD(Watchers), admin::WatchersPart);

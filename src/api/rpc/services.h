@@ -34,6 +34,11 @@
 #include "base/env/executor.h"
 #include "member/server/server.h"
 
+namespace mainstay {
+class DiagnosticsRequest;
+class MemberDiagnostics;
+}  // namespace mainstay
+
 namespace mainstay::rpc {
 
 // A function that turns a point-in-time view of the member's data (`state`) into a stream of bytes.
@@ -41,6 +46,9 @@ namespace mainstay::rpc {
 // `control` is canceled. Both the function and the stream are used on a worker pool.
 using SnapshotOpener = std::function<StatusOr<std::unique_ptr<ByteStream>>(
     server::PinnedState state, const WorkControl& control)>;
+
+// A function that fills in this member's part of Admin.Diagnostics. It runs on a worker pool.
+using Diagnoser = std::function<void(const DiagnosticsRequest& request, MemberDiagnostics& out)>;
 
 struct ServicesOptions {
   size_t txn_ops_max = 128;            // Set by --max-txn-ops.
@@ -118,6 +126,7 @@ class Services {
     WorkPool& maintenance_pool;
     MetricRegistry& metrics;
     SnapshotOpener open_snapshot;
+    Diagnoser diagnose = nullptr;
   };
   explicit Services(Params params);
   Services(const Services&) = delete;
@@ -170,6 +179,7 @@ class Services {
   MetricRegistry& metric_registry() { return p_.metrics; }
   const ServicesOptions& options() const { return p_.options; }
   const SnapshotOpener& open_snapshot() const { return p_.open_snapshot; }
+  const Diagnoser& diagnose() const { return p_.diagnose; }
   ServicesMetrics& metrics() { return metrics_; }
   RequestLog& request_log() { return request_log_; }
   ClientTable& clients() { return clients_; }

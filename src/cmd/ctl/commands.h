@@ -18,6 +18,8 @@ Command MemberCommand();
 Command AlarmCommand();
 Command QuotaCommand();
 Command ClusterStatusCommand();
+Command DoctorCommand();
+Command SupportBundleCommand();
 Command HistoryCommand();
 Command ConsoleCommand();
 Command DuCommand();

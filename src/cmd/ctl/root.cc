@@ -24,6 +24,8 @@ Command MainstayctlRoot() {
   add_extension(LiveMigrateCommand());
   add_extension(QuotaCommand());
   add_extension(ClusterStatusCommand());
+  add_extension(DoctorCommand());
+  add_extension(SupportBundleCommand());
   add_extension(HistoryCommand());
   add_extension(ConsoleCommand());
   add_extension(DuCommand());

@@ -1,4 +1,6 @@
 // Implements `status`, which etcdctl does not have.
+#include "cmd/ctl/status_command.h"
+
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -14,15 +16,6 @@ namespace mainstay::cli {
 namespace {
 
 constexpr int kLeaderChangesShown = 5;
-
-std::string HealthLine(const ClusterStatusResponse& status) {
-  const int tolerance = status.failure_tolerance();
-  return fmt::format("{} of {} voters healthy; {}", status.healthy_voters(), status.voters(),
-                     tolerance < 0    ? "no quorum"
-                     : tolerance == 0 ? "cannot survive another failure"
-                                      : fmt::format("can survive {} more failure{}", tolerance,
-                                                    tolerance == 1 ? "" : "s"));
-}
 
 std::string BackupLine(const ClusterStatusResponse& status) {
   bool enabled = false;
@@ -137,6 +130,15 @@ int RunClusterStatus(Invocation& in) {
 }
 
 }  // namespace
+
+std::string HealthLine(const ClusterStatusResponse& status) {
+  const int tolerance = status.failure_tolerance();
+  return fmt::format("{} of {} voters healthy; {}", status.healthy_voters(), status.voters(),
+                     tolerance < 0    ? "no quorum"
+                     : tolerance == 0 ? "cannot survive another failure"
+                                      : fmt::format("can survive {} more failure{}", tolerance,
+                                                    tolerance == 1 ? "" : "s"));
+}
 
 Command ClusterStatusCommand() {
   return {.name = "status",

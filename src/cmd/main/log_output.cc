@@ -10,12 +10,14 @@
 #include <atomic>
 #include <chrono>
 #include <cstdio>
+#include <deque>
 #include <mutex>
 #include <set>
 
 #include "absl/strings/ascii.h"
 #include "fmt/format.h"
 
+#include "base/common/mutex.h"
 #include "base/env/systemd.h"
 #include "cmd/main/rotating_log.h"
 
@@ -25,6 +27,40 @@ namespace {
 constexpr size_t kQueueLines = 8192;
 // Time limit for Flush(), so that a blocked log output cannot keep the process from exiting.
 constexpr std::chrono::seconds kFlushMax{2};
+
+constexpr size_t kRecentLogBytesMax = 512 << 10;
+
+// Keeps the last lines of the log. spdlog's ringbuffer_sink limits only their number, not their size. It
+// would also receive no lines while an output blocks.
+class LogTail {
+ public:
+  void Add(std::string_view line) {
+    MutexLock lock(mu_);
+    bytes_ += lines_.emplace_back(line).size() + 1;
+    for (; bytes_ > kRecentLogBytesMax; lines_.pop_front()) {
+      bytes_ -= lines_.front().size() + 1;
+    }
+  }
+  std::string Text() const {
+    MutexLock lock(mu_);
+    std::string text;
+    text.reserve(bytes_);
+    for (const std::string& line : lines_) {
+      text.append(line).push_back('\n');
+    }
+    return text;
+  }
+
+ private:
+  mutable Mutex mu_;
+  std::deque<std::string> lines_ ABSL_GUARDED_BY(mu_);
+  size_t bytes_ ABSL_GUARDED_BY(mu_) = 0;
+};
+
+LogTail& ProcessLogTail() {
+  static auto* const tail = new LogTail;  // Never destroyed, because threads may log during exit.
+  return *tail;
+}
 
 int SyslogPriority(spdlog::level::level_enum level) {
   switch (level) {
@@ -99,6 +135,7 @@ class SpdlogSink : public LogSink {
     logger_->flush_on(spdlog::level::info);
   }
   void Write(LogLevel level, std::string_view line) override {
+    ProcessLogTail().Add(line);
     taken_.fetch_add(1);
     logger_->log(ToSpdlog(level), spdlog::string_view_t(line.data(), line.size()));
   }
@@ -184,6 +221,10 @@ StatusOr<std::unique_ptr<LogSink>> OpenLogOutputs(const Config& config) {
     }
   }
   return std::make_unique<SpdlogSink>(std::move(sinks));
+}
+
+std::string RecentLogLines() {
+  return ProcessLogTail().Text();
 }
 
 std::string SetLogLevelByName(const std::string& name) {

@@ -3,9 +3,11 @@
 //
 // Threads     Any thread may write log lines.
 // Limits      At most 8,192 lines are queued. When the queue is full, the oldest lines are dropped.
+//             The last 512 KiB of the log also stay in memory, for support bundles.
 #pragma once
 
 #include <memory>
+#include <string>
 
 #include "base/common/log.h"
 #include "base/common/status.h"
@@ -17,6 +19,10 @@ namespace mainstay::main {
 // of them. Fails if a file cannot be opened or --log-rotation-config-json is malformed.
 // REQUIRES: `config` has passed Validate().
 StatusOr<std::unique_ptr<LogSink>> OpenLogOutputs(const Config& config);
+
+// Returns the last lines that were logged through the sinks of OpenLogOutputs(), oldest first. Each line
+// ends with a newline.
+std::string RecentLogLines();
 
 // Sets the process's log level. Returns an error message if `name` is not a level, or else an empty
 // string.

@@ -38,6 +38,7 @@
 #include "base/release/release.h"
 #include "cmd/main/call_recorders.h"
 #include "cmd/main/component_options.h"
+#include "cmd/main/diagnostics.h"
 #include "cmd/main/first_boot.h"
 #include "cmd/main/join.h"
 #include "cmd/main/listen.h"
@@ -216,7 +217,8 @@ class Process {
     MS_RETURN_IF_ERROR(OpenBackups());
     services_ = std::make_unique<rpc::Services>(rpc::Services::Params{
         RpcOptions(config_), *server_, SystemClock(), *read_pool_, *long_response_pool_,
-        *maintenance_pool_, *metrics_, server::OpenSnapshot});
+        *maintenance_pool_, *metrics_, server::OpenSnapshot,
+        NewDiagnoser(config_, *server_, peers_->probes(), *metrics_, SystemClock())});
     services_->clients().set_server(net_.get());
     services_->set_recorders(std::move(recorders));
     grpc_front_ = std::make_unique<rpc::GrpcFront>(*services_);
@@ -367,10 +369,10 @@ class Process {
       metrics_net_->Shutdown(std::chrono::nanoseconds(0));
     }
     // Destroy the peer transport and the thread pools. The member uses them, so this is safe only
-    // after server_->Stop().
+    // after server_->Stop(). Jobs in the first pool read the transport's measurements.
+    long_response_pool_.reset();
     peers_.reset();
     read_pool_.reset();
-    long_response_pool_.reset();
     maintenance_pool_.reset();
     snapshot_pool_.reset();
     migration_.reset();

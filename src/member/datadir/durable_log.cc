@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "base/common/check.h"
+#include "member/datadir/recent_syncs.h"
 #include "member/state/tracked_pool.h"
 #include "store/wal/wal.h"
 
@@ -11,15 +12,23 @@ namespace {
 
 class WalLog : public DurableLog {
  public:
-  WalLog(std::unique_ptr<wal::Writer> writer, FileSystem& files, WorkPool& pool)
-      : writer_(std::move(writer)), files_(files), pool_(pool) {}
+  WalLog(std::unique_ptr<wal::Writer> writer,
+         const Environment& env,
+         std::shared_ptr<RecentSyncs> syncs)
+      : writer_(std::move(writer)),
+        clock_(env.clock),
+        syncs_(std::move(syncs)),
+        files_(env.files),
+        pool_(env.pool) {}
   Status Append(std::span<const raft::Entry> entries,
                 const std::optional<raft::HardState>& state) override {
     return writer_->Append(entries, state);
   }
   Status Write() override { return writer_->Write(); }
   Status Sync() override {
+    const MonoTime began = clock_.Now();
     const Status status = writer_->Sync();
+    syncs_->Record(began, clock_.Now());
     Prepare();
     Evict();
     return status;
@@ -67,6 +76,8 @@ class WalLog : public DurableLog {
   }
 
   const std::unique_ptr<wal::Writer> writer_;
+  const Clock& clock_;
+  const std::shared_ptr<RecentSyncs> syncs_;
   FileSystem& files_;
   // Declared last so that it is destroyed first. Its destructor waits for the running jobs, which
   // use `writer_` and `files_`.
@@ -135,23 +146,50 @@ wal::LogOptions WalOptions(const Options& options, MetricRegistry& metrics) {
   return out;
 }
 
+// Returns a new RecentSyncs whose summary is exported as metrics.
+std::shared_ptr<RecentSyncs> ExportRecentSyncs(MetricRegistry& metrics, const Clock& clock) {
+  using Summary = RecentSyncs::Summary;
+  const auto syncs = std::make_shared<RecentSyncs>();
+  const auto add_quantile = [&](const char* quantile, double Summary::* field) {
+    metrics.AddGaugeFn("mainstay_wal_recent_sync_seconds",
+                       "How long the recent WAL syncs took, including their writes.",
+                       [syncs, field] { return syncs->Summarize().*field; },
+                       {{"quantile", quantile}});
+  };
+  add_quantile("0.5", &Summary::median_seconds);
+  add_quantile("0.99", &Summary::p99_seconds);
+  add_quantile("1", &Summary::slowest_seconds);
+  metrics.AddGaugeFn("mainstay_wal_recent_syncs",
+                     "The number of WAL syncs that mainstay_wal_recent_sync_seconds covers.",
+                     [syncs] { return static_cast<double>(syncs->Summarize().count); });
+  metrics.AddGaugeFn(
+      "mainstay_wal_recent_sync_window_seconds",
+      "The time that mainstay_wal_recent_sync_seconds covers. It is 30 to 60 seconds "
+      "on a busy member, and longer on an idle one.",
+      [syncs, &clock] {
+        const Summary summary = syncs->Summarize();
+        return summary.count > 0 ? Seconds(clock.Now() - summary.since) : 0;
+      });
+  return syncs;
+}
+
 }  // namespace
 
 LogOpener WalOpener(const Options& options, const Environment& env) {
   const wal::LogOptions wal_options = WalOptions(options, env.metrics);
-  FileSystem& files = env.files;
-  WorkPool& pool = env.pool;
-  return [=, &files, &pool](const std::string& dir, std::optional<LogIdentity> create,
-                            raft::EntryId applied) -> StatusOr<RecoveredLog> {
+  const std::shared_ptr<RecentSyncs> syncs = ExportRecentSyncs(env.metrics, env.clock);
+  return [wal_options, env, syncs](const std::string& dir, std::optional<LogIdentity> create,
+                                   raft::EntryId applied) -> StatusOr<RecoveredLog> {
     RecoveredLog out;
     if (create) {
       MS_ASSIGN_OR_RETURN(std::unique_ptr<wal::Writer> writer,
-                          wal::Writer::Create(files, dir, *create, wal_options));
+                          wal::Writer::Create(env.files, dir, *create, wal_options));
       out.identity = *create;
-      out.log = std::make_unique<WalLog>(std::move(writer), files, pool);
+      out.log = std::make_unique<WalLog>(std::move(writer), env, syncs);
       return out;
     }
-    MS_ASSIGN_OR_RETURN(wal::Recovered found, wal::Recover(files, dir, applied.index, wal_options));
+    MS_ASSIGN_OR_RETURN(wal::Recovered found,
+                        wal::Recover(env.files, dir, applied.index, wal_options));
     out.identity = found.metadata;
     out.stored = found.snapshot.index;
     out.hard_state = found.hard_state;
@@ -159,7 +197,7 @@ LogOpener WalOpener(const Options& options, const Environment& env) {
     out.entries = std::move(found.entries);
     out.has_surplus_segments =
         wal_options.segments_kept != 0 && found.writer->segment_count() > wal_options.segments_kept;
-    out.log = std::make_unique<WalLog>(std::move(found.writer), files, pool);
+    out.log = std::make_unique<WalLog>(std::move(found.writer), env, syncs);
     return out;
   };
 }

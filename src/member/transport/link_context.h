@@ -1,6 +1,6 @@
 // The limits, timeouts and dependencies that all Link objects share. A Link manages the connections
-// to one peer. Except for ActiveTable, everything in this file is used only on the "peer" event
-// loop.
+// to one peer. Except for ActiveTable and ProbeTable, everything here is used only on the "peer"
+// event loop.
 #pragma once
 
 #include <algorithm>
@@ -15,6 +15,7 @@
 #include "base/env/executor.h"
 #include "member/transport/identity.h"
 #include "member/transport/peers.h"
+#include "member/transport/probe_table.h"
 #include "net/client/client.h"
 #include "net/io/loop.h"
 
@@ -115,6 +116,7 @@ struct LinkContext {
   Host& host;
   MetricRegistry& metrics;
   ActiveTable& active;
+  ProbeTable& probes;
   const Identity& identity;
   const LinkTimes times;
   const size_t queue_bytes_max;

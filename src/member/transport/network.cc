@@ -38,6 +38,7 @@ class NetworkImpl : public Network {
 
   Status Listen();
   std::vector<int> ports() const override { return server_.ports(); }
+  const ProbeTable& probes() const override { return probes_; }
 
   void Start(Host& host, ClusterId cluster, MemberId self, Members members) override;
   void Stop() override;
@@ -70,6 +71,7 @@ class NetworkImpl : public Network {
   std::unique_ptr<net::TlsDialer> client_tls_;
   net::AddressCheck address_check_;
   ActiveTable active_;
+  ProbeTable probes_;
   Acceptor acceptor_;
   net::Server server_;
   std::unique_ptr<Running> running_;  // Accessed only on the event loop for peer traffic.
@@ -124,6 +126,7 @@ NetworkImpl::Running::Running(NetworkImpl& network, net::Loop& loop, Host& host,
               .host = host,
               .metrics = network.params_.metrics,
               .active = network.active_,
+              .probes = network.probes_,
               .identity = identity,
               .times = network.times_,
               .queue_bytes_max = network.options_.queue_bytes_max},

@@ -27,6 +27,7 @@
 #include "base/env/executor.h"
 #include "base/env/file_system.h"
 #include "member/transport/peers.h"
+#include "member/transport/probe_table.h"
 #include "net/io/connection_limit.h"
 #include "net/tls/tls.h"
 
@@ -73,6 +74,8 @@ class Network : public Peers {
  public:
   // Returns the bound ports in the order of listen_urls. A Unix socket has port 0.
   virtual std::vector<int> ports() const = 0;
+  // Returns the round-trip times and clock differences to the peers.
+  virtual const ProbeTable& probes() const = 0;
 };
 
 // Creates a Network and binds its listeners. Connections wait in the kernel's backlog until Start()

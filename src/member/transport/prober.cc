@@ -52,6 +52,7 @@ Prober::Prober(const LinkContext& context, MemberId remote, UrlPicker& urls)
 
 Prober::~Prober() {
   context_.metrics.Remove(kRoundTrips, labels_);
+  context_.probes.Erase(remote_);
 }
 
 void Prober::ScheduleProbe() {
@@ -95,9 +96,11 @@ void Prober::OnEnd(const net::Ended& ended) {
     smoothed_ = smoothed_.count() == 0 ? round_trip : (7 * smoothed_ + round_trip) / 8;
     round_trips_.Observe(Seconds(smoothed_));
     healthy_ = true;
-    const std::chrono::nanoseconds drift =
-        context_.loop.clock().WallNow() - *theirs - smoothed_ / 2;
-    if (std::chrono::abs(drift) > kClockDifferenceMax) {
+    // The peer read its clock at some point during this round trip. Assume the middle.
+    const std::chrono::nanoseconds error = round_trip / 2;
+    const std::chrono::nanoseconds drift = context_.loop.clock().WallNow() - error - *theirs;
+    context_.probes.Set(remote_, {smoothed_, -drift, error});
+    if (std::chrono::abs(drift) - error > kClockDifferenceMax) {
       MS_LOG(kWarn, "prober found high clock drift")
           .Hex("remote-peer-id", remote_.value())
           .Duration("clock-drift", drift)
@@ -105,6 +108,7 @@ void Prober::OnEnd(const net::Ended& ended) {
     }
     return;
   }
+  context_.probes.Erase(remote_);
   const std::string reason = ended.ok() ? fmt::format("HTTP status {}", status_) : ended.reason;
   if (std::exchange(healthy_, false)) {
     MS_LOG(kWarn, "prober detected unhealthy status")

@@ -1,5 +1,6 @@
 // Prober sends GET /raft/probing to one peer every kProbeInterval, to measure the round-trip time
-// and to warn about clock drift.
+// and the difference between the clocks. It stores both in the ProbeTable, and warns about clock
+// drift.
 //
 // Threads     All methods run on the "peer" event loop.
 #pragma once

@@ -5,6 +5,7 @@ foreach(name
     audit
     clients
     connections
+    doctor
     history
     join
     quota

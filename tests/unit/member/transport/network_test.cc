@@ -201,6 +201,27 @@ TEST(NetworkTest, CanRespondToAnUnknownSender) {
   EXPECT_TRUE(AllConnected({&a, &b}));
 }
 
+TEST(NetworkTest, ProbesMeasureTheClockDifference) {
+  struct FastClock : Clock {
+    MonoTime Now() const override { return SystemClock().Now(); }
+    WallTime WallNow() const override { return SystemClock().WallNow() + std::chrono::hours(1); }
+  } fast;
+  Node a(1), b(2, {}, 0, fast);
+  StartAll({&a, &b});
+  std::map<MemberId, ProbeResult> results;
+  const auto measured = [&] { return !(results = a.network->probes().results()).empty(); };
+  // The host is not notified of probes, so poll.
+  for (int i = 0; i < 60 && !a.host->Wait(measured, seconds(1)); ++i) {
+  }
+  ASSERT_TRUE(results.contains(b.id));
+  const ProbeResult& probe = results[b.id];
+  EXPECT_GT(probe.round_trip.count(), 0);
+  EXPECT_LT(std::chrono::abs(probe.clock_ahead - std::chrono::hours(1)),
+            probe.clock_error + seconds(10));
+  a.network->Stop();
+  EXPECT_TRUE(a.network->probes().results().empty());
+}
+
 TEST(NetworkTest, CallsGetAResponseOrAnError) {
   Node a(1), b(2);
   a.host->response = [](const Call& call) {

@@ -23,7 +23,11 @@ inline constexpr size_t kStreams = 4;  // Number of streams between two members.
 
 // The transport of one member, which listens on its own port.
 struct Node {
-  explicit Node(uint64_t member, NetworkOptions options = {}, int port = 0) : id(member) {
+  explicit Node(uint64_t member,
+                NetworkOptions options = {},
+                int port = 0,
+                Clock& clock = SystemClock())
+      : id(member) {
     char pattern[] = "/tmp/transport-XXXXXX";
     dir = ::mkdtemp(pattern);
     host = std::make_unique<RecordingHost>(dir);
@@ -32,7 +36,7 @@ struct Node {
     }
     scheme = options.listen_urls[0].substr(0, options.listen_urls[0].find(':'));
     StatusOr<std::unique_ptr<Network>> made =
-        NewNetwork(options, {SystemClock(), *pool, metrics, PosixFileSystem()});
+        NewNetwork(options, {clock, *pool, metrics, PosixFileSystem()});
     EXPECT_TRUE(made.ok()) << made.status();
     network = *std::move(made);
     peer_urls = {url()};

@@ -1,0 +1,13 @@
+// The part of the output of `mainstayctl status` that `doctor` shows too.
+#pragma once
+
+#include <string>
+
+#include "proto/mainstay/status.pb.h"
+
+namespace mainstay::cli {
+
+// Returns a text such as "3 of 3 voters healthy; can survive 1 more failure".
+std::string HealthLine(const ClusterStatusResponse& status);
+
+}  // namespace mainstay::cli
