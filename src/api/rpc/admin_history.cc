@@ -182,6 +182,12 @@ std::optional<GrpcStatus> FinalTimeError(const TimeAnswer& answer, int64_t time_
                     JournalTimeText(at.contradiction->time_ms))};
   }
   // The first write to a store has revision 2.
+  if (answer.revision < 2) {
+    return GrpcStatus{
+        Code::kOutOfRange,
+        fmt::format("mainstay: {} is before the first write; the store is still empty",
+                    JournalTimeText(time_ms))};
+  }
   if (at.after && at.after->revision <= std::max<int64_t>(answer.compact_revision, 2)) {
     return GrpcStatus{
         Code::kOutOfRange,

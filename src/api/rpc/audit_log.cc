@@ -16,6 +16,8 @@
 namespace mainstay::rpc {
 namespace {
 
+constexpr size_t kRefusedRequestBytesMax = 4 << 10;
+
 // Appends a JSON field with a string value. `text` may come from a client.
 void AppendAuditText(std::string& line, std::string_view name, std::string_view text) {
   line.append(",\"").append(name).append("\":");
@@ -82,14 +84,15 @@ class AuditObserver : public CallObserver {
 
   // The client decides how long this call lasts, so record the request now and again at its end.
   void OnReleasingRequest() override {
-    DescribeRequest();
-    Record(OutcomeOfCall(std::nullopt));
+    const AuditOutcome outcome = OutcomeOfCall(std::nullopt);
+    DescribeRequest(outcome);
+    Record(outcome);
   }
 
   void OnWatchCreate(std::string_view request, Error refusal) override {
     const AuditOutcome outcome{.code = ErrorCode(refusal), .error = ErrorText(refusal)};
     if (!IsLeftOut(outcome)) {
-      Write(wire::DescribeAsJson(*call_.method().request_schema, request), outcome);
+      Write(Description(request, outcome), outcome);
     }
   }
 
@@ -147,16 +150,30 @@ class AuditObserver : public CallObserver {
            IsRoutineMethod(call_.method());
   }
 
-  void DescribeRequest() {
+  // Returns the JSON for `request`. A large request that had no right to run is only summarized.
+  // Otherwise a client without any permission could push older records out of the log very quickly.
+  std::string Description(std::string_view request, const AuditOutcome& outcome) {
+    const wire::Schema& schema = *call_.method().request_schema;
+    std::string json = wire::DescribeAsJson(schema, request);
+    if (json.size() > kRefusedRequestBytesMax &&
+        (outcome.code == Code::kUnauthenticated || outcome.code == Code::kPermissionDenied ||
+         outcome.code == Code::kInvalidArgument ||
+         (ServerOf(call_).authorizer().enabled() && User().empty()))) {
+      return R"({"truncated":true,"summary":)" + JsonString(wire::Describe(schema, request)) + "}";
+    }
+    return json;
+  }
+
+  void DescribeRequest(const AuditOutcome& outcome) {
     if (const Buffer& request = call_.trace().request;
         !std::exchange(described_, true) && !request.empty()) {
-      request_ = wire::DescribeAsJson(*call_.method().request_schema, request.view());
+      request_ = Description(request.view(), outcome);
     }
   }
 
   void Record(const AuditOutcome& outcome) {
     if (!IsLeftOut(outcome)) {
-      DescribeRequest();
+      DescribeRequest(outcome);
       Write(request_, outcome);
     }
   }

@@ -1,7 +1,7 @@
 // AuditLog writes one line of JSON for each client request (docs/operations/audit-log.md).
 //
 // Invariants  I1 No record contains a value, a password or a token. A request is shown only through
-//                wire::DescribeAsJson(), and an error message only if it is a fixed text.
+//                base/wire/describe.h, and an error message only if it is a fixed text.
 //             I2 Where records were dropped, the log has a line with their number.
 // Threads     Observe() is thread-safe. A background thread writes the records.
 // Errors      After a failed write, the same records are written again a second later.

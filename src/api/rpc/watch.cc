@@ -77,7 +77,8 @@ class WatchHandler : public StreamHandler, public HubListener {
         const Error refusal = Refusal(create);
         create.refused = refusal == Error::kOk ? std::string() : RefusalReason(refusal);
         for (const auto& observer : call_.observers()) {
-          observer->OnWatchCreate(message.view(), refusal);
+          observer->OnWatchCreate(message.view(),
+                                  create.start_revision < 0 ? Error::kCompacted : refusal);
         }
         taken = stream_.Create(std::move(create));
         break;

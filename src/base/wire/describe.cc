@@ -16,12 +16,14 @@ using google::protobuf::FieldDescriptor;
 
 struct DescriptionLimits {
   size_t key_bytes;
-  // No more fields are added once the description has this many bytes. Each nested message adds
-  // text, so this also limits the recursion depth.
+  // No more fields are added once the description has this many bytes.
   size_t total_bytes;
 };
 constexpr DescriptionLimits kTextLimits{.key_bytes = 256, .total_bytes = 1024};
-constexpr DescriptionLimits kJsonLimits{.key_bytes = 1024, .total_bytes = 256 << 10};
+// JSON has no total limit, because a client could otherwise hide an operation behind padding.
+constexpr DescriptionLimits kJsonLimits{.key_bytes = 1024, .total_bytes = SIZE_MAX};
+// The only packed list in a request holds the filters of a watch, of which two exist.
+constexpr int kJsonPackedNumbersMax = 16;
 // A message that is nested deeper than this appears in JSON as one string, in the form of
 // Describe(). Tools such as jq stop at the first line of a file that is nested too deeply.
 constexpr int kJsonDepthMax = 16;
@@ -103,15 +105,14 @@ void AppendJsonValue(const FieldDescriptor& field,
     AppendJsonObject(*field.message_type(), r.bytes(), depth + 1, out);
   } else if (field.message_type() != nullptr) {
     std::string text;
-    const size_t left = kJsonLimits.total_bytes - std::min(out.size(), kJsonLimits.total_bytes);
-    DescribeFields(*field.message_type(), r.bytes(), {kJsonLimits.key_bytes, left}, text);
+    DescribeFields(*field.message_type(), r.bytes(), kJsonLimits, text);
     AppendJsonString(&out, text);
   } else if (field.cpp_type() != FieldDescriptor::CPPTYPE_STRING) {
-    bool first = true;
+    int count = 0;
     ForEachVarint(r, [&](uint64_t number) {
-      out += std::exchange(first, false) ? "" : ",";
+      out += count++ == 0 ? "" : ",";
       AppendJsonNumber(field, number, out);
-      return out.size() < kJsonLimits.total_bytes;
+      return count < kJsonPackedNumbersMax;
     });
   } else if (field.name() == "value") {
     out += std::to_string(r.bytes().size());
@@ -124,12 +125,7 @@ void AppendJsonObject(const Descriptor& type, std::string_view bytes, int depth,
   out += '{';
   // The repeated field whose array is open. In canonical form, its elements are adjacent.
   const FieldDescriptor* list = nullptr;
-  bool truncated = false;
   for (WireReader r(bytes); r.Next();) {
-    if (out.size() >= kJsonLimits.total_bytes) {
-      truncated = true;
-      break;
-    }
     const FieldDescriptor* const field = type.FindFieldByNumber(static_cast<int>(r.field()));
     const bool is_text = field != nullptr && field->cpp_type() == FieldDescriptor::CPPTYPE_STRING;
     const bool size_only = is_text && field->name() == "value";
@@ -149,10 +145,6 @@ void AppendJsonObject(const Descriptor& type, std::string_view bytes, int depth,
     AppendJsonValue(*field, r, depth, out);
   }
   out += list != nullptr ? "]" : "";
-  if (truncated) {
-    AppendJsonSeparator(out);
-    out += R"("truncated":true)";
-  }
   out += '}';
 }
 

@@ -5,7 +5,8 @@
 //                shown.
 // Threads     All functions are thread-safe.
 // Limits      Describe() truncates a key to 256 bytes, and adds no more fields once the text reaches
-//             1,024 bytes. For DescribeAsJson(), these limits are 1,024 bytes and 256 KiB.
+//             1,024 bytes. DescribeAsJson() truncates a key to 1,024 bytes and omits no operation, so
+//             the size of the message bounds its result.
 #pragma once
 
 #include <string>
@@ -21,9 +22,8 @@ std::string Describe(const Schema& schema, std::string_view bytes);
 
 // Returns a summary of `bytes` as a JSON object, such as `{"key":"a","value_size":3,"lease":"1f"}`.
 // Besides keys, the summary has texts such as the names of users and roles, in the form of
-// PrintableText(). Lease IDs and member IDs are in hex. An object from which fields were left out
-// has the field `"truncated":true`.
-// REQUIRES: `bytes` is in canonical form (see schema.h).
+// PrintableText(). Lease IDs and member IDs are in hex.
+// REQUIRES: `bytes` is in canonical form (see schema.h), which also limits its depth.
 std::string DescribeAsJson(const Schema& schema, std::string_view bytes);
 
 // Returns a key or a name as printable UTF-8, with the escapes of a Go string literal, such as `\n`

@@ -88,6 +88,15 @@ class AuditTest(FastTestCase):
         for secret in ['secret', encode('secret'), *tokens]:
             self.assertNotIn(secret, self.path.read_text())
 
+    def test_a_client_without_a_login_causes_only_short_records(self):
+        self.m.start()
+        self.m.enable_auth()
+        self.m.post('kv/txn', {'success': [{'request_range': {'key': encode('k' * 1000)}}] * 100})
+        self.m.begin_call('watch', {'create_request': {'key': encode('/w'), 'start_revision': -1}}).getresponse().readline()
+        (_, request, refusal), (_, _, watch_result) = self.summary('request', 'result')[-2:]
+        self.assertEqual((request['truncated'], refusal, watch_result), (True, 'InvalidArgument', 'OutOfRange'))
+        self.assertLess(len(request['summary']), 2000)
+
     def test_an_excluded_user_appears_only_with_refusals_and_administration(self):
         certificate = self_signed_certificate(self.m.cluster.work, 'apiserver')
         self.m.tls = ssl.create_default_context(cafile=certificate)

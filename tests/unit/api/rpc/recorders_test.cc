@@ -126,17 +126,16 @@ TEST(AuditRequestTest, ADeeplyNestedTransactionShowsItsKeyInShallowJson) {
   EXPECT_THAT(json, HasSubstr(R"(key:\"hidden\" value_size:6)"));
 }
 
-TEST(AuditRequestTest, AHugeRequestIsTruncatedAndSaysSo) {
+TEST(AuditRequestTest, PaddingCannotHideAnOperation) {
   etcdserverpb::TxnRequest txn;
-  for (int i = 0; i < 1000; ++i) {
+  for (int i = 0; i < 128; ++i) {
     txn.add_compare()->set_key(std::string(2000, '\xff'));
   }
+  txn.add_success()->mutable_request_delete_range()->set_key("/victim");
   const std::string json = JsonOf(txn);
-  EXPECT_LT(json.size(), 270u << 10);
   const Json parsed(json);
-  EXPECT_TRUE(parsed["truncated"].Bool());
   EXPECT_THAT(parsed["compare"].Items().at(0)["key"].String(), ::testing::EndsWith(R"(\xff\...)"));
-  EXPECT_TRUE(parsed.ok());
+  EXPECT_EQ(parsed["success"].Items().at(0)["request_delete_range"]["key"].String(), "/victim");
 }
 
 // Returns an encoded message of `type` in which every text field contains "<name of the field>".
