@@ -65,6 +65,7 @@ struct Config {
   std::vector<std::string> advertise_client_urls{"http://localhost:2379"};
   std::vector<std::string> join_urls;
   std::string replace, join_credentials_file;
+  Ns replace_wait = std::chrono::seconds(30);
   std::vector<std::string> discovery_endpoints;
   std::string discovery_token, discovery_cert, discovery_key, discovery_cacert, discovery_user,
       discovery_password, discovery_srv, discovery_srv_name, discovery_fallback = "exit";

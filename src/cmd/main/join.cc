@@ -3,12 +3,14 @@
 #include <algorithm>
 #include <map>
 #include <optional>
+#include <set>
 #include <thread>
 #include <utility>
 #include <vector>
 
 #include "fmt/format.h"
 
+#include "base/common/go_text.h"
 #include "base/common/http_status.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
@@ -27,7 +29,8 @@ constexpr std::chrono::seconds kJoinProbeTimeout(3);
 constexpr std::chrono::seconds kJoinRetryPause(1);
 constexpr std::chrono::milliseconds kCatchUpPoll(100);
 constexpr std::chrono::seconds kRemovalCheckPeriod(10);
-// The join fails after this many attempts. Waiting for a running learner does not count.
+// The join fails after this many attempts. Waiting for a running learner or for --replace-wait does
+// not count.
 constexpr int kJoinAttemptsMax = 300;
 // A repeated error is logged once in this many attempts.
 constexpr int kAttemptsPerLogLine = 10;
@@ -150,13 +153,13 @@ class Joiner {
   StatusOr<server::JoinedCluster> Run() {
     std::string logged;
     for (int attempt = 0, failures = 0;; ++attempt) {
-      waits_for_learner_ = false;
+      waiting_ = false;
       StatusOr<server::JoinedCluster> joined = Attempt();
       if (joined.ok() || absl::IsFailedPrecondition(joined.status())) {
         return joined;
       }
       const std::string reason(Message(joined.status()));
-      if (!waits_for_learner_ && ++failures == kJoinAttemptsMax) {
+      if (!waiting_ && ++failures == kJoinAttemptsMax) {
         return Unavailable(fmt::format("gave up after {} attempts: {}", failures, reason));
       }
       if (std::exchange(logged, reason) != reason || attempt % kAttemptsPerLogLine == 0) {
@@ -171,6 +174,7 @@ class Joiner {
 
   // Runs all checks before the first change, so that a join that cannot work removes nobody.
   StatusOr<server::JoinedCluster> Attempt() {
+    const MonoTime dead_since = std::exchange(dead_since_, kNever);
     MS_RETURN_IF_ERROR(ListMembers());
     MS_ASSIGN_OR_RETURN(const std::optional<membership::Member> replaced, FindReplaced());
     Members others = members_;
@@ -178,8 +182,15 @@ class Joiner {
     MS_RETURN_IF_ERROR(CheckNameAndUrls(others));
     if (replaced) {
       MS_RETURN_IF_ERROR(CheckIsDead(*replaced));
+      dead_since_ = std::min(dead_since, tools_.now());
     }
     MS_RETURN_IF_ERROR(CheckPeerPorts(others));
+    // A member that is merely restarting looks dead for a moment.
+    if (replaced && tools_.now() - dead_since_ < config_.replace_wait) {
+      waiting_ = true;
+      return Unavailable(fmt::format("{} is down, and must stay down for --replace-wait ({})",
+                                     Label(*replaced), GoDuration(config_.replace_wait)));
+    }
     // Remove the dead member first. That cannot reduce the number of further failures that the
     // cluster survives, and it frees the peer URL. The cluster would also refuse a learner if the
     // healthy voters were no quorum of the larger cluster.
@@ -278,7 +289,7 @@ class Joiner {
         return Liveness::kResponds;
       }
     }
-    bool confirmed = false;
+    std::set<MemberId> witnesses;
     for (const std::string& endpoint : ClusterEndpoints(config_, members_)) {
       // A member shows no connection to itself, so its own page proves nothing.
       if (endpoint != endpoint_ && Overlap({endpoint}, member.client_urls)) {
@@ -289,12 +300,22 @@ class Joiner {
         if (ShowsConnectionTo(got->response.body, member.id)) {
           return Liveness::kConnected;
         }
-        confirmed = true;
+        for (const membership::Member& voter : members_) {
+          if (!voter.is_learner &&
+              (endpoint == endpoint_ ? voter.id == endpoint_id_
+                                     : Overlap({endpoint}, voter.client_urls))) {
+            witnesses.insert(voter.id);
+          }
+        }
       }
     }
-    if (!confirmed) {
+    // One voter could be cut off from a member that the others still reach.
+    const auto voters = std::ranges::count(members_, false, &membership::Member::is_learner);
+    if (2 * std::ssize(witnesses) <= voters) {
       return Unavailable(
-          fmt::format("cannot tell whether {} is dead: no voter serves /metrics", Label(member)));
+          fmt::format("cannot tell whether {} is dead: only {} of {} voters serve /metrics at "
+                      "their client URLs",
+                      Label(member), witnesses.size(), voters));
     }
     return Liveness::kDead;
   }
@@ -351,7 +372,7 @@ class Joiner {
                                               ? " is down; start it, or name it in --replace"
                                               : " has never started, and will soon be removed"));
     }
-    waits_for_learner_ = any_runs;
+    waiting_ = any_runs;
     return Unavailable("--max-learners is reached: " + Join(reasons, "; "));
   }
 
@@ -379,7 +400,7 @@ class Joiner {
           "{}; enough voters must be connected for 5 seconds; if one is dead, name it in --replace",
           Message(status)));
     }
-    waits_for_learner_ = Mentions(status, "too many learner");
+    waiting_ = Mentions(status, "too many learner");
     MS_RETURN_IF_ERROR(status);
     server::JoinedCluster out{
         ClusterId(response.header().cluster_id()), MemberId(response.member().id()), {}};
@@ -420,7 +441,9 @@ class Joiner {
   Members members_;
   bool replaced_ = false;
   bool compatible_ = false;
-  bool waits_for_learner_ = false;  // True if the last attempt failed because of a running learner.
+  bool waiting_ = false;  // True if the last attempt failed only because it must wait.
+  // Since when every attempt has found a quorum, and has found the member in --replace dead.
+  MonoTime dead_since_ = kNever;
   int connected_checks_ = 0;
   std::map<MemberId, int> dead_checks_;  // How often in a row each learner was found dead.
 };
@@ -429,7 +452,8 @@ class Joiner {
 
 JoinTools SystemJoinTools(const Config& config, UrlCaller call_peer) {
   return {PosixFileSystem(), UrlCallerWith(JoinTls(config)), std::move(call_peer),
-          [](std::chrono::nanoseconds pause) { std::this_thread::sleep_for(pause); }};
+          [](std::chrono::nanoseconds pause) { std::this_thread::sleep_for(pause); },
+          [] { return SystemClock().Now(); }};
 }
 
 StatusOr<server::JoinedCluster> JoinCluster(const Config& config, const JoinTools& tools) {

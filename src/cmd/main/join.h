@@ -4,8 +4,8 @@
 //             learner. Promoter runs in the started member, and promotes it. Both send the requests
 //             that an operator would send to a client port, so they work with etcd members and are
 //             subject to authentication (decision D116).
-// Invariants  I1 A voter is removed only if --replace names it, it is dead, and the cluster has a
-//                quorum without it.
+// Invariants  I1 A voter is removed only if --replace names it, it has been dead for
+//                --replace-wait, and the cluster has had a quorum without it for that time.
 //             I2 Every step starts from the cluster's current member list, so a join can be
 //                repeated after a crash or after a request with an unknown outcome.
 //             I3 A member that has data never adds itself, so a removed member stays removed.
@@ -36,6 +36,7 @@ struct JoinTools {
   UrlCaller call_client;  // Sends a request to a client URL.
   UrlCaller call_peer;    // Sends a request to a peer URL.
   std::function<void(std::chrono::nanoseconds)> sleep;
+  std::function<MonoTime()> now;
 };
 // Returns the tools for a real process.
 JoinTools SystemJoinTools(const Config& config, UrlCaller call_peer);

@@ -112,7 +112,8 @@ net::ClientTlsOptions DiscoveryTls(const Config& config) {
 
 net::ClientTlsOptions JoinTls(const Config& config) {
   const TlsConfig& tls = config.client_tls;
-  net::ClientTlsOptions out = DialTls(config, tls, /*self_signed=*/tls.auto_tls && tls.empty());
+  net::ClientTlsOptions out = DialTls(
+      config, tls, /*self_signed=*/tls.auto_tls && tls.empty() && tls.trusted_ca_file.empty());
   // These settings restrict the clients of this member, not the servers that it connects to.
   out.allowed_names.clear();
   out.allowed_common_names.clear();

@@ -328,6 +328,12 @@ std::string CheckJoin(Config* c) {
   if (!c->discovery_endpoints.empty() || !c->discovery_srv.empty()) {
     return "--join cannot be combined with discovery, which creates a new cluster";
   }
+  if (const TlsConfig& tls = c->client_tls; !c->join_credentials_file.empty() && tls.auto_tls &&
+                                            tls.empty() && tls.trusted_ca_file.empty()) {
+    return "--join-credentials-file with --auto-tls would send the password to an unverified "
+           "server; "
+           "set --trusted-ca-file";
+  }
   if (!c->was_set("initial-advertise-peer-urls") &&
       c->initial_advertise_peer_urls == Config().initial_advertise_peer_urls) {
     return "--join needs --member-address or --initial-advertise-peer-urls, so that the cluster "

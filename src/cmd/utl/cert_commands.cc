@@ -8,6 +8,7 @@
 #include <chrono>
 #include <ctime>
 #include <map>
+#include <set>
 
 #include "base/common/status.h"
 #include "base/env/clock.h"
@@ -246,6 +247,46 @@ Status CreateOnlyAuthority(const Invocation& in) {
   return CreateAuthority(in.flags.String("ca-dir"), days, /*may_exist=*/false);
 }
 
+// Decides which certificates may be renewed. A renewal copies the names of the old certificate, so
+// whoever can write to a directory could otherwise get any name signed.
+class RenewalPolicy {
+ public:
+  // Reads the certificate and the revocation list, if any, of the CA in `dir`.
+  Status AddAuthority(const std::string& dir) {
+    MS_ASSIGN_OR_RETURN(const x509::File file, x509::ReadFile(dir + "/ca.crt"));
+    MS_ASSIGN_OR_RETURN(const std::vector<x509::Certificate> chain, x509::ParseCertificates(file));
+    issuers_.push_back(chain.front());
+    if (PosixFileSystem().Exists(dir + "/crl.pem")) {
+      MS_ASSIGN_OR_RETURN(const x509::File list, x509::ReadFile(dir + "/crl.pem"));
+      MS_ASSIGN_OR_RETURN(std::set<std::string> serials, x509::ParseRevokedSerials(list));
+      revoked_.merge(serials);
+    }
+    return absl::OkStatus();
+  }
+
+  // Returns FailedPrecondition unless `certificate`, which was read from `path`, may be renewed.
+  Status Check(const std::string& path, X509* certificate) const {
+    const auto has_signed = [certificate](const x509::Certificate& issuer) {
+      return X509_verify(certificate, X509_get0_pubkey(issuer.get())) == 1;
+    };
+    if (std::ranges::none_of(issuers_, has_signed)) {
+      return FailedPrecondition(
+          path + " was not issued by this CA; during a CA rotation, set --old-ca-dir");
+    }
+    if (X509_check_ca(certificate) != 0) {
+      return FailedPrecondition(path + " is a CA certificate; replace it with `cert ... --force`");
+    }
+    if (revoked_.contains(x509::SerialText(*X509_get0_serialNumber(certificate)))) {
+      return FailedPrecondition(path + " is revoked; create a new key with `cert ... --force`");
+    }
+    return absl::OkStatus();
+  }
+
+ private:
+  std::vector<x509::Certificate> issuers_;
+  std::set<std::string> revoked_;
+};
+
 // Renews the certificates in the directories that the arguments name. The keys stay the same, so a
 // running member never sees a certificate that does not match its key.
 Status RenewCertificates(const Invocation& in) {
@@ -255,6 +296,11 @@ Status RenewCertificates(const Invocation& in) {
   MS_ASSIGN_OR_RETURN(const int64_t days, DaysFlag(in));
   MS_ASSIGN_OR_RETURN(const SigningAuthority authority, LoadAuthority(in.flags.String("ca-dir")));
   const x509::Validity validity = ValidityUnder(authority, days);
+  RenewalPolicy policy;
+  MS_RETURN_IF_ERROR(policy.AddAuthority(in.flags.String("ca-dir")));
+  if (const std::string& old = in.flags.String("old-ca-dir"); !old.empty()) {
+    MS_RETURN_IF_ERROR(policy.AddAuthority(old));
+  }
   std::map<std::string, std::string> renewed;  // Nothing is written until all are renewed.
   for (const std::string& dir : in.args) {
     MS_RETURN_IF_ERROR(CheckTrusts(dir, authority));
@@ -263,6 +309,7 @@ Status RenewCertificates(const Invocation& in) {
       if (HasKeyPairFile(stem)) {
         found = true;
         MS_ASSIGN_OR_RETURN(const x509::KeyPair old, ReadKeyPair(stem));
+        MS_RETURN_IF_ERROR(policy.Check(stem + ".crt", old.chain.front().get()));
         MS_ASSIGN_OR_RETURN(const x509::KeyPair pair, x509::Renew(old, validity, authority.pair));
         MS_ASSIGN_OR_RETURN(renewed[stem + ".crt"], x509::CertificatePem(pair));
       }
@@ -320,7 +367,10 @@ Command UtilityCertCommand() {
   Command renew{.name = "renew",
                 .arguments = "<directory>...",
                 .summary = "Renews the certificates in directories, keeping their names and keys",
-                .flags = {ca_dir, days},
+                .flags = {ca_dir,
+                          days,
+                          {"old-ca-dir", 0, FlagType::kString, "",
+                           "also renew the certificates of this earlier CA, during a CA rotation"}},
                 .run = CertRunner(RenewCertificates)};
   Command authority{.name = "ca",
                     .summary = "Creates a certificate authority (CA)",

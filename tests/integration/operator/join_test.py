@@ -6,7 +6,9 @@ cluster runs etcd. tools/interop sets that variable.
 """
 import os
 import pathlib
+import shutil
 import ssl
+import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
@@ -69,7 +71,7 @@ class JoinTest(FastTestCase):
         # Replace m3 at its own address, and kill the replacement as soon as the cluster has added it.
         m3.kill()
         m3.dir.rename(m3.dir.with_suffix('.old'))
-        m3.flags.append('--replace=m3')
+        m3.flags += ['--replace=m3', '--replace-wait=1s']
         m3.launch()
         m3.expect_log('added this member to the cluster as a learner')
         m3.kill()
@@ -149,6 +151,28 @@ class JoinTest(FastTestCase):
         member.kill()
         member.start()
         self.assertEqual(self.ctl(member, 'put', 'a', 'b').stdout, 'OK\n')
+
+    def test_renewal_signs_no_forged_or_revoked_certificate(self):
+        work = self.cluster(0).work
+
+        def renewal_error(*arguments):
+            return run('mainstayutl', 'cert', 'renew', *arguments, cwd=work).stderr
+
+        cert(work, 'client', 'app')
+        cert(work, 'client', 'root', '--ca-dir=other', '--out=forged')
+        shutil.copy(work / 'ca/ca.crt', work / 'forged')
+        self.assertIn('not issued by this CA', renewal_error('forged'))
+        cert(work, 'renew', 'forged', '--old-ca-dir=other')
+        for suffix in 'crt', 'key':
+            shutil.copy(work / f'ca/ca.{suffix}', work / f'forged/client.{suffix}')
+        self.assertIn('is a CA certificate', renewal_error('forged'))
+
+        (work / 'index').touch()
+        (work / 'config').write_text('[ca]\ndefault_ca=own\n[own]\ndatabase=index\ncertificate=ca/ca.crt\nprivate_key=ca/ca.key\n'
+                                     'default_md=sha256\ndefault_crl_days=1\n')
+        for step in ['-revoke', 'certs/app/client.crt'], ['-gencrl', '-out', 'ca/crl.pem']:
+            subprocess.run(['openssl', 'ca', '-config', 'config', *step], cwd=work, check=True, capture_output=True)
+        self.assertIn('is revoked', renewal_error('certs/app'))
 
 
 if __name__ == '__main__':

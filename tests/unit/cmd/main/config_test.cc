@@ -88,6 +88,14 @@ TEST(FlagTest, RejectsIncompleteShorthandsAndJoins) {
                 StartsWith("invalid --member-address"));
   }
   EXPECT_THAT(FailureOf(Parse({"--certs-dir=d"})), StartsWith("--certs-dir needs"));
+  for (const char* plain :
+       {"--listen-peer-urls=http://10.0.0.1:2380", "--join=http://10.0.0.2:2379"}) {
+    EXPECT_THAT(FailureOf(Parse({"--certs-dir=d", "--member-address=10.0.0.1", plain})),
+                StartsWith("--certs-dir turns on mutual TLS"));
+  }
+  EXPECT_THAT(FailureOf(Parse({"--auto-tls", "--member-address=10.0.0.1",
+                               "--join=https://10.0.0.2:2379", "--join-credentials-file=f"})),
+              ::testing::HasSubstr("unverified server"));
   EXPECT_THAT(FailureOf(Parse({"--replace=m3"})), HasSubstr("need --join"));
   EXPECT_THAT(FailureOf(Parse({"--join=http://a:1"})), StartsWith("--join needs"));
 }

@@ -61,7 +61,8 @@ class JoinTest : public ::testing::Test {
           return Client(url, call);
         },
         [this](const std::string& url, const transport::Call&, auto) { return Peer(url); },
-        [this](std::chrono::nanoseconds) { on_pause_(++pauses_); }};
+        [this](std::chrono::nanoseconds) { on_pause_(++pauses_); },
+        [this] { return MonoTime(std::chrono::seconds(pauses_)); }};
     const StatusOr<server::JoinedCluster> joined = JoinCluster(config_, tools);
     if (joined.ok()) {
       EXPECT_EQ(joined->self.value(), members_.back().id());
@@ -80,6 +81,9 @@ class JoinTest : public ::testing::Test {
     return Body(R"({"etcdcluster":"3.7.0"})");
   }
   StatusOr<transport::UrlResponse> Client(const std::string& url, const transport::Call& call) {
+    if (url == unreachable_client_url_) {
+      return Unavailable("no route to host");
+    }
     if (call.path == "/metrics") {
       return Body(fmt::format("etcd_network_active_peers{{Local=\"2\",Remote=\"3\"}} {:d}\n",
                               m2_sees_m3_ && url == "http://10.0.0.2:2379"));
@@ -101,6 +105,7 @@ class JoinTest : public ::testing::Test {
       *response.mutable_member() = members_.back();
       changes_.emplace_back(members_.back().islearner() ? "add learner" : "add voter");
     }
+    response.mutable_header()->set_member_id(1);
     response.mutable_members()->Add(members_.begin(), members_.end());
     return steps_until_crash_-- == 0 ? Crash()
                                      : Body(*http::BytesToJson("etcdserverpb.MemberAddResponse",
@@ -113,6 +118,7 @@ class JoinTest : public ::testing::Test {
   std::vector<etcdserverpb::Member> members_;
   std::vector<std::string> changes_;
   std::set<std::string> reachable_{PeerUrl(1), PeerUrl(2)};
+  std::string unreachable_client_url_ = "http://10.0.0.3:2379";
   bool m2_sees_m3_ = false;
   // Counts down before and after each membership request. The join ends when it reaches 0.
   int steps_until_crash_ = -1;
@@ -148,6 +154,24 @@ TEST_F(JoinTest, RefusesToReplaceAMemberThatOnlyAnotherVoterReaches) {
   config_.replace = "m3";
   m2_sees_m3_ = true;
   EXPECT_THAT(JoinError(), HasSubstr("member m3 (3) is alive"));
+  EXPECT_THAT(changes_, IsEmpty());
+}
+
+TEST_F(JoinTest, DoesNotReplaceAMemberThatIsOnlyRestarting) {
+  config_.replace = "m3";
+  on_pause_ = [this](int pauses) {
+    if (pauses == 29) {
+      reachable_.insert(PeerUrl(3));
+    }
+  };
+  EXPECT_THAT(JoinError(), HasSubstr("member m3 (3) is alive"));
+  EXPECT_THAT(changes_, IsEmpty());
+}
+
+TEST_F(JoinTest, OneOfThreeVotersCannotDeclareAMemberDead) {
+  config_.replace = "m3";
+  unreachable_client_url_ = "http://10.0.0.2:2379";
+  EXPECT_THAT(JoinError(), HasSubstr("only 1 of 3 voters"));
   EXPECT_THAT(changes_, IsEmpty());
 }
 
