@@ -57,6 +57,7 @@ nav:
       - operations/quorum-loss.md
       - operations/damaged-store.md
       - operations/damaged-wal.md
+      - operations/questions.md
       - operations/status.md
       - operations/doctor.md
       - operations/support-bundle.md

@@ -25,7 +25,7 @@ std::string BackupLine(const ClusterStatusResponse& status) {
     newest = std::max(newest, member.last_backup());
   }
   return newest > 0 ? "verified, " + RelativeTime(std::min(newest, status.time()), status.time())
-         : enabled  ? "none yet"
+         : enabled  ? "no responding member knows of one"
                     : "no responding member has --backup-to";
 }
 
