@@ -8,7 +8,7 @@ add_custom_target(check_headers
           -std=c++${CMAKE_CXX_STANDARD} "-I$<JOIN:$<TARGET_PROPERTY:ms_main,INCLUDE_DIRECTORIES>,;-I>"
           "-D$<JOIN:$<TARGET_PROPERTY:ms_main,COMPILE_DEFINITIONS>,;-D>"
   COMMAND_EXPAND_LISTS VERBATIM USES_TERMINAL)
-add_dependencies(check_headers ms_proto_grpc ms_release)
+add_dependencies(check_headers ms_proto_grpc ms_proto_admin ms_release)
 
 foreach(suite unit golden property integration conformance package sim fuzz bench)
   add_subdirectory(${suite})

@@ -141,7 +141,7 @@ void AddWatcher(const watch::WatcherState& watcher, int limit, WatchersResponse&
   const int64_t unread_millis = watcher.unread_for / milliseconds(1);
   // A member can have a million watchers, so skip those that cannot be among the first. After a trim,
   // the row at `limit` - 1 ranks lowest of the rows that were kept.
-  if (part.total() > 2 * limit) {
+  if (part.total() > int64_t{2} * limit) {
     const WatcherReport& last = part.watchers(limit - 1);
     if (LagRank(watcher.lag_revisions, unread_millis) <=
         LagRank(last.lag_revisions(), last.unread_millis())) {

@@ -86,7 +86,7 @@ std::string ClientsText(const Session& session, const ClientsResponse& response)
     const ClientName& client = row.client();
     rows.push_back({client.id(), client.member(), client.address(), OrDash(client.user()),
                     SpanText(row.age_seconds()), std::to_string(row.streams()),
-                    fmt::format("{:.0f}", row.requests_per_second()),
+                    fmt::format("{:.1f}", row.requests_per_second()),
                     fmt::format("{:.1f}%", 100 * row.processor_share()),
                     HumanBytes(row.counters().sent_bytes())});
   }

@@ -347,6 +347,7 @@ struct CompactionState {
 };
 
 void CheckCompaction(const ClusterFacts& facts, Findings& out) {
+  constexpr int64_t kFirstCompactionSeconds = 900;
   const CompactionState state(facts.diagnostics);
   const CompactionFacts& all = state.merged;
   const std::string last = all.compact_revision() <= 0 ? "never compacted"
@@ -365,6 +366,12 @@ void CheckCompaction(const ClusterFacts& facts, Findings& out) {
                         Counted(all.emergencies(), "emergency compaction")),
             "Set a shorter --auto-compaction-retention, or raise --quota-backend-bytes. See "
             "docs/operations/overload.md.");
+  } else if (state.automatic.empty() && all.compact_revision() <= 0 &&
+             all.idle_seconds() < kFirstCompactionSeconds) {
+    out.Add(
+        Verdict::kUnknown, summary,
+        "A Kubernetes API server first compacts ten minutes after it starts, so run doctor again "
+        "later. Without Kubernetes, give all members --auto-compaction-retention=1h.");
   } else {
     out.Add(VerdictOf(false, !state.is_regular()), summary,
             "Give all members --auto-compaction-retention=1h. Under Kubernetes, check instead that "

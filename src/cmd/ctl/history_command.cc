@@ -7,6 +7,7 @@
 #include <set>
 
 #include "base/common/go_text.h"
+#include "base/common/text.h"
 #include "client/admin_client.h"
 #include "cmd/cli/table.h"
 #include "cmd/ctl/admin_output.h"
@@ -209,6 +210,17 @@ int PrintKeyDiff(const ConnectedSession& to, const KeyHistoryRequest& request, i
       DiffHeader("---", diff.from()) + DiffHeader("+++", diff.to()) + diff.diff());
 }
 
+// Parses a negative duration or an absolute time into the form of RevisionAtTimeRequest.time_ms.
+std::optional<int64_t> ParseHistoryTime(const std::string& text) {
+  if (const Parsed<std::chrono::nanoseconds> ago = GoParseDuration(text);
+      ago.ok() && text.starts_with('-')) {
+    return ago.value / std::chrono::milliseconds(1);
+  }
+  const std::optional<WallTime> time = backup::ParseTimeText(text);
+  return time ? std::optional(std::max<int64_t>(*time / std::chrono::milliseconds(1), 1))
+              : std::nullopt;
+}
+
 int RunHistory(Invocation& in) {
   if (in.args.size() != 1) {
     return Fail(kExitBadArguments, "history needs one key as its argument");
@@ -218,8 +230,15 @@ int RunHistory(Invocation& in) {
   if (limit < 1 || limit > kHistoryLimitMax) {
     return Fail(kExitBadArguments, fmt::format("--limit must be from 1 to {}", kHistoryLimitMax));
   }
-  if (in.flags.Int("rev") < 0 || (in.flags.Changed("from") && in.flags.Int("from") < 1)) {
-    return Fail(kExitBadArguments, "--rev and --from must be positive revisions");
+  if (in.flags.Int("rev") < 0) {
+    return Fail(kExitBadArguments, "--rev must be a positive revision");
+  }
+  int64_t from = ToInteger<int64_t>(in.flags.String("from")).value_or(0);
+  const std::optional<int64_t> from_time = ParseHistoryTime(in.flags.String("from"));
+  if (in.flags.Changed("from") && from < 1 && !from_time) {
+    return Fail(
+        kExitBadArguments,
+        "--from must be a positive revision, or a time such as -10m or 2026-05-17T09:30:00Z");
   }
   if (diff && in.flags.Bool("deletes")) {
     return Fail(kExitBadArguments, "--deletes cannot be combined with --diff or --from");
@@ -234,8 +253,11 @@ int RunHistory(Invocation& in) {
   request.set_serializable(serializable);
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
+  if (from < 1 && from_time) {
+    MS_RETURN_IF_FAILED(FindRevisionAt(to, *from_time, serializable, from));
+  }
   if (diff) {
-    return PrintKeyDiff(to, request, in.flags.Int("from"));
+    return PrintKeyDiff(to, request, from);
   }
   KeyHistoryResponse history;
   MS_RETURN_IF_FAILED(FetchHistory(to, request, history));
@@ -250,19 +272,13 @@ int ParseAtFlag(const FlagSet& flags, int64_t& time_ms) {
   if (flags.Changed("rev")) {
     return Fail(kExitBadArguments, "--at and --rev cannot be set at the same time, choose one");
   }
-  const std::string& text = flags.String("at");
-  if (const Parsed<std::chrono::nanoseconds> ago = GoParseDuration(text);
-      ago.ok() && text.starts_with('-')) {
-    time_ms = ago.value / std::chrono::milliseconds(1);
-    return kExitOk;
-  }
-  const std::optional<WallTime> time = backup::ParseTimeText(text);
+  const std::optional<int64_t> time = ParseHistoryTime(flags.String("at"));
   if (!time) {
     return Fail(kExitBadArguments,
                 "--at must be a negative duration, such as -10m, or a time with its zone, such as "
                 "2026-05-17T09:30:00Z");
   }
-  time_ms = std::max<int64_t>(*time / std::chrono::milliseconds(1), 1);
+  time_ms = *time;
   return kExitOk;
 }
 
@@ -293,15 +309,17 @@ Command HistoryCommand() {
           "and client address. Deletes are included until a compaction removes them.\n\n"
           "  history KEY --diff                   what the last write changed\n"
           "  history KEY --from 17 --rev 42       what changed between two revisions\n"
+          "  history KEY --from -10m              what changed in the last ten minutes\n"
           "  get KEY --at -10m                    the value ten minutes ago",
       .group = kInspectionGroup,
       .flags = {{"limit", 0, kInt, "20", "maximum number of revisions to list, up to 1000"},
                 {"rev", 0, kInt, "0", "ignore writes after this revision (0 means none)"},
                 {"deletes", 0, kBool, "false", "list only deletes"},
                 {"diff", 0, kBool, "false", "compare the newest version with the one before it"},
-                {"from", 0, kInt, "0", "compare the newest version with the one at this revision"},
+                {"from", 0, kString, "",
+                 "compare the newest version with the one at this revision or time"},
                 {"consistency", 0, kString, "l",
-                 "l for a linearizable read, or s for a read that needs no quorum"}},
+                 "l for linearizable, or s to read without a quorum"}},
       .run = RunHistory};
 }
 

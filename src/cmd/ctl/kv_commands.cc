@@ -197,8 +197,7 @@ Command GetCommand() {
   // GetFlags() lacks --at, because a read inside a transaction cannot use it.
   std::vector<FlagSpec> flags = GetFlags();
   flags.push_back(
-      {"at", 0, FlagType::kString, "",
-       "read the keys as they were at this time, such as -10m or 2026-05-17T09:30:00Z"});
+      {"at", 0, FlagType::kString, "", "read at this time, such as -10m or 2026-05-17T09:30:00Z"});
   return {.name = "get",
           .arguments = "[options] <key> [range_end]",
           .summary = "Reads a key or a range of keys, now or at an earlier time (--at -10m)",

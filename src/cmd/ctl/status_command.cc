@@ -40,7 +40,7 @@ std::string CertificateLine(const ClusterStatusResponse& status) {
   if (first == nullptr) {
     return "none";
   }
-  return fmt::format("the first, on {}, {} {}", first->name(),
+  return fmt::format("the earliest, on {}, {} {}", first->name(),
                      first->certificate_expiry() > status.time() ? "expires" : "expired",
                      RelativeTime(first->certificate_expiry(), status.time()));
 }
@@ -90,7 +90,7 @@ std::string StatusText(const Session& session, const ClusterStatusResponse& stat
                     members) +
          (changes.empty()
               ? ""
-              : "\n" + RenderRows(session, {"elected", "term", "leader", "reason"}, changes));
+              : "\n" + RenderRows(session, {"elected", "term", "new leader", "reason"}, changes));
 }
 
 int PrintCanStop(const Session& session,

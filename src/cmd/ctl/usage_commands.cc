@@ -428,7 +428,7 @@ Command TopCommand() {
       .group = kInspectionGroup,
       .flags = {{"interval", 0, FlagType::kDuration, "2s", "Time between two refreshes"},
                 {"limit", 0, FlagType::kInt, "10",
-                 "Maximum number of rows in each table; a live view fills the terminal"},
+                 "Rows in each table; a live view fills the terminal"},
                 {"once", 0, FlagType::kBool, "false", "Print one sample, even on a terminal"},
                 {"since", 0, FlagType::kDuration, "1m",
                  "Period in which writes are counted, at most 10m"}},

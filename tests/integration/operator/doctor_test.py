@@ -63,7 +63,7 @@ class DoctorTest(TestCase):
             r'\w+ network .*m\d to m\d and back takes \d',
             r'ok clocks at worst, the clock of m\d',
             'warning settings --max-txn-ops is 128 on m1, m2; 256 on m3',
-            'warning compaction not automatic; never compacted',
+            'unknown compaction not automatic; never compacted',
             r'warning quota 8\d\d kB of 1.0 MB used \(8\d%\)',
             'warning backups no examined member has --backup-to'])
         self.assertEqual(re.findall(r'settings --(\S+)', lines), ['max-txn-ops', 'quota-backend-bytes', 'unsafe-no-fsync'])

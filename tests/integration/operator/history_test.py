@@ -89,6 +89,7 @@ class HistoryTest(FastTestCase):
                          r'^--- revision 4 .*\n\+\+\+ revision 6 .*\n@@ .*\n'
                          r' {\n   "replicas": 2,\n-  "image": "web"\n\+  "image": "db"\n }\n$')
         self.assertIn('-  "replicas": 1,\n+  "replicas": 2,\n   "image"', member.ctl('history', 'app/a', '--from=3', '--rev=5'))
+        self.assertRegex(member.ctl('history', 'app/a', '--from', first), r'^--- revision 2 .*\n\+\+\+ revision 6 ')
         self.assertIn('--- (the key did not exist)', member.ctl('history', 'app/a', '--diff', '--rev=2'))
         self.assertEqual(json.loads(member.ctl('history', 'app/b', '--diff', '-w', 'json'))['diff'], '@@ -1,1 +0,0 @@\n-old\n')
         for at, error in ((start, 'before the first write'), ('-10h', 'before the first write'), ('2199-01-01T00:00:00Z', 'in the future'),

@@ -239,6 +239,16 @@ TEST_F(DoctorTest, AcceptsCompactionsByMembersOrByAClient) {
   EXPECT_THAT(Check("compaction"), Has("ok: automatic; never compacted"));
 }
 
+TEST_F(DoctorTest, GivesANewClusterTimeForItsFirstCompaction) {
+  ChangeCompaction([](CompactionFacts& c) {
+    c.set_compact_revision(-1);
+    c.set_count(0);
+  });
+  EXPECT_THAT(Check("compaction"), Has("unknown: not automatic; never compacted"));
+  ChangeCompaction([](CompactionFacts& c) { c.set_idle_seconds(kHour); });
+  EXPECT_THAT(Check("compaction"), Has("warning: not automatic; never compacted"));
+}
+
 TEST_F(DoctorTest, EmergencyCompactionsDoNotCountAsRegularOnes) {
   member(1).mutable_compaction()->set_emergencies(1);
   EXPECT_THAT(Check("compaction"), ::testing::StartsWith("ok"));
