@@ -91,7 +91,9 @@ size_t EditDistance(std::string_view a, std::string_view b) {
 std::string Suggestions(const Command& root, std::string_view typed) {
   std::string names;
   for (const Command& command : root.subcommands) {
-    if (EditDistance(typed, command.name) <= 2 ||
+    // etcdctl allows two edits, which turn almost any short word into a name such as `du` or `top`.
+    const size_t edits_max = command.extension ? std::min<size_t>(command.name.size() / 3, 2) : 2;
+    if (EditDistance(typed, command.name) <= edits_max ||
         std::string_view(command.name).starts_with(typed)) {
       names += "\t" + command.name + "\n";
     }
