@@ -172,6 +172,8 @@ class DirectoryTarget : public Target {
     return Run([path = *root_ + name] { return RemoveIfPresent(path); });
   }
 
+  std::string Describe() const override { return "directory " + *root_; }
+
   Status AbortUploads(const std::string& directory) override {
     MS_RETURN_IF_ERROR(CheckTopDirectory(directory));
     MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, List(directory + "tmp/", ""));

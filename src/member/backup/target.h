@@ -88,8 +88,13 @@ class Target {
   // Deletes an object. Succeeds if the object does not exist.
   virtual Status Remove(const std::string& name) = 0;
   // Deletes all unfinished uploads below the top-level `directory`, which must end with a slash.
-  // This includes uploads that are still in progress.
+  // This includes uploads that are still in progress. Returns PermissionDenied if the bucket's
+  // policy does not allow this. Backups work without that permission.
   virtual Status AbortUploads(const std::string& directory) = 0;
+  // Returns one line for the operator that says where the target is and where its credentials came
+  // from. Does not contact the storage, so the source of the credentials is known only after
+  // another method has been called.
+  virtual std::string Describe() const { return "the backup target"; }
 };
 
 // Creates the Target for a file:// or s3:// URL, without contacting the storage. `control` can
