@@ -65,6 +65,9 @@ Status S3Error(const S3Request& request,
   if (response.status == kInsufficientStorage || names("Quota") || names("StorageFull")) {
     return ResourceExhausted(text);
   }
+  if (IsImmutableS3Code(code)) {
+    return absl::AlreadyExistsError(text);
+  }
   if (code == "NoSuchKey" || code == "NoSuchUpload") {
     return NotFound(text);
   }

@@ -60,6 +60,12 @@ Status CheckTopDirectory(std::string_view directory) {
                                     directory));
 }
 
+bool IsImmutableS3Code(std::string_view code) {
+  return code == "RetentionPolicyNotMet" || code == "ObjectUnderActiveHold" ||  // Google, HTTP 403
+         code == "ObjectLockedByBucketPolicy" ||  // Cloudflare R2, HTTP 409
+         code == "FileImmutable";                 // Alibaba OSS, HTTP 409
+}
+
 StatusOr<TargetUrl> ParseTargetUrl(std::string_view url) {
   // `location` is everything after "://". Unlike in an HTTP URL, '#' has no special meaning, and
   // '?' starts the parameters only in an s3:// URL.

@@ -9,8 +9,8 @@
 // Threads     A Target is not thread-safe, and its calls block.
 // Errors      NotFound means that the object does not exist, ResourceExhausted that the target is
 //             full, and PermissionDenied that the credentials are missing or rejected. A call that
-//             the WorkControl cancels returns the WorkControl's error. Any other code means that
-//             the target is unreachable or broken.
+//             the WorkControl cancels returns the WorkControl's error. See also IsImmutable(). Any
+//             other code means that the target is unreachable or broken.
 // Limits      A listing has at most kNamesMax names, and one request takes at most kCallTimeMax. An
 //             upload to S3 is sent in parts, and only one part is in memory at a time.
 #pragma once
@@ -52,6 +52,15 @@ Status CheckObjectName(std::string_view name);
 // Returns Internal unless `directory` is one plain name followed by a slash. A Target checks this
 // before it aborts uploads, because an empty name would match the uploads of all clusters.
 Status CheckTopDirectory(std::string_view directory);
+
+// Returns true if a Target has refused to replace or delete an object because the object is
+// immutable, for example under a bucket's retention policy. The code of that error is AlreadyExists.
+// A server that gives no reason for such a refusal causes PermissionDenied or Unknown instead.
+inline bool IsImmutable(const Status& status) {
+  return absl::IsAlreadyExists(status);
+}
+// Returns true if an S3 server uses the error code `code` for an immutable object.
+bool IsImmutableS3Code(std::string_view code);
 
 // Writes a large object in several steps. An Upload must not outlive its Target.
 class Upload {
