@@ -5,7 +5,6 @@
 #include <chrono>
 #include <cstdint>
 #include <functional>
-#include <limits>
 #include <memory>
 #include <optional>
 #include <string_view>
@@ -15,9 +14,11 @@
 #include "base/common/log.h"
 #include "base/common/mutex.h"
 #include "member/backup/backup_lease.h"
+#include "member/backup/backup_metrics.h"
 #include "member/backup/full_backup.h"
 #include "member/backup/placement.h"
 #include "member/backup/retention.h"
+#include "member/backup/timed_task.h"
 #include "member/backup/wal_archiver.h"
 
 namespace mainstay::backup {
@@ -33,101 +34,6 @@ constexpr int kRoundsPerRecheck = 12;
 // After this many consecutive failures of WAL archiving or of full backups, this member invites
 // another member to take over writing the backups.
 constexpr int kFailuresBeforeOffer = 2;
-
-// Returns the operator's next step for a failure, for the "advice" field of the log line.
-std::string_view AdviceFor(const Status& status) {
-  switch (status.code()) {
-    case absl::StatusCode::kResourceExhausted:
-      return "free up space on the target, then lower --backup-keep or --backup-keep-log";
-    case absl::StatusCode::kPermissionDenied:
-      return "check the credentials, the region, the bucket's policy and quota, and this machine's "
-             "clock";
-    case absl::StatusCode::kDeadlineExceeded:
-      return "use a faster target or link, or raise --backup-timeout";
-    case absl::StatusCode::kDataLoss:
-      return "check the disks of the target and of this member, then run mainstayutl drill";
-    case absl::StatusCode::kAlreadyExists:
-      return "stop the other cluster or give this one its own --backup-to; all members need the "
-             "same key file";
-    case absl::StatusCode::kOutOfRange:
-      return "another member continues if its WAL has the entries, or a full backup follows; raise "
-             "--max-wals to bridge longer outages of the target";
-    case absl::StatusCode::kFailedPrecondition:
-      return "fix the problem that the error names; backups then resume automatically";
-    default:
-      return "check that the target of --backup-to exists, can be reached and written, and has "
-             "free space";
-  }
-}
-
-// A gauge that reports the seconds since an event, or infinity if the event has not happened yet.
-class AgeGauge {
- public:
-  AgeGauge(const SchedulerParams& p, std::string_view name, std::string_view help) {
-    p.metrics.AddGaugeFn(name, help, [&clock = p.env.clock, at = at_] {
-      const MonoTime then = at->load();
-      return then == kNever ? std::numeric_limits<double>::infinity() : Seconds(clock.Now() - then);
-    });
-  }
-  void Set(MonoTime at) { at_->store(at); }
-
- private:
-  const std::shared_ptr<std::atomic<MonoTime>> at_ =
-      std::make_shared<std::atomic<MonoTime>>(kNever);
-};
-
-struct BackupMetrics {
-  explicit BackupMetrics(const SchedulerParams& p)
-      : interval(p.metrics.AddGauge("mainstay_backup_interval_seconds",
-                                    "The value of --backup-every, or 0 if backups are off.")),
-        log_interval(p.metrics.AddGauge(
-            "mainstay_backup_log_interval_seconds",
-            "The value of --backup-log-every, or 0 if the WAL is not archived.")),
-        holds_lease(p.metrics.AddGauge(
-            "mainstay_backup_on_duty",
-            "1 if this member holds the backup lease and writes the backups, 0 otherwise.")),
-        size(p.metrics.AddGauge("mainstay_backup_size_bytes",
-                                "The size of the newest full backup on the backup target.")),
-        revision(p.metrics.AddGauge("mainstay_backup_revision",
-                                    "The revision of the newest full backup.")),
-        log_revision(p.metrics.AddGauge(
-            "mainstay_backup_log_revision",
-            "The revision up to which this member has archived the WAL on the backup target.")),
-        duration(p.metrics.AddGauge(
-            "mainstay_backup_duration_seconds",
-            "The time that this member took to write and verify its last full backup.")),
-        successes(p.metrics.AddCounter(
-            "mainstay_backup_successes_total",
-            "The total number of full backups that this member has written and verified.")),
-        backup_failures(Failures(p, "backup")),
-        log_failures(Failures(p, "log")),
-        prune_failures(Failures(p, "prune")),
-        age(p,
-            "mainstay_backup_age_seconds",
-            "The age of the newest verified full backup that this member knows of, or +Inf if it "
-            "knows of none."),
-        log_age(p,
-                "mainstay_backup_log_age_seconds",
-                "The time since this member last had the whole WAL archived on the backup target, "
-                "or +Inf if it never had.") {}
-
-  static Counter& Failures(const SchedulerParams& p, const char* step) {
-    return p.metrics.AddCounter(
-        "mainstay_backup_failures_total",
-        "The total number of failures, by step: backup (a full backup), log (the backup lease and "
-        "WAL archiving) or prune (deleting old backups).",
-        {{"step", step}});
-  }
-  void Show(const Manifest& backup, MonoTime taken) {
-    size.Set(static_cast<double>(backup.packed_size));
-    revision.Set(static_cast<double>(backup.label.revision));
-    age.Set(taken);
-  }
-
-  Gauge &interval, &log_interval, &holds_lease, &size, &revision, &log_revision, &duration;
-  Counter &successes, &backup_failures, &log_failures, &prune_failures;
-  AgeGauge age, log_age;
-};
 
 // The state that the "backup-log" task keeps for one directory on the backup target. A new
 // Session starts when the member switches to another directory.
@@ -151,21 +57,6 @@ struct Session {
   // The time since which this member has held the backup lease but could not archive, because its
   // WAL lacks the next entries. Unset at all other times.
   std::optional<MonoTime> gap_since;
-};
-
-// A task that calls a function when it is woken, and at the time that the last call has returned.
-class TimedTask : public Task {
- public:
-  explicit TimedTask(std::function<MonoTime()> run) : run_(std::move(run)) {}
-  bool RunOnce() override {
-    next_ = run_();
-    return false;
-  }
-  MonoTime NextWake() const override { return next_; }
-
- private:
-  const std::function<MonoTime()> run_;
-  MonoTime next_ = kNever;
 };
 
 class RunningScheduler : public Scheduler {
@@ -742,7 +633,7 @@ class RunningScheduler : public Scheduler {
 }  // namespace
 
 StatusOr<std::unique_ptr<Scheduler>> Scheduler::Open(SchedulerParams params) {
-  const BackupMetrics metrics(params);
+  const BackupMetrics metrics(params.metrics, params.env.clock);
   if (params.settings.url.empty()) {
     return std::unique_ptr<Scheduler>();
   }
