@@ -14,6 +14,7 @@
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/kv_requests.h"
 #include "cmd/ctl/value_diff.h"
+#include "cmd/utl/snapshot_source.h"
 #include "member/backup/archive.h"
 #include "proto/mainstay/history.pb.h"
 
@@ -210,17 +211,6 @@ int PrintKeyDiff(const ConnectedSession& to, const KeyHistoryRequest& request, i
       DiffHeader("---", diff.from()) + DiffHeader("+++", diff.to()) + diff.diff());
 }
 
-// Parses a negative duration or an absolute time into the form of RevisionAtTimeRequest.time_ms.
-std::optional<int64_t> ParseHistoryTime(const std::string& text) {
-  if (const Parsed<std::chrono::nanoseconds> ago = GoParseDuration(text);
-      ago.ok() && text.starts_with('-')) {
-    return ago.value / std::chrono::milliseconds(1);
-  }
-  const std::optional<WallTime> time = backup::ParseTimeText(text);
-  return time ? std::optional(std::max<int64_t>(*time / std::chrono::milliseconds(1), 1))
-              : std::nullopt;
-}
-
 int RunHistory(Invocation& in) {
   if (in.args.size() != 1) {
     return Fail(kExitBadArguments, "history needs one key as its argument");
@@ -234,7 +224,7 @@ int RunHistory(Invocation& in) {
     return Fail(kExitBadArguments, "--rev must be a positive revision");
   }
   int64_t from = ToInteger<int64_t>(in.flags.String("from")).value_or(0);
-  const std::optional<int64_t> from_time = ParseHistoryTime(in.flags.String("from"));
+  const std::optional<int64_t> from_time = ParseTimeOrAge(in.flags.String("from"));
   if (in.flags.Changed("from") && from < 1 && !from_time) {
     return Fail(
         kExitBadArguments,
@@ -272,7 +262,7 @@ int ParseAtFlag(const FlagSet& flags, int64_t& time_ms) {
   if (flags.Changed("rev")) {
     return Fail(kExitBadArguments, "--at and --rev cannot be set at the same time, choose one");
   }
-  const std::optional<int64_t> time = ParseHistoryTime(flags.String("at"));
+  const std::optional<int64_t> time = ParseTimeOrAge(flags.String("at"));
   if (!time) {
     return Fail(kExitBadArguments,
                 "--at must be a negative duration, such as -10m, or a time with its zone, such as "

@@ -139,7 +139,8 @@ StatusOr<std::string> FindServer(std::string program) {
 // server's data. It prints a table with the result of each check.
 class Drill {
  public:
-  Drill(const FlagSet& flags, std::string dir) : flags_(flags), dir_(std::move(dir)) {}
+  Drill(const FlagSet& flags, std::string url, std::string dir)
+      : flags_(flags), url_(std::move(url)), dir_(std::move(dir)) {}
 
   Status RunAndReport() {
     const MonoTime began = SystemClock().Now();
@@ -172,8 +173,7 @@ class Drill {
     restore.member.initial_cluster = {{restore.member.name, {kDrillPeerUrl}}};
     restore.disable_auth = true;
     const WallTime now = SystemClock().WallNow();
-    MS_ASSIGN_OR_RETURN(const RebuiltState rebuilt,
-                        RebuildQuietly(flags_, flags_.String("from"), restore.snapshot));
+    MS_ASSIGN_OR_RETURN(const RebuiltState rebuilt, RebuildQuietly(flags_, url_, restore.snapshot));
     const backup::Label& base = rebuilt.base.label;
     AddRow("history", "", backup::HistoryName(rebuilt.history) + ": " + rebuilt.reason, true);
     AddRow("backup", "", base.Text(), true);
@@ -210,6 +210,7 @@ class Drill {
   }
 
   const FlagSet& flags_;
+  const std::string url_;
   const std::string dir_;
   std::vector<std::vector<std::string>> rows_;
   bool passed_ = true;
@@ -217,9 +218,10 @@ class Drill {
 
 Status RunDrills(const Invocation& in) {
   const std::chrono::nanoseconds every = in.flags.Duration("every");
-  if (in.flags.String("from").empty() || !in.args.empty()) {
-    return InvalidArgument("drill requires --from URL and takes no arguments");
+  if (!in.args.empty()) {
+    return InvalidArgument("drill takes no arguments; give the backup target as --from URL");
   }
+  MS_ASSIGN_OR_RETURN(const std::string url, FindBackupUrl(in.flags));
   if (every.count() < 0) {
     return InvalidArgument("--every must not be negative");
   }
@@ -227,7 +229,7 @@ Status RunDrills(const Invocation& in) {
   MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(in.flags.String("scratch-dir")));
   while (true) {
     const MonoTime began = SystemClock().Now();
-    Status status = Drill(in.flags, scratch->path() + "/drill").RunAndReport();
+    Status status = Drill(in.flags, url, scratch->path() + "/drill").RunAndReport();
     if (!status.ok() || every.count() == 0) {
       return status;
     }
@@ -249,8 +251,7 @@ Command UtilityDrillCommand() {
           "pass, and 1 otherwise. The drill only reads the backup target, and removes its\n"
           "scratch directory at the end.",
       .flags = WithPointInTimeFlags(
-          {{"from", 0, kString, "",
-            "URL of the backup target, as in the members' --backup-to (required)"},
+          {kBackupUrlFlag,
            {"max-age", 0, kDuration, "0s",
             "fail if the backup is older than this duration (0s accepts any age)"},
            {"every", 0, kDuration, "0s",

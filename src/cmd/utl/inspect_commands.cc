@@ -33,8 +33,23 @@ using TableRows = std::vector<std::vector<std::string>>;
 constexpr std::string_view kSourceHelp =
     "\n\n"
     "A source is a snapshot file, the data directory of a stopped member, or the URL\n"
-    "or directory of a backup target. The command reads the newest state of the\n"
-    "source, unless --at, --revision or --backup selects an earlier one.";
+    "or directory of a backup target. The default is $ETCD_BACKUP_TO. The command\n"
+    "reads the newest state of the source, unless --at, --revision or --backup\n"
+    "selects an earlier one.";
+
+// Returns a Command::run function that calls `run`. If the arguments lack the source, it first
+// inserts ETCD_BACKUP_TO. `others` is the number of required arguments that follow the source.
+std::function<int(Invocation&)> WithDefaultSource(size_t others,
+                                                  std::function<int(Invocation&)> run) {
+  return [others, run = std::move(run)](Invocation& in) {
+    if (in.args.size() == others && (others == 0 || !IsUrl(in.args[0]))) {
+      if (const StatusOr<std::string> url = FindBackupUrl(in.flags); url.ok()) {
+        in.args.insert(in.args.begin(), *url);
+      }
+    }
+    return run(in);
+  };
+}
 
 // One put or deletion from the MVCC history in a snapshot file.
 struct StoredChange {
@@ -155,7 +170,8 @@ std::string_view GroupOf(std::string_view key, size_t from, uint64_t depth) {
 
 Status RunLs(const Invocation& in) {
   if (in.args.empty() || in.args.size() > 2) {
-    return InvalidArgument("snapshot ls requires a source, optionally followed by a prefix");
+    return InvalidArgument(
+        "snapshot ls requires a source or ETCD_BACKUP_TO, optionally followed by a prefix");
   }
   if (in.flags.Bool("backups")) {
     return ListBackups(in);
@@ -243,7 +259,7 @@ StatusOr<pb::RangeResponse> ReadKeys(const Invocation& in,
 // then has the key's last value before the deletion.
 StatusOr<pb::RangeResponse> FindKeys(const Invocation& in) {
   if (in.args.size() != 2) {
-    return InvalidArgument("snapshot get requires a source and a key");
+    return InvalidArgument("snapshot get requires a source or ETCD_BACKUP_TO, and a key");
   }
   // Restoring deleted keys by prefix (--deleted --prefix) requires a point in time from the
   // operator. The keys may have been deleted at different times, and only the operator knows which
@@ -295,7 +311,7 @@ int RunSnapshotGet(Invocation& in) {
 
 Status RunDiff(const Invocation& in) {
   if (in.args.empty() || in.args.size() > 2) {
-    return InvalidArgument("snapshot diff requires one or two sources");
+    return InvalidArgument("snapshot diff requires one or two sources, or ETCD_BACKUP_TO");
   }
   MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(in.flags.String("scratch-dir")));
   struct Side {
@@ -338,7 +354,7 @@ Status RunDiff(const Invocation& in) {
 
 Status RunUnpack(const Invocation& in) {
   if (in.args.size() != 2) {
-    return InvalidArgument("snapshot unpack requires a URL and a file name");
+    return InvalidArgument("snapshot unpack requires a URL or ETCD_BACKUP_TO, and a file name");
   }
   FileSystem& files = PosixFileSystem();
   const std::string& path = in.args[1];
@@ -365,7 +381,7 @@ Status RunUnpack(const Invocation& in) {
 
 Command SnapshotLsCommand() {
   return {.name = "ls",
-          .arguments = "<source> [prefix]",
+          .arguments = "[source [prefix]]",
           .summary = "Shows how much space each key prefix uses, or lists backups",
           .description = fmt::format(
               "Groups the keys by prefix and shows the number of keys and bytes in each group,\n"
@@ -378,7 +394,7 @@ Command SnapshotLsCommand() {
                 "number of slash-separated components after [prefix] by which keys are grouped"},
                {"backups", 0, FlagType::kBool, "false",
                 "list the backups on the target instead of key prefixes"}}),
-          .run = [](Invocation& in) { return ExitWith(RunLs(in)); }};
+          .run = WithDefaultSource(0, [](Invocation& in) { return ExitWith(RunLs(in)); })};
 }
 
 Command SnapshotGetCommand() {
@@ -398,7 +414,7 @@ Command SnapshotGetCommand() {
     }
   }
   return {.name = "get",
-          .arguments = "<source> <key>",
+          .arguments = "[source] <key>",
           .summary = "Prints keys from a snapshot or backup, or restores deleted keys",
           .description = fmt::format(
               "Prints a key, or all keys with a prefix, from the source.\n\n"
@@ -408,13 +424,13 @@ Command SnapshotGetCommand() {
               "variables of mainstayctl select the cluster.{}",
               kSourceHelp),
           .flags = std::move(flags),
-          .run = RunSnapshotGet};
+          .run = WithDefaultSource(1, RunSnapshotGet)};
 }
 
 Command SnapshotDiffCommand() {
   using enum FlagType;
   return {.name = "diff",
-          .arguments = "<source> [second source]",
+          .arguments = "[source [second source]]",
           .summary = "Lists the keys that differ between two snapshots or points in time",
           .description = fmt::format(
               "Compares two states and lists the keys that were added, deleted, changed, or\n"
@@ -429,7 +445,7 @@ Command SnapshotDiffCommand() {
                {"to-revision", 0, kInt, "0", "like --revision, for the second state"},
                {"to-history", 0, kString, "", "like --history, for the second state"},
                {"to-backup", 0, kString, "", "like --backup, for the second state"}}),
-          .run = [](Invocation& in) { return ExitWith(RunDiff(in)); }};
+          .run = WithDefaultSource(0, [](Invocation& in) { return ExitWith(RunDiff(in)); })};
 }
 
 Command SnapshotUnpackCommand() {
@@ -438,14 +454,14 @@ Command SnapshotUnpackCommand() {
   // so that it can be renamed into place.
   std::erase_if(flags, [](const FlagSpec& flag) { return flag.name == "scratch-dir"; });
   return {.name = "unpack",
-          .arguments = "<URL> <filename>",
+          .arguments = "[URL] <filename>",
           .summary = "Converts backups into an etcd snapshot file",
           .description =
-              "Reads the backup target at <URL> and writes its newest state to the new file\n"
-              "<filename>. Use --at, --revision or --backup for an earlier state. Both etcdutl\n"
-              "and mainstayutl can restore the file.",
+              "Reads the backup target at URL, or at $ETCD_BACKUP_TO, and writes its newest\n"
+              "state to the new file <filename>. Use --at, --revision or --backup for an\n"
+              "earlier state. Both etcdutl and mainstayutl can restore the file.",
           .flags = std::move(flags),
-          .run = [](Invocation& in) { return ExitWith(RunUnpack(in)); }};
+          .run = WithDefaultSource(1, [](Invocation& in) { return ExitWith(RunUnpack(in)); })};
 }
 
 }  // namespace mainstay::cli

@@ -95,9 +95,10 @@ Status Restore(const Invocation& in) {
 }
 
 Status RestoreFromBackups(const Invocation& in) {
-  if (in.flags.String("from").empty() || !in.args.empty()) {
-    return InvalidArgument("restore requires --from URL and takes no arguments");
+  if (!in.args.empty()) {
+    return InvalidArgument("restore takes no arguments; give the backup target as --from URL");
   }
+  MS_ASSIGN_OR_RETURN(const std::string url, FindBackupUrl(in.flags));
   if ((in.flags.Uint("bump-revision") > 0) != in.flags.Bool("mark-compacted")) {
     return InvalidArgument("--bump-revision and --mark-compacted must be used together");
   }
@@ -106,7 +107,7 @@ Status RestoreFromBackups(const Invocation& in) {
   options.snapshot = scratch->path() + "/snapshot.db";
   RebuiltState rebuilt;
   options.make_snapshot = [&]() -> Status {
-    MS_ASSIGN_OR_RETURN(rebuilt, RebuildFrom(in.flags, in.flags.String("from"), options.snapshot));
+    MS_ASSIGN_OR_RETURN(rebuilt, RebuildFrom(in.flags, url, options.snapshot));
     // Set the options that depend on the backup just chosen: the cluster history that it came from,
     // and a revision bump that exceeds every revision that clients may have seen. It is not too
     // late, because RestoreMember() reads both options after this callback has returned.
@@ -360,8 +361,7 @@ Command UtilityRestoreCommand() {
           "on the target (requires --mark-compacted)";
     }
   }
-  flags.push_back({"from", 0, FlagType::kString, "",
-                   "URL of the backup target, as in the members' --backup-to (required)"});
+  flags.push_back(kBackupUrlFlag);
   return {.name = "restore",
           .summary = "Creates a member's data directory from backups, at any point in time",
           .description =

@@ -3,7 +3,10 @@
 #include <limits.h>
 #include <stdlib.h>
 
+#include <algorithm>
+#include <cctype>
 #include <cerrno>
+#include <chrono>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -23,8 +26,15 @@
 namespace mainstay::cli {
 namespace {
 
-bool IsUrl(const std::string& source) {
-  return source.find("://") != std::string::npos;
+// Converts the value of --at to a time. A relative time counts from now, by this machine's clock.
+std::optional<WallTime> ResolveTime(const std::string& text) {
+  const std::optional<int64_t> milliseconds = ParseTimeOrAge(text);
+  if (!milliseconds) {
+    return std::nullopt;
+  }
+  // An absolute time is parsed again, because it may be more exact than a millisecond.
+  return *milliseconds > 0 ? backup::ParseTimeText(text)
+                           : SystemClock().WallNow() + std::chrono::milliseconds(*milliseconds);
 }
 
 // Returns the point in time that --at, --revision and --backup select. `prefix` is prepended to
@@ -39,10 +49,11 @@ StatusOr<backup::Moment> ReadPointInTime(const FlagSet& flags, const std::string
         fmt::format("--{0}revision must be positive, and excludes --{0}at", prefix));
   }
   if (const std::string& at = flags.String(prefix + "at"); has_time && at != "latest") {
-    out.time = backup::ParseTimeText(at);
+    out.time = ResolveTime(at);
     if (!out.time) {
       return InvalidArgument(fmt::format(
-          "--{}at must be \"latest\" or a time with its zone, such as 2026-05-17T09:30:00Z",
+          "--{}at must be \"latest\", a negative duration such as -10m, or a time with its zone "
+          "such as 2026-05-17T09:30:00Z",
           prefix));
     }
   }
@@ -65,9 +76,9 @@ std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags) {
   flags.insert(
       flags.end(),
       {{"backup-key-file", 0, kString, "",
-        "file with the key that the backups were encrypted with"},
+        "file with the backups' encryption key (default: $ETCD_BACKUP_KEY_FILE)"},
        {"backup-credentials-file", 0, kString, "",
-        "file with the S3 credentials (default: the AWS_* environment variables)"},
+        "file with the S3 credentials (default: $ETCD_BACKUP_CREDENTIALS_FILE)"},
        {"history", 0, kString, "",
         "ID of the history to use if the backup target has several; see `snapshot ls --backups`"},
        {"cluster-id", 0, kString, "", "consider only histories with this hexadecimal cluster ID"},
@@ -77,14 +88,54 @@ std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags) {
 
 std::vector<FlagSpec> WithPointInTimeFlags(std::vector<FlagSpec> flags) {
   using enum FlagType;
-  flags.insert(flags.end(), {{"at", 0, kString, "",
-                              "use the state at this time (RFC 3339), or \"latest\" to accept the "
-                              "newest available state even if later writes may be missing"},
-                             {"revision", 0, kInt, "0", "use the state at this revision"},
-                             {"backup", 0, kString, "",
-                              "name of the backup to use; with --at or --revision, the backup from "
-                              "which WAL replay starts"}});
+  flags.insert(
+      flags.end(),
+      {{"at", 0, kString, "",
+        "use the state at this time, such as -10m or 2026-05-17T09:30:00Z, or "
+        "\"latest\" to accept the newest available state even if later writes may be missing"},
+       {"revision", 0, kInt, "0", "use the state at this revision"},
+       {"backup", 0, kString, "",
+        "name of the backup to use; with --at or --revision, the backup from "
+        "which WAL replay starts"}});
   return WithBackupFlags(std::move(flags));
+}
+
+std::string FlagOrServerVariable(const FlagSet& flags, std::string_view name) {
+  if (flags.Has(name) && flags.Changed(name)) {
+    return flags.String(name);
+  }
+  std::string variable = "ETCD_";
+  for (const char c : name) {
+    variable += c == '-' ? '_' : static_cast<char>(std::toupper(c));
+  }
+  const char* const value = std::getenv(variable.c_str());  // NOLINT(concurrency-mt-unsafe)
+  return value == nullptr ? "" : value;
+}
+
+StatusOr<std::string> FindBackupUrl(const FlagSet& flags) {
+  if (flags.Has("from") && flags.Changed("from")) {
+    // An empty value, for example from an unset shell variable, must not select another target.
+    if (flags.String("from").empty()) {
+      return InvalidArgument("--from must be the URL of a backup target");
+    }
+    return flags.String("from");
+  }
+  std::string url = FlagOrServerVariable(flags, "backup-to");
+  if (url.empty()) {
+    return NotFound(fmt::format("the backup target is unknown; give {} or set ETCD_BACKUP_TO",
+                                flags.Has("from") ? "--from URL" : "its URL"));
+  }
+  return url;
+}
+
+std::optional<int64_t> ParseTimeOrAge(const std::string& text) {
+  if (const Parsed<std::chrono::nanoseconds> ago = GoParseDuration(text);
+      ago.ok() && text.starts_with('-')) {
+    return ago.value / std::chrono::milliseconds(1);
+  }
+  const std::optional<WallTime> time = backup::ParseTimeText(text);
+  return time ? std::optional(std::max<int64_t>(*time / std::chrono::milliseconds(1), 1))
+              : std::nullopt;
 }
 
 StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& source) {
@@ -93,10 +144,11 @@ StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& sou
     return ErrnoStatus("open " + source, errno);
   }
   OpenedBackups out;
-  MS_ASSIGN_OR_RETURN(out.codec, backup::FrameCodec::Load(flags.String("backup-key-file")));
-  MS_ASSIGN_OR_RETURN(out.target,
-                      backup::OpenTarget(IsUrl(source) ? source : std::string("file://") + path,
-                                         flags.String("backup-credentials-file"), {}));
+  MS_ASSIGN_OR_RETURN(out.codec,
+                      backup::FrameCodec::Load(FlagOrServerVariable(flags, "backup-key-file")));
+  MS_ASSIGN_OR_RETURN(
+      out.target, backup::OpenTarget(IsUrl(source) ? source : std::string("file://") + path,
+                                     FlagOrServerVariable(flags, "backup-credentials-file"), {}));
   MS_ASSIGN_OR_RETURN(out.catalog, backup::ReadCatalog(*out.target, out.codec));
   return out;
 }
@@ -181,6 +233,10 @@ void WarnIfRevisionGoesBack(const RebuiltState& rebuilt) {
         "it.\n",
         *rebuilt.highest_revision, rebuilt.revision));
   }
+}
+
+bool IsUrl(const std::string& source) {
+  return source.find("://") != std::string::npos;
 }
 
 bool HoldsBackups(const std::string& source) {

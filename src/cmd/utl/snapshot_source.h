@@ -1,12 +1,13 @@
-// Provides the helpers that the mainstayutl commands for backups share. They declare the common
-// flags, open a backup target, rebuild a snapshot file from it, and print results. See
-// docs/backups/index.md.
+// Provides the helpers that the commands for backups share. They declare the common flags, open a
+// backup target, rebuild a snapshot file from it, and print results. See docs/backups/index.md.
 //
 // Threads     The functions block, and are called from the main thread.
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "cmd/cli/command.h"
@@ -16,6 +17,10 @@
 
 namespace mainstay::cli {
 
+// The flag with which a command takes the backup target. FindBackupUrl() reads it.
+inline constexpr FlagSpec kBackupUrlFlag{"from", 0, FlagType::kString, "",
+                                         "URL of the backup target (default: $ETCD_BACKUP_TO)"};
+
 // Returns `flags` plus the flags that all commands for reading backups share. The added flags give
 // the credentials, select the cluster whose backups are read, and set the directory for temporary
 // files.
@@ -23,6 +28,19 @@ std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags);
 // Like WithBackupFlags(), but also adds --backup, --at and --revision, which select a point in
 // time.
 std::vector<FlagSpec> WithPointInTimeFlags(std::vector<FlagSpec> flags);
+
+// Returns the value of the string flag `name` if it was given, even if it is empty. Otherwise returns
+// the variable from which the server reads the same flag, such as ETCD_BACKUP_KEY_FILE for
+// "backup-key-file". Returns an empty string if that is not set either. The command need not have
+// the flag.
+std::string FlagOrServerVariable(const FlagSet& flags, std::string_view name);
+// Returns the backup target: --from if the command has that flag and it was given, or else
+// ETCD_BACKUP_TO. Returns NotFound if neither is set, and InvalidArgument if --from is empty.
+StatusOr<std::string> FindBackupUrl(const FlagSet& flags);
+// Parses a time such as 2026-05-17T09:30:00Z into milliseconds since 1970, which are positive.
+// Parses a negative duration such as -10m into its length in milliseconds, which is zero or
+// negative. This is the form of RevisionAtTimeRequest.time_ms. Returns nullopt for other text.
+std::optional<int64_t> ParseTimeOrAge(const std::string& text);
 
 // An open backup target, which is the directory or bucket that holds backups. `codec` decrypts and
 // decompresses the files in it, and `catalog` lists the backups.
@@ -37,7 +55,9 @@ struct OpenedBackups {
     return {*target, codec, history.dir};
   }
 };
-// Opens the backup target `source`, which is a URL or a directory path, and reads its catalog.
+// Opens the backup target `source`, which is a URL or a directory path, and reads its catalog. The
+// key file and the credentials file come from their flags, or else from ETCD_BACKUP_KEY_FILE and
+// ETCD_BACKUP_CREDENTIALS_FILE.
 StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& source);
 // Reads --history and --cluster-id. A backup location can hold the backups of several clusters, and
 // these flags select one. `snapshot diff` passes "to-" as `flag_prefix` for its second source, so
@@ -82,6 +102,8 @@ std::string Describe(const RebuiltState& rebuilt);
 // watches.
 void WarnIfRevisionGoesBack(const RebuiltState& rebuilt);
 
+// Returns true if `source` has a scheme, such as s3://.
+bool IsUrl(const std::string& source);
 // Returns true if `source` is a backup target, which means a URL or any directory other than a
 // member's data directory.
 bool HoldsBackups(const std::string& source);
