@@ -19,11 +19,11 @@
 
 #include "base/common/error.h"
 #include "base/common/go_text.h"
+#include "base/common/http_proxy.h"
 #include "base/common/semver.h"
 #include "base/common/url.h"
 #include "base/x509/names.h"
 #include "base/x509/verify.h"
-#include "client/http_proxy.h"
 #include "client/probe.h"
 #include "proto/etcdserverpb/rpc.grpc.pb.h"
 

@@ -15,9 +15,9 @@
 #include "base/common/mutex.h"
 #include "base/common/status.h"
 #include "base/common/url.h"
+#include "base/fetch/http_client.h"
 #include "cmd/cli/progress_bar.h"
 #include "cmd/ctl/commands.h"
-#include "cmd/ctl/fetch.h"
 #include "cmd/session/session.h"
 
 namespace mainstay::cli {
@@ -274,6 +274,17 @@ int RunPerf(Invocation& in) {
   return ok ? kExitOk : kExitError;
 }
 
+// Returns the body of the /metrics page of the server at `url`, which is read without TLS.
+absl::StatusOr<std::string> FetchMetrics(const UrlParts& url) {
+  MS_ASSIGN_OR_RETURN(const auto client, fetch::HttpClient::Create({}));
+  const fetch::HttpRequest request{
+      .url = fmt::format("http://{}{}/metrics", url.host.empty() ? "127.0.0.1" : "", url.host_port),
+      .timeout = std::chrono::seconds(10),
+      .response_bytes_max = 16 << 20};
+  MS_ASSIGN_OR_RETURN(fetch::HttpResponse response, client->Call(request));
+  return std::move(response.body);
+}
+
 // Returns the server's resident memory in bytes, read from its /metrics page. On failure, prints
 // the reason and returns 0.
 double ResidentBytes(std::string_view endpoint) {
@@ -283,8 +294,7 @@ double ResidentBytes(std::string_view endpoint) {
     Out("fetch error: metrics over TLS are not read; give the server --listen-metrics-urls\n");
     return 0;
   }
-  const std::string address(url.scheme == "http" ? url.location : endpoint);
-  const absl::StatusOr<std::string> page = FetchPlaintext(address, "/metrics");
+  const absl::StatusOr<std::string> page = FetchMetrics(url);
   if (!page.ok()) {
     Out(fmt::format("fetch error: {}\n", Message(page.status())));
     return 0;

@@ -13,13 +13,16 @@
 
 #include "base/common/go_text.h"
 #include "base/common/http_status.h"
-#include "member/backup/blocking_http.h"
+#include "base/fetch/http_client.h"
 #include "member/backup/crypto.h"
 #include "member/backup/s3_protocol.h"
 #include "member/backup/target.h"
+#include "net/http/url.h"
 
 namespace mainstay::backup {
 namespace {
+
+using fetch::HttpResponse;
 
 constexpr int kAttemptsMax = 5;
 // The number of attempts for a request if the previous request reached the server. An outage is
@@ -85,13 +88,14 @@ class S3Target : public Target {
   S3Target(TargetUrl url,
            std::string credentials_file,
            const net::Url& server,
-           std::unique_ptr<net::TlsDialer> tls,
+           std::unique_ptr<fetch::HttpClient> http,
            WorkControl control)
       : url_(std::move(url)),
         credentials_file_(std::move(credentials_file)),
+        scheme_(server.tls ? "https://" : "http://"),
         host_(server.authority()),
         control_(std::move(control)),
-        http_(server, std::move(tls)) {
+        http_(std::move(http)) {
     if (server.port == (server.tls ? 443 : 80)) {
       // Omit the default port from the Host header. The header is signed, and a proxy that removes
       // the port would invalidate the signature.
@@ -235,12 +239,13 @@ class S3Target : public Target {
                               .query = {{"partNumber", std::to_string(parts_)}, {"uploadId", id_}},
                               .body = std::string_view(pending_).substr(0, part_bytes_)};
       MS_ASSIGN_OR_RETURN(const HttpResponse response, target_.Call(request));
-      if (response.etag.empty() || response.etag.size() > kEtagBytesMax ||
-          response.etag.find_first_of("<>&") != std::string::npos) {
+      const std::string etag = response.Header("etag");
+      if (etag.empty() || etag.size() > kEtagBytesMax ||
+          etag.find_first_of("<>&") != std::string::npos) {
         return Unavailable(fmt::format("PUT {}: the response has no valid ETag", path_));
       }
-      part_list_ += fmt::format("<Part><PartNumber>{}</PartNumber><ETag>{}</ETag></Part>", parts_,
-                                response.etag);
+      part_list_ +=
+          fmt::format("<Part><PartNumber>{}</PartNumber><ETag>{}</ETag></Part>", parts_, etag);
       pending_.erase(0, part_bytes_);
       return absl::OkStatus();
     }
@@ -294,18 +299,18 @@ class S3Target : public Target {
     if (const std::string md5 = Md5Of(request.body); request.method == "PUT" && !md5.empty()) {
       request.headers["content-md5"] = ToBase64(md5);  // S3 Object Lock requires this header.
     }
-    net::ClientRequest http{.method = request.method, .timeout = kCallTimeMax, .reuse = true};
-    http.path = SignS3Request(credentials, url_.region, SystemClock().WallNow(), &request);
-    http.headers.assign(request.headers.begin(), request.headers.end());
-    if (!request.body.empty()) {
-      http.body.Append(Buffer::Copy(request.body));
-    }
+    const std::string path =
+        SignS3Request(credentials, url_.region, SystemClock().WallNow(), &request);
+    fetch::HttpRequest http{.method = request.method,
+                            .url = scheme_ + host_ + path,
+                            .headers = request.headers,
+                            .body = request.body,
+                            .timeout = kCallTimeMax,
+                            .response_bytes_max = std::max(response_bytes, kSmallCallBytes)};
     if (request.body.size() + response_bytes <= kSmallCallBytes) {
       http.timeout = kSmallCallTimeMax;
     }
-    MS_ASSIGN_OR_RETURN(
-        HttpResponse response,
-        http_.Call(std::move(http), std::max(response_bytes, kSmallCallBytes), control_));
+    MS_ASSIGN_OR_RETURN(HttpResponse response, http_->Call(http, control_));
     // CompleteMultipartUpload can report an error in the body of a 200 response.
     const bool failed_late =
         request.method == "POST" && response.body.find("<Error>") != std::string::npos;
@@ -319,9 +324,10 @@ class S3Target : public Target {
 
   const TargetUrl url_;  // url_.bucket is empty if the bucket is part of the host name.
   const std::string credentials_file_;
+  const std::string scheme_;
   std::string host_;
   const WorkControl control_;
-  BlockingHttp http_;
+  const std::unique_ptr<fetch::HttpClient> http_;
   bool last_call_reached_server_ = false;
 };
 
@@ -344,10 +350,10 @@ StatusOr<std::unique_ptr<Target>> OpenS3Target(TargetUrl url,
                                in_host ? std::exchange(url.bucket, "") + "." : "", url.region);
   }
   MS_ASSIGN_OR_RETURN(const net::Url server, net::ParseUrl(url.endpoint));
-  MS_ASSIGN_OR_RETURN(std::unique_ptr<net::TlsDialer> tls,
-                      net::NewTlsDialer({.ca_file = url.ca_file}));
+  MS_ASSIGN_OR_RETURN(std::unique_ptr<fetch::HttpClient> http,
+                      fetch::HttpClient::Create({url.ca_file, ProxySettings::FromEnvironment()}));
   return std::make_unique<S3Target>(std::move(url), std::move(credentials_file), server,
-                                    std::move(tls), std::move(control));
+                                    std::move(http), std::move(control));
 }
 
 }  // namespace mainstay::backup

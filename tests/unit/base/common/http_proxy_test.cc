@@ -1,9 +1,9 @@
-// Tests that the client decides whether to use an HTTP proxy by the same rules as Go.
-#include "client/http_proxy.h"
+// Tests that Mainstay decides whether to use an HTTP proxy by the same rules as Go.
+#include "base/common/http_proxy.h"
 
 #include <gtest/gtest.h>
 
-namespace mainstay::client {
+namespace mainstay {
 namespace {
 
 bool IsProxied(std::string_view host, std::string no_proxy = "") {
@@ -17,6 +17,14 @@ TEST(HttpProxyTest, LoopbackIsDirect) {
   for (const char* host : {"a.localhost", "128.0.0.1", "[::2]", "etcd"}) {
     EXPECT_TRUE(IsProxied(host)) << host;
   }
+}
+
+TEST(HttpProxyTest, AnHttpRequestUsesTheProxyForItsScheme) {
+  const ProxySettings settings{.https_proxy = "secure", .no_proxy = "b:443", .http_proxy = "plain"};
+  EXPECT_EQ(ProxyUrlFor(settings, SplitUrl("https://a/path")), "secure");
+  EXPECT_EQ(ProxyUrlFor(settings, SplitUrl("http://b/path")), "plain");
+  EXPECT_EQ(ProxyUrlFor(settings, SplitUrl("https://b/path")), "");
+  EXPECT_EQ(ProxyUrlFor(settings, SplitUrl("http://[::1]:9000")), "");
 }
 
 TEST(HttpProxyTest, NoProxyMatchesNamesAddressesNetworksAndPorts) {
@@ -51,4 +59,4 @@ TEST(HttpProxyTest, TheUrlMayHaveCredentials) {
 }
 
 }  // namespace
-}  // namespace mainstay::client
+}  // namespace mainstay

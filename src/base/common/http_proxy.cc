@@ -1,4 +1,4 @@
-#include "client/http_proxy.h"
+#include "base/common/http_proxy.h"
 
 #include <arpa/inet.h>
 
@@ -12,7 +12,7 @@
 #include "base/common/text.h"
 #include "base/common/url.h"
 
-namespace mainstay::client {
+namespace mainstay {
 namespace {
 
 // An IPv6 address. IPv4 addresses are stored in IPv4-mapped form (::ffff:a.b.c.d).
@@ -113,26 +113,37 @@ std::string FirstVariable(const char* upper, const char* lower) {
   return "";
 }
 
+// Returns true if `host` is a loopback address or matches `no_proxy`.
+bool BypassesProxy(const std::string& no_proxy, std::string_view host, std::string_view port) {
+  const std::string name = absl::AsciiStrToLower(std::string(host));
+  const std::vector<std::string> entries =
+      Split(absl::AsciiStrToLower("127.0.0.0/8,::1," + no_proxy), ',');
+  // Excludes() would also match subdomains such as "a.localhost", which Go sends through the proxy.
+  return name == "localhost" || std::ranges::any_of(entries, [&](const std::string& entry) {
+           return Excludes(Trim(entry), name, port);
+         });
+}
+
 }  // namespace
 
 ProxySettings ProxySettings::FromEnvironment() {
-  return {FirstVariable("HTTPS_PROXY", "https_proxy"), FirstVariable("NO_PROXY", "no_proxy")};
+  return {FirstVariable("HTTPS_PROXY", "https_proxy"), FirstVariable("NO_PROXY", "no_proxy"),
+          FirstVariable("HTTP_PROXY", "http_proxy")};
+}
+
+std::string ProxyUrlFor(const ProxySettings& settings, const UrlParts& url) {
+  const std::string_view default_port = url.is_tls() ? "443" : "80";
+  if (BypassesProxy(settings.no_proxy, url.host, url.port.empty() ? default_port : url.port)) {
+    return "";
+  }
+  return url.is_tls() ? settings.https_proxy : settings.http_proxy;
 }
 
 std::optional<HttpProxy> ChooseProxy(const ProxySettings& settings,
                                      std::string_view host,
                                      std::string_view port) {
-  const std::string name = absl::AsciiStrToLower(std::string(host));
-  const std::vector<std::string> entries =
-      Split(absl::AsciiStrToLower("localhost,127.0.0.0/8,::1," + settings.no_proxy), ',');
-  // Connect directly if the host is loopback or matches NO_PROXY. Compare "localhost" (the first
-  // list entry) exactly, instead of with Excludes(). Excludes() would also match subdomains such as
-  // "a.localhost", which etcd's Go client sends through the proxy.
-  const bool direct =
-      name == entries.front() ||
-      std::any_of(entries.begin() + 1, entries.end(),
-                  [&](const std::string& entry) { return Excludes(Trim(entry), name, port); });
-  return direct ? std::nullopt : ParseProxyUrl(settings.https_proxy);
+  return BypassesProxy(settings.no_proxy, host, port) ? std::nullopt
+                                                      : ParseProxyUrl(settings.https_proxy);
 }
 
-}  // namespace mainstay::client
+}  // namespace mainstay
