@@ -1,6 +1,7 @@
 #include "member/backup/full_backup.h"
 
 #include <algorithm>
+#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <memory>
@@ -249,6 +250,22 @@ class HashTask : public Task {
   std::optional<StatusOr<ErrorOr<mvcc::ReadView::KvHash>>> result_;
 };
 
+// A minimal bucket policy allows no listing or aborting of unfinished uploads. Backups do not depend
+// on either, so that is no failure.
+Status AbortUploadsIfAllowed(Archive& archive) {
+  const Status status = archive.target().AbortUploads(archive.directory());
+  if (!absl::IsPermissionDenied(status)) {
+    return status;
+  }
+  static std::atomic<bool> noted = false;
+  if (!noted.exchange(true)) {
+    MS_LOG(kInfo, "the bucket's policy does not allow removing unfinished uploads")
+        .Str("reason", Message(status))
+        .Str("advice", "add a lifecycle rule that aborts incomplete multipart uploads after a day");
+  }
+  return absl::OkStatus();
+}
+
 }  // namespace
 
 Status WriteBackup(const Environment& env,
@@ -302,7 +319,7 @@ Status RemoveLeftovers(Archive& archive, const Label& attempted) {
           .Str("name", orphan.Text());
     }
   }
-  return archive.target().AbortUploads(archive.directory());
+  return AbortUploadsIfAllowed(archive);
 }
 
 }  // namespace mainstay::backup

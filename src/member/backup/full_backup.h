@@ -31,7 +31,8 @@ Status WriteBackup(const Environment& env,
                    Manifest* manifest);
 
 // Deletes the snapshots and unfinished uploads that interrupted backups left on the backup target.
-// `attempted` is the label of this member's last failed backup.
+// `attempted` is the label of this member's last failed backup. If the target's policy forbids
+// removing unfinished uploads, logs that once per process and succeeds.
 // REQUIRES: This member is the one that writes backups (it holds the backup lease). Otherwise the
 // call could abort another member's running upload.
 Status RemoveLeftovers(Archive& archive, const Label& attempted);

@@ -3,11 +3,11 @@
 #include <expat.h>
 
 #include <algorithm>
-#include <cstdlib>
 #include <map>
 #include <string>
 #include <string_view>
 #include <utility>
+#include <vector>
 
 #include "absl/strings/ascii.h"
 #include "absl/time/time.h"
@@ -15,22 +15,18 @@
 
 #include "base/common/check.h"
 #include "base/common/coding.h"
+#include "base/common/secrets.h"
 #include "base/common/sha256.h"
 #include "base/common/text.h"
-#include "base/env/file_system.h"
 #include "member/backup/crypto.h"
 
 namespace mainstay::backup {
 namespace {
 
-constexpr size_t kCredentialsBytesMax = 1 << 20;
+// Any run of this many bytes of a secret is hidden.
+constexpr size_t kSecretPartBytes = 12;
 constexpr size_t kXmlPathBytesMax = 256;
 constexpr size_t kXmlElementsMax = 100'000;
-
-std::string Variable(const char* name, const std::string& fallback = "") {
-  const char* value = std::getenv(name);  // NOLINT(concurrency-mt-unsafe): nothing sets variables
-  return value != nullptr && *value != '\0' ? value : fallback;
-}
 
 bool IsPlain(char c) {
   return absl::ascii_isalnum(static_cast<unsigned char>(c)) || c == '-' || c == '.' || c == '_';
@@ -46,22 +42,6 @@ std::string UriEscaped(std::string_view text, bool keep_slashes) {
     }
   }
   return out;
-}
-
-S3Credentials ReadProfile(std::string_view text, const std::string& profile) {
-  std::map<std::string, std::string> values;
-  bool inside = true;  // Lines before the first section header belong to every profile.
-  for (const std::string& raw : Split(text, '\n')) {
-    const std::string_view line = Trim(raw);
-    if (line.starts_with('[')) {
-      inside = line == "[" + profile + "]";
-    } else if (const size_t equals = line.find('='); inside && equals != std::string_view::npos) {
-      values[absl::AsciiStrToLower(ToAbsl(Trim(line.substr(0, equals))))] =
-          Trim(line.substr(equals + 1));
-    }
-  }
-  return {values["aws_access_key_id"], values["aws_secret_access_key"],
-          values["aws_session_token"]};
 }
 
 struct XmlReader {
@@ -93,30 +73,9 @@ struct XmlReader {
 
 }  // namespace
 
-StatusOr<S3Credentials> LoadS3Credentials(const std::string& file) {
-  S3Credentials out{Variable("AWS_ACCESS_KEY_ID"), Variable("AWS_SECRET_ACCESS_KEY"),
-                    Variable("AWS_SESSION_TOKEN")};
-  if (!file.empty()) {
-    const StatusOr<std::string> text = ReadWholeFile(PosixFileSystem(), file, kCredentialsBytesMax);
-    if (!text.ok()) {
-      return absl::PermissionDeniedError(text.status().message());
-    }
-    out = ReadProfile(*text, Variable("AWS_PROFILE", "default"));
-  }
-  if (out.key_id.empty() || out.secret.empty()) {
-    return absl::PermissionDeniedError(
-        file.empty() ? "there are no S3 credentials: use --backup-credentials-file, or set "
-                       "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
-                     : file + " lacks aws_access_key_id or aws_secret_access_key");
-  }
-  if ((out.key_id + out.secret + out.session_token).find_first_of("\r\n") != std::string::npos) {
-    return absl::PermissionDeniedError("the S3 credentials hold a line break");
-  }
-  return out;
-}
-
-std::string DefaultS3Region() {
-  return Variable("AWS_REGION", Variable("AWS_DEFAULT_REGION", "us-east-1"));
+std::string ChooseRegion(std::initializer_list<std::string> regions) {
+  const auto* found = std::ranges::find_if(regions, [](const auto& r) { return !r.empty(); });
+  return found == regions.end() ? "us-east-1" : *found;
 }
 
 bool IsPlainName(std::string_view name) {
@@ -126,7 +85,8 @@ bool IsPlainName(std::string_view name) {
 std::string SignS3Request(const S3Credentials& credentials,
                           std::string_view region,
                           WallTime now,
-                          S3Request* request) {
+                          S3Request* request,
+                          std::string_view service) {
   const std::string time =
       absl::FormatTime("%Y%m%dT%H%M%SZ", absl::FromUnixNanos(now.count()), absl::UTCTimeZone());
   const std::string body_digest = Hex(Sha256Of(request->body));
@@ -135,10 +95,8 @@ std::string SignS3Request(const S3Credentials& credentials,
   if (!credentials.session_token.empty()) {
     request->headers["x-amz-security-token"] = credentials.session_token;
   }
-  std::string query, headers, names;
-  for (const auto& [name, value] : request->query) {
-    query += fmt::format("{}{}={}", query.empty() ? "" : "&", name, UriEscaped(value, false));
-  }
+  const std::string query = EncodeQuery(request->query);
+  std::string headers, names;
   for (const auto& [name, value] : request->headers) {
     headers += fmt::format("{}:{}\n", name, value);
     names += (names.empty() ? "" : ";") + name;
@@ -147,7 +105,7 @@ std::string SignS3Request(const S3Credentials& credentials,
   const std::string canonical =
       Join({request->method, path, query, headers, names, body_digest}, "\n");
   const std::string scope =
-      fmt::format("{}/{}/s3/aws4_request", time.substr(0, time.find('T')), region);
+      fmt::format("{}/{}/{}/aws4_request", time.substr(0, time.find('T')), region, service);
   std::string key = "AWS4" + credentials.secret;
   for (const std::string& part : Split(scope, '/')) {
     key = HmacSha256(key, part);
@@ -158,6 +116,14 @@ std::string SignS3Request(const S3Credentials& credentials,
       fmt::format("AWS4-HMAC-SHA256 Credential={}/{}, SignedHeaders={}, Signature={}",
                   credentials.key_id, scope, names, Hex(HmacSha256(key, statement)));
   return query.empty() ? path : path + "?" + query;
+}
+
+std::string EncodeQuery(const std::map<std::string, std::string>& fields) {
+  std::string query;
+  for (const auto& [name, value] : fields) {
+    query += fmt::format("{}{}={}", query.empty() ? "" : "&", name, UriEscaped(value, false));
+  }
+  return query;
 }
 
 StatusOr<XmlTexts> ParseXml(std::string_view document) {
@@ -177,6 +143,55 @@ StatusOr<XmlTexts> ParseXml(std::string_view document) {
     return Unavailable("the response is not the XML of an S3 server");
   }
   return std::move(reader.out);
+}
+
+std::vector<std::string> SecretsOf(const S3Credentials& credentials, const S3Request& request) {
+  std::vector<std::string> secrets = {credentials.key_id, credentials.secret,
+                                      credentials.session_token,
+                                      UriEscaped(credentials.session_token, false)};
+  if (const auto found = request.headers.find("authorization"); found != request.headers.end()) {
+    secrets.push_back(found->second.substr(found->second.rfind('=') + 1));  // The signature.
+  }
+  return secrets;
+}
+
+std::string PrintableServerText(std::string_view text, const std::vector<std::string>& secrets) {
+  text = Trim(text);
+  std::string out;
+  size_t hidden_until = 0, at = 0;
+  for (; at < std::min(text.size(), kServerTextBytesMax); ++at) {
+    const bool was_hidden = at < hidden_until;
+    for (const std::string& secret : secrets) {
+      const size_t length = std::min(secret.size(), kSecretPartBytes);
+      if (at + length <= text.size() && secret.find(text.substr(at, length)) != secret.npos) {
+        hidden_until = std::max(hidden_until, at + length);
+      }
+    }
+    if (at >= hidden_until) {
+      out += absl::ascii_isprint(static_cast<unsigned char>(text[at])) ? text[at] : ' ';
+    } else if (!was_hidden && !out.ends_with(kHiddenSecret)) {
+      out += kHiddenSecret;
+    }
+  }
+  const bool cut = at < text.size() || out.size() > kServerTextBytesMax;
+  return cut ? out.substr(0, kServerTextBytesMax) + "..." : out;
+}
+
+ServerError ReadServerError(int http_status,
+                            XmlTexts& xml,
+                            const std::vector<std::string>& secrets) {
+  const std::string root = xml.All("/ErrorResponse").empty() ? "/Error/" : "/ErrorResponse/Error/";
+  ServerError error{.code = xml.First(root + "Code"), .text = fmt::format("HTTP {}", http_status)};
+  if (!error.code.empty()) {
+    error.text += " " + PrintableServerText(error.code, secrets);
+  }
+  // Google Cloud Storage explains the error in a further element.
+  const std::string message =
+      PrintableServerText(xml.First(root + "Message") + " " + xml.First(root + "Details"), secrets);
+  if (!message.empty()) {
+    error.text += " (" + message + ")";
+  }
+  return error;
 }
 
 }  // namespace mainstay::backup

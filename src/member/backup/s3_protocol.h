@@ -1,10 +1,11 @@
-// The parts of the S3 protocol that need no network: loading credentials, signing requests and
-// parsing XML responses.
+// The parts of the S3 protocol that need no network: signing requests and parsing XML responses.
+// STS, the service that issues temporary credentials, uses them too.
 //
 // Threads     All functions are thread-safe.
 // Sources     "Authenticating Requests (AWS Signature Version 4)" in the S3 API reference.
 #pragma once
 
+#include <initializer_list>
 #include <map>
 #include <string>
 #include <string_view>
@@ -18,12 +19,12 @@ namespace mainstay::backup {
 struct S3Credentials {
   std::string key_id{}, secret{}, session_token{};
 };
-// Loads S3 credentials from `file`, which has the format of ~/.aws/credentials. Uses the profile
-// that $AWS_PROFILE names, or else "default". If `file` is empty, reads the AWS_* environment
-// variables instead. Returns PermissionDenied if there are no usable credentials.
-StatusOr<S3Credentials> LoadS3Credentials(const std::string& file);
-// Returns $AWS_REGION, or else $AWS_DEFAULT_REGION, or else "us-east-1".
-std::string DefaultS3Region();
+
+// The header field that asks the server to encrypt an object.
+inline constexpr char kEncryptionHeader[] = "x-amz-server-side-encryption";
+
+// Returns the first of `regions` that is not empty, or else "us-east-1".
+std::string ChooseRegion(std::initializer_list<std::string> regions);
 
 // Returns true if `name` consists of 1 to 255 letters, digits, dots, dashes and underscores.
 bool IsPlainName(std::string_view name);
@@ -40,7 +41,10 @@ struct S3Request {
 std::string SignS3Request(const S3Credentials& credentials,
                           std::string_view region,
                           WallTime now,
-                          S3Request* request);
+                          S3Request* request,
+                          std::string_view service = "s3");
+// Returns `fields` as an escaped query string, or as the body of a form.
+std::string EncodeQuery(const std::map<std::string, std::string>& fields);
 
 // A parsed XML document. It maps an element path, such as "/Error/Code", to the texts of all
 // elements with that path, in document order.
@@ -52,5 +56,21 @@ struct XmlTexts {
 // Parses an XML response. Rejects a document type declaration, deep nesting, and more than 100,000
 // elements.
 StatusOr<XmlTexts> ParseXml(std::string_view document);
+
+// Returns the values that an error response to the signed `request` must not reveal.
+std::vector<std::string> SecretsOf(const S3Credentials& credentials, const S3Request& request);
+// Makes text from a server safe for a log line. Hides each of `secrets`, even if the server quotes
+// only a part of it, replaces unprintable bytes, and keeps at most kServerTextBytesMax.
+std::string PrintableServerText(std::string_view text, const std::vector<std::string>& secrets);
+inline constexpr size_t kServerTextBytesMax = 512;
+
+struct ServerError {
+  std::string code;  // Such as "AccessDenied". It is empty if the response has none.
+  std::string text;  // Such as "HTTP 403 AccessDenied (Access Denied)". It contains no secrets.
+};
+// Reads the error document of S3 or STS. `xml` is empty if the response was not XML.
+ServerError ReadServerError(int http_status,
+                            XmlTexts& xml,
+                            const std::vector<std::string>& secrets);
 
 }  // namespace mainstay::backup

@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <chrono>
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -12,12 +13,13 @@
 #include "fmt/format.h"
 
 #include "base/common/go_text.h"
-#include "base/common/http_status.h"
 #include "base/fetch/http_client.h"
+#include "member/backup/aws_config.h"
+#include "member/backup/aws_credentials.h"
 #include "member/backup/crypto.h"
+#include "member/backup/s3_errors.h"
 #include "member/backup/s3_protocol.h"
 #include "member/backup/target.h"
-#include "net/http/url.h"
 
 namespace mainstay::backup {
 namespace {
@@ -45,67 +47,45 @@ constexpr size_t kSmallCallBytes = 64 << 10;
 constexpr std::chrono::seconds kSmallCallTimeMax{30};
 constexpr int kPartialContent = 206;
 constexpr int kRangeNotSatisfiable = 416;
-constexpr int kTooManyRequests = 429;
-constexpr int kInsufficientStorage = 507;
-
-// Converts an S3 error response to a Status. Includes the error code but not the server's message,
-// which may quote the request's credentials.
-Status S3Error(const S3Request& request,
-               const HttpResponse& response,
-               const S3Credentials& credentials) {
-  StatusOr<XmlTexts> xml = ParseXml(std::string_view(response.body).substr(0, kXmlBytesMax));
-  std::string code = xml.ok() ? xml->First("/Error/Code") : "";
-  const auto names = [&code](std::string_view word) {
-    return !word.empty() && code.find(word) != std::string::npos;
-  };
-  const std::string_view shown = !IsPlainName(code) || names(credentials.key_id) ||
-                                         names(credentials.secret) ||
-                                         names(credentials.session_token)
-                                     ? std::string_view()
-                                     : code;
-  const std::string text =
-      fmt::format("{} {}: HTTP {} {}", request.method, request.path, response.status, shown);
-  if (response.status == kInsufficientStorage || names("Quota") || names("StorageFull")) {
-    return ResourceExhausted(text);
-  }
-  if (IsImmutableS3Code(code)) {
-    return absl::AlreadyExistsError(text);
-  }
-  if (code == "NoSuchKey" || code == "NoSuchUpload") {
-    return NotFound(text);
-  }
-  if (response.status == kHttpForbidden || names("Token") || names("Authorization")) {
-    return absl::PermissionDeniedError(text);
-  }
-  const bool transient = response.status >= kHttpInternalError || response.status == kHttpOk ||
-                         response.status == kTooManyRequests || code == "RequestTimeout" ||
-                         code == "BadDigest";
-  return transient ? Unavailable(text) : absl::UnknownError(text);
-}
 
 class S3Target : public Target {
  public:
+  // `http` follows the proxy variables, and `direct_http` ignores them.
   S3Target(TargetUrl url,
            std::string credentials_file,
-           const net::Url& server,
+           AwsConfig config,
            std::unique_ptr<fetch::HttpClient> http,
+           std::unique_ptr<fetch::HttpClient> direct_http,
            WorkControl control)
       : url_(std::move(url)),
-        credentials_file_(std::move(credentials_file)),
-        scheme_(server.tls ? "https://" : "http://"),
-        host_(server.authority()),
+        config_(std::move(config)),
         control_(std::move(control)),
-        http_(std::move(http)) {
-    if (server.port == (server.tls ? 443 : 80)) {
-      // Omit the default port from the Host header. The header is signed, and a proxy that removes
-      // the port would invalidate the signature.
-      host_.resize(host_.rfind(':'));
-    }
+        http_(std::move(http)),
+        direct_http_(std::move(direct_http)),
+        credentials_(
+            {.env = SystemAwsEnvironment(),
+             .credentials_file = std::move(credentials_file),
+             .bucket_region = url_.region,
+             .call_sts = [this](const auto& r) { return http_->Call(r, control_); },
+             .call_local = [this](const auto& r) { return direct_http_->Call(r, control_); },
+             .control = control_}) {}
+
+  // Determines the bucket's region and address. `instance_region` applies if no region is configured.
+  Status Locate(const std::string& instance_region) {
+    region_ = ChooseRegion({url_.region, config_.Region(), instance_region});
+    MS_ASSIGN_OR_RETURN(address_, LocateBucket(url_, config_, region_));
+    return absl::OkStatus();
+  }
+
+  std::string Describe() const override {
+    return fmt::format("s3://{}/{} at {} (region {}){}", url_.bucket, url_.prefix,
+                       address_.endpoint.url(), region_,
+                       source_.empty() ? "" : ", with the credentials from " + source_);
   }
 
   Status Put(const std::string& name, std::string bytes) override {
     MS_RETURN_IF_ERROR(CheckObjectName(name));
-    return Call({.method = "PUT", .path = PathOf(name), .body = bytes}).status();
+    return PutObject(PathOf(name), bytes);
   }
 
   StatusOr<std::unique_ptr<Upload>> BeginUpload(const std::string& name,
@@ -123,7 +103,7 @@ class S3Target : public Target {
       return std::string();
     }
     if (response.body.size() > length || (offset > 0 && response.status != kPartialContent)) {
-      return Unavailable(fmt::format("GET {}: the server ignores the range", request.path));
+      return Unavailable(NameOf(request) + ": the server ignores the range");
     }
     return std::move(response.body);
   }
@@ -131,7 +111,7 @@ class S3Target : public Target {
   StatusOr<std::vector<std::string>> List(const std::string& directory,
                                           const std::string& after) override {
     const std::string prefix = url_.prefix + directory;
-    S3Request request{.path = BucketPath(),
+    S3Request request{.path = "/",
                       .query = {{"list-type", "2"}, {"delimiter", "/"}, {"prefix", prefix}}};
     if (!after.empty()) {
       request.query["start-after"] = prefix + after;
@@ -159,8 +139,8 @@ class S3Target : public Target {
         break;
       }
     }
-    return FailedPrecondition(fmt::format("the listing of {} does not end within {} names",
-                                          PathOf(directory), kNamesMax));
+    return FailedPrecondition(
+        fmt::format("{}: the listing does not end within {} names", NameOf(request), kNamesMax));
   }
 
   Status Remove(const std::string& name) override {
@@ -176,13 +156,12 @@ class S3Target : public Target {
     const std::string root = "/ListMultipartUploadsResult";
     MS_ASSIGN_OR_RETURN(
         XmlTexts xml,
-        CallForXml({.path = BucketPath(), .query = {{"uploads", ""}, {"prefix", prefix}}}, root));
+        CallForXml({.path = "/", .query = {{"uploads", ""}, {"prefix", prefix}}}, root));
     const std::vector<std::string>& keys = xml.All(root + "/Upload/Key");
     const std::vector<std::string>& ids = xml.All(root + "/Upload/UploadId");
     for (size_t i = 0; i < std::min(keys.size(), ids.size()); ++i) {
       if (keys[i].starts_with(prefix) && !ids[i].empty()) {
-        MS_RETURN_IF_ERROR(
-            Delete({.path = BucketPath() + keys[i], .query = {{"uploadId", ids[i]}}}));
+        MS_RETURN_IF_ERROR(Delete({.path = "/" + keys[i], .query = {{"uploadId", ids[i]}}}));
       }
     }
     return absl::OkStatus();
@@ -206,7 +185,7 @@ class S3Target : public Target {
 
     Status Finish() override {
       if (parts_ == 0) {
-        return target_.Call({.method = "PUT", .path = path_, .body = pending_}).status();
+        return target_.PutObject(path_, pending_);
       }
       MS_RETURN_IF_ERROR(SendPart());
       const std::string body =
@@ -229,9 +208,12 @@ class S3Target : public Target {
     Status SendPart() {
       if (parts_++ == 0) {
         const std::string path = "/InitiateMultipartUploadResult/UploadId";
-        MS_ASSIGN_OR_RETURN(
-            XmlTexts xml, target_.CallForXml(
-                              {.method = "POST", .path = path_, .query = {{"uploads", ""}}}, path));
+        MS_ASSIGN_OR_RETURN(XmlTexts xml,
+                            target_.CallForXml({.method = "POST",
+                                                .path = path_,
+                                                .query = {{"uploads", ""}},
+                                                .headers = target_.EncryptionHeaders()},
+                                               path));
         id_ = xml.First(path);
       }
       const S3Request request{.method = "PUT",
@@ -240,9 +222,8 @@ class S3Target : public Target {
                               .body = std::string_view(pending_).substr(0, part_bytes_)};
       MS_ASSIGN_OR_RETURN(const HttpResponse response, target_.Call(request));
       const std::string etag = response.Header("etag");
-      if (etag.empty() || etag.size() > kEtagBytesMax ||
-          etag.find_first_of("<>&") != std::string::npos) {
-        return Unavailable(fmt::format("PUT {}: the response has no valid ETag", path_));
+      if (etag.empty() || etag.size() > kEtagBytesMax || etag.find_first_of("<>&") != etag.npos) {
+        return Unavailable(target_.NameOf(request) + ": the response has no valid ETag");
       }
       part_list_ +=
           fmt::format("<Part><PartNumber>{}</PartNumber><ETag>{}</ETag></Part>", parts_, etag);
@@ -257,8 +238,29 @@ class S3Target : public Target {
     std::string id_, pending_, part_list_;
   };
 
-  std::string BucketPath() const { return url_.bucket.empty() ? "/" : "/" + url_.bucket + "/"; }
-  std::string PathOf(const std::string& name) const { return BucketPath() + url_.prefix + name; }
+  // The paths in this class are relative to the bucket. Send() adds the bucket's address.
+  std::string PathOf(const std::string& name) const { return "/" + url_.prefix + name; }
+
+  // Returns the start of an error message, such as "PutObject s3://bucket/key".
+  std::string NameOf(const S3Request& request) const {
+    const auto prefix = request.query.find("prefix");
+    return fmt::format("{} s3://{}{}{}", OperationOf(request).name, url_.bucket, request.path,
+                       prefix == request.query.end() ? "" : prefix->second);
+  }
+
+  // Returns the header fields for a request that creates an object. S3 rejects them in any other.
+  std::map<std::string, std::string> EncryptionHeaders() const {
+    std::map<std::string, std::string> headers = {
+        {kEncryptionHeader, url_.sse},
+        {std::string(kEncryptionHeader) + "-aws-kms-key-id", url_.sse_kms_key_id}};
+    std::erase_if(headers, [](const auto& header) { return header.second.empty(); });
+    return headers;
+  }
+
+  Status PutObject(const std::string& path, std::string_view body) {
+    return Call({.method = "PUT", .path = path, .headers = EncryptionHeaders(), .body = body})
+        .status();
+  }
 
   Status Delete(S3Request request) {
     request.method = "DELETE";
@@ -268,10 +270,12 @@ class S3Target : public Target {
 
   StatusOr<XmlTexts> CallForXml(const S3Request& request, const std::string& required) {
     MS_ASSIGN_OR_RETURN(const HttpResponse response, Call(request, kXmlBytesMax));
-    MS_ASSIGN_OR_RETURN(XmlTexts xml, ParseXml(response.body));
-    if (xml.All(required).empty()) {
-      return Unavailable(
-          fmt::format("{} {}: the response lacks {}", request.method, request.path, required));
+    StatusOr<XmlTexts> xml = ParseXml(response.body);
+    if (!xml.ok()) {
+      return Unavailable(fmt::format("{}: {}", NameOf(request), Message(xml.status())));
+    }
+    if (xml->All(required).empty()) {
+      return Unavailable(fmt::format("{}: the response lacks {}", NameOf(request), required));
     }
     return xml;
   }
@@ -283,8 +287,13 @@ class S3Target : public Target {
     for (int attempt = 1;; ++attempt) {
       StatusOr<HttpResponse> response = CallOnce(request, response_bytes);
       last_call_reached_server_ = !absl::IsUnavailable(response.status());
-      if (last_call_reached_server_ || attempt == attempts) {
+      if (response.ok()) {
         return response;
+      }
+      if (last_call_reached_server_ || attempt == attempts) {
+        MS_RETURN_IF_ERROR(control_.Check());
+        const Status& error = response.status();
+        return Status(error.code(), fmt::format("{}: {}", NameOf(request), Message(error)));
       }
       for (int i = 0; i < 1 << attempt; ++i) {
         MS_RETURN_IF_ERROR(control_.Check());
@@ -293,41 +302,60 @@ class S3Target : public Target {
     }
   }
 
-  StatusOr<HttpResponse> CallOnce(S3Request request, size_t response_bytes) {
-    MS_ASSIGN_OR_RETURN(const S3Credentials credentials, LoadS3Credentials(credentials_file_));
-    request.headers["host"] = host_;
-    if (const std::string md5 = Md5Of(request.body); request.method == "PUT" && !md5.empty()) {
-      request.headers["content-md5"] = ToBase64(md5);  // S3 Object Lock requires this header.
+  // Sends `request`. Sends it a second time if the server rejects temporary credentials as expired.
+  StatusOr<HttpResponse> CallOnce(const S3Request& request, size_t response_bytes) {
+    for (bool renewed = false;; renewed = true) {
+      MS_ASSIGN_OR_RETURN(const AwsIdentity identity, credentials_.Get());
+      source_ = identity.source;
+      if (!identity.region.empty()) {
+        MS_RETURN_IF_ERROR(Locate(identity.region));
+      }
+      S3Request sent = request;
+      MS_ASSIGN_OR_RETURN(HttpResponse response, Send(identity.credentials, response_bytes, &sent));
+      // CompleteMultipartUpload can report an error in the body of a 200 response.
+      const bool failed_late =
+          request.method == "POST" && response.body.find("<Error>") != std::string::npos;
+      const bool past_end =
+          response.status == kRangeNotSatisfiable && request.headers.contains("range");
+      if ((response.status / 100 == 2 && !failed_late) || past_end) {
+        return response;
+      }
+      const S3Error error =
+          ExplainS3Failure({url_, sent, response, identity, region_, SystemClock().WallNow()});
+      if (renewed || !error.needs_new_credentials || !credentials_.Discard()) {
+        return error.status;
+      }
     }
-    const std::string path =
-        SignS3Request(credentials, url_.region, SystemClock().WallNow(), &request);
-    fetch::HttpRequest http{.method = request.method,
-                            .url = scheme_ + host_ + path,
-                            .headers = request.headers,
-                            .body = request.body,
-                            .timeout = kCallTimeMax,
-                            .response_bytes_max = std::max(response_bytes, kSmallCallBytes)};
-    if (request.body.size() + response_bytes <= kSmallCallBytes) {
-      http.timeout = kSmallCallTimeMax;
-    }
-    MS_ASSIGN_OR_RETURN(HttpResponse response, http_->Call(http, control_));
-    // CompleteMultipartUpload can report an error in the body of a 200 response.
-    const bool failed_late =
-        request.method == "POST" && response.body.find("<Error>") != std::string::npos;
-    const bool past_end =
-        response.status == kRangeNotSatisfiable && request.headers.contains("range");
-    if ((response.status / 100 == 2 && !failed_late) || past_end) {
-      return response;
-    }
-    return S3Error(request, response, credentials);
   }
 
-  const TargetUrl url_;  // url_.bucket is empty if the bucket is part of the host name.
-  const std::string credentials_file_;
-  const std::string scheme_;
-  std::string host_;
+  // Addresses and signs `request`, sends it, and returns the response, whatever its HTTP status.
+  StatusOr<HttpResponse> Send(const S3Credentials& credentials,
+                              size_t response_bytes,
+                              S3Request* request) {
+    request->path = address_.path + request->path;
+    request->headers["host"] = address_.endpoint.host;
+    if (const std::string md5 = Md5Of(request->body); request->method == "PUT" && !md5.empty()) {
+      request->headers["content-md5"] = ToBase64(md5);  // S3 Object Lock requires this header.
+    }
+    const std::string path = SignS3Request(credentials, region_, SystemClock().WallNow(), request);
+    const bool is_small = request->body.size() + response_bytes <= kSmallCallBytes;
+    return http_->Call({.method = request->method,
+                        .url = address_.endpoint.url() + path,
+                        .headers = request->headers,
+                        .body = request->body,
+                        .timeout = is_small ? kSmallCallTimeMax : kCallTimeMax,
+                        .response_bytes_max = std::max(response_bytes, kSmallCallBytes)},
+                       control_);
+  }
+
+  const TargetUrl url_;
+  const AwsConfig config_;
   const WorkControl control_;
-  const std::unique_ptr<fetch::HttpClient> http_;
+  const std::unique_ptr<fetch::HttpClient> http_, direct_http_;
+  CredentialChain credentials_;
+  std::string region_;
+  BucketAddress address_;
+  std::string source_;  // Where the credentials of the last request came from.
   bool last_call_reached_server_ = false;
 };
 
@@ -336,24 +364,18 @@ class S3Target : public Target {
 StatusOr<std::unique_ptr<Target>> OpenS3Target(TargetUrl url,
                                                std::string credentials_file,
                                                WorkControl control) {
-  if (url.region.empty()) {
-    url.region = DefaultS3Region();
-  }
-  if (!IsPlainName(url.region)) {
-    return InvalidArgument("AWS_REGION is not the name of a region");
-  }
-  if (url.endpoint.empty()) {
-    // Put the bucket name in the host name, unless it contains dots. Amazon's wildcard TLS
-    // certificate would not match a host name with extra dots.
-    const bool in_host = url.bucket.find('.') == std::string::npos;
-    url.endpoint = fmt::format("https://{}s3.{}.amazonaws.com",
-                               in_host ? std::exchange(url.bucket, "") + "." : "", url.region);
-  }
-  MS_ASSIGN_OR_RETURN(const net::Url server, net::ParseUrl(url.endpoint));
-  MS_ASSIGN_OR_RETURN(std::unique_ptr<fetch::HttpClient> http,
-                      fetch::HttpClient::Create({url.ca_file, ProxySettings::FromEnvironment()}));
-  return std::make_unique<S3Target>(std::move(url), std::move(credentials_file), server,
-                                    std::move(http), std::move(control));
+  MS_ASSIGN_OR_RETURN(AwsConfig config, AwsConfig::Load(SystemAwsEnvironment()));
+  const std::string ca_file =
+      url.ca_file.empty() ? config.Setting("AWS_CA_BUNDLE", "ca_bundle") : url.ca_file;
+  MS_ASSIGN_OR_RETURN(
+      auto http,
+      fetch::HttpClient::Create({.ca_file = ca_file, .proxy = ProxySettings::FromEnvironment()}));
+  MS_ASSIGN_OR_RETURN(auto direct_http, fetch::HttpClient::Create({.ca_file = ca_file}));
+  auto target =
+      std::make_unique<S3Target>(std::move(url), std::move(credentials_file), std::move(config),
+                                 std::move(http), std::move(direct_http), std::move(control));
+  MS_RETURN_IF_ERROR(target->Locate(""));
+  return target;
 }
 
 }  // namespace mainstay::backup

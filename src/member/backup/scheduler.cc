@@ -409,6 +409,7 @@ class RunningScheduler : public Scheduler {
   void BecomeLeaseHolder(uint32_t timeline, const std::optional<Manifest>& newest) {
     MS_LOG(kInfo, "this member writes the backups")
         .Str("target", p_.settings.url)
+        .Str("location", log_target_->Describe())
         .Str("directory", session_->archive.directory())
         .Bool("encrypted", codec_.encrypts())
         .Unsigned("series", timeline);

@@ -7,12 +7,13 @@
 #include <utility>
 #include <vector>
 
+#include "absl/strings/ascii.h"
 #include "fmt/format.h"
 
 #include "base/common/text.h"
 #include "base/common/url.h"
+#include "member/backup/aws_config.h"
 #include "member/backup/s3_protocol.h"
-#include "net/http/url.h"
 
 namespace mainstay::backup {
 namespace {
@@ -22,18 +23,24 @@ Status ReadUrlParameter(const std::string& parameter, TargetUrl* out) {
   const std::string name = parameter.substr(0, equals);
   const std::string value = equals == std::string::npos ? "" : parameter.substr(equals + 1);
   if (name == "endpoint") {
-    const StatusOr<net::Url> url = net::ParseUrl(value);
-    if (!url.ok() || url->unix_socket || url->path.size() > 1) {
-      return InvalidArgument("the endpoint must be http://host:port or https://host:port");
-    }
+    MS_RETURN_IF_ERROR(ParseEndpoint(value, "the endpoint").status());
     out->endpoint = value;
   } else if (name == "region" && IsPlainName(value)) {
     out->region = value;
   } else if (name == "ca-file" && !value.empty()) {
     out->ca_file = value;
+  } else if (name == "addressing" && (value == "path" || value == "virtual")) {
+    out->addressing = value;
+  } else if (name == "sse" &&
+             (value == "AES256" || value == "aws:kms" || value == "aws:kms:dsse")) {
+    out->sse = value;
+  } else if (name == "sse-kms-key-id" && !value.empty() &&
+             std::ranges::all_of(value, absl::ascii_isgraph)) {
+    out->sse_kms_key_id = value;
   } else {
     return InvalidArgument(
-        "the URL takes only the parameters endpoint=URL, region=NAME and ca-file=PATH");
+        "the URL takes only the parameters endpoint=URL, region=NAME, ca-file=PATH, "
+        "addressing=path|virtual, sse=AES256|aws:kms|aws:kms:dsse and sse-kms-key-id=KEY");
   }
   return absl::OkStatus();
 }
@@ -98,6 +105,9 @@ StatusOr<TargetUrl> ParseTargetUrl(std::string_view url) {
     for (const std::string& parameter : Split(location.substr(query + 1), '&')) {
       MS_RETURN_IF_ERROR(ReadUrlParameter(parameter, &out));
     }
+  }
+  if (!out.sse_kms_key_id.empty() && !out.sse.starts_with("aws:kms")) {
+    return InvalidArgument("sse-kms-key-id needs the parameter sse=aws:kms");
   }
   return out;
 }

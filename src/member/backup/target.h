@@ -39,7 +39,8 @@ struct TargetUrl {
   std::string directory;
   std::string bucket;
   std::string prefix;  // Either empty or ends with a slash.
-  std::string endpoint, region, ca_file;
+  // The URL's parameters, which docs/backups/s3.md explains. An absent parameter is empty.
+  std::string endpoint, region, ca_file, addressing, sse, sse_kms_key_id;
 };
 // Parses a file:// or s3:// URL. Returns InvalidArgument if the URL is malformed or an s3:// URL
 // holds credentials. An error never quotes the URL, which may contain a password.
@@ -114,10 +115,10 @@ StatusOr<std::unique_ptr<Target>> OpenTarget(std::string_view url,
 // Creates a Target that stores objects as files below `directory`. Its calls fail with Unavailable
 // while that directory does not exist.
 std::unique_ptr<Target> OpenDirectoryTarget(std::string directory, WorkControl control);
-// Creates a Target for an S3 bucket, without contacting the server. Each request reads the
-// credentials from `credentials_file`. If no file is given, the credentials come from the AWS_*
-// environment variables. Fails if the region or endpoint is invalid, or if the CA file cannot be
-// loaded.
+// Creates a Target for an S3 bucket, without contacting the server or any credential service. Each
+// request takes its credentials from `credentials_file`, or else from the standard sources (see
+// aws_credentials.h). Fails if the region or endpoint is invalid, or if the CA file or a shared AWS
+// file cannot be loaded.
 StatusOr<std::unique_ptr<Target>> OpenS3Target(TargetUrl url,
                                                std::string credentials_file,
                                                WorkControl control);

@@ -28,17 +28,17 @@ from harness import TIMEOUT_S, Process, wait_until  # noqa: E402
 KEY_ID, SECRET, BUCKET = 'TESTKEYID', 'test/secret+of-the-bucket', 'bucket'
 
 
-def authorization(method, target, headers):
+def authorization(method, target, headers, key_id=KEY_ID, secret=SECRET, region_and_service='us-east-1/s3'):
     path, _, query = target.partition('?')
     names = sorted(headers)
     canonical = '\n'.join([method, path, '&'.join(sorted(query.split('&'))), *(f'{n}:{headers[n]}' for n in names), '',
                            ';'.join(names), headers['x-amz-content-sha256']])
-    scope = headers['x-amz-date'][:8] + '/us-east-1/s3/aws4_request'
+    scope = headers['x-amz-date'][:8] + f'/{region_and_service}/aws4_request'
     statement = f'AWS4-HMAC-SHA256\n{headers["x-amz-date"]}\n{scope}\n{hashlib.sha256(canonical.encode()).hexdigest()}'
-    key = f'AWS4{SECRET}'.encode()
+    key = f'AWS4{secret}'.encode()
     for part in [*scope.split('/'), statement]:
         key = hmac.digest(key, part.encode(), 'sha256')
-    return f'AWS4-HMAC-SHA256 Credential={KEY_ID}/{scope}, SignedHeaders={";".join(names)}, Signature={key.hex()}'
+    return f'AWS4-HMAC-SHA256 Credential={key_id}/{scope}, SignedHeaders={";".join(names)}, Signature={key.hex()}'
 
 
 def exchange(port, method, target, body, headers):
@@ -91,7 +91,7 @@ class SmallS3(Handler):
             return error(403, 'SignatureDoesNotMatch', given)
         if self.command == 'PUT' and os.path.exists('full'):
             return error(507, 'XMinioStorageFull')
-        url = urllib.parse.urlsplit(self.path)
+        url = urllib.parse.urlsplit(f'/{BUCKET}{self.path}' if self.headers['host'].startswith(f'{BUCKET}.') else self.path)
         query = dict(urllib.parse.parse_qsl(url.query, keep_blank_values=True))
         path = pathlib.Path(urllib.parse.unquote(url.path[1:]))
         if path.parts[0] != BUCKET:
@@ -165,7 +165,7 @@ class S3Server(Process):
             ports = {f'{part}.port{kind}': host.reserve_port() for part in ('master', 'volume', 'filer', 's3') for kind in ('', '.grpc')}
             self.port, self.master = ports['s3.port'], f'127.0.0.1:{ports["master.port"]}.{ports["master.port.grpc"]}'
             self.command = [self.weed, f'-logdir={self.dir}', 'server', '-ip=127.0.0.1', f'-dir={self.dir}', '-s3', '-s3.config=s3.json',
-                            '-s3.port.iceberg=0', '-volume.max=50', '-master.volumeSizeLimitMB=100',
+                            '-s3.port.iceberg=0', '-s3.domainName=localhost', '-volume.max=50', '-master.volumeSizeLimitMB=100',
                             *(f'-{name}={port}' for name, port in ports.items())]
 
     def call(self, method, target, body=b''):

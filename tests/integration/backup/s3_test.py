@@ -48,7 +48,7 @@ class S3Test(TestCase):
     def test_wrong_credentials_are_reported_never_printed_and_can_be_replaced(self):
         self.write_credentials('WRONG' + SECRET)
         self.m.start('--log-level=debug')
-        self.assertTrue(self.m.wait_for_log('HTTP 403 SignatureDoesNotMatch","advice":"check the credentials'))
+        self.assertRegex(self.m.expect_log('"advice":"check the credentials'), 'HTTP 403 SignatureDoesNotMatch.*check the secret key')
         self.assertGreater(metric(self.m, 'failures_total{step="log"}'), 0)
         self.assertEqual(metric(self.m, 'age_seconds'), float('inf'))
         shown = self.c.restore_error()
@@ -198,7 +198,7 @@ class S3Test(TestCase):
         endless = '<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken>a</NextContinuationToken></ListBucketResult>'
         for response, text in (((200, endless), 'does not end'), ((200, '<html/>'), 'the response lacks'),
                                ((200, '<a>' * 999), 'not the XML'), ((200, ' ' * (5 << 20)), 'responded with more than'),
-                               (error(403, KEY_ID), 'HTTP 403 \n')):
+                               (error(403, KEY_ID), 'HTTP 403 (hidden); check')):
             self.link.fault = lambda request: response
             self.assertIn(text, self.c.restore_error())
 

@@ -45,12 +45,13 @@ def http_request(port, method, path, body=None):
     return _exchange(_connection(port), method, path, body)
 
 
-def self_signed_certificate(directory, name, subject=None, days=30):
-    """Creates a certificate for 127.0.0.1. Returns the path of one PEM file that contains the certificate and its key."""
+def self_signed_certificate(directory, name, subject=None, days=30, dns_names=()):
+    """Creates a certificate for 127.0.0.1 and `dns_names`. Returns the path of one PEM file with the certificate and its key."""
     path = directory / f'{name}.pem'
     path.write_bytes(subprocess.run(
         ['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-keyout', '-',
-         '-days', str(days), '-subj', subject or f'/CN={name}', '-addext', 'subjectAltName=IP:127.0.0.1'],
+         '-days', str(days), '-subj', subject or f'/CN={name}',
+         '-addext', ',DNS:'.join(['subjectAltName=IP:127.0.0.1', *dns_names])],
         check=True, capture_output=True).stdout)
     return path
 

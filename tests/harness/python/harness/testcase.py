@@ -1,4 +1,5 @@
 """Base classes and the entry point for unittest scripts."""
+import os
 import sys
 import unittest
 
@@ -26,9 +27,18 @@ class FastTestCase(TestCase):
     cluster_flags = ('--unsafe-no-fsync', '--bcrypt-cost=4')
 
 
+def ignore_cloud_settings():
+    """Keeps this machine's proxies, AWS settings and EC2 instance role away from all processes that the tests start."""
+    for name in list(os.environ):
+        if name.startswith('AWS_') or name.lower() in ('http_proxy', 'https_proxy', 'no_proxy'):
+            del os.environ[name]
+    os.environ.update(AWS_CONFIG_FILE=os.devnull, AWS_SHARED_CREDENTIALS_FILE=os.devnull, AWS_EC2_METADATA_DISABLED='true')
+
+
 def main():
     """Runs the tests of a script whose command line is `SCRIPT BIN_DIR [unittest arguments]`."""
     if len(sys.argv) < 2:
         sys.exit(f'usage: {sys.argv[0]} BIN_DIR [TEST...]')
     set_bin_dir(sys.argv.pop(1))
+    ignore_cloud_settings()
     unittest.main()

@@ -13,7 +13,6 @@
 #include "member/backup/catalog.h"
 #include "member/backup/rebuild.h"
 #include "member/backup/retention.h"
-#include "member/backup/s3_protocol.h"
 
 namespace mainstay::backup {
 namespace {
@@ -175,24 +174,6 @@ TEST(BackupDirectoryTest, AFileInPlaceOfADirectoryFailsTheWriteAndIsKept) {
               HasSubstr("create directory " + dir + "/a/file/b"));
   EXPECT_EQ(target->Get("a/file", 0, 9).value(), "kept");
   EXPECT_THAT(target->List("a/tmp/", "").value(), ::testing::IsEmpty());
-  EXPECT_EQ(PosixFileSystem().RemoveTree(dir), Status());
-}
-
-TEST(S3CredentialsTest, UnusableCredentialsAreNamedWithoutRevealingTheSecret) {
-  std::string dir = ::testing::TempDir() + "s3-credentials-XXXXXX";
-  ASSERT_NE(::mkdtemp(dir.data()), nullptr);
-  const std::string file = dir + "/credentials";
-  const auto error = [&] {
-    const Status status = LoadS3Credentials(file).status();
-    EXPECT_TRUE(absl::IsPermissionDenied(status)) << status;
-    EXPECT_THAT(status.ToString(), ::testing::Not(HasSubstr("hunter")));
-    return status.ToString();
-  };
-  EXPECT_THAT(error(), HasSubstr(file));
-  ASSERT_EQ(
-      WriteFileAtomically(PosixFileSystem(), file, "[default]\naws_secret_access_key=hunter\n"),
-      Status());
-  EXPECT_THAT(error(), HasSubstr(file + " lacks aws_access_key_id"));
   EXPECT_EQ(PosixFileSystem().RemoveTree(dir), Status());
 }
 

@@ -1,0 +1,209 @@
+#!/usr/bin/env python3
+"""Usage: cloud_test.py BIN_DIR [TEST...]
+
+Tests backups under the conditions of a cloud account: roles instead of keys, proxies, regions and bucket policies.
+"""
+import contextlib
+import os
+import pathlib
+import random
+import socket
+import ssl
+import sys
+import unittest.mock
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from backups import BackupCluster, metric  # noqa: E402
+from cloud_servers import CONTAINER_TOKEN, WEB_TOKEN, Account, Proxy  # noqa: E402
+from harness import Cluster, TestCase, main, self_signed_certificate, wait_until  # noqa: E402
+from s3_servers import BUCKET, KEY_ID, SECRET, FaultyLink, S3Server, error  # noqa: E402
+
+KEYS = {'AWS_ACCESS_KEY_ID': KEY_ID, 'AWS_SECRET_ACCESS_KEY': SECRET}
+SSE = 'x-amz-server-side-encryption'
+
+
+def refuse(request, *response):
+    request.read_body()
+    return error(*response)
+
+
+class CloudTest(TestCase):
+    @classmethod
+    def setUpClass(cls):
+        host = cls.enterClassContext(Cluster(0))
+        cls.s3 = cls.enterClassContext(contextlib.closing(S3Server(host)))
+        cls.s3.start()
+
+    def setUp(self):
+        self.enterContext(unittest.mock.patch.dict(os.environ))  # Members and tools inherit what a test sets.
+        self.link, self.account = self.keep(FaultyLink(self.s3)), self.keep(Account())
+        self.c = self.enterContext(BackupCluster(1))
+        self.m = self.c.members[0]
+        self.c.configure(self.link.url)
+        self.bare_url = self.link.url.split('?')[0]
+
+    def keep(self, server):
+        return self.enterContext(contextlib.closing(server))
+
+    def file(self, name, text):
+        (self.c.work / name).write_text(text)
+        return str(self.c.work / name)
+
+    def tls_link(self, *names):
+        """Returns a link that serves HTTPS under the host names, and the path of its certificate."""
+        cert, tls = self_signed_certificate(self.c.work, 's3', dns_names=names), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(cert)
+        return self.keep(FaultyLink(self.s3, tls)), str(cert)
+
+    def use_web_identity(self):
+        os.environ.update(AWS_WEB_IDENTITY_TOKEN_FILE=self.file('token', WEB_TOKEN), AWS_ROLE_ARN='arn:aws:iam::1:role/backup',
+                          AWS_ENDPOINT_URL_STS=self.account.url)
+        self.link.fault = self.account.guard
+
+    def fill(self):
+        """Stores enough data for a multipart upload."""
+        self.m.start('--backup-to=')
+        for i in range(6):
+            self.m.ctl('put', f'large{i}', input=random.Random(i).randbytes(1 << 20), text=False)
+        self.m.stop()
+
+    def assert_no_failures(self):
+        self.assertEqual([metric(self.m, f'failures_total{{step="{s}"}}') for s in ('backup', 'log', 'prune')], [0] * 3, self.m.log())
+
+    def assert_backups_work(self):
+        """Starts the member, and checks that a backup and a later write can be restored."""
+        self.m.start('--log-level=debug')
+        self.c.wait_for_backup(self.m)
+        self.m.put({'a': '1'})
+        self.assertEqual(self.c.wait_until_archived(self.m), self.c.restored_state())
+        self.assert_no_failures()
+        self.assertNotIn('hush', self.m.log())
+
+    def test_a_web_identity_is_used_and_renewed_when_the_bucket_rejects_it(self):
+        self.use_web_identity()
+        self.assert_backups_work()
+        self.assertIn('the role arn:aws:iam::1:role/backup', self.m.wait_for_entry('this member writes the backups')['location'])
+        # The member has two clients, and the restore has one. None of them asks STS twice.
+        self.assertEqual(self.account.issued, ['AssumeRoleWithWebIdentity'] * 3)
+        self.account.expire_all()
+        self.m.put({'b': '2'})
+        self.c.wait_until_archived(self.m)
+        self.assert_no_failures()
+
+    def test_credentials_that_are_always_rejected_cause_an_error_without_the_token(self):
+        self.use_web_identity()
+        self.link.fault = lambda request: (self.account.expire_all(), self.account.guard(request))[1]
+        self.assertIn('HTTP 400 ExpiredToken (The token (hidden) has expired.)', self.c.restore_error())
+        self.assertEqual(len(self.account.issued), 2)
+
+    def test_a_member_serves_while_the_credential_service_hangs_or_fails(self):
+        self.use_web_identity()
+        with socket.create_server(('127.0.0.1', 0)) as silent:
+            self.m.environment = {'AWS_ENDPOINT_URL_STS': f'http://127.0.0.1:{silent.getsockname()[1]}'}
+            self.m.start()
+            with silent.accept()[0]:
+                self.m.put({'a': '1'})
+                self.m.stop()
+        self.m.environment, self.account.down = {}, True
+        self.m.start()
+        self.m.expect_log('STS AssumeRoleWithWebIdentity for arn:aws:iam::1:role/backup')
+        self.m.put({'b': '2'})
+        self.account.down = False
+        self.c.wait_until_archived(self.m)
+
+    def test_a_profile_assumes_a_role_with_the_containers_credentials(self):
+        config = f'[profile backup]\nrole_arn=r\ncredential_source=EcsContainer\nregion=eu-west-1\nendpoint_url={self.account.url}\n'
+        os.environ.update(AWS_CONTAINER_CREDENTIALS_FULL_URI=f'{self.account.url}/container', AWS_PROFILE='backup',
+                          AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=self.file('token', CONTAINER_TOKEN),
+                          AWS_CONFIG_FILE=self.file('config', config))
+        self.link.fault, self.account.region = self.account.guard, 'eu-west-1'
+        self.assert_backups_work()
+        self.assertEqual(set(self.account.issued), {'container', 'AssumeRole'})
+
+    def test_the_instance_supplies_its_role_and_region_without_the_proxy(self):
+        # Unlike a loopback address, 0.0.0.0 is not exempt from the proxy, and it also reaches this machine.
+        proxy = self.keep(Proxy({}))
+        os.environ.update(AWS_EC2_METADATA_DISABLED='false', AWS_METADATA_SERVICE_TIMEOUT='60', HTTP_PROXY=proxy.url,
+                          AWS_EC2_METADATA_SERVICE_ENDPOINT=self.account.url.replace('127.0.0.1', '0.0.0.0'))
+        self.link.fault, self.account.region = self.account.guard, 'ap-south-1'
+        self.assert_backups_work()
+        self.assertEqual((set(self.account.issued), proxy.seen), ({'instance'}, set()))
+
+    def test_a_china_region_is_reached_through_a_tunnel_and_sts_through_the_plain_proxy(self):
+        host = f'{BUCKET}.s3.cn-north-1.amazonaws.com.cn'
+        link, cert = self.tls_link(host)
+        proxy = self.keep(Proxy({host: link.server_port, 'sts.test': self.account.server_port}))
+        self.use_web_identity()
+        os.environ.update(HTTPS_PROXY=proxy.url, http_proxy=proxy.url, AWS_CA_BUNDLE=cert, AWS_REGION='cn-north-1',
+                          AWS_ENDPOINT_URL_STS='http://sts.test')
+        link.fault, self.account.region = self.account.guard, 'cn-north-1'
+        self.c.configure(self.bare_url)
+        self.assert_backups_work()
+        self.assertEqual(proxy.seen, {('CONNECT', host), ('POST', 'sts.test')})
+
+    def test_the_endpoint_variable_and_no_proxy_are_honored(self):
+        proxy = self.keep(Proxy({}))
+        os.environ.update(KEYS, AWS_ENDPOINT_URL=f'http://0.0.0.0:{self.link.server_port}', HTTP_PROXY=proxy.url)
+        self.c.configure(self.bare_url)
+        self.assertIn("HTTP 407; put the proxy's user and password", self.c.restore_error())
+        os.environ['NO_PROXY'] = '0.0.0.0'
+        self.assert_backups_work()
+
+    def test_a_provider_that_serves_only_virtual_hosts(self):
+        os.environ.update(KEYS)
+        self.link.fault = lambda r: not r.headers['host'].startswith(f'{BUCKET}.') and refuse(r, 403, 'SecondLevelDomainForbidden')
+        self.c.configure(self.link.url.replace('127.0.0.1', 'localhost'))
+        self.assertIn('add addressing=virtual to the backup URL', self.c.restore_error())
+        self.c.configure(f'{self.c.url}&addressing=virtual')
+        self.assert_backups_work()
+
+    def test_a_policy_that_demands_encryption_headers(self):
+        os.environ.update(KEYS)
+        encrypted = set()
+
+        def policy(request):
+            creates = request.path.endswith('?uploads=') or request.command == 'PUT' and '?' not in request.path
+            if creates and request.headers[SSE] == 'AES256':
+                return encrypted.add(request.command)
+            return refuse(request, 403, 'AccessDenied') if creates else SSE in request.headers and refuse(request, 400, 'InvalidArgument')
+        self.link.fault = policy
+        self.fill()
+        self.m.start()
+        self.assertRegex(self.m.expect_log('add sse= to the backup URL'), 'PutObject s3://bucket/.*HTTP 403 AccessDenied.*s3:PutObject')
+        self.m.stop()
+        self.c.configure(f'{self.link.url}&sse=AES256')
+        self.assert_backups_work()
+        self.assertEqual(encrypted, {'PUT', 'POST'})
+
+    def test_the_kms_key_is_sent_and_signed(self):
+        os.environ.update(KEYS)
+        key = 'arn:aws:kms:us-east-1:1:key/abc'
+
+        def policy(request):
+            headers, key_field = request.headers, f'{SSE}-aws-kms-key-id'
+            allowed = (headers[SSE], headers[key_field]) == ('aws:kms', key) and key_field in headers['authorization']
+            return self.account.guard(request) if allowed or request.command != 'PUT' else refuse(request, 403, 'AccessDenied')
+        self.link.fault = policy
+        self.c.configure(f'{self.link.url}&sse=aws:kms&sse-kms-key-id={key}')
+        self.assert_backups_work()
+
+    def test_list_get_put_and_delete_are_enough(self):
+        os.environ.update(KEYS)
+        self.link.fault = lambda r: r.command == 'GET' and 'uploads=' in r.path and error(403, 'AccessDenied')
+        self.m.start('--backup-every=200ms', '--backup-keep=1s')
+        wait_until(lambda: metric(self.m, 'successes_total') > 3, self.m.log)
+        self.assert_no_failures()
+        note, = self.m.log_entries("the bucket's policy does not allow removing unfinished uploads")
+        self.assertRegex(note['reason'] + note['advice'], 'ListMultipartUploads.*s3:ListBucketMultipartUploads.*lifecycle rule')
+
+    def test_the_error_for_a_wrong_region_names_the_right_one(self):
+        os.environ.update(KEYS)
+        self.link.fault, self.account.region = self.account.guard, 'eu-west-1'
+        self.assertRegex(self.c.restore_error(), "ListObjectsV2 s3://bucket/.*expecting 'eu-west-1'.*add region=eu-west-1 to the")
+        self.c.configure(f'{self.link.url}&region=eu-west-1')
+        self.assert_backups_work()
+
+
+if __name__ == '__main__':
+    main()
