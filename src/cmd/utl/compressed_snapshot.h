@@ -4,7 +4,6 @@
 // Limits      Extraction uses a few MiB of memory. To stop decompression bombs, the output is
 //             limited to twice the size that the snapshot's bbolt header declares, plus 64 MiB.
 //             Extraction also fails before it would fill the disk.
-// Sources     RFC 1952 defines gzip. PKWARE's APPNOTE.TXT, sections 4.3 and 4.5.3, defines zip.
 #pragma once
 
 #include <string>

@@ -201,12 +201,14 @@ class CompressedFileTest(SnapshotTest):
 
     def test_bad_archives_are_rejected(self):
         stored = zipped({'snapshot': self.data}, zipfile.ZIP_STORED)
+        method_at = stored.rindex(b'PK\x01\x02') + 10
+        unknown_method = stored[:method_at] + b'\x62\0' + stored[method_at + 2:]
         huge = self.data[:56] + struct.pack('<Q', 1 << 40) + self.data[64:]
         huge = huge[:24] + struct.pack('<I', 1 << 31) + huge[28:]
         for packed, error in ((gzip.compress(self.data)[:-9], 'damaged or incomplete'), (stored[:-30], 'damaged or incomplete'),
-                              (stored.replace(b'11111', b'11211', 1), 'its CRC is wrong'), (gzip.compress(b'text'), 'holds no snapshot'),
+                              (stored.replace(b'11111', b'11211', 1), 'CRC error'), (gzip.compress(b'text'), 'holds no snapshot'),
                               (zipped({'a': self.data, 'b': self.data}), 'several snapshots'),
-                              (zipped({'a': self.data}, zipfile.ZIP_BZIP2), 'other than deflate'), (gzip.compress(huge), '--scratch-dir'),
+                              (unknown_method, 'unpack it with unzip'), (gzip.compress(huge), '--scratch-dir'),
                               (gzip.compress(self.data) + gzip.compress(bytes(1 << 20)) * 1000, 'holds far more')):
             self.assertIn(error, self.restore_error(self.file(packed), '--skip-hash-check'))
 
