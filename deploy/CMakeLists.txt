@@ -1,5 +1,4 @@
-# Defines the files that `cmake --install` installs, and the single binary that goes into the archive
-# and the image. See docs/operations/install.md.
+# Defines the files that `cmake --install` installs. See docs/operations/install.md.
 include(GNUInstallDirs)
 set(programs mainstay mainstayctl mainstayutl mainstay-proxy)
 add_custom_target(programs DEPENDS ${programs})
@@ -33,18 +32,3 @@ install(EXPORT MainstayTargets NAMESPACE Mainstay:: DESTINATION ${package_dir} C
 write_basic_package_version_file(MainstayConfigVersion.cmake COMPATIBILITY SameMinorVersion)
 install(FILES MainstayConfig.cmake ${CMAKE_CURRENT_BINARY_DIR}/MainstayConfigVersion.cmake
   DESTINATION ${package_dir} COMPONENT client)
-
-# Links all four commands into one binary, reusing their object files. Each main() is renamed to
-# <command>_main, and portable/main.cc chooses which of them to call.
-add_executable(mainstay-portable EXCLUDE_FROM_ALL portable/main.cc portable/header_libraries.cc)
-foreach(program ${programs})
-  string(MAKE_C_IDENTIFIER ${program}_main entry)
-  add_custom_command(OUTPUT ${entry}.o DEPENDS ${program} COMMAND_EXPAND_LISTS
-    COMMAND ${CMAKE_LINKER} -r $<TARGET_OBJECTS:${program}> -o ${entry}.o
-    COMMAND ${CMAKE_OBJCOPY} --redefine-sym main=${entry} ${entry}.o)
-  target_sources(mainstay-portable PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/${entry}.o)
-  get_target_property(libraries ${program} LINK_LIBRARIES)
-  target_link_libraries(mainstay-portable PRIVATE ${libraries})
-endforeach()
-set_target_properties(mainstay-portable PROPERTIES CXX_LINKER_LAUNCHER ${CMAKE_CURRENT_SOURCE_DIR}/portable/link
-  LINK_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/portable/link)

@@ -40,6 +40,7 @@ nav:
   - Operations:
       - operations/index.md
       - operations/install.md
+      - operations/bill-of-materials.md
       - operations/bootstrap.md
       - operations/discovery.md
       - operations/tls.md
