@@ -1,5 +1,5 @@
 // Implements the mainstayutl commands that create or modify a data directory while no server is
-// using it: `snapshot restore`, `restore`, `log repair`, `defrag` and `export`.
+// using it: `snapshot restore`, `log repair`, `defrag` and `export`.
 #include <fmt/format.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -12,7 +12,6 @@
 #include "base/env/name_service.h"
 #include "cmd/utl/commands.h"
 #include "cmd/utl/local_snapshot.h"
-#include "cmd/utl/snapshot_source.h"
 #include "cmd/utl/stopped_member.h"
 #include "member/datadir/data_dir.h"
 #include "member/datadir/etcd_guard.h"
@@ -23,7 +22,9 @@
 #include "member/takeover/export.h"
 #include "store/backend/backend.h"
 #include "store/membership/member.h"
+#include "store/mvcc/request.h"
 #include "store/mvcc/store.h"
+#include "store/snapshot/bolt_reader.h"
 
 namespace mainstay::cli {
 namespace {
@@ -74,6 +75,36 @@ bool NamesEtcdMemberWithWal(const Invocation& in) {
   return false;
 }
 
+// Returns true if the snapshot file has a key that a Kubernetes API server writes. The API server
+// writes compact_rev_key whatever its --etcd-prefix is.
+StatusOr<bool> HoldsKubernetesData(const std::string& path) {
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
+                      PosixFileSystem().Open(path, OpenMode::kRead));
+  MS_ASSIGN_OR_RETURN(snapshot::BoltReader reader, snapshot::BoltReader::Open(*file));
+  bool found = false;
+  const auto check = [&found](std::string_view bucket, std::string_view, std::string_view value) {
+    mvcc::Record record;
+    found = bucket == "key" && mvcc::DecodeRecord(value, &record) &&
+            (record.key.starts_with("/registry/") || record.key == "compact_rev_key");
+    return found ? absl::CancelledError("found") : absl::OkStatus();
+  };
+  const Status status = reader.Walk([](std::string_view) { return absl::OkStatus(); }, check);
+  MS_RETURN_IF_ERROR(found ? absl::OkStatus() : status);
+  return found;
+}
+
+void WarnIfKubernetesNeedsBump(const std::string& snapshot) {
+  if (const StatusOr<bool> found = HoldsKubernetesData(snapshot); !found.ok()) {
+    MS_LOG(kWarn, "failed to look for Kubernetes data").Error(Message(found.status()));
+  } else if (*found) {
+    Err("Warning: the snapshot holds Kubernetes data, and the revision was not bumped. "
+        "Controllers\n"
+        "may keep stale objects and miss changes. Restore all members again with\n"
+        "--bump-revision 1000000000 --mark-compacted, unless no client has seen a later "
+        "revision.\n");
+  }
+}
+
 Status Restore(const Invocation& in) {
   if (in.flags.Changed("initial-memory-map-size")) {
     MS_LOG(kWarn, "this flag has no effect in Mainstay")
@@ -91,41 +122,9 @@ Status Restore(const Invocation& in) {
       return ConvertToSnapshot(in.args[0], in.flags.String("source-wal-dir"), options.snapshot);
     };
   }
-  return server::RestoreMember(PosixFileSystem(), OpenStore, options);
-}
-
-Status RestoreFromBackups(const Invocation& in) {
-  if (!in.args.empty()) {
-    return InvalidArgument("restore takes no arguments; give the backup target as --from URL");
-  }
-  MS_ASSIGN_OR_RETURN(const std::string url, FindBackupUrl(in.flags));
-  if ((in.flags.Uint("bump-revision") > 0) != in.flags.Bool("mark-compacted")) {
-    return InvalidArgument("--bump-revision and --mark-compacted must be used together");
-  }
-  MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(in.flags.String("scratch-dir")));
-  MS_ASSIGN_OR_RETURN(server::RestoreOptions options, ReadRestoreFlags(in));
-  options.snapshot = scratch->path() + "/snapshot.db";
-  RebuiltState rebuilt;
-  options.make_snapshot = [&]() -> Status {
-    MS_ASSIGN_OR_RETURN(rebuilt, RebuildFrom(in.flags, url, options.snapshot));
-    // Set the options that depend on the backup just chosen: the cluster history that it came from,
-    // and a revision bump that exceeds every revision that clients may have seen. It is not too
-    // late, because RestoreMember() reads both options after this callback has returned.
-    options.parent_history = rebuilt.history;
-    if (options.bump_revision > 0) {
-      MS_ASSIGN_OR_RETURN(const int64_t highest, rebuilt.highest_revision);
-      options.bump_revision = backup::BumpAbove(rebuilt.revision, highest, options.bump_revision);
-    }
-    return absl::OkStatus();
-  };
   MS_RETURN_IF_ERROR(server::RestoreMember(PosixFileSystem(), OpenStore, options));
-  Out(fmt::format("Restored {}\n", Describe(rebuilt)));
   if (options.bump_revision == 0) {
-    WarnIfRevisionGoesBack(rebuilt);
-  } else {
-    Out(fmt::format("The cluster starts at revision {}. The highest one on the target is {}.\n",
-                    static_cast<uint64_t>(rebuilt.revision) + options.bump_revision,
-                    *rebuilt.highest_revision));
+    WarnIfKubernetesNeedsBump(options.snapshot);
   }
   return absl::OkStatus();
 }
@@ -346,31 +345,6 @@ Command SnapshotRestoreCommand() {
                 kSourceWalDirFlag,
                 kScratchDirFlag},
       .run = RunRestore};
-}
-
-Command UtilityRestoreCommand() {
-  std::vector<FlagSpec> flags = SnapshotRestoreCommand().flags;
-  std::erase_if(flags, [](const FlagSpec& flag) {
-    return flag.name == "skip-hash-check" || flag.name == "initial-memory-map-size" ||
-           flag.name == kSourceWalDirFlag.name || flag.name == kScratchDirFlag.name;
-  });
-  for (FlagSpec& flag : flags) {
-    if (flag.name == "bump-revision") {
-      flag.usage =
-          "number to add to the restored revision, repeatedly if needed to exceed every revision "
-          "on the target (requires --mark-compacted)";
-    }
-  }
-  flags.push_back(kBackupUrlFlag);
-  return {.name = "restore",
-          .summary = "Creates a member's data directory from backups, at any point in time",
-          .description =
-              "Creates the data directory for one member of a new cluster from the backups at\n"
-              "--from. It restores the newest state, unless --at, --revision or --backup\n"
-              "selects an earlier one. Run the command for each member, and check that it\n"
-              "prints the same index every time.",
-          .flags = WithPointInTimeFlags(std::move(flags)),
-          .run = [](Invocation& in) { return ExitWith(RestoreFromBackups(in)); }};
 }
 
 Command UtilityLogCommand() {

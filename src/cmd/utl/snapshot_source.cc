@@ -26,6 +26,8 @@
 namespace mainstay::cli {
 namespace {
 
+constexpr uint64_t kEnvFileBytesMax = 1 << 20;
+
 // Converts the value of --at to a time. A relative time counts from now, by this machine's clock.
 std::optional<WallTime> ResolveTime(const std::string& text) {
   const std::optional<int64_t> milliseconds = ParseTimeOrAge(text);
@@ -69,7 +71,50 @@ StatusOr<backup::Moment> ReadPointInTime(const FlagSet& flags, const std::string
   return out;
 }
 
+// Sets the environment variables that the file `path` assigns. It accepts what systemd's
+// EnvironmentFile and a shell have in common, and also unquoted values with spaces or ampersands.
+// Errors never quote a line, which could hold a credential.
+Status LoadEnvFile(const std::string& path) {
+  MS_ASSIGN_OR_RETURN(const std::string text,
+                      ReadWholeFile(PosixFileSystem(), path, kEnvFileBytesMax));
+  const std::vector<std::string> lines = Split(text, '\n');
+  for (size_t i = 0; i < lines.size(); ++i) {
+    std::string_view line = Trim(lines[i]);
+    if (line.empty() || line.starts_with('#') || line.starts_with(';')) {
+      continue;
+    }
+    line.remove_prefix(line.starts_with("export ") ? line.find(' ') : 0);
+    const size_t equals = line.find('=');
+    const std::string name(Trim(line.substr(0, equals)));
+    std::string_view value = Trim(line.substr(equals + 1));
+    const bool quoted = value.starts_with('"') || value.starts_with('\'');
+    const bool complete =
+        quoted ? value.find(value[0], 1) == value.size() - 1 : !value.ends_with('\\');
+    value = quoted && complete ? value.substr(1, value.size() - 2) : value;
+    if (equals == std::string_view::npos || !complete ||
+        // NOLINTNEXTLINE(concurrency-mt-unsafe): before any thread starts
+        ::setenv(name.c_str(), std::string(value).c_str(), /*replace=*/1) != 0) {
+      return InvalidArgument(
+          fmt::format("line {} of {} must have the form NAME=VALUE, on one line", i + 1, path));
+    }
+  }
+  return absl::OkStatus();
+}
+
 }  // namespace
+
+Command WithEnvFile(Command command) {
+  command.flags.push_back(
+      {"env-file", 0, FlagType::kString, "",
+       "file with the server's ETCD_* and AWS_* variables, such as /etc/default/mainstay"});
+  command.run = [run = std::move(command.run)](Invocation& in) {
+    if (in.flags.Changed("env-file")) {
+      MS_RETURN_IF_FAILED(ExitWith(LoadEnvFile(in.flags.String("env-file"))));
+    }
+    return run(in);
+  };
+  return command;
+}
 
 std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags) {
   using enum FlagType;
@@ -179,11 +224,25 @@ StatusOr<RebuiltState> RebuildQuietly(const FlagSet& flags,
                                       const std::string& source,
                                       const std::string& path,
                                       const std::string& flag_prefix) {
+  MS_ASSIGN_OR_RETURN(const OpenedBackups backups, OpenBackups(flags, source));
+  return RebuildQuietly(flags, backups, path, flag_prefix);
+}
+
+StatusOr<RebuiltState> RebuildQuietly(const FlagSet& flags,
+                                      const OpenedBackups& backups,
+                                      const std::string& path,
+                                      const std::string& flag_prefix) {
   MS_ASSIGN_OR_RETURN(const backup::Moment moment, ReadPointInTime(flags, flag_prefix));
   MS_ASSIGN_OR_RETURN(const backup::HistoryFilter filter, ReadHistoryFilter(flags, flag_prefix));
-  MS_ASSIGN_OR_RETURN(const OpenedBackups backups, OpenBackups(flags, source));
   MS_ASSIGN_OR_RETURN(const backup::HistoryChoice choice,
                       backup::ChooseHistory(backups.catalog, filter, moment));
+  return RebuildChosen(backups, choice, moment, path);
+}
+
+StatusOr<RebuiltState> RebuildChosen(const OpenedBackups& backups,
+                                     const backup::HistoryChoice& choice,
+                                     const backup::Moment& moment,
+                                     const std::string& path) {
   backup::Archive archive = backups.archive(*choice.history);
   const StatusOr<backup::Rebuilt> rebuilt =
       backup::Rebuild(backup::SystemEnvironment(), archive, moment, path);
@@ -204,8 +263,15 @@ StatusOr<RebuiltState> RebuildFrom(const FlagSet& flags,
   MS_ASSIGN_OR_RETURN(RebuiltState state, RebuildQuietly(flags, source, path, flag_prefix));
   Err(fmt::format("Using history {}, because {}.\n", backup::HistoryName(state.history),
                   state.reason));
+  MS_RETURN_IF_ERROR(CheckEndOfHistory(flags, state, flag_prefix));
+  return state;
+}
+
+Status CheckEndOfHistory(const FlagSet& flags,
+                         const RebuiltState& state,
+                         const std::string& flag_prefix) {
   if (state.doubt.empty()) {
-    return state;
+    return absl::OkStatus();
   }
   const std::string doubt = fmt::format("the history may not end at revision {}, because {}",
                                         state.revision, state.doubt);
@@ -214,7 +280,7 @@ StatusOr<RebuiltState> RebuildFrom(const FlagSet& flags,
         fmt::format("{}; add --{}at latest to accept that revision", doubt, flag_prefix));
   }
   Err(fmt::format("Warning: {}.\n", doubt));
-  return state;
+  return absl::OkStatus();
 }
 
 std::string Describe(const RebuiltState& rebuilt) {

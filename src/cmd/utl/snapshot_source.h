@@ -29,6 +29,10 @@ std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags);
 // time.
 std::vector<FlagSpec> WithPointInTimeFlags(std::vector<FlagSpec> flags);
 
+// Returns `command` with the added flag --env-file. It names a file of NAME=VALUE lines, such as
+// /etc/default/mainstay, whose variables are put into the environment before the command runs.
+Command WithEnvFile(Command command);
+
 // Returns the value of the string flag `name` if it was given, even if it is empty. Otherwise returns
 // the variable from which the server reads the same flag, such as ETCD_BACKUP_KEY_FILE for
 // "backup-key-file". Returns an empty string if that is not set either. The command need not have
@@ -87,9 +91,23 @@ StatusOr<RebuiltState> RebuildQuietly(const FlagSet& flags,
                                       const std::string& source,
                                       const std::string& path,
                                       const std::string& flag_prefix = "");
-// Like RebuildQuietly(), but prints to stderr which cluster's backups were chosen. Fails if the
-// newest writes may be missing from the backups. The user can accept that loss by giving --at,
-// which turns the failure into a warning.
+// Like the function above, for a backup target that is already open.
+StatusOr<RebuiltState> RebuildQuietly(const FlagSet& flags,
+                                      const OpenedBackups& backups,
+                                      const std::string& path,
+                                      const std::string& flag_prefix = "");
+// Like RebuildQuietly(), but the caller selects the history and the point in time.
+StatusOr<RebuiltState> RebuildChosen(const OpenedBackups& backups,
+                                     const backup::HistoryChoice& choice,
+                                     const backup::Moment& moment,
+                                     const std::string& path);
+// Fails if the newest writes may be missing from `state`. If --at was given, the user has accepted
+// that loss, and the function prints a warning instead.
+Status CheckEndOfHistory(const FlagSet& flags,
+                         const RebuiltState& state,
+                         const std::string& flag_prefix = "");
+// Like RebuildQuietly(), but prints to stderr which cluster's backups were chosen, and calls
+// CheckEndOfHistory().
 StatusOr<RebuiltState> RebuildFrom(const FlagSet& flags,
                                    const std::string& source,
                                    const std::string& path,

@@ -159,6 +159,10 @@ Status ReplayAndExport(StoreAndLog member, const std::string& output) {
   return replay->Export(output);
 }
 
+std::string LockPathOf(const MemberDirectory& member) {
+  return member.of_etcd ? EtcdDatabaseIn(member.path) : member.path + server::kLockFile;
+}
+
 }  // namespace
 
 std::optional<MemberDirectory> FindMemberDirectory(const std::string& path) {
@@ -188,14 +192,23 @@ std::optional<MemberDirectory> FindMemberDirectory(const std::string& path) {
   return std::nullopt;
 }
 
+bool IsRunning(const MemberDirectory& member) {
+  const int lock = ::open(LockPathOf(member).c_str(), O_RDONLY | O_CLOEXEC);
+  if (lock < 0) {
+    return false;
+  }
+  const bool held = ::flock(lock, LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK;
+  ::close(lock);
+  return held;
+}
+
 Status SnapshotStoppedMember(const MemberDirectory& member,
                              const std::string& given_wal_dir,
                              const std::string& output) {
   FileSystem& files = PosixFileSystem();
   // Take a shared lock, which needs no write access and prevents the member from starting while we
   // read. A copied directory may lack the lock file, but then no member is running in it.
-  const std::string lock_path =
-      member.of_etcd ? EtcdDatabaseIn(member.path) : member.path + server::kLockFile;
+  const std::string lock_path = LockPathOf(member);
   const int lock = ::open(lock_path.c_str(), O_RDONLY | O_CLOEXEC);
   if (lock < 0 && errno != ENOENT) {
     return ErrnoStatus("open " + lock_path, errno);

@@ -28,6 +28,9 @@ struct MemberDirectory {
 // DATA_DIR/member/snap or DATA_DIR/member/snap/db. Returns nullopt for any other path.
 std::optional<MemberDirectory> FindMemberDirectory(const std::string& path);
 
+// Returns true if a server holds the lock on the member's directory.
+bool IsRunning(const MemberDirectory& member);
+
 // Writes the member's state to the new snapshot file `output`, including the SHA-256 digest.
 // Temporary files are created in the directory of `output`. If `wal_dir` is empty, the WAL is read
 // from DATA_DIR/member/wal.

@@ -11,6 +11,7 @@
 #include "cmd/session/printer.h"
 #include "cmd/utl/commands.h"
 #include "cmd/utl/local_snapshot.h"
+#include "cmd/utl/snapshot_source.h"
 #include "store/snapshot/snapshot_status.h"
 
 namespace mainstay::cli {
@@ -178,17 +179,18 @@ Command MainstayutlRoot() {
   Command snapshot{
       .name = "snapshot",
       .summary = "Commands that inspect and restore snapshot files and backups",
-      .subcommands = {SnapshotStatusCommand(), SnapshotRestoreCommand(), SnapshotLsCommand(),
-                      SnapshotGetCommand(), SnapshotDiffCommand(), SnapshotUnpackCommand()}};
+      .subcommands = {SnapshotStatusCommand(), SnapshotRestoreCommand(),
+                      WithEnvFile(SnapshotLsCommand()), WithEnvFile(SnapshotGetCommand()),
+                      WithEnvFile(SnapshotDiffCommand()), WithEnvFile(SnapshotUnpackCommand())}};
   return {
       .name = "mainstayutl",
       .summary =
           "Works on the snapshot files, backups, data directories and certificates of a cluster",
       .inherited_flags = UtilityFlags(),
-      .subcommands = {hashkv, snapshot, UtilityRestoreCommand(), UtilityDrillCommand(),
-                      UtilityLogCommand(), UtilityDefragCommand(), UtilityExportCommand(),
-                      UtilityCertCommand(), MigrateCommand(), CompletionCommand(),
-                      VersionCommand()}};
+      .subcommands = {hashkv, snapshot, WithEnvFile(UtilityRestoreCommand()),
+                      WithEnvFile(UtilityDrillCommand()), UtilityLogCommand(),
+                      UtilityDefragCommand(), UtilityExportCommand(), UtilityCertCommand(),
+                      MigrateCommand(), CompletionCommand(), VersionCommand()}};
 }
 
 }  // namespace mainstay::cli

@@ -177,7 +177,7 @@ class Rebuilder {
     } else {
       MS_RETURN_IF_ERROR(status);
     }
-    arrived_ = moment_.backup_only || out_.revision == moment_.revision;
+    arrived_ = moment_.backup_only || at_requested_position();
     if (!arrived_) {
       MS_RETURN_IF_ERROR(FollowLog());
     }
@@ -200,7 +200,10 @@ class Rebuilder {
 
  private:
   bool wants_newest() const {
-    return !moment_.time && moment_.revision == 0 && !moment_.backup_only;
+    return !moment_.time && moment_.revision == 0 && moment_.index == 0 && !moment_.backup_only;
+  }
+  bool at_requested_position() const {
+    return moment_.index != 0 ? out_.index == moment_.index : out_.revision == moment_.revision;
   }
 
   // Downloads `base`. If its snapshot is missing, downloads the backup before it in the same
@@ -353,7 +356,7 @@ class Rebuilder {
       out_.index = entry.index.value();
       out_.revision = replay_->revision();
       out_.time = std::max(out_.time, time);
-      arrived_ = out_.revision == moment_.revision;
+      arrived_ = at_requested_position();
     }
     point_ = Advance(segment.before, segment.entries);
     if (segment.label.revision == 0) {
@@ -419,7 +422,7 @@ class Rebuilder {
     if (backup_lease.timeline == end.timeline && backup_lease.saved > end.index) {
       obstacle_.Update(DataLoss("the last WAL segments were archived, but are gone"));
     }
-    if (moment_.time ? *moment_.time <= known_until_ : moment_.revision == 0 && obstacle_.ok()) {
+    if (moment_.time ? *moment_.time <= known_until_ : wants_newest() && obstacle_.ok()) {
       if (!moment_.time && backup_lease.point.index > point_.index && out_.doubt.empty()) {
         MS_LOG(kWarn, "the cluster had later entries that are not on the target")
             .Unsigned("entries", backup_lease.point.index - point_.index)

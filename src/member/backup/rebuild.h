@@ -20,13 +20,16 @@
 
 namespace mainstay::backup {
 
-// The point in time to recover. If `revision`, `time` and `backup_only` are all unset, the newest
+// The point in time to recover. If `revision`, `time`, `index` and `backup_only` are all unset, the newest
 // archived state is recovered.
 struct Moment {
   // The full backup to start from. The default is the newest suitable one.
   std::optional<Label> backup{};
   int64_t revision = 0;
   std::optional<WallTime> time{};
+  // The Raft index of the last entry to replay. It requires `backup`, because each timeline has its
+  // own indexes.
+  uint64_t index = 0;
   bool backup_only = false;  // Use the full backup as it is, without replaying the WAL.
   // Set by --at latest: the operator accepts the newest archived state, even if the cluster may
   // have had later writes.

@@ -261,6 +261,10 @@ Status PublishMemberDir(FileSystem& files, const std::string& data_dir) {
   return synced;
 }
 
+Status CheckRestoreDirectories(FileSystem& files, const Options& member) {
+  return FindRestorePaths(files, member).status();
+}
+
 Status RestoreMember(FileSystem& files,
                      const BackendFactory& open_backend,
                      const RestoreOptions& options) {

@@ -49,6 +49,10 @@ struct RestoreOptions {
 // cannot be made durable, reverses it and returns the error, so that the caller can clean up.
 Status PublishMemberDir(FileSystem& files, const std::string& data_dir);
 
+// Returns the error with which RestoreMember() would reject the data_dir or wal_dir of `member`, or
+// OK. Changes no file.
+Status CheckRestoreDirectories(FileSystem& files, const Options& member);
+
 // Creates the data directory that `options` describes.
 Status RestoreMember(FileSystem& files,
                      const BackendFactory& open_backend,

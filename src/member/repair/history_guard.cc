@@ -474,15 +474,25 @@ Status HistoryGuard::Refusal(MemberId id, const Peer& peer, std::string_view rea
                ? fmt::format("{} ({:x})", member->name, member_id.value())
                : fmt::format("{:x}", member_id.value());
   };
+  // Members that were restored differently may have no majority from which to copy the data.
+  const auto never_served = [](const History& history) {
+    return history.start == HistoryStart::kRestored && history.id == 0;
+  };
+  const bool both_new =
+      never_served(stored_.history) && peer.claim && never_served(peer.claim->history);
   return FailedPrecondition(fmt::format(
       "{}: members {} and {} belong to different histories, because {}. The first has {}. The "
       "second has {}. If the cluster was restored or forced, stop the member that was left out, "
       "move its data directory away, and start it with --initial-cluster-state existing (after "
-      "`mainstayctl member add`, if it is no longer a member)",
+      "`mainstayctl member add`, if it is no longer a member){}",
       transport::kHistoryMismatch, name(p_.self), name(id), reason,
       DescribeHistory(stored_.history),
       peer.sends_claims ? DescribeHistory(peer.claim->history)
-                        : "no history ID, because it runs etcd or an older Mainstay"));
+                        : "no history ID, because it runs etcd or an older Mainstay",
+      both_new
+          ? ". If the cluster has no quorum, restore all members again, from one snapshot file "
+            "or with one `mainstayutl restore --plan`"
+          : ""));
 }
 
 void HistoryGuard::SetVerdict(MemberId id, Peer& peer, Status verdict) {

@@ -90,10 +90,13 @@ class BackupCluster(Cluster):
 
     @contextlib.contextmanager
     def restored(self, *flags):
-        """Restores from the target into a new single-member cluster, and yields the running member."""
+        """Restores from the target into a new single-member cluster, and yields the running member.
+
+        The revision is not bumped, so that the member's state can be compared with the original's.
+        """
         with Cluster(1, '--unsafe-no-fsync') as other:
             member = other.members[0]
-            self.utl('restore', '--from', self.url, *member.identity_flags(), *flags)
+            self.utl('restore', '--from', self.url, *member.identity_flags(), '--bump-revision=0', *flags)
             member.start()
             yield member
 

@@ -242,7 +242,7 @@ class OneMemberTest(TestCase):
         m.stop()
         first, = c.backups()
         shutil.rmtree(m.dir)
-        c.utl('restore', '--from', c.url, *m.identity_flags(), '--revision', common[0])
+        c.utl('restore', '--from', c.url, *m.identity_flags(), '--revision', common[0], '--bump-revision=0')
         self.start()
         new = self.save({'k': 'new'})
         self.assertEqual((new[0], c.restored_state()), (old[0], new))
@@ -506,7 +506,7 @@ class ThreeMembersTest(TestCase):
             member.kill()
         for member in c.members:
             shutil.rmtree(member.dir)
-            c.utl('restore', '--from', c.url, '--revision', last[0], *member.identity_flags())
+            c.utl('restore', '--from', c.url, '--revision', last[0], '--bump-revision=0', *member.identity_flags())
         self.assertEqual([state(member) for member in c.start()], [last] * 3)
 
     def test_a_follower_that_caught_up_by_snapshot_leaves_no_gap(self):

@@ -4,14 +4,21 @@
 mainstayutl takes its settings from the server's variables, and restores all members of a cluster to the same state.
 """
 import datetime
+import json
 import os
 import pathlib
+import re
+import shlex
+import shutil
 import sys
+import unittest
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from backups import BackupCluster, now  # noqa: E402
-from harness import TestCase, main, run, wait_until  # noqa: E402
+from backups import BackupCluster, now, state  # noqa: E402
+from harness import TestCase, encode, main, run, wait_until  # noqa: E402
+
+BUMP = 1_000_000_000
 
 
 class RestoreTestCase(TestCase):
@@ -43,6 +50,24 @@ class RestoreTestCase(TestCase):
         self.assertEqual(done.returncode, 1, done.stdout + done.stderr)
         return done.stderr
 
+    def plan(self, *flags, **variables):
+        return json.loads(self.utl('restore', '--dry-run', '-w', 'json', *flags, **variables))
+
+    def lose_all_members(self):
+        for member in self.c.members:
+            member.kill()
+            shutil.rmtree(member.dir)
+
+    def env_file(self, member, *lines):
+        """Writes the member's settings to NAME.env, and returns the path."""
+        path = self.c.work / f'{member.name}.env'
+        path.write_text('\n'.join([f'ETCD_NAME={member.name}', f'ETCD_DATA_DIR={member.dir}', *lines]))
+        return path
+
+
+def contents_of(directory):
+    return {path: path.read_bytes() for path in directory.rglob('*') if path.is_file()}
+
 
 class SourceTest(RestoreTestCase):
     def test_the_commands_read_the_servers_variables_and_flags_win(self):
@@ -68,6 +93,195 @@ class SourceTest(RestoreTestCase):
         wait_until(lambda: self.attempt('snapshot', 'get', 'k', '--at', ago(written)).stdout == 'k\nv\n', self.c.logs)
         self.assertIn('the oldest backup is', self.error('snapshot', 'get', 'k', '--at', '-24h'))
         self.assertIn('a negative duration such as -10m', self.error('snapshot', 'get', 'k', '--at', '10m'))
+
+    def test_an_env_file_overrides_the_environment_and_a_bad_line_is_not_shown(self):
+        self.save({'k': 'v'})
+        key = shutil.copy(self.c.key_file, self.c.work / 'a key&more')
+        for line in f'ETCD_BACKUP_KEY_FILE={key}', f'export ETCD_BACKUP_KEY_FILE="{key}"', f" ETCD_BACKUP_KEY_FILE='{key}'\r":
+            path = self.env_file(self.m, '# A comment.', '', line)
+            self.assertEqual(self.utl('snapshot', 'get', 'k', '--env-file', path, ETCD_BACKUP_KEY_FILE='/missing'), 'k\nv\n')
+        for line in 'hunter2', 'A="hunter2', 'A=hunter2\\', '=hunter2', 'A="':
+            error = self.error('drill', '--env-file', self.env_file(self.m, line))
+            self.assertIn('line 3 of', error)
+            self.assertNotIn('hunter2', error)
+        self.assertIn('/missing', self.error('restore', '--env-file', '/missing'))
+
+
+class OneMemberTest(RestoreTestCase):
+    def test_the_default_restore_bumps_and_compacts_and_prints_no_log_lines(self):
+        m = self.m
+        self.save({'k': 'v'})
+        self.lose_all_members()
+        done = self.attempt('restore', '--env-file', self.env_file(m))
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertNotIn('restored snapshot', done.stderr)
+        self.assertRegex(done.stdout, f'(?s)^Restored member m1.*revision 2 of.*Starts at +revision {BUMP + 2},.*m1 at {m.peer_url}.*'
+                                      f'{m.dir}, owned by.*Start the member')
+        m.start()
+        self.assertEqual((state(m)[:2], m.contents()), ((BUMP + 2, BUMP + 2), {'k': 'v'}))
+
+    def test_a_store_without_writes_starts_at_the_printed_revision(self):
+        self.lose_all_members()
+        result = json.loads(self.utl('restore', '--data-dir', self.m.dir, '-w', 'json'))
+        self.m.start()
+        self.assertEqual((result['written'], result['start_revision'], state(self.m)[0]), (True, BUMP + 1, BUMP + 1))
+
+    def test_a_dry_run_says_what_is_discarded_and_a_restore_without_a_bump_warns(self):
+        self.save({'a': '1', 'b': '2', 'c': '3'})
+        self.assertRegex(self.utl('restore', '--dry-run', '--revision=2', '--data-dir=new'), 'Discards +revisions 3 to 4,')
+        self.assertFalse((self.c.work / 'new').exists())
+        done = self.attempt('restore', '--revision=2', '--data-dir=new', '--bump-revision=0')
+        self.assertIn('revision 2, which is not safe for Kubernetes', done.stdout)
+        self.assertIn('clients may have seen revision 4', done.stderr)
+
+    def test_a_directory_that_is_unknown_in_use_or_not_empty_is_refused(self):
+        m = self.m
+        self.assertIn('the data directory is unknown', self.error('restore'))
+        self.assertIn('ETCD_CONFIG_FILE is set', self.error('restore', ETCD_NAME='m1', ETCD_CONFIG_FILE='config.yaml'))
+        self.assertIn('a member is running in', self.error('restore', '--data-dir', m.dir))
+        m.kill()
+        before = contents_of(m.dir)
+        self.assertIn('move the old directory aside', self.error('restore', '--data-dir', m.dir))
+        self.assertIn('move the old directory aside', self.error('restore', ETCD_NAME='m1', ETCD_WAL_DIR=str(m.wal)))
+        self.assertEqual(contents_of(m.dir), before)
+        self.utl('restore', ETCD_NAME='m1', ETCD_WAL_DIR='wal')
+        self.assertTrue((self.c.work / 'm1.etcd/member').exists() and list(self.c.work.glob('wal/*.wal')))
+
+    def test_a_machine_with_another_name_or_address_must_list_the_members(self):
+        for variables in ({'ETCD_NAME': 'other'}, {'ETCD_MEMBER_ADDRESS': '10.0.0.1'},
+                          {'ETCD_INITIAL_ADVERTISE_PEER_URLS': 'http://10.0.0.1:2380'}):
+            self.assertIn('list the new members in --initial-cluster', self.error('restore', '--data-dir=new', **variables))
+            self.assertFalse((self.c.work / 'new').exists())
+        self.assertIn('other at http://10.0.0.1:2380', self.utl('restore', '--initial-cluster=other=http://10.0.0.1:2380',
+                                                                ETCD_NAME='other', ETCD_MEMBER_ADDRESS='10.0.0.1:2379'))
+
+    def test_a_learner_is_left_out(self):
+        self.m.call('cluster/member/add', {'peerURLs': ['http://127.0.0.1:1'], 'isLearner': True})
+        self.save({'k': 'v'})
+        plan = self.plan()
+        self.assertEqual(([one['name'] for one in plan['members']], plan['left_out']), (['m1'], ['http://127.0.0.1:1']))
+
+    def test_members_that_changed_after_the_restored_time_must_be_listed(self):
+        m = self.m
+        revision = self.save({'k': 'v'})[0]
+        m.stop()
+        m.start('--name=renamed', f'--initial-cluster=renamed={m.peer_url}')
+        self.save({'k': 'later'})
+        wait_until(lambda: 'members "renamed"' in self.attempt('snapshot', 'ls', '--backups').stderr, m.log)
+        self.assertRegex(self.error('restore', '--dry-run', '--revision', revision), 'backup has: +m1=.*\n.*last had: +renamed')
+
+    def test_a_plan_is_refused_after_its_cluster_has_written(self):
+        m = self.m
+        self.save({'k': 'v'})
+        self.lose_all_members()
+        restore = ('restore', '--plan', self.plan()['plan'], '--data-dir', m.dir)
+        self.utl(*restore)
+        m.start()
+        self.save({'k': 'later'})
+        self.lose_all_members()
+        self.assertIn(f'has already reached revision {BUMP + 3}', self.error(*restore))
+        self.assertEqual(self.plan('--revision=2')['start_revision'], 2 * BUMP + 2)
+
+    @unittest.skipUnless(os.geteuid() == 0, 'only root can give files away')
+    def test_root_gives_the_new_directories_to_the_owner_of_their_parent(self):
+        home, wal = self.c.work / 'home', self.c.work / 'wal'
+        home.mkdir()
+        os.chown(home, 4242, 4343)
+        self.assertIn('owned by 4242', self.c.utl('restore', '--from', self.c.url, '--data-dir', home / 'new/data/', '--wal-dir', wal))
+        self.assertEqual({(path.stat().st_uid, path.stat().st_gid) for path in [*home.rglob('*'), wal, *wal.rglob('*')]}, {(4242, 4343)})
+        self.assertEqual(self.c.work.stat().st_uid, 0)
+
+    def test_snapshot_restore_warns_about_kubernetes_data_without_a_bump(self):
+        def warns(name, *flags):
+            self.m.ctl('snapshot', 'save', self.c.work / f'{name}.db')
+            done = self.attempt('snapshot', 'restore', f'{name}.db', '--data-dir', name, *flags)
+            self.assertEqual(done.returncode, 0, done.stderr)
+            return 'holds Kubernetes data' in done.stderr
+        self.m.put({'/config': 'v'})
+        self.assertFalse(warns('other'))
+        self.m.put({'/registry/namespaces/default': 'v'})
+        self.assertTrue(warns('plain'))
+        self.assertFalse(warns('bumped', '--bump-revision=1000', '--mark-compacted'))
+
+
+class ThreeMembersTest(RestoreTestCase):
+    size = 3
+
+    def test_the_printed_commands_restore_one_state_although_the_cluster_wrote_more(self):
+        c = self.c
+        revision = self.save({'k': 'planned'})[0]
+        # Only m1 has the token, as if the others had joined later.
+        for member in c.members:
+            self.env_file(member, 'ETCD_INITIAL_CLUSTER_TOKEN=a token' if member is self.m else 'ETCD_INITIAL_CLUSTER=stale')
+        commands = re.findall('mainstayutl (restore --plan .*)', self.utl('restore', '--env-file=m1.env', '--dry-run'))
+        self.m.call('lease/grant', {'ID': 7, 'TTL': 900})  # This changes the state, but not the revision.
+        self.m.call('kv/put', {'key': encode('k'), 'value': encode('later')})
+        c.wait_until_archived(self.m)
+        self.lose_all_members()
+        target = contents_of(c.target)
+        self.assertEqual([self.utl(*shlex.split(command)).split('\n')[0] for command in commands],
+                         [f'Restored member {member.name}.' for member in c.members])
+        self.assertEqual(contents_of(c.target), target)
+        for member in c.start():
+            self.assertEqual((state(member)[0], member.contents()), (BUMP + revision, {'k': 'planned'}))
+            self.assertNotIn('leases', member.call('lease/leases', {}))
+
+    def test_a_point_that_can_differ_between_machines_needs_a_plan(self):
+        self.save({'k': 'v'})
+        written = now()
+        wait_until(lambda: self.attempt('snapshot', 'ls', '--at', written).returncode == 0, self.c.logs)
+        restore = ('restore', '--name=m1', '--data-dir=m1.new')
+
+        def refusal(*flags):
+            done = self.attempt(*restore, *flags)
+            self.assertEqual((done.returncode, (self.c.work / 'm1.new').exists()), (1, False))
+            return done.stdout.count('restore --plan') == 3 and done.stderr
+        self.assertIn('the newest state can differ', refusal())
+        self.assertIn('the newest state can differ', refusal('--at=latest'))
+        self.assertIn('a relative time can differ', wait_until(lambda: refusal('--at', ago(written)), self.c.logs))
+        self.assertEqual(re.findall(r'--name (m.) --data-dir (\S+)', self.utl(*restore, '--at', written)),
+                         [('m2', 'm2.new'), ('m3', 'm3.new')])
+
+    def test_a_run_that_would_differ_from_the_plan_writes_nothing(self):
+        self.save({'a': '1', 'b': '2'})
+        plan = self.plan('--revision=2')['plan']
+        backup, index, start, *digests = plan.split('-')
+
+        def error(plan, *flags):
+            text = self.error('restore', '--plan', plan, '--name=m1', '--data-dir=new', *flags)
+            self.assertFalse((self.c.work / 'new').exists())
+            return text
+        for fields, text in (((backup, int(index) + 1, start), 'not the planned state'),
+                             ((backup, index, int(start) + 1), 'not the planned state'),
+                             ((backup, int(index) + 1000, start), 'ends too early'),
+                             (('00000000', index, start), 'not on the target'),
+                             ((backup, index), 'incomplete or mistyped')):
+            self.assertIn(text, error('-'.join(map(str, [*fields, *digests]))))
+        self.assertIn('incomplete or mistyped', error(''))
+        self.assertIn('remove --at', error(plan, '--at=-1s'))
+        self.assertIn('other members or another token', error(plan, f'--initial-cluster=m1={self.m.peer_url}'))
+        self.assertIn('other members or another token', error(plan, '--initial-cluster-token=other'))
+
+    def test_a_member_is_not_restored_as_another_or_on_its_own(self):
+        m = self.m
+        restore = ('restore', '--revision', self.save({'k': 'v'})[0])
+        self.assertIn('give --name', self.error(*restore, '--data-dir=new'))
+        self.assertIn('--name is m2, but ETCD_NAME is m1', self.error(*restore, '--name=m2', ETCD_NAME='m1'))
+        # kubeadm lists only the first member in that member's --initial-cluster.
+        self.assertIn('unclear which members', self.error(*restore, ETCD_NAME='m1', ETCD_INITIAL_CLUSTER=f'm1={m.peer_url}'))
+        self.utl(*restore, ETCD_NAME='m1', ETCD_INITIAL_CLUSTER=m.identity_flags()[-1])
+
+    def test_members_that_were_restored_differently_say_how_to_restore_them_again(self):
+        c = self.c
+        self.save({'a': '1', 'b': '2', 'c': '3'})
+        self.lose_all_members()
+        for revision, member in enumerate(c.members, 2):
+            self.utl('restore', '--revision', revision, '--env-file', self.env_file(member))
+        for member in c.members:
+            member.launch()
+        for member in c.members:
+            self.assertTrue(member.wait_for_log('restore all members again'))
+            self.assertNotIn('ready to serve', member.log())
 
 
 def ago(time):

@@ -147,7 +147,7 @@ class StoppedMemberTest(SnapshotTest):
                 (('snapshot', 'restore', __file__, '--data-dir', '/proc/new'), '/proc/new'),
                 (('snapshot', 'restore', missing, *target, '--bump-revision=1'), '--mark-compacted required'),
                 (('restore', *target), 'give --from URL'),
-                (('restore', *target, f'--from=file://{work}', '--mark-compacted'), 'must be used together'),
+                (('restore', *target, f'--from=file://{work}', '--mark-compacted=false'), 'must be used together'),
                 (('log', 'repair'), '"data-dir" not set'),
                 (('log', 'repair', *target), 'contains no Mainstay store'),
                 (('defrag',), '"data-dir" not set'),

@@ -1,0 +1,414 @@
+// Implements `mainstayutl restore`, which creates one member's data directory from the backups. It
+// first rebuilds the state in a scratch directory and makes all checks. Only then does it write the
+// data directory. It never writes to the backup target. See docs/backups/point-in-time.md.
+#include <algorithm>
+#include <cctype>
+#include <filesystem>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "fmt/format.h"
+
+#include "base/common/go_text.h"
+#include "base/common/log.h"
+#include "base/common/text.h"
+#include "base/env/file_system.h"
+#include "cmd/utl/commands.h"
+#include "cmd/utl/restore_plan.h"
+#include "cmd/utl/restored_member.h"
+#include "cmd/utl/snapshot_source.h"
+#include "member/datadir/restore.h"
+#include "store/backend/backend.h"
+#include "store/snapshot/snapshot_status.h"
+
+namespace mainstay::cli {
+namespace {
+
+// What a run of the command has found and done.
+struct RestoreResult {
+  RebuiltState state;
+  RestorePlan plan;
+  NewCluster cluster;
+  // The last revision of the restored history, and the time of its last write to the target.
+  int64_t last_revision = 0;
+  WallTime last_seen{0};
+  std::string successor;   // The ID of a history that has replaced the restored one, if any.
+  server::Options member;  // The member that this machine runs. It is known only if `written`.
+  bool written = false;
+  std::string owner;  // The user who owns the written directories.
+
+  bool bumped() const { return plan.start_revision != state.revision; }
+};
+
+// ---- Resolving the point in time
+
+Status CheckRestoreFlags(const Invocation& in) {
+  const FlagSet& flags = in.flags;
+  if (!in.args.empty()) {
+    return InvalidArgument("restore takes no arguments; give the backup target as --from URL");
+  }
+  if (const std::string& format = flags.String("write-out");
+      format != "simple" && format != "table" && format != "json") {
+    return InvalidArgument("unsupported output format " + format);
+  }
+  for (const char* flag :
+       {"at", "revision", "backup", "history", "cluster-id", "bump-revision", "mark-compacted"}) {
+    if (flags.Changed("plan") && flags.Changed(flag)) {
+      return InvalidArgument(fmt::format("--plan already fixes the result; remove --{}", flag));
+    }
+  }
+  if (flags.Changed("mark-compacted") &&
+      flags.Bool("mark-compacted") != (flags.Uint("bump-revision") > 0)) {
+    return InvalidArgument(
+        "--bump-revision and --mark-compacted must be used together; --bump-revision=0 turns both "
+        "off");
+  }
+  return absl::OkStatus();
+}
+
+// Returns true if the flags select the same point on every machine and at every time.
+bool NamesFixedPoint(const FlagSet& flags) {
+  if (flags.Changed("at")) {
+    return ParseTimeOrAge(flags.String("at")).value_or(0) > 0;
+  }
+  return flags.Changed("plan") || flags.Changed("revision") || flags.Changed("backup");
+}
+
+// Returns the revision at which the cluster starts if `state` is restored with --bump-revision.
+StatusOr<int64_t> StartRevision(const RebuiltState& state, uint64_t bump) {
+  if (bump == 0) {
+    return state.revision;
+  }
+  MS_ASSIGN_OR_RETURN(const int64_t highest, state.highest_revision);
+  if (bump > INT64_MAX / 4) {
+    return InvalidArgument(fmt::format("--bump-revision {} is out of range", bump));
+  }
+  return state.revision + static_cast<int64_t>(backup::BumpAbove(state.revision, highest, bump));
+}
+
+// Records in `out` what the target holds after the restored point.
+void NoteLaterWrites(const backup::Catalog& catalog,
+                     const backup::StoredHistory& history,
+                     RestoreResult* out) {
+  out->last_revision = std::max(history.highest_revision, out->state.revision);
+  out->last_seen = history.last_seen;
+  // A successor that starts at the planned revision consists of the members that were restored first.
+  const backup::StoredHistory* const later = backup::NewestSuccessor(catalog, history);
+  if (later != nullptr && !(out->bumped() && later->highest_revision == out->plan.start_revision)) {
+    out->successor = backup::HistoryName(later->id);
+  }
+}
+
+// Writes the state that the flags select to the file `snapshot`, and makes a plan for it.
+StatusOr<RestoreResult> MakePlan(const FlagSet& flags,
+                                 const OpenedBackups& backups,
+                                 const std::string& snapshot) {
+  RestoreResult out;
+  MS_ASSIGN_OR_RETURN(out.state, RebuildQuietly(flags, backups, snapshot));
+  MS_RETURN_IF_ERROR(CheckEndOfHistory(flags, out.state));
+  const backup::StoredHistory& history = *backup::FindHistory(backups.catalog, out.state.history);
+  const backup::StoredHistory* const later = backup::NewestSuccessor(backups.catalog, history);
+  const std::optional<backup::HistoryRecord>& newest = (later != nullptr ? *later : history).record;
+  MS_ASSIGN_OR_RETURN(out.cluster,
+                      ChooseNewCluster(flags, snapshot, newest ? newest->members : ""));
+  MS_ASSIGN_OR_RETURN(const int64_t start, StartRevision(out.state, flags.Uint("bump-revision")));
+  out.plan = {BackupDigest(history.dir, out.state.base.label), out.state.index, start,
+              StateDigest(out.state, start), MembersDigest(out.cluster.members, out.cluster.token)};
+  NoteLaterWrites(backups.catalog, history, &out);
+  return out;
+}
+
+// Writes the state of --plan to the file `snapshot`, and checks that it is the planned one.
+StatusOr<RestoreResult> FollowPlan(const FlagSet& flags,
+                                   const OpenedBackups& backups,
+                                   const std::string& snapshot) {
+  RestoreResult out;
+  MS_ASSIGN_OR_RETURN(out.plan, RestorePlan::Parse(flags.String("plan")));
+  MS_ASSIGN_OR_RETURN(const PlannedPoint point, FindPlannedPoint(backups.catalog, out.plan));
+  MS_ASSIGN_OR_RETURN(out.state, RebuildChosen(backups, {point.history, "--plan names it"},
+                                               point.moment, snapshot));
+  if (StateDigest(out.state, out.plan.start_revision) != out.plan.state) {
+    return FailedPrecondition(fmt::format(
+        "this machine finds {}, which is not the planned state; check --plan, and use the same "
+        "version of mainstayutl on all machines",
+        Describe(out.state)));
+  }
+  if (out.bumped()) {
+    MS_ASSIGN_OR_RETURN(const int64_t highest, out.state.highest_revision);
+    if (highest > out.plan.start_revision) {
+      return FailedPrecondition(fmt::format(
+          "the plan starts at revision {}, but a cluster has already reached revision {}. If that "
+          "is the restored cluster and it is running, start this member with an empty data "
+          "directory and --initial-cluster-state existing. To restore again, make a new plan",
+          out.plan.start_revision, highest));
+    }
+  }
+  MS_ASSIGN_OR_RETURN(out.cluster, FindPlannedCluster(flags, snapshot, out.plan));
+  NoteLaterWrites(backups.catalog, *point.history, &out);
+  return out;
+}
+
+// ---- Writing the data directory
+
+// Returns the revision to which RestoreMember() adds the bump. As in etcdutl, that is 0 for a store
+// that was never written or compacted, although such a store reports revision 1.
+StatusOr<int64_t> RevisionToBump(const RebuiltState& state, const std::string& snapshot) {
+  if (state.revision > 1) {
+    return state.revision;
+  }
+  MS_ASSIGN_OR_RETURN(const auto hash,
+                      snapshot::ReadSnapshotFileHash(PosixFileSystem(), snapshot, 0));
+  return std::max<int64_t>(hash.compact_revision, 0);
+}
+
+Status WriteRestoredMember(const FlagSet& flags,
+                           const std::string& snapshot,
+                           RestoreResult* result) {
+  MS_RETURN_IF_ERROR(IdentifyNewMember(flags, result->cluster, &result->member));
+  server::RestoreOptions options;
+  options.snapshot = snapshot;
+  options.member = result->member;
+  options.parent_history = result->state.history;
+  if (result->bumped()) {
+    MS_ASSIGN_OR_RETURN(const int64_t stored, RevisionToBump(result->state, snapshot));
+    options.bump_revision = static_cast<uint64_t>(result->plan.start_revision - stored);
+  }
+  MS_ASSIGN_OR_RETURN(result->owner, CreateForOwner(result->member, [&options] {
+                        return server::RestoreMember(
+                            PosixFileSystem(),
+                            [](const std::string& dir) { return backend::OpenRocks(dir, {}); },
+                            options);
+                      }));
+  result->written = true;
+  return absl::OkStatus();
+}
+
+// ---- Printing the result
+
+std::string ShellWord(const std::string& word) {
+  const auto is_plain = [](unsigned char c) {
+    return std::isalnum(c) != 0 || std::string_view("%+,-./:=@_").find(c) != std::string::npos;
+  };
+  if (!word.empty() && std::ranges::all_of(word, is_plain)) {
+    return word;
+  }
+  return "'" + Join(Split(word, '\''), R"('\'')") + "'";
+}
+
+// If the file name in `path` is the member name `from` with or without an extension, as in
+// /var/lib/mainstay/m1.etcd, returns the same path for the member `to`. Otherwise returns `path`.
+std::string PathForMember(const std::string& path, const std::string& from, const std::string& to) {
+  const size_t name = path.rfind('/') + 1;
+  const std::string_view file = std::string_view(path).substr(name);
+  if (from.empty() || (file != from && !file.starts_with(from + "."))) {
+    return path;
+  }
+  return path.substr(0, name) + to + path.substr(name + from.size());
+}
+
+// Returns the shell command that restores the member `name` according to the plan.
+std::string CommandForMember(const Invocation& in,
+                             const RestoreResult& result,
+                             const std::string& name) {
+  std::string command = in.path + " --plan " + result.plan.Text();
+  const auto add = [&command](std::string_view flag, const std::string& value) {
+    command += fmt::format(" --{} {}", flag, ShellWord(value));
+  };
+  add("name", name);
+  const std::string own =
+      result.written ? result.member.name : FlagOrServerVariable(in.flags, "name");
+  for (const char* flag : {"env-file", "data-dir", "wal-dir"}) {
+    if (in.flags.Changed(flag)) {
+      add(flag, PathForMember(in.flags.String(flag), own, name));
+    }
+  }
+  for (const char* flag :
+       {"from", "backup-key-file", "backup-credentials-file", "scratch-dir", "initial-cluster"}) {
+    if (in.flags.Changed(flag)) {
+      add(flag, in.flags.String(flag));
+    }
+  }
+  if (result.cluster.token != kDefaultClusterToken) {
+    add("initial-cluster-token", result.cluster.token);
+  }
+  return command;
+}
+
+std::string DescribeDiscarded(const RestoreResult& result) {
+  const int64_t first = result.state.revision + 1;
+  std::string out = "any write after " + backup::TimeText(result.last_seen);
+  if (first == result.last_revision) {
+    out = fmt::format("revision {}, and {}", first, out);
+  } else if (first < result.last_revision) {
+    out = fmt::format("revisions {} to {}, and {}", first, result.last_revision, out);
+  }
+  return result.successor.empty() ? out : out + ", including history " + result.successor;
+}
+
+std::string AbsolutePath(const std::string& path) {
+  std::error_code error;
+  const std::filesystem::path absolute = std::filesystem::absolute(path, error);
+  return error ? path : absolute.string();
+}
+
+std::string RestoreSummary(const RestoreResult& result) {
+  const RebuiltState& state = result.state;
+  std::string out = result.written ? fmt::format("Restored member {}.\n\n", result.member.name)
+                                   : "Nothing was written. This is the plan:\n\n";
+  const auto line = [&out](std::string_view name, const std::string& value) {
+    out += fmt::format("  {:<11}{}\n", name, value);
+  };
+  line("State", fmt::format("revision {} of {}, {} keys", state.revision,
+                            backup::TimeText(state.time), state.keys));
+  line("History", fmt::format("{}, because {}", backup::HistoryName(state.history), state.reason));
+  line("Discards", DescribeDiscarded(result));
+  line("Starts at", fmt::format("revision {}, {}", result.plan.start_revision,
+                                result.bumped() ? "with all earlier revisions compacted"
+                                                : "which is not safe for Kubernetes"));
+  std::string_view label = "Members";
+  for (const auto& [name, urls] : result.cluster.members) {
+    line(std::exchange(label, ""), name + " at " + Join(urls, ","));
+  }
+  for (const std::string& urls : result.cluster.left_out) {
+    line("Left out", urls + ", which was not a running voter; add it again afterward");
+  }
+  if (result.written) {
+    line("Directory", AbsolutePath(result.member.data_dir) + ", owned by " + result.owner);
+    if (!result.member.wal_dir.empty()) {
+      line("WAL", AbsolutePath(result.member.wal_dir));
+    }
+  }
+  return out;
+}
+
+std::string RestoreNextSteps(const Invocation& in, const RestoreResult& result) {
+  const bool several = result.cluster.members.size() > 1;
+  std::vector<std::string> steps;
+  if (!result.written) {
+    steps.push_back(several ? "Stop all members, and move their data directories aside."
+                            : "Stop the member, and move its data directory aside.");
+  }
+  if (result.written && several && in.flags.Changed("plan")) {
+    steps.emplace_back("Restore the other members with the same --plan, if you have not yet.");
+  } else if (!result.written || several) {
+    std::string step = result.written ? "Restore each other member on its machine:"
+                       : several      ? "Restore each member on its machine, with this one plan:"
+                                      : "Restore the member:";
+    for (const auto& [name, urls] : result.cluster.members) {
+      if (!result.written || name != result.member.name) {
+        step += "\n       " + CommandForMember(in, result, name);
+      }
+    }
+    steps.push_back(step);
+  }
+  if (result.owner == "root") {
+    steps.emplace_back("If the server does not run as root, `chown -R` the directory to its user.");
+  }
+  steps.emplace_back(several ? "Start all members." : "Start the member.");
+  steps.emplace_back("Under Kubernetes, restart the API servers, controllers and kubelets.");
+  std::string out = "\nNext steps:\n";
+  for (size_t i = 0; i < steps.size(); ++i) {
+    out += fmt::format("  {}. {}\n", i + 1, steps[i]);
+  }
+  return out;
+}
+
+std::string RestoreJson(const Invocation& in, const RestoreResult& result) {
+  const auto strings = [](std::vector<std::string> list) {
+    std::ranges::transform(list, list.begin(), JsonString);
+    return "[" + Join(list, ",") + "]";
+  };
+  std::vector<std::string> members;
+  for (const auto& [name, urls] : result.cluster.members) {
+    members.push_back(fmt::format(R"({{"name":{},"peer_urls":{},"command":{}}})", JsonString(name),
+                                  strings(urls), JsonString(CommandForMember(in, result, name))));
+  }
+  const RebuiltState& state = result.state;
+  std::string out = fmt::format(
+      R"({{"written":{},"plan":"{}","history":"{}","backup":"{}","index":{},"revision":{},)"
+      R"("time":"{}","hash":{},"keys":{},"last_revision":{},"start_revision":{},"members":[{}],)"
+      R"("left_out":{})",
+      result.written, result.plan.Text(), backup::HistoryName(state.history),
+      state.base.label.Text(), state.index, state.revision, backup::TimeText(state.time),
+      state.hash, state.keys, result.last_revision, result.plan.start_revision, Join(members, ","),
+      strings(result.cluster.left_out));
+  if (result.written) {
+    out += fmt::format(R"(,"name":{},"data_dir":{},"owner":{})", JsonString(result.member.name),
+                       JsonString(AbsolutePath(result.member.data_dir)), JsonString(result.owner));
+  }
+  return out + "}\n";
+}
+
+Status RestoreFromBackups(const Invocation& in) {
+  const FlagSet& flags = in.flags;
+  MS_RETURN_IF_ERROR(CheckRestoreFlags(in));
+  MS_ASSIGN_OR_RETURN(const std::string url, FindBackupUrl(flags));
+  const bool dry_run = flags.Bool("dry-run");
+  // Check the directories first, because the download can take a long time.
+  MS_ASSIGN_OR_RETURN(server::Options member,
+                      dry_run ? server::Options() : ChooseNewDirectories(flags));
+  SetLogLevel(LogLevel::kWarn);
+  MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(flags.String("scratch-dir")));
+  const std::string snapshot = scratch->path() + "/snapshot.db";
+  MS_ASSIGN_OR_RETURN(const OpenedBackups backups, OpenBackups(flags, url));
+  MS_ASSIGN_OR_RETURN(RestoreResult result, flags.Changed("plan")
+                                                ? FollowPlan(flags, backups, snapshot)
+                                                : MakePlan(flags, backups, snapshot));
+  const bool may_differ = result.cluster.members.size() > 1 && !NamesFixedPoint(flags);
+  if (!dry_run && !may_differ) {
+    result.member = std::move(member);
+    MS_RETURN_IF_ERROR(WriteRestoredMember(flags, snapshot, &result));
+  }
+  Out(flags.String("write-out") == "json" ? RestoreJson(in, result)
+                                          : RestoreSummary(result) + RestoreNextSteps(in, result));
+  if (!result.bumped()) {
+    WarnIfRevisionGoesBack(result.state);
+  }
+  if (!dry_run && may_differ) {
+    return FailedPrecondition(
+        fmt::format("{} can differ between machines; run the commands with --plan instead",
+                    ParseTimeOrAge(flags.String("at")) ? "a relative time" : "the newest state"));
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+Command UtilityRestoreCommand() {
+  using enum FlagType;
+  return {
+      .name = "restore",
+      .summary = "Creates a member's data directory from backups, at any point in time",
+      .description =
+          "Creates the data directory for one member of a new cluster from the backups. It\n"
+          "restores the newest state, unless --at, --revision or --backup selects an\n"
+          "earlier one. It only reads the backup target.\n\n"
+          "Begin with --dry-run. It shows what would be restored and discarded, and prints\n"
+          "one command for each member. The --plan in these commands guarantees that all\n"
+          "members get the same state. A cluster of several members needs a plan for a\n"
+          "relative time or the newest state, because these can differ between machines.\n\n"
+          "  restore --env-file /etc/default/mainstay --at -10m --dry-run",
+      .flags = WithPointInTimeFlags(
+          {kBackupUrlFlag,
+           {"dry-run", 0, kBool, "false", "print the plan without writing a data directory"},
+           {"plan", 0, kString, "", "restore exactly what an earlier run printed, or fail"},
+           {"name", 0, kString, "", "name of the member to restore (default: $ETCD_NAME)"},
+           {"data-dir", 0, kString, "", "data directory to create (default: $ETCD_DATA_DIR)"},
+           {"wal-dir", 0, kString, "", "directory for the new WAL (default: $ETCD_WAL_DIR)"},
+           {"initial-cluster", 0, kString, "",
+            "all members, as comma-separated name=peer-URL pairs (default: those in the backup)"},
+           {"initial-cluster-token", 0, kString, "",
+            "token from which the IDs are derived (default: $ETCD_INITIAL_CLUSTER_TOKEN)"},
+           {"initial-advertise-peer-urls", 0, kString, "",
+            "peer URLs that the member must have (default: $ETCD_INITIAL_ADVERTISE_PEER_URLS)"},
+           {"bump-revision", 0, kUint, "1000000000",
+            "number to add to the revision, repeatedly if needed to exceed every revision on the "
+            "target; 0 keeps the revision and its history, which is not safe for Kubernetes"},
+           {"mark-compacted", 0, kBool, "true",
+            "mark all earlier revisions as compacted; always done unless --bump-revision is 0"}}),
+      .run = [](Invocation& in) { return ExitWith(RestoreFromBackups(in)); }};
+}
+
+}  // namespace mainstay::cli

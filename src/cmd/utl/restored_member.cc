@@ -1,0 +1,304 @@
+#include "cmd/utl/restored_member.h"
+
+#include <pwd.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <memory>
+#include <optional>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "base/common/text.h"
+#include "base/common/url.h"
+#include "base/env/file_system.h"
+#include "base/env/name_service.h"
+#include "base/x509/names.h"
+#include "cmd/utl/snapshot_source.h"
+#include "cmd/utl/stopped_member.h"
+#include "store/membership/buckets.h"
+#include "store/membership/member.h"
+#include "store/snapshot/bolt_reader.h"
+
+namespace mainstay::cli {
+namespace {
+
+namespace fs = std::filesystem;
+
+StatusOr<std::vector<membership::Member>> ReadSnapshotMembers(const std::string& path) {
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
+                      PosixFileSystem().Open(path, OpenMode::kRead));
+  MS_ASSIGN_OR_RETURN(snapshot::BoltReader reader, snapshot::BoltReader::Open(*file));
+  std::vector<membership::Member> members;
+  const auto add = [&](std::string_view bucket, std::string_view, std::string_view json) -> Status {
+    if (bucket == membership::kMembersBucket) {
+      MS_ASSIGN_OR_RETURN(members.emplace_back(), membership::MemberFromJson(json));
+    }
+    return absl::OkStatus();
+  };
+  MS_RETURN_IF_ERROR(reader.Walk([](std::string_view) { return absl::OkStatus(); }, add, "key"));
+  return members;
+}
+
+// Returns the cluster that consists of the voters among `members`.
+StatusOr<NewCluster> ClusterOfVoters(const std::vector<membership::Member>& members) {
+  NewCluster out;
+  for (const membership::Member& member : members) {
+    MS_ASSIGN_OR_RETURN(std::vector<std::string> urls, membership::ParseUrls(member.peer_urls));
+    if (member.is_learner || !member.IsStarted()) {
+      out.left_out.push_back(Join(urls, ","));
+    } else if (!out.members.emplace(member.name, std::move(urls)).second) {
+      return FailedPrecondition(fmt::format(
+          "several members of the backup are named {}; list the members in --initial-cluster",
+          member.name));
+    }
+  }
+  if (out.members.empty()) {
+    return FailedPrecondition("the backup names no voter; list the members in --initial-cluster");
+  }
+  return out;
+}
+
+// Returns the cluster that --initial-cluster describes.
+StatusOr<NewCluster> ClusterOfFlag(const FlagSet& flags) {
+  NewCluster out;
+  MS_ASSIGN_OR_RETURN(out.members,
+                      membership::ParseInitialCluster(flags.String("initial-cluster")));
+  return out;
+}
+
+// Returns the names in the form of HistoryRecord::members.
+std::string SortedNames(const std::vector<membership::Member>& members) {
+  std::vector<std::string> names;
+  for (const membership::Member& member : members) {
+    if (member.IsStarted()) {
+      names.push_back(member.name);
+    }
+  }
+  std::ranges::sort(names);
+  return Join(names, ",");
+}
+
+// Returns the backup's voters, unless there is a sign that the cluster has other members now.
+StatusOr<NewCluster> ClusterOfBackup(const FlagSet& flags,
+                                     const std::string& snapshot,
+                                     const std::string& last_names) {
+  MS_ASSIGN_OR_RETURN(const auto members, ReadSnapshotMembers(snapshot));
+  MS_ASSIGN_OR_RETURN(NewCluster out, ClusterOfVoters(members));
+  std::string other;
+  if (const std::string variable = FlagOrServerVariable(flags, "initial-cluster");
+      !variable.empty()) {
+    if (const auto parsed = membership::ParseInitialCluster(variable);
+        !parsed.ok() || *parsed != out.members) {
+      other = "\n  ETCD_INITIAL_CLUSTER has: " + variable;
+    }
+  }
+  if (!last_names.empty() && last_names != SortedNames(members)) {
+    other += "\n  the cluster last had:     " + last_names;
+  }
+  if (other.empty()) {
+    return out;
+  }
+  return FailedPrecondition(
+      fmt::format("it is unclear which members the restored cluster should have:\n"
+                  "  the backup has:           {}{}\n"
+                  "List all members that will run in --initial-cluster NAME=URL,...",
+                  server::InitialClusterText(out.members), other));
+}
+
+std::string ChooseClusterToken(const FlagSet& flags) {
+  const std::string token = FlagOrServerVariable(flags, "initial-cluster-token");
+  return token.empty() ? kDefaultClusterToken : token;
+}
+
+// Fails if ETCD_MEMBER_ADDRESS is set and none of the member's peer URLs has its host.
+Status CheckMemberAddress(const FlagSet& flags,
+                          const std::string& name,
+                          const std::vector<std::string>& urls) {
+  const auto canonical = [](std::string_view host) {
+    return x509::CanonicalAddress(host).value_or(std::string(host));
+  };
+  const std::string address = FlagOrServerVariable(flags, "member-address");
+  const auto has_host = [&](const std::string& url) {
+    return canonical(SplitUrl(url).host) == canonical(SplitHostPort(address).host);
+  };
+  if (address.empty() || std::ranges::any_of(urls, has_host)) {
+    return absl::OkStatus();
+  }
+  return FailedPrecondition(
+      fmt::format("member {} has the peer URL {}, but ETCD_MEMBER_ADDRESS is {}", name,
+                  Join(urls, ","), address));
+}
+
+// Returns the member's name from the flag or the variable, or an empty string.
+std::string GivenName(const FlagSet& flags) {
+  return FlagOrServerVariable(flags, "name");
+}
+
+// Returns the outermost directory that has to be created for `dir` to exist, or `dir` if it exists.
+fs::path OutermostMissing(const std::string& dir) {
+  std::error_code unused;  // A directory that cannot be inspected cannot be created either.
+  fs::path path = (fs::weakly_canonical(fs::absolute(dir, unused), unused) / "").parent_path();
+  while (path.has_relative_path() && !fs::exists(path.parent_path(), unused)) {
+    path = path.parent_path();
+  }
+  return path;
+}
+
+// Gives the directory `root` and everything in it to the owner and the group in `owner`. Follows no
+// symbolic link inside `root`. `root` changes last, so that its new owner cannot interfere.
+Status ChangeOwner(const fs::path& root, const struct stat& owner) {
+  std::error_code error;
+  for (fs::recursive_directory_iterator at(root, error), end; !error && at != end;
+       at.increment(error)) {
+    if (::lchown(at->path().c_str(), owner.st_uid, owner.st_gid) != 0) {
+      return ErrnoStatus("chown " + at->path().string(), errno);
+    }
+  }
+  if (error || ::chown(root.c_str(), owner.st_uid, owner.st_gid) != 0) {
+    return ErrnoStatus("chown " + root.string(), error ? error.value() : errno);
+  }
+  return absl::OkStatus();
+}
+
+std::string UserName(uid_t user) {
+  const passwd* const entry = ::getpwuid(user);  // NOLINT(concurrency-mt-unsafe): main thread
+  return entry != nullptr ? entry->pw_name : std::to_string(user);
+}
+
+}  // namespace
+
+StatusOr<NewCluster> ChooseNewCluster(const FlagSet& flags,
+                                      const std::string& snapshot,
+                                      const std::string& last_names) {
+  MS_ASSIGN_OR_RETURN(NewCluster out, flags.Changed("initial-cluster")
+                                          ? ClusterOfFlag(flags)
+                                          : ClusterOfBackup(flags, snapshot, last_names));
+  out.token = ChooseClusterToken(flags);
+  return out;
+}
+
+StatusOr<NewCluster> FindPlannedCluster(const FlagSet& flags,
+                                        const std::string& snapshot,
+                                        const RestorePlan& plan) {
+  // The variables of a member that joined later differ from the others'. So ETCD_INITIAL_CLUSTER is
+  // ignored, and ETCD_INITIAL_CLUSTER_TOKEN is used only if it fits the plan.
+  NewCluster out;
+  if (flags.Changed("initial-cluster")) {
+    MS_ASSIGN_OR_RETURN(out, ClusterOfFlag(flags));
+  } else {
+    MS_ASSIGN_OR_RETURN(const auto members, ReadSnapshotMembers(snapshot));
+    MS_ASSIGN_OR_RETURN(out, ClusterOfVoters(members));
+  }
+  out.token = ChooseClusterToken(flags);
+  if (!flags.Changed("initial-cluster-token") &&
+      MembersDigest(out.members, kDefaultClusterToken) == plan.members) {
+    out.token = kDefaultClusterToken;
+  }
+  if (MembersDigest(out.members, out.token) != plan.members) {
+    return FailedPrecondition(fmt::format(
+        "the plan was made for other members or another token than {} with token {}; give "
+        "--initial-cluster and --initial-cluster-token as the first run printed them",
+        server::InitialClusterText(out.members), out.token));
+  }
+  return out;
+}
+
+StatusOr<server::Options> ChooseNewDirectories(const FlagSet& flags) {
+  const std::string server_name = GivenName(FlagSet());
+  server::Options out;
+  out.data_dir = FlagOrServerVariable(flags, "data-dir");
+  out.wal_dir = FlagOrServerVariable(flags, "wal-dir");
+  if (!flags.Changed("data-dir")) {
+    if (!FlagOrServerVariable(flags, "config-file").empty()) {
+      return FailedPrecondition(
+          "ETCD_CONFIG_FILE is set, so the server ignores its other variables; give --data-dir");
+    }
+    if (!server_name.empty() && server_name != GivenName(flags)) {
+      return FailedPrecondition(
+          fmt::format("--name is {}, but ETCD_NAME is {}; run the command for {} here, or give "
+                      "--data-dir to override the variables",
+                      GivenName(flags), server_name, server_name));
+    }
+    if (out.data_dir.empty() && !server_name.empty()) {
+      out.data_dir = server_name + ".etcd";  // The server's default.
+    }
+  }
+  if (out.data_dir.empty()) {
+    return InvalidArgument(
+        "the data directory is unknown; give --data-dir, or the server's settings as --env-file");
+  }
+  if (const auto member = FindMemberDirectory(out.data_dir); member && IsRunning(*member)) {
+    return Unavailable(
+        fmt::format("a member is running in {}; stop all members first", out.data_dir));
+  }
+  const Status free = server::CheckRestoreDirectories(PosixFileSystem(), out);
+  if (absl::IsFailedPrecondition(free)) {
+    return FailedPrecondition(fmt::format(
+        "{}; move the old directory aside, and keep it until the restored cluster works",
+        Message(free)));
+  }
+  MS_RETURN_IF_ERROR(free);
+  return out;
+}
+
+Status IdentifyNewMember(const FlagSet& flags, const NewCluster& cluster, server::Options* member) {
+  const std::string listed = server::InitialClusterText(cluster.members);
+  member->name = GivenName(flags);
+  if (member->name.empty() && cluster.members.size() > 1) {
+    return InvalidArgument(fmt::format("give --name, to say which of {} this is", listed));
+  }
+  if (member->name.empty()) {
+    member->name = cluster.members.begin()->first;
+  }
+  Status status;
+  const std::string given = FlagOrServerVariable(flags, "initial-advertise-peer-urls");
+  if (const auto own = cluster.members.find(member->name); own == cluster.members.end()) {
+    status = InvalidArgument(fmt::format("{} is not among the members {}", member->name, listed));
+  } else if (given.empty()) {
+    status = CheckMemberAddress(flags, member->name, own->second);
+    status.Update(server::CheckJoinedCluster(member->name, cluster.members));
+  } else {
+    MS_ASSIGN_OR_RETURN(const auto advertised, membership::ParseUrls(Split(given, ',')));
+    status = server::CheckNewCluster(member->name, advertised, cluster.members, SystemNames());
+  }
+  if (!status.ok()) {
+    return InvalidArgument(fmt::format(
+        "{}; check --name and --initial-advertise-peer-urls, or list the new members in "
+        "--initial-cluster",
+        Message(status)));
+  }
+  member->initial_cluster = server::InitialMembers(cluster.members);
+  member->initial_cluster_token = cluster.token;
+  return absl::OkStatus();
+}
+
+StatusOr<std::string> CreateForOwner(const server::Options& member,
+                                     const std::function<Status()>& create) {
+  std::vector<fs::path> roots{OutermostMissing(member.data_dir)};
+  if (!member.wal_dir.empty()) {
+    roots.push_back(OutermostMissing(member.wal_dir));
+  }
+  struct stat owner{};
+  if (::stat(roots[0].c_str(), &owner) != 0 &&
+      ::stat(roots[0].parent_path().c_str(), &owner) != 0) {
+    return ErrnoStatus("stat " + roots[0].parent_path().string(), errno);
+  }
+  MS_RETURN_IF_ERROR(create());
+  if (::geteuid() != 0 || owner.st_uid == 0) {
+    return UserName(::geteuid());
+  }
+  for (const fs::path& root : roots) {
+    if (const Status status = ChangeOwner(root, owner); !status.ok()) {
+      return FailedPrecondition(fmt::format(
+          "the member is restored, but {}; give its directories to the user that runs the server",
+          Message(status)));
+    }
+  }
+  return UserName(owner.st_uid);
+}
+
+}  // namespace mainstay::cli
