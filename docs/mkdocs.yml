@@ -77,6 +77,9 @@ nav:
       - backups/index.md
       - backups/tutorial.md
       - backups/targets.md
+      - backups/s3.md
+      - backups/s3-credentials.md
+      - backups/s3-providers.md
       - backups/verify.md
       - backups/restore.md
       - backups/point-in-time.md

@@ -664,7 +664,8 @@ const FlagRow kBackupFlags[] = {
      .value = ShowWith(Into(&backup::Settings::url),
                        [](const Config& c) { return backup::PrintableUrl(c.backups); }),
      .help = "Enable backups and write them to this URL: file:///directory or s3://bucket/prefix. "
-             "An S3 URL accepts the query parameters endpoint=URL, region=NAME and ca-file=PATH."},
+             "An S3 URL accepts the query parameters endpoint=URL, region=NAME, ca-file=PATH, "
+             "addressing=path|virtual, sse=AES256|aws:kms|aws:kms:dsse and sse-kms-key-id=KEY."},
     {.name = "backup-every",
      .value = Into(&backup::Settings::every),
      .help = "Interval between full backups."},
@@ -690,7 +691,8 @@ const FlagRow kBackupFlags[] = {
     {.name = "backup-credentials-file",
      .value = Into(&backup::Settings::credentials_file),
      .help = "Path of a file with S3 credentials, in the format of ~/.aws/credentials. The "
-             "default is to read the AWS_* environment variables."},
+             "default is the AWS credential chain: the AWS_* environment variables, the AWS "
+             "profile, a web identity, the container's role or the EC2 instance's role."},
 };
 
 const FlagRow kUnsafeFlags[] = {

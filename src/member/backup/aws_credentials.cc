@@ -347,7 +347,7 @@ class CredentialSources {
     return TemporaryIdentity(
         {.credentials = {xml.First(path + "AccessKeyId"), xml.First(path + "SecretAccessKey"),
                          xml.First(path + "SessionToken")},
-         .source = fmt::format("the role {}, assumed with {}", role, caller.source),
+         .source = fmt::format("the role {} (assumed with {})", role, caller.source),
          .region = caller.region},
         xml.First(path + "Expiration"));
   }

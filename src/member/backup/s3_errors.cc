@@ -58,8 +58,9 @@ class S3ErrorReader {
     }
     const bool transient =
         (http_status_ >= kHttpInternalError && http_status_ != kHttpNotImplemented) ||
-        http_status_ == kHttpOk || http_status_ == kHttpTooManyRequests ||
-        error_.code == "RequestTimeout" || error_.code == "BadDigest";
+        http_status_ == kHttpOk || http_status_ == kHttpRequestTimeout ||
+        http_status_ == kHttpTooManyRequests || error_.code == "RequestTimeout" ||
+        error_.code == "BadDigest";
     return transient ? absl::StatusCode::kUnavailable : absl::StatusCode::kUnknown;
   }
 
@@ -117,8 +118,10 @@ class S3ErrorReader {
       return "put the proxy's user and password into HTTP_PROXY";
     }
     if (f_.request.headers.contains(kEncryptionHeader) &&
-        (http_status_ == kHttpNotImplemented || CodeHas("KMS") || CodeHas("InvalidArgument"))) {
-      return "check that the server supports sse= and sse-kms-key-id= in the backup URL";
+        (http_status_ == kHttpNotImplemented || CodeHas("KMS") || CodeHas("kms") ||
+         CodeHas("Invalid"))) {
+      return "check that the server supports sse= and sse-kms-key-id= in the backup URL, which "
+             "usually need https";
     }
     return Code() == absl::StatusCode::kPermissionDenied ? PermissionStep() : "";
   }
@@ -134,6 +137,11 @@ class S3ErrorReader {
       step += ", and add sse= to the backup URL if the bucket's policy demands encryption";
     } else if (writes && f_.url.sse != "AES256") {
       step += ", and kms:GenerateDataKey and kms:Decrypt for the key";
+    }
+    if (operation.name == "UploadPart" && !f_.url.sse.empty()) {
+      step +=
+          "; on MinIO, replace a policy that demands encryption with the bucket's default "
+          "encryption";
     }
     return step;
   }

@@ -338,6 +338,8 @@ class S3Target : public Target {
       request->headers["content-md5"] = ToBase64(md5);  // S3 Object Lock requires this header.
     }
     const std::string path = SignS3Request(credentials, region_, SystemClock().WallNow(), request);
+    request->headers["user-agent"] =
+        "mainstay";  // It is not signed, because proxies may change it.
     const bool is_small = request->body.size() + response_bytes <= kSmallCallBytes;
     return http_->Call({.method = request->method,
                         .url = address_.endpoint.url() + path,
@@ -367,13 +369,17 @@ StatusOr<std::unique_ptr<Target>> OpenS3Target(TargetUrl url,
   MS_ASSIGN_OR_RETURN(AwsConfig config, AwsConfig::Load(SystemAwsEnvironment()));
   const std::string ca_file =
       url.ca_file.empty() ? config.Setting("AWS_CA_BUNDLE", "ca_bundle") : url.ca_file;
-  MS_ASSIGN_OR_RETURN(
-      auto http,
-      fetch::HttpClient::Create({.ca_file = ca_file, .proxy = ProxySettings::FromEnvironment()}));
+  auto http =
+      fetch::HttpClient::Create({.ca_file = ca_file, .proxy = ProxySettings::FromEnvironment()});
+  if (absl::IsInvalidArgument(http.status()) && url.ca_file.empty()) {
+    return InvalidArgument(
+        fmt::format("AWS_CA_BUNDLE or the AWS profile's ca_bundle: {}", Message(http.status())));
+  }
+  MS_RETURN_IF_ERROR(http.status());
   MS_ASSIGN_OR_RETURN(auto direct_http, fetch::HttpClient::Create({.ca_file = ca_file}));
   auto target =
       std::make_unique<S3Target>(std::move(url), std::move(credentials_file), std::move(config),
-                                 std::move(http), std::move(direct_http), std::move(control));
+                                 *std::move(http), std::move(direct_http), std::move(control));
   MS_RETURN_IF_ERROR(target->Locate(""));
   return target;
 }

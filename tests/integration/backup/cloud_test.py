@@ -142,10 +142,12 @@ class CloudTest(TestCase):
         self.assert_backups_work()
         self.assertEqual(proxy.seen, {('CONNECT', host), ('POST', 'sts.test')})
 
-    def test_the_endpoint_variable_and_no_proxy_are_honored(self):
+    def test_the_variables_for_the_endpoint_the_ca_and_the_proxy_are_honored(self):
         proxy = self.keep(Proxy({}))
         os.environ.update(KEYS, AWS_ENDPOINT_URL=f'http://0.0.0.0:{self.link.server_port}', HTTP_PROXY=proxy.url)
         self.c.configure(self.bare_url)
+        with unittest.mock.patch.dict(os.environ, AWS_CA_BUNDLE='/absent'):
+            self.assertRegex(self.c.restore_error(), 'AWS_CA_BUNDLE.*/absent')
         self.assertIn("HTTP 407; put the proxy's user and password", self.c.restore_error())
         os.environ['NO_PROXY'] = '0.0.0.0'
         self.assert_backups_work()

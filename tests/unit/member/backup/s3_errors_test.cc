@@ -37,6 +37,8 @@ TEST_F(S3ErrorsTest, ADenialNamesTheMissingPermission) {
   EXPECT_THAT(Explain(403, ""), ::testing::HasSubstr("s3:PutObject, and add sse="));
   url_.sse = "aws:kms";
   EXPECT_THAT(Explain(403, ""), ::testing::HasSubstr("s3:PutObject, and kms:GenerateDataKey"));
+  request_.method = "PUT";
+  EXPECT_THAT(Explain(403, ""), ::testing::EndsWith("the bucket's default encryption"));
 }
 
 TEST_F(S3ErrorsTest, AWrongAddressIsNoMissingPermission) {
