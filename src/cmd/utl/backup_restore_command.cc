@@ -188,8 +188,9 @@ Status WriteRestoredMember(const FlagSet& flags,
 // ---- Printing the result
 
 std::string ShellWord(const std::string& word) {
-  const auto is_plain = [](unsigned char c) {
-    return std::isalnum(c) != 0 || std::string_view("%+,-./:=@_").find(c) != std::string::npos;
+  const auto is_plain = [](char c) {
+    return std::isalnum(static_cast<unsigned char>(c)) != 0 ||
+           std::string_view("%+,-./:=@_").find(c) != std::string::npos;
   };
   if (!word.empty() && std::ranges::all_of(word, is_plain)) {
     return word;

@@ -226,6 +226,21 @@ class ThreeMembersTest(RestoreTestCase):
             self.assertEqual((state(member)[0], member.contents()), (BUMP + revision, {'k': 'planned'}))
             self.assertNotIn('leases', member.call('lease/leases', {}))
 
+    def test_a_member_can_follow_the_plan_after_the_others_have_started(self):
+        c = self.c
+        self.save({'k': 'v'})
+        self.lose_all_members()
+        plan = self.plan()['plan']
+        *early, late = c.members
+        for member in early:
+            self.utl('restore', '--plan', plan, '--env-file', self.env_file(member))
+            member.launch()
+        self.assertTrue(all(member.wait_ready() for member in early), c.logs())
+        restored = c.wait_for_backup(self.m)
+        self.assertNotIn('including history', self.utl('restore', '--plan', plan, '--env-file', self.env_file(late)))
+        late.start()
+        self.assertEqual(state(late), restored)
+
     def test_a_point_that_can_differ_between_machines_needs_a_plan(self):
         self.save({'k': 'v'})
         written = now()
