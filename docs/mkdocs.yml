@@ -80,6 +80,7 @@ nav:
       - backups/s3.md
       - backups/s3-credentials.md
       - backups/s3-providers.md
+      - backups/immutable.md
       - backups/verify.md
       - backups/restore.md
       - backups/point-in-time.md

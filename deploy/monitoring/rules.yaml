@@ -180,3 +180,11 @@ groups:
       summary: >-
         A backup step has failed repeatedly. The server log has the cause and advice.
         See docs/backups/verify.md.
+  # A directory on the backup target can hold 2,000,000 objects.
+  - alert: MainstayBackupsPilingUp
+    expr: mainstay_backup_undeleted_objects > 1000000
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        The backup target has not allowed the deletion of a million expired objects.
+        See docs/backups/immutable.md.

@@ -32,8 +32,9 @@ tests:
   - {series: 'mainstay_backup_log_interval_seconds', values: 5x140}
   - {series: 'mainstay_backup_log_age_seconds', values: 4x70 100x70}
   - {series: 'mainstay_backup_failures_total', values: 3x70 3+1x70}
+  - {series: 'mainstay_backup_undeleted_objects', values: 400000x70 1100000x70}
   - {series: 'mainstay_backup_interval_seconds{job="no backups"}', values: 0x140}
   - {series: 'mainstay_backup_age_seconds{job="no backups"}', values: 99999x140}
   promql_expr_test:
   - {expr: ALERTS, eval_time: 70m, exp_samples: []}
-  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 140m, exp_samples: [{labels: '{}', value: 22}]}
+  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 140m, exp_samples: [{labels: '{}', value: 23}]}

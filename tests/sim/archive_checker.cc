@@ -45,8 +45,16 @@ void ArchiveChecker::OnExecuted(Node& node, const Bucket::Request& request) {
     return world_.Violation(fmt::format("member {} writes {}, but the cluster's backups are in {}",
                                         node.number(), request.name, directory_));
   }
-  if (request.name == directory_ + "duty.json") {
-    return request.kind == kGet ? OnLeaseRead(node) : OnLeaseWritten(node);
+  const bool is_lease_record = request.name.starts_with(directory_ + "lease/");
+  if (is_lease_record || request.name == directory_ + "duty.json") {
+    if (request.kind == kGet) {
+      OnLeaseRead(node);
+    } else if (request.kind == kPut) {
+      OnLeaseWritten(node);
+    } else if (request.kind == kRemove) {
+      ++counts_.expired_lease_records;
+    }
+    return;
   }
   const bool is_snapshot = request.name.ends_with(".db.zst");
   if (request.kind == kPut && is_snapshot) {

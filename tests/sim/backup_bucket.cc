@@ -25,8 +25,7 @@ class Bucket::ClientUpload : public backup::Upload {
   Status Finish() override {
     return link_({Request::Kind::kPut, name_}, [this] {
       MS_RETURN_IF_ERROR(CheckNotAborted());
-      bucket_.objects_[name_] = std::move(bucket_.uploads_.extract(id_).mapped().bytes);
-      return absl::OkStatus();
+      return bucket_.Store(name_, std::move(bucket_.uploads_.extract(id_).mapped().bytes));
     });
   }
 
@@ -47,10 +46,8 @@ class Bucket::Client : public backup::Target {
   Client(Bucket& bucket, Link link) : bucket_(bucket), link_(std::move(link)) {}
 
   Status Put(const std::string& name, std::string bytes) override {
-    return link_({Request::Kind::kPut, name}, [&] {
-      bucket_.objects_[name] = std::move(bytes);
-      return absl::OkStatus();
-    });
+    return link_({Request::Kind::kPut, name},
+                 [&] { return bucket_.Store(name, std::move(bytes)); });
   }
   StatusOr<std::unique_ptr<backup::Upload>> BeginUpload(const std::string& name,
                                                         uint64_t) override {
@@ -63,7 +60,8 @@ class Bucket::Client : public backup::Target {
       if (found == bucket_.objects_.end()) {
         return NotFound(name + " does not exist");
       }
-      out = found->second.substr(std::min<uint64_t>(offset, found->second.size()), length);
+      const std::string& bytes = found->second.bytes;
+      out = bytes.substr(std::min<uint64_t>(offset, bytes.size()), length);
       return absl::OkStatus();
     }));
     return out;
@@ -72,7 +70,7 @@ class Bucket::Client : public backup::Target {
                                           const std::string& after) override {
     std::set<std::string> names;
     MS_RETURN_IF_ERROR(link_({Request::Kind::kList, directory}, [&] {
-      for (auto it = bucket_.objects_.lower_bound(directory);
+      for (auto it = bucket_.objects_.lower_bound(directory + after);
            it != bucket_.objects_.end() && it->first.starts_with(directory); ++it) {
         const size_t begin = directory.size();
         names.insert(it->first.substr(begin, it->first.find('/', begin) - begin));
@@ -83,6 +81,7 @@ class Bucket::Client : public backup::Target {
   }
   Status Remove(const std::string& name) override {
     return link_({Request::Kind::kRemove, name}, [&] {
+      MS_RETURN_IF_ERROR(bucket_.CheckMutable(name));
       bucket_.objects_.erase(name);
       return absl::OkStatus();
     });
@@ -99,6 +98,17 @@ class Bucket::Client : public backup::Target {
   Bucket& bucket_;
   const Link link_;
 };
+
+Status Bucket::CheckMutable(const std::string& name) const {
+  const auto found = objects_.find(name);
+  return lock_ && found != objects_.end() ? lock_(found->second.stored_at) : absl::OkStatus();
+}
+
+Status Bucket::Store(const std::string& name, std::string bytes) {
+  MS_RETURN_IF_ERROR(CheckMutable(name));
+  objects_[name] = {std::move(bytes), now_()};
+  return absl::OkStatus();
+}
 
 std::unique_ptr<backup::Target> Bucket::Connect(Link link) {
   return std::make_unique<Client>(*this, std::move(link));

@@ -7,9 +7,11 @@
 #include <map>
 #include <memory>
 #include <string>
+#include <utility>
 
 #include "absl/functional/function_ref.h"
 
+#include "base/env/clock.h"
 #include "member/backup/target.h"
 
 namespace mainstay::sim {
@@ -27,6 +29,17 @@ class Bucket {
   // link calls `execute`. A faulty link may skip that call or replace its result.
   using Link = std::function<Status(const Request& request, absl::FunctionRef<Status()> execute)>;
 
+  // Returns the error for a request to replace or delete an object that was stored at the given
+  // time, or OK if the object may change.
+  using Lock = std::function<Status(MonoTime stored_at)>;
+
+  // `now` returns the current time.
+  explicit Bucket(std::function<MonoTime()> now) : now_(std::move(now)) {}
+  // Makes the objects immutable as `lock` decides. This applies to existing objects too.
+  void SetLock(Lock lock) { lock_ = std::move(lock); }
+  // Returns an error if the object `name` exists and is immutable.
+  Status CheckMutable(const std::string& name) const;
+
   // Returns a client whose requests pass through `link`. The bucket must outlive the client.
   std::unique_ptr<backup::Target> Connect(Link link);
   // Returns a client whose requests take no time and never fail.
@@ -40,7 +53,16 @@ class Bucket {
     std::string name, bytes;
   };
 
-  std::map<std::string, std::string> objects_;
+  struct Object {
+    std::string bytes;
+    MonoTime stored_at{0};
+  };
+
+  Status Store(const std::string& name, std::string bytes);
+
+  const std::function<MonoTime()> now_;
+  Lock lock_;
+  std::map<std::string, Object> objects_;
   std::map<uint64_t, UnfinishedUpload> uploads_;
   uint64_t next_upload_ = 0;
 };

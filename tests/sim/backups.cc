@@ -1,5 +1,6 @@
 #include "tests/sim/backups.h"
 
+#include <algorithm>
 #include <chrono>
 #include <string>
 #include <utility>
@@ -39,10 +40,29 @@ Backups::Backups(Cluster& cluster, bool inject_faults)
     node->SetCompanion(
         [this, &node](MetricRegistry& metrics) { return OpenScheduler(*node, metrics); });
   }
+  if (world_.Chance(40)) {
+    LockBucket();
+  }
   if (inject_faults) {
     ScheduleFault();
   }
   ScheduleRestore();
+}
+
+void Backups::LockBucket() {
+  using std::chrono::seconds;
+  const MonoTime from =
+      world_.now() + (world_.Chance(50) ? Span(0) : world_.Between(Span(0), seconds(30)));
+  const MonoTime until = world_.Chance(75) ? kNever : from + world_.Between(Span(0), seconds(60));
+  const Span period = world_.Between(seconds(1), seconds(90));
+  const absl::StatusCode code =
+      world_.Chance(75) ? absl::StatusCode::kAlreadyExists : absl::StatusCode::kPermissionDenied;
+  bucket_.SetLock([this, from, until, period, code](MonoTime stored_at) {
+    const MonoTime now = world_.now();
+    return from <= now && now < std::min(until, stored_at + period)
+               ? Status(code, "the object is immutable")
+               : absl::OkStatus();
+  });
 }
 
 std::shared_ptr<void> Backups::OpenScheduler(Node& node, MetricRegistry& metrics) {
@@ -86,9 +106,13 @@ Status Backups::Carry(Node& node,
       (request.kind == kPut || request.kind == kUpload)) {
     return absl::ResourceExhaustedError("the target is full");
   }
-  const Status status = execute();
+  Status status = execute();
   if (status.ok()) {
     checker_.OnExecuted(node, request);
+  }
+  if (request.kind == kPut && FaultOf(node) == TargetFault::Kind::kFlaky && world_.Chance(20)) {
+    // The response is lost, and the S3 client repeats the request.
+    status.Update(bucket_.CheckMutable(request.name));
   }
   MS_RETURN_IF_ERROR(Travel(node));
   return status;

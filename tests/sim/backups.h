@@ -49,6 +49,8 @@ class Backups {
   // Sleeps for the network delay of one request or response. Returns an error if it is lost.
   Status Travel(Node& node);
   TargetFault::Kind FaultOf(const Node& node) const;
+  // Makes the bucket write-once for a random part of the run.
+  void LockBucket();
   void ScheduleFault();
   void ScheduleRestore();
 
@@ -58,7 +60,7 @@ class Backups {
   const backup::Settings settings_;
   const Span latency_max_;  // The longest one-way delay of a healthy target.
   BackupCounts counts_;
-  Bucket bucket_;
+  Bucket bucket_{[this] { return world_.now(); }};
   ArchiveChecker checker_;
   Restorer restorer_;
   std::vector<TargetFault> faults_;  // Indexed by the number of the node.

@@ -119,6 +119,10 @@ bool IsBadObject(const Status& status) {
          absl::IsUnimplemented(status);
 }
 
+bool IsRefused(const Status& status) {
+  return IsImmutable(status) || absl::IsPermissionDenied(status) || absl::IsUnknown(status);
+}
+
 bool IsRequest(const raft::Entry& entry) {
   return !entry.is_conf_change() && !entry.data.empty();
 }
@@ -258,14 +262,30 @@ std::string Archive::SegmentName(const Label& label) const {
   return directory_ + "log/" + label.Text() + ".log";
 }
 
-Status Archive::PutAndCompare(const std::string& name, const std::string& bytes) {
-  MS_RETURN_IF_ERROR(target_.Put(name, bytes));
-  MS_ASSIGN_OR_RETURN(const std::string stored, target_.Get(name, 0, bytes.size() + 1));
-  if (stored != bytes) {
-    MS_RETURN_IF_ERROR(target_.Remove(name));
-    return DataLoss(name + " differs from what was written when it is read back");
+Status Archive::AcceptExisting(const std::string& name, Status written) {
+  if (!IsRefused(written)) {
+    return written;
   }
-  return absl::OkStatus();
+  Status found = target_.Get(name, 0, 1).status();
+  if (found.ok() || IsImmutable(written)) {
+    return found;
+  }
+  return written;
+}
+
+Status Archive::PutAndCompare(const std::string& name, const std::string& bytes) {
+  const Status written = target_.Put(name, bytes);
+  MS_RETURN_IF_ERROR(AcceptExisting(name, written));
+  MS_ASSIGN_OR_RETURN(const std::string stored, target_.Get(name, 0, bytes.size() + 1));
+  if (stored == bytes) {
+    return absl::OkStatus();
+  }
+  if (!written.ok()) {
+    return Unavailable(name + " has other content and cannot be replaced; a new name will be used");
+  }
+  const Status removed = target_.Remove(name);
+  MS_RETURN_IF_ERROR(IsRefused(removed) ? absl::OkStatus() : removed);
+  return DataLoss(name + " differs from what was written when it is read back");
 }
 
 StatusOr<std::vector<Label>> Archive::ListBackups(std::vector<Label>* orphans) {

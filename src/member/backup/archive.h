@@ -50,6 +50,10 @@ std::optional<WallTime> ParseTimeText(const std::string& text);
 // needs another encryption key or a newer version. Returns false for failures to reach the target.
 bool IsBadObject(const Status& status);
 
+// Returns true if the backup target has rejected a write or a deletion in a way that an immutable
+// object could cause. Unlike IsImmutable(), this includes refusals for which no reason is known.
+bool IsRefused(const Status& status);
+
 // A position in one particular Raft log. The index alone is ambiguous, because a restored cluster
 // reuses indexes and terms. So a LogPoint also has a fingerprint. The fingerprint hashes the last
 // request entry at or before `index`, and any other entries from there to `index`. Request IDs are
@@ -185,6 +189,11 @@ class Archive {
   // Returns the object name of a full backup's snapshot.
   std::string SnapshotName(const Label& backup) const;
 
+  // Returns `written`, the result of writing the object `name`. If the write was refused but the
+  // object exists, returns OK instead, and the caller must check the object's content. An immutable
+  // target refuses a request that is repeated because its first response was lost.
+  Status AcceptExisting(const std::string& name, Status written);
+
   // Returns the full backups, oldest first. If `orphans` is not null, it receives the labels of
   // snapshots whose manifest is not listed. The listing may be stale.
   StatusOr<std::vector<Label>> ListBackups(std::vector<Label>* orphans = nullptr);
@@ -218,7 +227,8 @@ class Archive {
  private:
   std::string ManifestName(const Label& backup) const;
   std::string SegmentName(const Label& label) const;
-  // Writes an object and reads it back. If the bytes differ, deletes it and returns DataLoss.
+  // Writes an object and reads it back. If the bytes differ, deletes it and returns DataLoss. The
+  // object stays if it is immutable, but the next attempt has a later time in its name.
   Status PutAndCompare(const std::string& name, const std::string& bytes);
 
   Target& target_;

@@ -5,7 +5,6 @@
 #include <cstdint>
 #include <functional>
 #include <string>
-#include <string_view>
 #include <utility>
 
 #include "fmt/format.h"
@@ -39,12 +38,8 @@ int RankOf(const BackupLeaseRecord& record) {
   return record.gap ? 2 : record.offered ? 1 : 0;
 }
 
-std::string LeaseObjectName(const Archive& archive) {
-  return archive.directory() + "duty.json";
-}
-
-StatusOr<BackupLeaseRecord> ParseBackupLease(const Archive& archive, std::string_view document) {
-  MS_ASSIGN_OR_RETURN(const Json json, archive.codec().Verify(LeaseObjectName(archive), document));
+StatusOr<BackupLeaseRecord> ParseBackupLease(const Archive& archive, const StoredLease& stored) {
+  MS_ASSIGN_OR_RETURN(const Json json, archive.codec().Verify(stored.name, stored.document));
   BackupLeaseRecord out{
       .member = MemberId(ToInteger<uint64_t>(json["member"].String(), 16).value_or(0)),
       .offered = json["offered"].Bool(),
@@ -60,7 +55,7 @@ StatusOr<BackupLeaseRecord> ParseBackupLease(const Archive& archive, std::string
           json["log_every_ms"].exists() ? json["log_every_ms"].Signed() : kAssumedLogEveryMs),
       .history = HistoryFromJson(json["history"])};
   if (!json.ok()) {
-    return DataLoss(LeaseObjectName(archive) + " is damaged");
+    return DataLoss(stored.name + " is damaged");
   }
   return out;
 }
@@ -68,9 +63,8 @@ StatusOr<BackupLeaseRecord> ParseBackupLease(const Archive& archive, std::string
 }  // namespace
 
 StatusOr<BackupLeaseRecord> ReadBackupLease(Archive& archive) {
-  MS_ASSIGN_OR_RETURN(const std::string document,
-                      archive.target().Get(LeaseObjectName(archive), 0, kDocumentBytesMax));
-  return ParseBackupLease(archive, document);
+  MS_ASSIGN_OR_RETURN(const StoredLease stored, LeaseStore(archive).Read());
+  return ParseBackupLease(archive, stored);
 }
 
 BackupLease::BackupLease(Archive& archive, const Environment& env, std::chrono::nanoseconds round)
@@ -78,28 +72,28 @@ BackupLease::BackupLease(Archive& archive, const Environment& env, std::chrono::
 
 Status BackupLease::Read() {
   read_began_ = env_.clock.Now();
-  StatusOr<std::string> document =
-      archive_.target().Get(LeaseObjectName(archive_), 0, kDocumentBytesMax);
-  if (absl::IsNotFound(document.status())) {
-    document = std::string();
+  StatusOr<StoredLease> stored = store_.Read();
+  if (absl::IsNotFound(stored.status())) {
+    stored = StoredLease{};
   }
-  if (!document.ok()) {
+  if (!stored.ok()) {
     // Clear `seen_`, which restarts this member's wait for the backup lease (the right to write
     // backups) to expire. The current holder probably could not reach the backup target either. It
     // should get time to renew before this member takes over.
     seen_.reset();
-    return document.status();
+    return stored.status();
   }
+  const std::string& document = stored->document;
   // This member holds the backup lease (the right to write backups) if the file still has the
   // content that this member last wrote. This member's previous content (`last_held_`) counts too,
   // because the last write may have failed.
-  held_ = !document->empty() && (*document == last_written_ || *document == last_held_);
-  last_held_ = held_ ? *document : "";
-  changed_ = seen_ != *document;
+  held_ = !document.empty() && (document == last_written_ || document == last_held_);
+  last_held_ = held_ ? document : "";
+  changed_ = seen_ != document;
   if (changed_) {
-    seen_ = *std::move(document);
+    seen_ = document;
     seen_since_ = env_.clock.Now();
-    const StatusOr<BackupLeaseRecord> parsed = ParseBackupLease(archive_, *seen_);
+    const StatusOr<BackupLeaseRecord> parsed = ParseBackupLease(archive_, *stored);
     record_ = parsed.ok() ? std::optional(*parsed) : std::nullopt;
   }
   // Compute how long the backup lease stays valid without a renewal: kValidityRounds renewal
@@ -135,17 +129,14 @@ Status BackupLease::Write(const BackupLeaseRecord& own,
     }
   }
   foreign_changes_ = 0;
-  const std::string name = LeaseObjectName(archive_);
-  last_written_ = archive_.codec().Sign(
-      name,
-      fmt::format(R"({{"member":"{:x}","offered":{},"index":{},"fingerprint":"{}","as_of":"{}",)"
-                  R"("series":{},"saved":{},"log_failing":{},"gap":{},"revision":{},"keys":{},)"
-                  R"("log_every_ms":{},"history":{},"nonce":{}}})",
-                  own.member.value(), own.offered, own.point.index, own.point.fingerprint,
-                  TimeText(own.as_of), own.timeline, own.saved, own.log_failing, own.gap,
-                  own.revision, own.keys, own.log_every.count(), HistoryToJson(own.history),
-                  env_.random.Next64()));
-  Status status = archive_.target().Put(name, last_written_);
+  const std::string fields = fmt::format(
+      R"("member":"{:x}","offered":{},"index":{},"fingerprint":"{}","as_of":"{}",)"
+      R"("series":{},"saved":{},"log_failing":{},"gap":{},"revision":{},"keys":{},)"
+      R"("log_every_ms":{},"history":{},"nonce":{})",
+      own.member.value(), own.offered, own.point.index, own.point.fingerprint, TimeText(own.as_of),
+      own.timeline, own.saved, own.log_failing, own.gap, own.revision, own.keys,
+      own.log_every.count(), HistoryToJson(own.history), env_.random.Next64());
+  Status status = store_.Write(fields, &last_written_);
   if (absl::IsResourceExhausted(status) && !held_) {
     // The backup target is full, so the write failed. Free space by deleting unfinished uploads,
     // which the member that previously wrote the backups may have left behind.

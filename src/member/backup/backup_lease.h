@@ -1,5 +1,5 @@
 // backup::BackupLease elects the one member that writes backups. The lease is a small object
-// (duty.json) on the backup target. It is unrelated to etcd's leases.
+// on the backup target (see lease_store.h). It is unrelated to etcd's leases.
 //
 // Every member reads the object once per round (--backup-log-every), and the lease holder also
 // rewrites it. Another member may take over when the object stops changing, or when the holder sets
@@ -21,6 +21,7 @@
 
 #include "member/backup/archive.h"
 #include "member/backup/environment.h"
+#include "member/backup/lease_store.h"
 
 namespace mainstay::backup {
 
@@ -78,6 +79,7 @@ class BackupLease {
 
  private:
   Archive& archive_;
+  LeaseStore store_{archive_};
   const Environment& env_;
   const std::chrono::nanoseconds round_;
   bool held_ = false;

@@ -69,6 +69,10 @@ BackupMetrics::BackupMetrics(MetricRegistry& registry, const Clock& clock)
       duration(registry.AddGauge(
           "mainstay_backup_duration_seconds",
           "The time that this member took to write and verify its last full backup.")),
+      undeleted(registry.AddGauge(
+          "mainstay_backup_undeleted_objects",
+          "The number of expired backups and WAL segments that are still immutable on the backup "
+          "target, or 0 if this member does not write the backups.")),
       successes(registry.AddCounter(
           "mainstay_backup_successes_total",
           "The total number of full backups that this member has written and verified.")),

@@ -40,6 +40,7 @@ struct BackupMetrics {
   void Show(const Manifest& backup, MonoTime taken);
 
   Gauge &interval, &log_interval, &holds_lease, &size, &revision, &log_revision, &duration;
+  Gauge& undeleted;
   Counter &successes, &backup_failures, &log_failures, &prune_failures;
   AgeGauge age, log_age;
 };

@@ -19,6 +19,7 @@
 #include "base/common/log.h"
 #include "base/common/sha256.h"
 #include "base/env/this_thread.h"
+#include "member/backup/lease_store.h"
 #include "member/replication/snapshot_file.h"
 #include "store/mvcc/request.h"
 #include "store/snapshot/bolt_reader.h"
@@ -106,7 +107,7 @@ StatusOr<std::vector<WrittenFrame>> UploadSnapshot(Archive& archive,
   }
   stream.reset();
   manifest->sha256 = Hex(sha.Digest());
-  MS_RETURN_IF_ERROR(upload->Finish());
+  MS_RETURN_IF_ERROR(archive.AcceptExisting(name, upload->Finish()));
   return frames;
 }
 
@@ -310,16 +311,21 @@ Status RemoveLeftovers(Archive& archive, const Label& attempted) {
     // An orphan is a snapshot without a manifest, usually left by an interrupted backup. Delete the
     // orphan if this member's last attempt wrote it. Also delete it if an earlier complete backup
     // exists in the same timeline (gap-free run of backups). Keep any other orphan, because it may
-    // hold the only copy of the data.
+    // hold the only copy of the data. Prune() deletes an orphan that stays, once it has expired.
     const auto first = std::lower_bound(backups.begin(), backups.end(), Label{orphan.timeline});
-    if (orphan == attempted || (first != backups.end() && *first < orphan)) {
-      MS_RETURN_IF_ERROR(archive.RemoveOrphan(orphan));
-    } else {
-      MS_LOG(kWarn, "a snapshot has no manifest; remove it by hand when it is no longer needed")
+    if (orphan != attempted && (first == backups.end() || orphan < *first)) {
+      MS_LOG(kWarn, "a snapshot has no manifest; it is kept for as long as a backup would be")
           .Str("name", orphan.Text());
+      continue;
     }
+    const Status status = archive.RemoveOrphan(orphan);
+    if (IsProtected(archive, status)) {
+      break;  // The remaining orphans are younger.
+    }
+    MS_RETURN_IF_ERROR(status);
   }
-  return AbortUploadsIfAllowed(archive);
+  const Status status = AbortUploadsIfAllowed(archive);
+  return IsProtected(archive, status) ? absl::OkStatus() : status;
 }
 
 }  // namespace mainstay::backup

@@ -18,6 +18,7 @@
 #include "base/common/check.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
+#include "member/backup/lease_store.h"
 
 namespace mainstay::backup {
 namespace {
@@ -27,6 +28,9 @@ namespace {
 // the oldest interval can be deleted as a whole.
 constexpr int kLogParts = 7;
 constexpr size_t kAbandonedHistoriesMax = 8;
+// Prune() gives up on one kind of object after this many refusals, because the remaining objects
+// are younger. It does not give up at the first, which may be a hold on a single object.
+constexpr int kRefusalsMax = 8;
 constexpr uint32_t kPeriodsMax = 1000;
 
 std::optional<Retention::Rule> ParseRule(std::string_view text) {
@@ -202,17 +206,56 @@ namespace {
 
 // Reduces `expired` to the objects that are also in `other`. All lists must be sorted.
 void KeepCommon(const Expired& other, Expired* expired) {
-  std::erase_if(expired->backups, [&other](const Label& label) {
-    return !std::binary_search(other.backups.begin(), other.backups.end(), label);
+  for (const auto kind : {&Expired::backups, &Expired::segments, &Expired::orphans}) {
+    std::erase_if(expired->*kind, [&others = other.*kind](const Label& label) {
+      return !std::binary_search(others.begin(), others.end(), label);
+    });
+  }
+}
+
+// Returns those `orphans` (snapshots without a manifest) that would have expired if they were
+// complete backups.
+std::vector<Label> ExpiredOrphans(const Retention& retention,
+                                  const std::vector<Label>& backups,
+                                  const std::vector<Label>& segments,
+                                  const std::vector<Label>& orphans) {
+  if (orphans.empty()) {
+    return {};
+  }
+  std::set<Label> all(backups.begin(), backups.end());
+  all.insert(orphans.begin(), orphans.end());
+  std::vector<Label> out = FindExpired(retention, {all.begin(), all.end()}, segments).backups;
+  std::erase_if(out, [&backups](const Label& label) {
+    return std::binary_search(backups.begin(), backups.end(), label);
   });
-  std::erase_if(expired->segments, [&other](const Label& label) {
-    return !std::binary_search(other.segments.begin(), other.segments.end(), label);
-  });
+  return out;
+}
+
+// Calls `remove` for each of `labels`, oldest first. Adds those that stay to `undeleted`.
+Status RemoveEach(Archive& archive,
+                  Status (Archive::*remove)(const Label&),
+                  const std::vector<Label>& labels,
+                  Undeleted* undeleted) {
+  size_t removed = 0;
+  int refusals = 0;
+  for (auto it = labels.begin(); it != labels.end() && refusals < kRefusalsMax; ++it) {
+    const Status status = (archive.*remove)(*it);
+    if (IsProtected(archive, status)) {
+      ++refusals;
+      undeleted->refusal.Update(status);
+    } else {
+      MS_RETURN_IF_ERROR(status);
+      ++removed;
+    }
+  }
+  undeleted->count += labels.size() - removed;
+  return absl::OkStatus();
 }
 
 // Lists the archive, reads every manifest, and returns the objects that have expired.
 StatusOr<Expired> ReadExpired(Archive& archive, const Retention& retention, const Label& verified) {
-  MS_ASSIGN_OR_RETURN(const std::vector<Label> listed, archive.ListBackups());
+  std::vector<Label> orphans;
+  MS_ASSIGN_OR_RETURN(const std::vector<Label> listed, archive.ListBackups(&orphans));
   if (!listed.empty() && listed.back().timeline > verified.timeline) {
     return absl::AbortedError("another member has started a later timeline");
   }
@@ -248,26 +291,32 @@ StatusOr<Expired> ReadExpired(Archive& archive, const Retention& retention, cons
     KeepCommon(FindExpired(retention, listed, segments), &expired);
   }
   MS_RETURN_IF_ERROR(CheckNewestAreKept(backups, segments, expired));
+  expired.orphans = ExpiredOrphans(retention, backups, segments, orphans);
   return expired;
 }
 
 }  // namespace
 
-Status Prune(Archive& archive, const Retention& retention, const Label& verified) {
+Status Prune(Archive& archive,
+             const Retention& retention,
+             const Label& verified,
+             Undeleted* undeleted) {
   MS_ASSIGN_OR_RETURN(Expired expired, ReadExpired(archive, retention, verified));
-  if (!expired.backups.empty() || !expired.segments.empty()) {
+  if (!expired.backups.empty() || !expired.segments.empty() || !expired.orphans.empty()) {
     // List the archive a second time, and delete only what has expired in both listings. A single
     // incomplete listing could make an object look expired although it is still needed.
     MS_ASSIGN_OR_RETURN(const Expired again, ReadExpired(archive, retention, verified));
     KeepCommon(again, &expired);
   }
-  for (const Label& label : expired.backups) {
-    MS_RETURN_IF_ERROR(label == verified ? absl::OkStatus() : archive.RemoveBackup(label));
+  std::erase(expired.backups, verified);
+  Undeleted stays;
+  MS_RETURN_IF_ERROR(RemoveEach(archive, &Archive::RemoveBackup, expired.backups, &stays));
+  MS_RETURN_IF_ERROR(RemoveEach(archive, &Archive::RemoveOrphan, expired.orphans, &stays));
+  MS_RETURN_IF_ERROR(RemoveEach(archive, &Archive::RemoveSegment, expired.segments, &stays));
+  if (undeleted != nullptr) {
+    *undeleted = stays;
   }
-  for (const Label& label : expired.segments) {
-    MS_RETURN_IF_ERROR(archive.RemoveSegment(label));
-  }
-  return absl::OkStatus();
+  return LeaseStore(archive).RemoveOldRecords();
 }
 
 }  // namespace mainstay::backup

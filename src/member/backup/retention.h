@@ -9,6 +9,7 @@
 //                The WAL segments after it are kept.
 //             I5 An object is deleted only if two separate listings of the archive agree that it
 //                has expired.
+//             I6 An immutable object does not fail the deletion. It is tried again the next time.
 // Threads     The functions run on the caller's thread.
 #pragma once
 
@@ -41,6 +42,7 @@ bool WentBack(const Label& earlier, const Label& later);
 
 struct Expired {
   std::vector<Label> backups, segments;
+  std::vector<Label> orphans{};  // Snapshots without a manifest. FindExpired() leaves this empty.
 };
 // Returns the backups and WAL segments that `retention` does not keep.
 // REQUIRES: Both lists are sorted, and `backups` is not empty.
@@ -56,9 +58,18 @@ Status CheckNewestAreKept(const std::vector<Label>& backups,
                           const std::vector<Label>& segments,
                           const Expired& expired);
 
-// Deletes the expired backups and WAL segments. `verified` is the backup that was just written, and
-// is never deleted. Returns Aborted if another member has since taken over writing the backups and
+// The expired backups, snapshots and WAL segments that an immutable target does not let go yet.
+struct Undeleted {
+  size_t count = 0;
+  Status refusal{};  // The target's response to the first deletion that it refused.
+};
+// Deletes the expired backups, WAL segments and lease records. `verified` is the backup that was
+// just written, and is never deleted. If `undeleted` is not null, it receives what is still
+// immutable. Returns Aborted if another member has since taken over writing the backups and
 // has started a new timeline (a gap-free run of backups and WAL segments).
-Status Prune(Archive& archive, const Retention& retention, const Label& verified);
+Status Prune(Archive& archive,
+             const Retention& retention,
+             const Label& verified,
+             Undeleted* undeleted = nullptr);
 
 }  // namespace mainstay::backup

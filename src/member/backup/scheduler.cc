@@ -437,6 +437,7 @@ class RunningScheduler : public Scheduler {
     timeline_ = 0;
     holds_lease_ = false;
     metrics_.holds_lease.Set(0);
+    metrics_.undeleted.Set(0);
   }
 
   // ---- The "backup" task
@@ -539,7 +540,20 @@ class RunningScheduler : public Scheduler {
       newest_ = manifest.label;
       due_ = began + p_.settings.every;
     }
-    RunCleanup([&] { return Prune(archive, retention_, manifest.label); });
+    RunCleanup([&] { return RemoveExpired(archive, manifest.label); });
+    return absl::OkStatus();
+  }
+
+  // Deletes what has expired, and reports what an immutable backup target still keeps.
+  Status RemoveExpired(Archive& archive, const Label& verified) {
+    Undeleted undeleted;
+    MS_RETURN_IF_ERROR(Prune(archive, retention_, verified, &undeleted));
+    metrics_.undeleted.Set(static_cast<double>(undeleted.count));
+    if (undeleted.count > 0 && !std::exchange(logged_undeleted_, true)) {
+      MS_LOG(kInfo, "expired backups are still immutable; they are deleted when the target allows")
+          .Unsigned("objects", undeleted.count)
+          .Str("reason", Message(undeleted.refusal));
+    }
     return absl::OkStatus();
   }
 
@@ -606,6 +620,7 @@ class RunningScheduler : public Scheduler {
   MonoTime earliest_backup_{0};
   int backup_failures_ = 0;  // Number of consecutive failed backups.
   uint64_t backup_session_number_ = 0;
+  bool logged_undeleted_ = false;
   // The last attempted backup, if that attempt failed. Its leftover snapshot may be deleted.
   Label attempted_;
 
