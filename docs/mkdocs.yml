@@ -81,6 +81,7 @@ nav:
       - backups/s3-credentials.md
       - backups/s3-providers.md
       - backups/immutable.md
+      - backups/commands.md
       - backups/verify.md
       - backups/restore.md
       - backups/point-in-time.md

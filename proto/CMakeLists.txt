@@ -11,6 +11,7 @@ set(message_files
 # because client::AdminClient calls its methods by name.
 set(admin_files
   mainstay/admin.proto
+  mainstay/backup.proto
   mainstay/clients.proto
   mainstay/common.proto
   mainstay/diagnostics.proto

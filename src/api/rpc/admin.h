@@ -31,6 +31,13 @@ void WatchersPart(Services& services, std::string_view request, server::AdminPar
 void SlowRequests(const CallPtr& call, Buffer request);
 void SlowRequestsPart(Services& services, std::string_view request, server::AdminPartDone done);
 
+// admin_backups.cc.
+void BackupStatus(const CallPtr& call, Buffer request);
+void BackupNow(const CallPtr& call, Buffer request);
+void BackupList(const CallPtr& call, Buffer request);
+void BackupCheck(const CallPtr& call, Buffer request);
+void BackupPart(Services& services, std::string_view request, server::AdminPartDone done);
+
 // admin_diagnostics.cc.
 void Diagnostics(const CallPtr& call, Buffer request);
 void DiagnosticsPart(Services& services, std::string_view request, server::AdminPartDone done);

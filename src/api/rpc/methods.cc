@@ -295,6 +295,11 @@ void AddAdmin(std::vector<Method>* to) {
   add_diagnostic(MS_ADMIN_METHOD(KillClient), admin::KillClientPart);
   add_diagnostic(MS_ADMIN_METHOD(Watchers), admin::WatchersPart);
   add_diagnostic(MS_ADMIN_METHOD(SlowRequests), admin::SlowRequestsPart);
+  for (Method method : {MS_ADMIN_METHOD(BackupStatus), MS_ADMIN_METHOD(BackupNow),
+                        MS_ADMIN_METHOD(BackupList), MS_ADMIN_METHOD(BackupCheck)}) {
+    method.response_type = "mainstay.BackupResponse";
+    add_diagnostic(std::move(method), admin::BackupPart);
+  }
 }
 
 #undef MS_ADMIN_METHOD

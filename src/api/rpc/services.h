@@ -35,7 +35,9 @@
 #include "member/server/server.h"
 
 namespace mainstay {
+class BackupPartRequest;
 class DiagnosticsRequest;
+class MemberBackups;
 class MemberDiagnostics;
 }  // namespace mainstay
 
@@ -49,6 +51,10 @@ using SnapshotOpener = std::function<StatusOr<std::unique_ptr<ByteStream>>(
 
 // A function that fills in this member's part of Admin.Diagnostics. It runs on a worker pool.
 using Diagnoser = std::function<void(const DiagnosticsRequest& request, MemberDiagnostics& out)>;
+
+// A function that fills in this member's part of the Admin methods for backups. It runs on any thread
+// and must not block.
+using BackupResponder = std::function<void(const BackupPartRequest& request, MemberBackups& out)>;
 
 struct ServicesOptions {
   size_t txn_ops_max = 128;            // Set by --max-txn-ops.
@@ -127,6 +133,7 @@ class Services {
     MetricRegistry& metrics;
     SnapshotOpener open_snapshot;
     Diagnoser diagnose = nullptr;
+    BackupResponder backups = nullptr;  // Null if the member makes no backups.
   };
   explicit Services(Params params);
   Services(const Services&) = delete;
@@ -180,6 +187,7 @@ class Services {
   const ServicesOptions& options() const { return p_.options; }
   const SnapshotOpener& open_snapshot() const { return p_.open_snapshot; }
   const Diagnoser& diagnose() const { return p_.diagnose; }
+  const BackupResponder& backups() const { return p_.backups; }
   ServicesMetrics& metrics() { return metrics_; }
   RequestLog& request_log() { return request_log_; }
   ClientTable& clients() { return clients_; }

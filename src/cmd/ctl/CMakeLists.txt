@@ -2,6 +2,7 @@ pkg_check_modules(NCURSES REQUIRED ncurses)
 
 mainstay_library(ctl
   SRCS admin_output.cc
+       backup_commands.cc backup_output.cc
        client_commands.cc
        history_command.cc value_diff.cc value_lines.cc
        console_command.cc console/access.cc console/handler.cc

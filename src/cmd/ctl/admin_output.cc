@@ -61,6 +61,21 @@ std::string Shortened(std::string_view text, size_t width) {
   return fmt::format("{}..{}", text.substr(0, width - 2 - tail), text.substr(text.size() - tail));
 }
 
+std::string Counted(int64_t count, std::string_view noun) {
+  return fmt::format("{} {}{}", count, noun, count == 1 ? "" : "s");
+}
+
+void AppendWrapped(std::string_view text, size_t indent, std::string& out) {
+  const size_t width = kOutputColumns - indent;
+  while (text.size() > width) {
+    const size_t space = text.rfind(' ', width);
+    const size_t end = std::min(space, width);
+    out += fmt::format("{}\n{:{}}", text.substr(0, end), "", indent);
+    text.remove_prefix(space == text.npos ? end : end + 1);
+  }
+  out += fmt::format("{}\n", text);
+}
+
 std::string RenderMissing(const google::protobuf::RepeatedPtrField<MissingMember>& missing) {
   std::string text;
   for (const MissingMember& member : missing) {

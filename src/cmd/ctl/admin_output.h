@@ -29,6 +29,11 @@ std::string RelativeTime(int64_t then, int64_t now);
 // Returns `text` if it has at most `width` bytes, and otherwise its start and end around "..".
 // REQUIRES: `text` is ASCII, and width > 2.
 std::string Shortened(std::string_view text, size_t width);
+// Returns the count with the noun, such as "1 sync" or "2 syncs".
+std::string Counted(int64_t count, std::string_view noun);
+// Appends `text` to `out`, whose last line has `indent` columns. Breaks the text into lines that fit in
+// kOutputColumns, and indents the further lines by the same amount.
+void AppendWrapped(std::string_view text, size_t indent, std::string& out);
 // Returns one line for each member whose part is missing from a response, or an empty string.
 std::string RenderMissing(const google::protobuf::RepeatedPtrField<MissingMember>& missing);
 // Returns one line of the form "Name: value" for each element, with the values aligned.

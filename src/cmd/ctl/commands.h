@@ -17,6 +17,7 @@ Command EndpointCommand();
 Command MemberCommand();
 Command AlarmCommand();
 Command QuotaCommand();
+Command BackupCommand();
 Command ClusterStatusCommand();
 Command DoctorCommand();
 Command SupportBundleCommand();

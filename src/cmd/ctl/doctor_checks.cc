@@ -14,6 +14,7 @@
 #include "base/common/go_text.h"
 #include "base/common/text.h"
 #include "cmd/ctl/admin_output.h"
+#include "cmd/ctl/backup_output.h"
 #include "cmd/ctl/status_command.h"
 
 namespace mainstay::cli {
@@ -30,8 +31,6 @@ constexpr double kRoundTripsPerElectionMin = 10;
 constexpr double kClockSkewSecondsMax = 1;
 // A daily compaction job passes this limit.
 constexpr int64_t kUncompactedSecondsMax = 26 * kHourSeconds;
-// The time to allow for writing a backup. The alert MainstayBackupTooOld allows the same.
-constexpr int64_t kBackupGraceSeconds = 1800;
 constexpr int64_t kQuotaPercentMax = 80;
 constexpr int64_t kQuotaWarningSeconds = 14 * kDaySeconds;
 constexpr int64_t kQuotaFailureSeconds = kHourSeconds;
@@ -80,11 +79,6 @@ std::string LatencyText(double seconds) {
   return seconds < 0.00995 ? fmt::format("{:.1f}ms", seconds * 1000)
          : seconds < 1     ? fmt::format("{:.0f}ms", seconds * 1000)
                            : fmt::format("{:.1f}s", seconds);
-}
-
-// Returns the count with the noun, such as "1 sync" or "2 syncs".
-std::string Counted(int64_t count, std::string_view noun) {
-  return fmt::format("{} {}{}", count, noun, count == 1 ? "" : "s");
 }
 
 // The names of the members that have each value.
@@ -394,14 +388,13 @@ void CheckBackups(const ClusterFacts& facts, Findings& out) {
                    "docs/backups/index.md.");
   }
   const int64_t age = newest > 0 ? std::max<int64_t>(facts.status.time() - newest, 0) : uptime;
-  out.Add(
-      age > 2 * interval + kBackupGraceSeconds ? Verdict::kFailure : VerdictOf(false, newest == 0),
-      fmt::format("{}; one is due every {}",
-                  newest > 0 ? "the newest verified backup is " + SpanText(age) + " old"
-                             : "no verified backup after " + SpanText(age),
-                  SpanText(interval)),
-      "Unless a backup is running, look for its error in the server logs. See "
-      "docs/backups/verify.md.");
+  out.Add(age > BackupOverdueSeconds(interval) ? Verdict::kFailure : VerdictOf(false, newest == 0),
+          fmt::format("{}; one is due every {}",
+                      newest > 0 ? "the newest verified backup is " + SpanText(age) + " old"
+                                 : "no verified backup after " + SpanText(age),
+                      SpanText(interval)),
+          "`mainstayctl backup status` shows the cause, and `mainstayctl backup check` tests the "
+          "target. See docs/backups/commands.md.");
 }
 
 // How fast the store grows, and how much of it counts as used.
@@ -590,19 +583,6 @@ void CheckClientCertificates(const ClusterFacts& facts, Findings& out) {
   }
 }
 
-// Appends `text` to `out`, whose last line has `indent` columns. Breaks the text into lines that fit in
-// kOutputColumns, and indents the further lines by the same amount.
-void AppendWrapped(std::string_view text, size_t indent, std::string& out) {
-  const size_t width = kOutputColumns - indent;
-  while (text.size() > width) {
-    const size_t space = text.rfind(' ', width);
-    const size_t end = std::min(space, width);
-    out += fmt::format("{}\n{:{}}", text.substr(0, end), "", indent);
-    text.remove_prefix(space == text.npos ? end : end + 1);
-  }
-  out += fmt::format("{}\n", text);
-}
-
 }  // namespace
 
 DoctorReport Examine(const ClusterFacts& facts) {
@@ -640,13 +620,11 @@ DoctorReport Examine(const ClusterFacts& facts) {
   return findings.report();
 }
 
-std::string RenderDoctorReport(const DoctorReport& report) {
+std::string RenderFindings(const DoctorReport& report) {
   constexpr size_t kIndent = 23;
   std::string text;
-  std::map<std::string, int64_t> counts;
   for (int i = 0; i < report.findings_size(); ++i) {
     const Finding& finding = report.findings(i);
-    ++counts[finding.verdict()];
     // Capital letters make the problems stand out.
     text += fmt::format("{:<9}{:<14}",
                         finding.verdict() == "ok" ? "ok" : absl::AsciiStrToUpper(finding.verdict()),
@@ -659,8 +637,17 @@ std::string RenderDoctorReport(const DoctorReport& report) {
       AppendWrapped(finding.advice(), kIndent + 3, text);
     }
   }
-  return text + fmt::format("\n{}, {}, {} unknown, {} ok\n", Counted(counts["failure"], "failure"),
-                            Counted(counts["warning"], "warning"), counts["unknown"], counts["ok"]);
+  return text;
+}
+
+std::string RenderDoctorReport(const DoctorReport& report) {
+  std::map<std::string, int64_t> counts;
+  for (const Finding& finding : report.findings()) {
+    ++counts[finding.verdict()];
+  }
+  return RenderFindings(report) +
+         fmt::format("\n{}, {}, {} unknown, {} ok\n", Counted(counts["failure"], "failure"),
+                     Counted(counts["warning"], "warning"), counts["unknown"], counts["ok"]);
 }
 
 }  // namespace mainstay::cli

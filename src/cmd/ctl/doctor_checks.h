@@ -27,7 +27,9 @@ struct ClusterFacts {
 // Runs all checks, and returns their findings in the order in which they are shown.
 DoctorReport Examine(const ClusterFacts& facts);
 
-// Returns the report as text whose lines fit in kOutputColumns.
+// Returns the findings as text whose lines fit in kOutputColumns.
+std::string RenderFindings(const DoctorReport& report);
+// Like RenderFindings(), but adds a line that counts the findings.
 std::string RenderDoctorReport(const DoctorReport& report);
 
 }  // namespace mainstay::cli

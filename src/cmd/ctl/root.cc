@@ -23,6 +23,7 @@ Command MainstayctlRoot() {
   };
   add_extension(LiveMigrateCommand());
   add_extension(QuotaCommand());
+  add_extension(BackupCommand());
   add_extension(ClusterStatusCommand());
   add_extension(DoctorCommand());
   add_extension(SupportBundleCommand());

@@ -218,7 +218,8 @@ class Process {
     services_ = std::make_unique<rpc::Services>(rpc::Services::Params{
         RpcOptions(config_), *server_, SystemClock(), *read_pool_, *long_response_pool_,
         *maintenance_pool_, *metrics_, server::OpenSnapshot,
-        NewDiagnoser(config_, *server_, peers_->probes(), *metrics_, SystemClock())});
+        NewDiagnoser(config_, *server_, peers_->probes(), *metrics_, SystemClock()),
+        backups_ != nullptr ? backups_->responder() : nullptr});
     services_->clients().set_server(net_.get());
     services_->set_recorders(std::move(recorders));
     grpc_front_ = std::make_unique<rpc::GrpcFront>(*services_);

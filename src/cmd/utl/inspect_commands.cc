@@ -21,6 +21,7 @@
 #include "cmd/utl/local_snapshot.h"
 #include "cmd/utl/snapshot_source.h"
 #include "cmd/utl/undelete.h"
+#include "member/backup/inventory.h"
 #include "store/mvcc/request.h"
 #include "store/snapshot/bolt_reader.h"
 #include "store/snapshot/digest.h"
@@ -114,28 +115,17 @@ std::string PrintableKey(std::string_view key) {
 Status AddBackupRows(backup::Archive archive,
                      const backup::StoredHistory& history,
                      TableRows* rows) {
-  MS_RETURN_IF_ERROR(history.error);
-  const std::string id = backup::HistoryName(history.id);
-  MS_ASSIGN_OR_RETURN(const std::vector<backup::Label> segments, archive.ListSegments({}));
-  for (const backup::Label& label : history.backups) {
-    const StatusOr<backup::Manifest> manifest = archive.ReadManifest(label);
-    if (backup::IsBadObject(manifest.status())) {
-      Err(fmt::format("{}\n", Message(manifest.status())));
-      rows->push_back({label.Text(), std::to_string(label.revision), "", "", "unreadable", "", id});
+  MS_ASSIGN_OR_RETURN(const BackupHistory read, backup::ReadInventory(std::move(archive), history));
+  for (const BackupInfo& info : read.backups()) {
+    const std::string revision = std::to_string(info.revision());
+    if (!info.problem().empty()) {
+      Err(info.problem() + "\n");
+      rows->push_back({info.name(), revision, "", "", "unreadable", "", read.id()});
       continue;
     }
-    MS_RETURN_IF_ERROR(manifest.status());
-    backup::Label end = label;
-    for (const backup::Label& segment : segments) {
-      if (segment.timeline == end.timeline && segment.first <= end.index + 1 &&
-          segment.index > end.index) {
-        end.index = segment.index;
-        end.revision = std::max(end.revision, segment.revision);
-      }
-    }
-    rows->push_back({label.Text(), std::to_string(label.revision), std::to_string(manifest->keys),
-                     HumanBytes(manifest->packed_size), std::to_string(manifest->hash),
-                     std::to_string(end.revision), id});
+    rows->push_back({info.name(), revision, std::to_string(info.keys()),
+                     HumanBytes(static_cast<uint64_t>(info.size_bytes())),
+                     std::to_string(info.hash()), std::to_string(info.log_revision()), read.id()});
   }
   return absl::OkStatus();
 }

@@ -309,10 +309,11 @@ Status Archive::WriteManifest(const Manifest& m) {
   const std::string json = fmt::format(
       R"({{"format":{},"cluster":"{:x}","member":{},"version":{},"time":"{}","revision":{},)"
       R"("compact_revision":{},"hash":{},"keys":{},"size":{},"packed_size":{},"sha256":"{}",)"
-      R"("fingerprint":"{}","auth_enabled":{},"history":{}}})",
+      R"("fingerprint":"{}","auth_enabled":{},"history":{},"requested":{}}})",
       kFormat, dir_.cluster.value(), JsonString(m.member), JsonString(m.version),
       TimeText(m.label.time), m.label.revision, m.compact_revision, m.hash, m.keys, m.size,
-      m.packed_size, m.sha256, m.fingerprint, m.auth_enabled, HistoryToJson(m.history));
+      m.packed_size, m.sha256, m.fingerprint, m.auth_enabled, HistoryToJson(m.history),
+      m.requested);
   const std::string name = ManifestName(m.label);
   return PutAndCompare(name, codec_.Sign(name, json));
 }
@@ -333,7 +334,8 @@ StatusOr<Manifest> Archive::ReadManifest(const Label& backup) {
                .packed_size = json["packed_size"].Unsigned(),
                .sha256 = json["sha256"].String(),
                .auth_enabled = json["auth_enabled"].Bool(),
-               .history = HistoryFromJson(json["history"])};
+               .history = HistoryFromJson(json["history"]),
+               .requested = json["requested"].Bool()};
   if (!json.ok() || out.packed_size == 0) {
     return DataLoss(name + " is damaged: it is not a valid manifest");
   }

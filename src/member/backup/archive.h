@@ -149,6 +149,7 @@ struct Manifest {
   std::string sha256{};      // SHA-256 of the snapshot file, in hex.
   bool auth_enabled = false;
   std::optional<HistoryRecord> history{};
+  bool requested = false;  // True if the backup was made for `mainstayctl backup now`.
   LogPoint point() const { return {label.index, fingerprint}; }
 };
 

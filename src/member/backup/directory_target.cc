@@ -172,6 +172,18 @@ class DirectoryTarget : public Target {
     return Run([path = *root_ + name] { return RemoveIfPresent(path); });
   }
 
+  Status RemoveEmptyDirectory(const std::string& directory) override {
+    MS_RETURN_IF_ERROR(CheckTopDirectory(directory));
+    return Run([top = *root_ + directory] {
+      for (const std::string& path : {top + "tmp", top}) {
+        if (::rmdir(path.c_str()) != 0 && errno != ENOENT) {
+          return ErrnoStatus("remove directory " + path, errno);
+        }
+      }
+      return absl::OkStatus();
+    });
+  }
+
   std::string Describe() const override { return "directory " + *root_; }
 
   Status AbortUploads(const std::string& directory) override {

@@ -252,6 +252,16 @@ Status RemoveEach(Archive& archive,
   return absl::OkStatus();
 }
 
+// Takes the backups that invariant I7 keeps out of `expired`. `requested` is the sorted list of the
+// backups that operators have requested, and `newest` is the backup that was just written.
+void KeepRequested(std::span<const Label> requested, const Label& newest, Expired* expired) {
+  for (const Label& label : requested.last(std::min(requested.size(), kRequestedBackupsMax))) {
+    if (newest.time - label.time < kRequestedBackupAge) {
+      std::erase(expired->backups, label);
+    }
+  }
+}
+
 // Lists the archive, reads every manifest, and returns the objects that have expired.
 StatusOr<Expired> ReadExpired(Archive& archive, const Retention& retention, const Label& verified) {
   std::vector<Label> orphans;
@@ -259,12 +269,16 @@ StatusOr<Expired> ReadExpired(Archive& archive, const Retention& retention, cons
   if (!listed.empty() && listed.back().timeline > verified.timeline) {
     return absl::AbortedError("another member has started a later timeline");
   }
-  std::vector<Label> backups;
+  std::vector<Label> backups, requested;
   std::set<uint32_t> unreadable_timelines;
   for (const Label& label : listed) {
-    const Status status = archive.ReadManifest(label).status();
+    const StatusOr<Manifest> manifest = archive.ReadManifest(label);
+    const Status& status = manifest.status();
     if (status.ok()) {
       backups.push_back(label);
+      if (manifest->requested) {
+        requested.push_back(label);
+      }
     } else if (!IsBadObject(status) || label == verified) {
       return status;
     } else {
@@ -290,6 +304,7 @@ StatusOr<Expired> ReadExpired(Archive& archive, const Retention& retention, cons
     // segments after them.
     KeepCommon(FindExpired(retention, listed, segments), &expired);
   }
+  KeepRequested(requested, verified, &expired);
   MS_RETURN_IF_ERROR(CheckNewestAreKept(backups, segments, expired));
   expired.orphans = ExpiredOrphans(retention, backups, segments, orphans);
   return expired;

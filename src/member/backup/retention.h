@@ -10,6 +10,8 @@
 //             I5 An object is deleted only if two separate listings of the archive agree that it
 //                has expired.
 //             I6 An immutable object does not fail the deletion. It is tried again the next time.
+//             I7 A backup that an operator has requested is kept for kRequestedBackupAge, as long as
+//                it is among the newest kRequestedBackupsMax such backups.
 // Threads     The functions run on the caller's thread.
 #pragma once
 
@@ -21,6 +23,9 @@
 #include "member/backup/archive.h"
 
 namespace mainstay::backup {
+
+inline constexpr std::chrono::days kRequestedBackupAge{7};
+inline constexpr size_t kRequestedBackupsMax = 8;
 
 // The parsed values of --backup-keep and --backup-keep-log.
 struct Retention {

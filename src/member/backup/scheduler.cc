@@ -13,6 +13,7 @@
 #include "base/common/coding.h"
 #include "base/common/log.h"
 #include "base/common/mutex.h"
+#include "member/backup/admin_responder.h"
 #include "member/backup/backup_lease.h"
 #include "member/backup/backup_metrics.h"
 #include "member/backup/full_backup.h"
@@ -31,6 +32,8 @@ constexpr size_t kAdaptiveSegmentBytesMin = 256 << 10;
 constexpr size_t kAdaptiveSegmentBytesMax = 4 << 20;
 constexpr std::chrono::milliseconds kFastSegmentTime{200};
 constexpr int kRoundsPerRecheck = 12;
+// How often a member that has no leader tries again to begin a requested backup.
+constexpr std::chrono::milliseconds kRequestRetryPause{200};
 // After this many consecutive failures of WAL archiving or of full backups, this member invites
 // another member to take over writing the backups.
 constexpr int kFailuresBeforeOffer = 2;
@@ -74,6 +77,7 @@ class RunningScheduler : public Scheduler {
   }
 
   ~RunningScheduler() override {
+    activity_.SetWake(nullptr);
     stop_at_ = Now() + (timeline_ != 0 && round_succeeded_ ? kLastRoundTimeMax : MonoTime(0));
     stopping_ = true;
     if (log_handle_ != nullptr) {
@@ -95,7 +99,12 @@ class RunningScheduler : public Scheduler {
   void Start() override {
     // Start the "backup" task first, because the "backup-log" task wakes it.
     backup_handle_ = p_.env.start_task("backup", kBackupNice, backup_task_);
+    activity_.SetWake([this] { backup_handle_->Wake(); });
     log_handle_ = p_.env.start_task("backup-log", kLogNice, log_task_);
+  }
+
+  std::function<void(const BackupPartRequest&, MemberBackups&)> responder() const override {
+    return std::bind_front(&AdminResponder::Respond, responder_);
   }
 
  private:
@@ -146,6 +155,7 @@ class RunningScheduler : public Scheduler {
   // code are logged at most once per kRepeatedErrorPause.
   void RecordRoundResult(const Status& status, MonoTime began) {
     round_succeeded_ = status.ok();
+    activity_.RecordStep(Activity::Step::kLog, status);
     if (status.ok() || absl::IsCancelled(status)) {
       return;
     }
@@ -163,10 +173,15 @@ class RunningScheduler : public Scheduler {
   Status Round() {
     MS_RETURN_IF_ERROR(session_ ? absl::OkStatus() : FindDestination());
     if (!session_) {
+      activity_.RecordObstacle(FailedPrecondition(
+          "this member has not found its directory on the target yet, which needs a quorum"));
       return absl::OkStatus();
     }
     MS_ASSIGN_OR_RETURN(const MemberSource::Condition condition, CheckLeaseAndHealth());
     if (!condition.healthy || condition.disk_stalled) {
+      activity_.RecordObstacle(FailedPrecondition(condition.healthy
+                                                      ? "this member's disk stalls"
+                                                      : "this member's store or WAL is damaged"));
       return absl::OkStatus();
     }
     MS_ASSIGN_OR_RETURN(const CatchUpResult catch_up, CatchUpWithCluster());
@@ -189,6 +204,8 @@ class RunningScheduler : public Scheduler {
   // is damaged.
   StatusOr<MemberSource::Condition> CheckLeaseAndHealth() {
     MS_RETURN_IF_ERROR(session_->backup_lease.Read());
+    const std::optional<BackupLeaseRecord>& lease = session_->backup_lease.record();
+    activity_.RecordLease(session_->archive.dir(), lease ? lease->member : MemberId());
     const MemberSource::Condition condition = p_.member->condition();
     if (!session_->backup_lease.held() || !condition.healthy) {
       StopBeingLeaseHolder();
@@ -201,10 +218,11 @@ class RunningScheduler : public Scheduler {
   StatusOr<CatchUpResult> CatchUpWithCluster() {
     const MonoTime began = Now();
     const WallTime as_of = p_.env.clock.WallNow();
-    const bool current = !stopping() && p_.member->CatchUp(until_stop_).ok();
+    const Status caught_up = stopping() ? absl::CancelledError() : p_.member->CatchUp(until_stop_);
+    activity_.RecordObstacle(caught_up);
     MS_ASSIGN_OR_RETURN(head_,
                         FindLogHead(*p_.member, p_.member->Pin(), head_, p_.env, log_control_));
-    return CatchUpResult{began, as_of, current};
+    return CatchUpResult{began, as_of, caught_up.ok()};
   }
 
   // Finds the directory on the backup target that this member should write to. Starts a new Session
@@ -356,6 +374,7 @@ class RunningScheduler : public Scheduler {
     } else if (complete.value_or(false) && current) {
       metrics_.log_revision.Set(static_cast<double>(head_.revision));
       metrics_.log_age.Set(began);
+      activity_.RecordArchived(head_.revision, began);
     }
     return complete.status();
   }
@@ -426,6 +445,7 @@ class RunningScheduler : public Scheduler {
     }
     timeline_ = timeline;
     holds_lease_ = true;
+    activity_.RecordLeaseTaken(newest);
     metrics_.holds_lease.Set(1);
     backup_handle_->Wake();
   }
@@ -436,45 +456,59 @@ class RunningScheduler : public Scheduler {
     }
     timeline_ = 0;
     holds_lease_ = false;
+    activity_.RecordLeaseLost();
     metrics_.holds_lease.Set(0);
     metrics_.undeleted.Set(0);
   }
 
   // ---- The "backup" task
 
-  // Makes a full backup if one is due. Returns the time at which to check again. That time is
+  // Makes a full backup if one is due or requested. Returns the time at which to check again. That time is
   // kNever while this member does not write backups, because BecomeLeaseHolder() wakes the task.
   MonoTime RunBackupIfDue() {
+    // A requested backup waits for the end of a leader election, instead of failing because of it.
+    const bool wanted = activity_.HasWaitingRequest();
+    if (wanted && !stopping() && !p_.member->CatchUp(until_stop_).ok()) {
+      activity_.RecordIdleUntil(Now());
+      return Now() + kRequestRetryPause;
+    }
     Destination destination;
     {
       MutexLock lock(mu_);
       backup_session_number_ = session_number_;
       const uint32_t timeline = timeline_;
-      if (timeline == 0 || stopping()) {
-        return kNever;
-      }
-      if (const MonoTime start = std::max(due_, earliest_backup_); Now() < start) {
+      const MonoTime start =
+          timeline == 0 || stopping() ? kNever : std::max(due_, earliest_backup_);
+      if (start == kNever || (Now() < start && !wanted)) {
+        activity_.RecordIdleUntil(start);
         return start;
       }
       backup_timeline_ = timeline;
       destination = destination_;
     }
-    RunBackup(destination);
+    const bool requested = activity_.BeginBackup();
+    RunBackup(destination, requested);
     backup_timeline_ = 0;
     earliest_backup_ = Now() + std::min(backup_pause_, p_.settings.every / 2);
-    backup_pause_ = std::min(2 * backup_pause_, p_.settings.every);
-    return earliest_backup_;
+    if (!requested) {
+      backup_pause_ = std::min(2 * backup_pause_, p_.settings.every);
+    }
+    return Now();
   }
 
   // Attempts one full backup, and logs and counts a failure.
-  void RunBackup(const Destination& destination) {
+  void RunBackup(const Destination& destination, bool requested) {
     Archive archive(*backup_target_, codec_, destination.dir);
     const MonoTime began = Now();
     if (backup_failures_ == 0 && began >= last_began_ + p_.settings.every) {
       backup_pause_ = p_.settings.log_every;
     }
     last_began_ = began;
-    const Status status = BackUp(archive, destination.record);
+    const Status status = BackUp(archive, destination.record, requested);
+    if (!status.ok()) {
+      // Losing the backup lease can cause any error, because the next holder deletes the upload.
+      activity_.FinishBackup(holds_lease_ ? status : absl::CancelledError());
+    }
     if (status.ok()) {
       backup_failures_ = 0;
     } else if (!absl::IsCancelled(status)) {
@@ -502,7 +536,7 @@ class RunningScheduler : public Scheduler {
   }
 
   // Writes and verifies one full backup, and then deletes the expired backups and WAL segments.
-  Status BackUp(Archive& archive, const HistoryRecord& history) {
+  Status BackUp(Archive& archive, const HistoryRecord& history, bool requested) {
     RunCleanup([&] { return RemoveLeftovers(archive, attempted_); });
     const MonoTime began = Now();
     deadline_ = began + p_.settings.timeout;
@@ -521,11 +555,16 @@ class RunningScheduler : public Scheduler {
                       .version = p_.version,
                       .keys = head.keys,
                       .auth_enabled = head.auth_enabled,
-                      .history = history};
+                      .history = history,
+                      .requested = requested};
     attempted_ = manifest.label;
     MS_RETURN_IF_ERROR(WriteBackup(p_.env, archive, std::move(state), backup_control_,
                                    WorkControl(stopping_), &manifest));
     attempted_ = {};
+    // If the backup lease has just moved, its next holder may have deleted the snapshot as a leftover.
+    // An operator who is about to rely on this backup must not be told that it exists.
+    MS_RETURN_IF_ERROR(requested ? archive.ReadManifest(manifest.label).status()
+                                 : absl::OkStatus());
     const MonoTime took = Now() - began;
     MS_LOG(kInfo, "made and verified a backup")
         .Str("name", manifest.label.Text())
@@ -540,6 +579,7 @@ class RunningScheduler : public Scheduler {
       newest_ = manifest.label;
       due_ = began + p_.settings.every;
     }
+    activity_.FinishBackup(manifest);
     RunCleanup([&] { return RemoveExpired(archive, manifest.label); });
     return absl::OkStatus();
   }
@@ -562,6 +602,7 @@ class RunningScheduler : public Scheduler {
   void RunCleanup(const std::function<Status()>& work) {
     deadline_ = Now() + p_.settings.timeout;
     const Status status = work();
+    activity_.RecordStep(Activity::Step::kPrune, absl::IsAborted(status) ? Status() : status);
     if (absl::IsAborted(status)) {
       // Another member has written newer backups in the meantime, so this member's knowledge of the
       // archive is outdated. Clearing `timeline_` pauses this member's backups until it has listed
@@ -584,6 +625,9 @@ class RunningScheduler : public Scheduler {
       [this](size_t) { return stopping() ? absl::CancelledError() : absl::OkStatus(); }};
   const WorkControl backup_control_{[this](size_t) { return CheckBackupMayContinue(); }};
   BackupMetrics metrics_;
+  const std::shared_ptr<AdminResponder> responder_ =
+      std::make_shared<AdminResponder>(p_.settings, archives_wal(), codec_, p_.env);
+  Activity& activity_ = responder_->activity();
   TimedTask log_task_{[this] { return RunRoundIfDue(); }};
   TimedTask backup_task_{[this] { return RunBackupIfDue(); }};
   std::unique_ptr<TaskHandle> log_handle_, backup_handle_;

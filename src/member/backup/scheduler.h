@@ -16,6 +16,7 @@
 // Limits      Only one full backup runs at a time, for at most Settings::timeout.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <string>
 
@@ -23,6 +24,11 @@
 #include "member/backup/environment.h"
 #include "member/backup/member_source.h"
 #include "member/backup/settings.h"
+
+namespace mainstay {
+class BackupPartRequest;
+class MemberBackups;
+}  // namespace mainstay
 
 namespace mainstay::backup {
 
@@ -47,6 +53,9 @@ class Scheduler {
   // Starts the background tasks.
   // REQUIRES: The member is ready.
   virtual void Start() = 0;
+  // Returns the function for rpc::Services::Params::backups, which calls AdminResponder::Respond().
+  // The function may outlive the scheduler.
+  virtual std::function<void(const BackupPartRequest&, MemberBackups&)> responder() const = 0;
 };
 
 }  // namespace mainstay::backup

@@ -101,6 +101,9 @@ class Target {
   // This includes uploads that are still in progress. Returns PermissionDenied if the bucket's
   // policy does not allow this. Backups work without that permission.
   virtual Status AbortUploads(const std::string& directory) = 0;
+  // Deletes the top-level `directory`, which must end with a slash, hold no objects and have no
+  // writer. Succeeds if it does not exist. A bucket has no directories, so the default does nothing.
+  virtual Status RemoveEmptyDirectory(const std::string& /*directory*/) { return absl::OkStatus(); }
   // Returns one line for the operator that says where the target is and where its credentials came
   // from. Does not contact the storage, so the source of the credentials is known only after
   // another method has been called.

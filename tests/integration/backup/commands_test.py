@@ -1,0 +1,301 @@
+#!/usr/bin/env python3
+"""Usage: commands_test.py BIN_DIR [TEST...]
+
+Tests `mainstayctl backup now`, `status`, `list` and `check` on directories and on buckets that refuse or delay requests.
+"""
+import contextlib
+import json
+import os
+import pathlib
+import re
+import signal
+import sys
+import threading
+import urllib.parse
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from backups import BackupCluster, state  # noqa: E402
+from harness import TIMEOUT_S, Cluster, TestCase, main, run, wait_until  # noqa: E402
+from s3_servers import KEY_ID, SECRET, FaultyLink, S3Server, error  # noqa: E402
+from write_once import NO_REASON, WriteOnceLink  # noqa: E402
+
+TESTS = ['list', 'put', 'get', 'overwrite', 'delete', 'multipart', 'list uploads', 'abort uploads', 'key']
+
+
+def backup(member, *arguments, **environment):
+    """Runs `mainstayctl backup`, which may fail. If `member` is None, the command gets no endpoint."""
+    endpoint = ['--endpoints', member.address] if member else []
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith('ETCD')}
+    return run('mainstayctl', *endpoint, f'--command-timeout={TIMEOUT_S}s', f'--dial-timeout={TIMEOUT_S}s', 'backup', *arguments,
+               env=inherited | environment)
+
+
+def report(member, *arguments, **environment):
+    """Returns the exit code and the JSON output of `mainstayctl backup`."""
+    done = backup(member, *arguments, '-w', 'json', **environment)
+    assert done.stdout, done.stderr
+    return done.returncode, json.loads(done.stdout)
+
+
+def unwrapped(text):
+    return ' '.join(text.split())
+
+
+def remarks(result):
+    """Returns the verdicts other than "ok" in one result of `backup check`, by the name of the test."""
+    return {one['check']: one['verdict'] for one in result['report']['findings'] if one['verdict'] != 'ok'}
+
+
+class CommandsTest(TestCase):
+    def wait_until_healthy(self, member):
+        """Waits until `backup status` succeeds and names a follower, if there is one. Returns the lease holder."""
+        def holder():
+            code, status = report(member, 'status')
+            found = code == 0 and next(m for m in self.c.members if m.name == status['lease_holder'])
+            return found and (len(self.c.members) == 1 or not found.is_leader()) and found
+        return wait_until(holder, lambda: backup(member, 'status').stdout, interval=0.1)
+
+
+class DirectoryTest(CommandsTest):
+    def start(self, size, *flags):
+        self.c = self.enterContext(BackupCluster(size))
+        self.c.configure(self.c.url, '--bcrypt-cost=4', *flags, access=('--backup-key-file', self.c.key_file))
+        return self.c.start()
+
+    def test_any_endpoint_makes_a_backup_with_all_writes_and_only_root_may_ask(self):
+        members = self.start(3)
+        for member in members:
+            member.put({member.name: 'written'})
+            expected = state(member)
+            code, made = report(member, 'now')
+            self.assertEqual((code, made['revision'], made['hash']), (0, expected[0], expected[2]))
+        self.assertEqual(self.c.restored_state('--backup', made['name']), expected)
+        holder = self.wait_until_healthy(member)
+
+        text = backup(member, 'status').stdout
+        self.assertRegex(text, rf'Backups: +ok\nTarget: +{self.c.url} \(encrypted\)\nLease holder: {holder.name}\n')
+        self.assertRegex(text, rf'Next backup: +in (59|60)m.*\nArchived WAL: complete as of .* at revision {expected[0]}\n')
+        self.assertRegex(text, rf'\nany moment .* \d+ to {expected[0]}\n')
+        self.assertRegex(backup(member, 'list').stdout, rf'Read by: member m(.|\n)*\n{made["name"]} .* requested\n')
+        code, check = report(member, 'check')
+        self.assertEqual((code, check['verdict'], [one['member'] for one in check['results']]), (0, 'ok', ['m1', 'm2', 'm3']))
+        self.assertEqual([one['check'] for one in check['results'][0]['report']['findings']], TESTS)
+        self.assertEqual(len(list(self.c.target.iterdir())), 1)
+
+        member.ctl('user', 'add', 'alice:secret')
+        member.enable_auth()
+        for command in 'now', 'status', 'list', 'check':
+            refused = backup(member, command, '--user=alice:secret')
+            self.assertEqual((refused.returncode, refused.stdout), (1, ''))
+            self.assertIn('permission denied', refused.stderr)
+        self.assertRegex(backup(member, 'now', '--user=root:secret').stdout, rf'Backup: +0.*\nRevision: {expected[0]}\nSize: ')
+
+    def test_retention_keeps_a_requested_backup_while_scheduled_ones_expire(self):
+        member, = self.start(1, '--backup-every=200ms', '--backup-keep=1s', '--backup-keep-log=0')
+        name = report(member, 'now')[1]['name']
+        later = wait_until(lambda: [one for one in self.c.backups() if one > name], interval=0.1)[0]
+        wait_until(lambda: later not in self.c.backups(), self.c.logs, interval=0.1)
+        self.assertIn(name, self.c.backups())
+        self.assertIn('Archived WAL: off', backup(member, 'status').stdout)
+
+    def test_status_shows_a_gap_and_fails_until_a_backup_follows_it(self):
+        member, = self.start(1)
+        self.wait_until_healthy(member)
+        revisions = []
+        for key in 'abc':
+            member.put({key: '1'})
+            revisions.append(self.c.wait_until_archived(member)[0])
+        next(self.c.target.glob(f'*/log/*Z-{revisions[1]}-*.log')).unlink()
+        code, status = wait_until(lambda: (seen := report(member, 'status'))[0] and seen)
+        self.assertEqual([span['to_revision'] for span in status['spans']], revisions[:1])
+        self.assertIn(f'a restore reaches only revision {revisions[0]} of {revisions[2]}', status['problems'][0])
+
+        made = report(member, 'now')[1]
+        code, status = report(member, 'status')
+        self.assertEqual((code, status['spans'][1]['from_revision']), (0, revisions[2]))
+        self.assertRegex(backup(member, 'status').stdout, r'\nany moment .*\nnothing \(gap\) .*\n')
+        next(self.c.target.glob(f'*/snapshots/{made["name"]}.db.enc')).write_bytes(b'cut')
+        self.assertRegex(backup(member, 'list').stdout, f'{made["name"]} .* unreadable\n')
+
+    def test_list_and_check_work_without_a_cluster_and_test_the_key(self):
+        member, = self.start(1)
+        name = report(member, 'now')[1]['name']
+        variables = {'ETCD_BACKUP_TO': self.c.url, 'ETCD_BACKUP_KEY_FILE': str(self.c.key_file)}
+        self.assertIn('Read by: member m1', backup(member, 'list', **variables).stdout)
+        self.assertIn('Read by: this machine', backup(member, 'list', '--backup-to', self.c.url).stdout)
+        self.assertEqual(backup(member, 'check', '--backup-key-file', self.c.key_file).returncode, 128)
+        member.stop()
+
+        self.assertRegex(backup(None, 'list', **variables).stdout, rf'Read by: this machine(.|\n)*\n{name} ')
+        (self.c.work / 'settings').write_text(''.join(f'{name}={value}\n' for name, value in variables.items()))
+        self.assertRegex(backup(member, 'list', '--env-file', self.c.work / 'settings').stdout, rf'\n{name} .* requested')
+        old, recent = self.c.target / f'check-1000-{1:016x}', self.c.target / f'check-4000000000-{1:016x}'
+        for directory in old, recent:
+            directory.mkdir()
+            (directory / 'small').touch()
+        self.assertRegex(backup(None, 'check', **variables).stdout, r'Tested by: this machine(.|\n)*All tests have passed')
+        self.assertEqual(list(self.c.target.glob('check-*')), [recent])
+
+        self.c.key_file.write_text('77' * 32 + '\n')
+        code, check = report(None, 'check', **variables)
+        self.assertEqual((code, remarks(check['results'][0])), (1, {'key': 'failure'}))
+        self.assertIn('needs a key that is not in the key file', str(check))
+        code, check = report(None, 'check', '--backup-to', f'{self.c.url}/unmounted')
+        self.assertEqual((code, remarks(check['results'][0])), (1, {'list': 'failure', 'other tests': 'unknown'}))
+
+    def test_every_command_says_that_backups_are_off(self):
+        member = self.member()
+        for command in 'now', 'status', 'list', 'check':
+            done = backup(member, command)
+            self.assertEqual(done.returncode, 1)
+            self.assertIn('backups are off: no responding member has --backup-to', done.stderr)
+
+
+def operation(request):
+    """Returns the name of the test of `backup check` that a request belongs to."""
+    query = urllib.parse.parse_qs(urllib.parse.urlsplit(request.path).query, keep_blank_values=True)
+    if 'list-type' in query:
+        return 'list'
+    if query:
+        return {'GET': 'list uploads', 'DELETE': 'abort uploads'}.get(request.command, 'multipart')
+    return request.command.lower()
+
+
+def refusal(request):
+    request.read_body()
+    return error(403, 'AccessDenied')
+
+
+class BucketTest(CommandsTest):
+    @classmethod
+    def setUpClass(cls):
+        cls.s3 = cls.enterClassContext(contextlib.closing(S3Server(cls.enterClassContext(Cluster(0)))))
+        cls.s3.start()
+
+    def prepare(self, size, link=FaultyLink):
+        self.link = self.enterContext(contextlib.closing(link(self.s3)))
+        self.c = self.enterContext(BackupCluster(size))
+        credentials = self.c.work / 'credentials'
+        credentials.write_text(f'[default]\naws_access_key_id = {KEY_ID}\naws_secret_access_key = {SECRET}\n')
+        self.c.configure(self.link.url, access=('--backup-credentials-file', credentials))
+
+    def check_locally(self, fault):
+        """Runs a local check under `fault`. Returns its exit code, its result, and the requests that were forwarded."""
+        forwarded = []
+        self.link.fault = lambda request: fault(request) or forwarded.append((request.command, request.path))
+        code, check = report(None, 'check', '--backup-to', self.c.url, *self.c.access)
+        return code, check['results'][0], forwarded
+
+    def hold(self, matches):
+        """Makes the matching requests hang. Returns their paths so far, and the event that releases them."""
+        held, release = [], threading.Event()
+        self.addCleanup(release.set)
+
+        def fault(request):
+            if matches(request):
+                held.append(request.path)
+                release.wait(TIMEOUT_S)
+        self.link.fault = fault
+        return held, release
+
+    def test_check_names_each_missing_permission_and_leaves_nothing_behind(self):
+        self.prepare(0)
+        untested = dict.fromkeys(['get', 'delete', 'multipart', 'abort uploads'], 'unknown')
+        for denied, permission, expected in [
+                ('list', 's3:ListBucket', {'list': 'failure', 'key': 'unknown'}),
+                ('put', 's3:PutObject', {'put': 'failure', **untested}),
+                ('get', 's3:GetObject', {'get': 'failure'}),
+                ('multipart', 's3:PutObject', {'multipart': 'failure', 'abort uploads': 'unknown'}),
+                ('list uploads', 's3:ListBucketMultipartUploads', {'list uploads': 'warning', 'abort uploads': 'unknown'}),
+                ('abort uploads', 's3:AbortMultipartUpload', {'abort uploads': 'warning'}),
+                ('delete', 's3:DeleteObject', {'delete': 'warning', 'cleanup': 'warning'})]:
+            with self.subTest(denied):
+                code, result, forwarded = self.check_locally(lambda request: operation(request) == denied and refusal(request))
+                self.assertEqual((code, remarks(result)), (int('failure' in expected.values()), expected))
+                self.assertIn(permission, next(one['summary'] for one in result['report']['findings'] if one['check'] == denied))
+                self.assertNotIn(SECRET, str(result))
+                self.assertNotIn(b'check-', self.s3.call('GET', '?uploads=')[1])
+                last = {path.split('?')[0]: command for command, path in forwarded if '/check-' in path and command != 'GET'}
+                self.assertTrue(denied == 'delete' or set(last.values()) == {'DELETE'}, last)
+
+    def test_the_commands_work_on_a_bucket_that_cannot_overwrite_or_delete(self):
+        self.prepare(1, WriteOnceLink)
+        member, = self.c.start()
+        name = report(member, 'now')[1]['name']
+        code, check = report(member, 'check')
+        self.assertEqual((code, check['verdict']), (0, 'ok'))
+        self.assertIn('a probe stays in check-', str(check))
+        self.assertEqual([path.rsplit('/', 1)[1] for path in self.link.names('/check-')], ['small'])
+        self.assertNotIn(b'check-', self.s3.call('GET', '?uploads=')[1])
+        self.wait_until_healthy(member)
+        history, = report(member, 'list')[1]['histories']
+        self.assertEqual(history['backups'][-1]['name'], name)
+
+        self.link.refusal = NO_REASON
+        code, check = report(member, 'check')
+        self.assertEqual((code, remarks(check['results'][0])), (0, {'delete': 'warning', 'cleanup': 'warning'}))
+        self.assertIn('expected if the bucket is immutable', str(check))
+
+    def test_concurrent_requests_share_a_backup_and_survive_the_death_of_the_lease_holder(self):
+        self.prepare(3)
+        leader = self.c.start()[0]
+        holder = self.wait_until_healthy(leader)
+        survivors = [member for member in self.c.members if member is not holder]
+        held, release = self.hold(lambda request: request.command == 'PUT' and '.db.' in request.path)
+        leader.put({'before': 'the first request'})
+        first = leader.spawn_ctl('backup', 'now')
+        wait_until(lambda: held, first.log)
+        leader.put({'before': 'the later requests'})
+        revision = state(leader)[0]
+        later = [member.spawn_ctl('backup', 'now') for member in survivors * 2]
+        for command in later:
+            command.expect_log(f'Waiting for {holder.name} to finish an earlier backup')
+        holder.kill()
+        for command in first, *later:
+            wait_until(lambda: command.log().count('Waiting for m') > 1 and command.log().endswith('backup.\n'), command.log)
+        release.set()
+        for command in first, *later:
+            self.assertEqual(command.process.wait(TIMEOUT_S), 0, command.log())
+            self.assertIn(f'Revision: {revision}\n', command.log())
+        self.assertLess(len({re.search('Backup: +(.*)', command.log())[1] for command in later}), len(later))
+        self.assertIn(f'Not included: {holder.name} does not respond', backup(leader, 'check').stdout)
+
+    def test_a_denied_permission_is_the_cause_that_all_commands_show(self):
+        self.prepare(3)
+        self.link.fault = lambda request: operation(request) == 'put' and refusal(request)
+        member = self.c.start()[0]
+        failed = backup(member, 'now')
+        self.assertEqual((failed.returncode, failed.stdout), (1, ''))
+        self.assertRegex(failed.stderr, r'no member can make the backup\n  m1 failed to update the target .*AccessDenied')
+        self.assertRegex(unwrapped(backup(member, 'status').stdout), 'FAILURE.* no responding member holds the backup lease.*AccessDenied')
+        code, check = report(member, 'check')
+        self.assertEqual((code, [remarks(one)['put'] for one in check['results']]), (1, ['failure'] * 3))
+
+        self.link.heal()
+        self.wait_until_healthy(member)
+        self.link.fault = lambda request: operation(request) == 'put' and '.db.' in request.path and refusal(request)
+        self.assertRegex(backup(member, 'now').stderr, r'failed to make the backup: .*AccessDenied')
+        code, status = report(member, 'status')
+        self.assertRegex(f'{code} {status["problems"][0]}', '^1 m. failed to make a backup .*AccessDenied')
+        self.link.heal()
+        self.assertEqual(backup(member, 'now').returncode, 0)
+        self.assertRegex(backup(member, 'status').stdout, r'Backups: +ok(.|\n)*Last error: +resolved; ')
+
+    def test_a_hanging_bucket_delays_only_the_commands_that_read_it(self):
+        self.prepare(1)
+        member, = self.c.start()
+        self.wait_until_healthy(member)
+        held, _ = self.hold(lambda request: operation(request) == 'list')
+        code, status = report(member, 'status', '--timeout=100ms')
+        self.assertEqual((code, status['lease_holder'], status['last_backup']['revision']), (1, 'm1', 1))
+        self.assertEqual(status['problems'],
+                         ['what can be restored is unknown: --timeout has passed while waiting for m1 to list the target'])
+        wait_until(lambda: held)
+        self.assertIn('--timeout has passed', backup(member, 'now', '--timeout=100ms').stderr)
+        self.assertIn('"backups"', run('mainstayctl', '--endpoints', member.address, 'doctor', '-w', 'json').stdout)
+        self.assertEqual(member.stop(), -signal.SIGTERM)
+
+
+if __name__ == '__main__':
+    main()
