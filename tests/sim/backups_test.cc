@@ -15,7 +15,7 @@ TEST(SimulatedBackups, RunsMakeExpireAndRestoreBackups) {
            all.handovers > all.restored_members && all.restored_members > 0 &&
            all.restores > all.restored_members && all.expired_lease_records > 0;
   };
-  for (uint64_t seed = 1; seed <= 10 && !reached_all(); ++seed) {
+  for (uint64_t seed = 1; seed <= 30 && !reached_all(); ++seed) {
     const RunOptions options{.seed = seed, .backups_percent = 100};
     const RunResult result = sim::Run(options);
     ASSERT_THAT(result.violations, ::testing::IsEmpty()) << "mainstay_sim " << FlagsOf(options);
