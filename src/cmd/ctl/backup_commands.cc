@@ -486,6 +486,7 @@ Command BackupCommand() {
   return {.name = "backup",
           .arguments = "<subcommand>",
           .summary = "Makes, lists and checks the built-in backups",
+          .group = "Cluster maintenance commands",
           .subcommands = {WithBackupRun(now, "1h", RunBackupNow),
                           WithBackupRun(status, "1m", RunBackupStatus),
                           WithBackupRun(list, "5m", RunBackupList, RunLocalBackupList),
