@@ -90,7 +90,7 @@ std::map<std::string, AwsProfile> ParseAwsFile(std::string_view text) {
   size_t parent_indent = 0;
   for (const std::string& raw : Split(text, '\n')) {
     const std::string_view line = Trim(raw);
-    const size_t equals = line.find('=');
+    const size_t equals = line.find_first_of("=:");  // The AWS CLI accepts both.
     if (line.starts_with('[')) {
       section = Trim(line.substr(1, line.find(']') - 1));
       sections.try_emplace(section);
@@ -132,6 +132,12 @@ StatusOr<AwsConfig> AwsConfig::Load(const AwsEnvironment& env) {
       SharedFilePath(env, "AWS_SHARED_CREDENTIALS_FILE", "credentials")};
   MS_ASSIGN_OR_RETURN(const auto config, ReadSharedFile(env.files, paths[0]));
   MS_ASSIGN_OR_RETURN(const auto credentials, ReadSharedFile(env.files, paths[1]));
+  for (const auto& [variable, path] : {std::pair("AWS_CONFIG_FILE", paths[0]),
+                                       std::pair("AWS_SHARED_CREDENTIALS_FILE", paths[1])}) {
+    if (!env.variable(variable).empty() && (path.empty() || !env.files.Exists(path))) {
+      out.missing_file_variable_ = variable;
+    }
+  }
   std::erase(paths, "");
   out.file_names_ = paths.empty() ? "~/.aws (HOME is not set)" : Join(paths, " or ");
 

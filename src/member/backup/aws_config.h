@@ -68,6 +68,8 @@ class AwsConfig {
   const std::string& profile_name() const { return profile_name_; }
   // Returns the paths of the shared files, for use in messages.
   const std::string& file_names() const { return file_names_; }
+  // Returns a variable such as AWS_CONFIG_FILE whose file is missing or out of reach, or "".
+  const std::string& missing_file_variable() const { return missing_file_variable_; }
   // Returns the profile `name`, or null if neither file has it.
   const AwsProfile* FindProfile(const std::string& name) const;
   // Returns the environment variable `variable`, or else `key` of the current profile, or else "".
@@ -86,7 +88,7 @@ class AwsConfig {
   StatusOr<Endpoint> AmazonEndpoint(AwsService service, const std::string& region) const;
 
   std::function<std::string(const std::string& name)> variable_;
-  std::string profile_name_, file_names_;
+  std::string profile_name_, file_names_, missing_file_variable_;
   std::map<std::string, AwsProfile> profiles_, services_;
 };
 

@@ -111,13 +111,19 @@ StatusOr<AwsIdentity> ReadCredentialsFile(const AwsEnvironment& env, const std::
   MS_ASSIGN_OR_RETURN(const std::string text,
                       ReadSecretFile(env.files, path, "--backup-credentials-file"));
   std::map<std::string, AwsProfile> sections = ParseAwsFile(text);
-  const std::string name = env.variable("AWS_PROFILE");
-  AwsProfile& profile = sections[name.empty() ? "default" : name];
+  const std::string variable = env.variable("AWS_PROFILE");
+  const std::string name = variable.empty() ? "default" : variable;
+  AwsProfile& profile = sections[name];
   profile.values.merge(sections[""].values);  // These lines belong to every profile.
+  if (!HasKeys(profile)) {
+    return CredentialError(fmt::format(
+        "{} lacks aws_access_key_id in the section [{}]; AWS_PROFILE selects the section", path,
+        name));
+  }
   return KeysOfProfile(profile, path);
 }
 
-// The sources of credentials. Each public method returns NotFound, with the reason, if its source
+// The sources of credentials. Each From method returns NotFound, with the reason, if its source
 // is not configured.
 class CredentialSources {
  public:
@@ -160,6 +166,21 @@ class CredentialSources {
   }
 
   StatusOr<AwsIdentity> FromProfileKeys() const { return FromKeysIn(config_.profile_name()); }
+
+  // Fails if the variables were meant to configure one of the sources above, which found nothing.
+  Status CheckNoSourceWasMeant() const {
+    if (const std::string& name = config_.missing_file_variable(); !name.empty()) {
+      return CredentialError(fmt::format(
+          "{} names {}, which is missing or out of this process's reach; correct or unset it", name,
+          Variable(name)));
+    }
+    if (!Variable("AWS_ROLE_ARN").empty()) {
+      return CredentialError(
+          "AWS_ROLE_ARN needs AWS_WEB_IDENTITY_TOKEN_FILE; to assume a role with other "
+          "credentials, set role_arn in an AWS profile");
+    }
+    return absl::OkStatus();
+  }
 
   StatusOr<AwsIdentity> FromContainer() const {
     const std::string relative = Variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
@@ -484,6 +505,10 @@ StatusOr<AwsIdentity> CredentialChain::Find() {
   const CredentialSources sources(params_, std::move(config));
   std::vector<std::string> tried = {"--backup-credentials-file is not set"};
   for (size_t i = chosen_source_.value_or(0); i < std::size(kSourceOrder); ++i) {
+    // The remaining sources belong to the machine, and must not stand in for a broken one.
+    if (kSourceOrder[i] == &CredentialSources::FromContainer && !chosen_source_) {
+      MS_RETURN_IF_ERROR(sources.CheckNoSourceWasMeant());
+    }
     StatusOr<AwsIdentity> found = (sources.*kSourceOrder[i])();
     if (found.ok()) {
       chosen_source_ = i;

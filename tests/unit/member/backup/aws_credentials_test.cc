@@ -150,7 +150,34 @@ TEST_F(CredentialChainTest, TheCredentialsFileIsReadForEveryRequestAndHasNoFallb
   EXPECT_EQ(KeyOf(chain), "two");
   variables_["AWS_PROFILE"] = "absent";
   EXPECT_EQ(KeyOf(chain), "any");
+  WriteFile("/etc/s3", "[default]\n" + Keys("one"));
+  EXPECT_THAT(KeyOf(chain), HasSubstr("in the section [absent]; AWS_PROFILE"));
   EXPECT_FALSE(chain.Discard());
+}
+
+TEST_F(CredentialChainTest, AMissingFileOrARoleWithoutATokenRulesOutOnlyTheMachinesRoles) {
+  WriteFile("/etc/s3", Keys("flag"));
+  for (const char* name : {"AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_ROLE_ARN"}) {
+    variables_ = {{name, "/absent"}};
+    EXPECT_THAT(KeyOfNewChain(), StartsWith(std::string("PERMISSION_DENIED: ") + name));
+    variables_["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"] = "/v2/id";
+    EXPECT_THAT(KeyOfNewChain(), StartsWith(std::string("PERMISSION_DENIED: ") + name));
+    CredentialChain with_file = NewChain("/etc/s3");
+    EXPECT_EQ(KeyOf(with_file), "flag");
+    variables_["AWS_ACCESS_KEY_ID"] = "variable";
+    variables_["AWS_SECRET_ACCESS_KEY"] = "hush";
+    EXPECT_EQ(KeyOfNewChain(), "variable");
+  }
+  EXPECT_TRUE(seen_.empty());
+  WriteFile("/etc/empty", "");
+  variables_ = {{"AWS_CONFIG_FILE", "/etc/empty"}};
+  EXPECT_THAT(KeyOfNewChain(), StartsWith("instance"));
+}
+
+TEST_F(CredentialChainTest, AProfileMaySeparateNamesAndValuesWithAColon) {
+  WriteConfig("[default]\nrole_arn: arn:a=b\ncredential_source:Ec2InstanceMetadata\n");
+  EXPECT_THAT(Key(), StartsWith("role"));
+  EXPECT_THAT(seen_.back().body, HasSubstr("RoleArn=arn%3Aa%3Db&"));
 }
 
 TEST_F(CredentialChainTest, ABrokenOrUnsupportedSourceNeverFallsThroughToTheInstanceRole) {
