@@ -1,9 +1,10 @@
 // Implements `mainstayutl restore`, which creates one member's data directory from the backups. It
-// first rebuilds the state in a scratch directory and makes all checks. Only then does it write the
-// data directory. It never writes to the backup target. See docs/backups/point-in-time.md.
+// marks the data directory as unfinished, rebuilds and checks the state in a scratch directory, and
+// then fills the data directory. It never writes to the backup target. See docs/backups/point-in-time.md.
 #include <algorithm>
 #include <cctype>
 #include <filesystem>
+#include <memory>
 #include <optional>
 #include <string>
 #include <utility>
@@ -17,10 +18,10 @@
 #include "base/env/file_system.h"
 #include "cmd/utl/commands.h"
 #include "cmd/utl/restore_plan.h"
+#include "cmd/utl/restored_directories.h"
 #include "cmd/utl/restored_member.h"
 #include "cmd/utl/snapshot_source.h"
 #include "member/datadir/restore.h"
-#include "store/backend/backend.h"
 #include "store/snapshot/snapshot_status.h"
 
 namespace mainstay::cli {
@@ -68,14 +69,6 @@ Status CheckRestoreFlags(const Invocation& in) {
   return absl::OkStatus();
 }
 
-// Returns true if the flags select the same point on every machine and at every time.
-bool NamesFixedPoint(const FlagSet& flags) {
-  if (flags.Changed("at")) {
-    return ParseTimeOrAge(flags.String("at")).value_or(0) > 0;
-  }
-  return flags.Changed("plan") || flags.Changed("revision") || flags.Changed("backup");
-}
-
 // Returns the revision at which the cluster starts if `state` is restored with --bump-revision.
 StatusOr<int64_t> StartRevision(const RebuiltState& state, uint64_t bump) {
   if (bump == 0) {
@@ -88,15 +81,47 @@ StatusOr<int64_t> StartRevision(const RebuiltState& state, uint64_t bump) {
   return state.revision + static_cast<int64_t>(backup::BumpAbove(state.revision, highest, bump));
 }
 
+// Returns true if the cluster of `history` consists of members that followed the same plan earlier.
+// `origin` is the History::origin of the planned state, or empty while that is not yet known.
+bool BeganWithPlan(const backup::StoredHistory& history,
+                   const RestoreResult& result,
+                   const std::string& origin = "") {
+  const History began = history.record ? history.record->history : History();
+  return began.start == HistoryStart::kRestored &&
+         began.first_revision == result.plan.start_revision &&
+         (origin.empty() || began.origin.empty() || began.origin == origin);
+}
+
+// Fails if the plan would take the revision back, or would use a revision again for other data.
+Status CheckStartIsUnused(const backup::Catalog& catalog,
+                          const RestoreResult& result,
+                          const std::string& origin = "") {
+  if (!result.bumped()) {
+    return absl::OkStatus();
+  }
+  const int64_t start = result.plan.start_revision;
+  MS_ASSIGN_OR_RETURN(const int64_t highest, result.state.highest_revision);
+  const auto has_other_data = [&](const backup::StoredHistory& history) {
+    return history.highest_revision == start && !BeganWithPlan(history, result, origin);
+  };
+  if (highest < start || (highest == start && std::ranges::none_of(catalog, has_other_data))) {
+    return absl::OkStatus();
+  }
+  return FailedPrecondition(fmt::format(
+      "the plan starts at revision {}, but a cluster has already reached revision {}. If that "
+      "is the restored cluster and it is running, start this member with an empty data "
+      "directory and --initial-cluster-state existing. To restore again, make a new plan",
+      start, highest));
+}
+
 // Records in `out` what the target holds after the restored point.
 void NoteLaterWrites(const backup::Catalog& catalog,
                      const backup::StoredHistory& history,
                      RestoreResult* out) {
   out->last_revision = std::max(history.highest_revision, out->state.revision);
   out->last_seen = history.last_seen;
-  // A successor that starts at the planned revision consists of the members that were restored first.
   const backup::StoredHistory* const later = backup::NewestSuccessor(catalog, history);
-  if (later != nullptr && !(out->bumped() && later->highest_revision == out->plan.start_revision)) {
+  if (later != nullptr && !(out->bumped() && BeganWithPlan(*later, *out))) {
     out->successor = backup::HistoryName(later->id);
   }
 }
@@ -135,16 +160,7 @@ StatusOr<RestoreResult> FollowPlan(const FlagSet& flags,
         "version of mainstayutl on all machines",
         Describe(out.state)));
   }
-  if (out.bumped()) {
-    MS_ASSIGN_OR_RETURN(const int64_t highest, out.state.highest_revision);
-    if (highest > out.plan.start_revision) {
-      return FailedPrecondition(fmt::format(
-          "the plan starts at revision {}, but a cluster has already reached revision {}. If that "
-          "is the restored cluster and it is running, start this member with an empty data "
-          "directory and --initial-cluster-state existing. To restore again, make a new plan",
-          out.plan.start_revision, highest));
-    }
-  }
+  MS_RETURN_IF_ERROR(CheckStartIsUnused(backups.catalog, out));
   MS_ASSIGN_OR_RETURN(out.cluster, FindPlannedCluster(flags, snapshot, out.plan));
   NoteLaterWrites(backups.catalog, *point.history, &out);
   return out;
@@ -164,8 +180,11 @@ StatusOr<int64_t> RevisionToBump(const RebuiltState& state, const std::string& s
 }
 
 Status WriteRestoredMember(const FlagSet& flags,
+                           const backup::Catalog& catalog,
                            const std::string& snapshot,
+                           RestoredDirectories& directories,
                            RestoreResult* result) {
+  result->member = directories.member();
   MS_RETURN_IF_ERROR(IdentifyNewMember(flags, result->cluster, &result->member));
   server::RestoreOptions options;
   options.snapshot = snapshot;
@@ -175,12 +194,11 @@ Status WriteRestoredMember(const FlagSet& flags,
     MS_ASSIGN_OR_RETURN(const int64_t stored, RevisionToBump(result->state, snapshot));
     options.bump_revision = static_cast<uint64_t>(result->plan.start_revision - stored);
   }
-  MS_ASSIGN_OR_RETURN(result->owner, CreateForOwner(result->member, [&options] {
-                        return server::RestoreMember(
-                            PosixFileSystem(),
-                            [](const std::string& dir) { return backend::OpenRocks(dir, {}); },
-                            options);
-                      }));
+  options.check_origin = [&](const std::string& origin) {
+    return CheckStartIsUnused(catalog, *result, origin);
+  };
+  MS_RETURN_IF_ERROR(directories.Write(options));
+  result->owner = directories.OwnerName();
   result->written = true;
   return absl::OkStatus();
 }
@@ -198,15 +216,38 @@ std::string ShellWord(const std::string& word) {
   return "'" + Join(Split(word, '\''), R"('\'')") + "'";
 }
 
-// If the file name in `path` is the member name `from` with or without an extension, as in
-// /var/lib/mainstay/m1.etcd, returns the same path for the member `to`. Otherwise returns `path`.
-std::string PathForMember(const std::string& path, const std::string& from, const std::string& to) {
-  const size_t name = path.rfind('/') + 1;
-  const std::string_view file = std::string_view(path).substr(name);
-  if (from.empty() || (file != from && !file.starts_with(from + "."))) {
-    return path;
+// Returns true if `word` occurs in `text` with no letter or digit next to it.
+bool HasWord(const std::string& text, const std::string& word) {
+  const auto is_inner = [&text](size_t at) {
+    return at < text.size() && std::isalnum(static_cast<unsigned char>(text[at])) != 0;
+  };
+  for (size_t at = text.find(word); at != std::string::npos; at = text.find(word, at + 1)) {
+    if (!is_inner(at - 1) && !is_inner(at + word.size())) {
+      return true;
+    }
   }
-  return path.substr(0, name) + to + path.substr(name + from.size());
+  return false;
+}
+
+// Returns the path that the member `to` has instead of `path`. If the file name is a member's name
+// with or without an extension, as in /var/lib/mainstay/m1.etcd, it is replaced. Returns nullopt if
+// the path has another member's name anywhere else, because the right path is then unknown.
+std::optional<std::string> PathForMember(std::string path,
+                                         const server::UrlsByName& members,
+                                         const std::string& to) {
+  const size_t file = path.rfind('/', path.find_last_not_of('/')) + 1;
+  std::string from;  // The names are sorted, so the longest match is the last.
+  for (const auto& [name, urls] : members) {
+    const std::string rest = path.substr(file) + "/";
+    from = rest.starts_with(name + ".") || rest.starts_with(name + "/") ? name : from;
+  }
+  const std::string others = std::string(path).erase(file, from.size());
+  for (const auto& [name, urls] : members) {
+    if (name != to && HasWord(others, name)) {
+      return std::nullopt;
+    }
+  }
+  return from.empty() ? path : path.replace(file, from.size(), to);
 }
 
 // Returns the shell command that restores the member `name` according to the plan.
@@ -218,11 +259,15 @@ std::string CommandForMember(const Invocation& in,
     command += fmt::format(" --{} {}", flag, ShellWord(value));
   };
   add("name", name);
-  const std::string own =
-      result.written ? result.member.name : FlagOrServerVariable(in.flags, "name");
   for (const char* flag : {"env-file", "data-dir", "wal-dir"}) {
-    if (in.flags.Changed(flag)) {
-      add(flag, PathForMember(in.flags.String(flag), own, name));
+    if (!in.flags.Changed(flag)) {
+      continue;
+    }
+    if (const auto path = PathForMember(in.flags.String(flag), result.cluster.members, name)) {
+      add(flag, *path);
+    } else {
+      // A shell refuses the command until the placeholder is replaced.
+      command += fmt::format(" --{0} <{0} of {1}>", flag, ShellWord(name));
     }
   }
   for (const char* flag :
@@ -290,19 +335,14 @@ std::string RestoreNextSteps(const Invocation& in, const RestoreResult& result) 
   if (!result.written) {
     steps.push_back(several ? "Stop all members, and move their data directories aside."
                             : "Stop the member, and move its data directory aside.");
-  }
-  if (result.written && several && in.flags.Changed("plan")) {
-    steps.emplace_back("Restore the other members with the same --plan, if you have not yet.");
-  } else if (!result.written || several) {
-    std::string step = result.written ? "Restore each other member on its machine:"
-                       : several      ? "Restore each member on its machine, with this one plan:"
-                                      : "Restore the member:";
+    std::string step =
+        several ? "Restore each member on its machine, with this one plan:" : "Restore the member:";
     for (const auto& [name, urls] : result.cluster.members) {
-      if (!result.written || name != result.member.name) {
-        step += "\n       " + CommandForMember(in, result, name);
-      }
+      step += "\n       " + CommandForMember(in, result, name);
     }
     steps.push_back(step);
+  } else if (several) {
+    steps.emplace_back("Restore the other members with the same --plan, if you have not yet.");
   }
   if (result.owner == "root") {
     steps.emplace_back("If the server does not run as root, `chown -R` the directory to its user.");
@@ -347,9 +387,12 @@ Status RestoreFromBackups(const Invocation& in) {
   MS_RETURN_IF_ERROR(CheckRestoreFlags(in));
   MS_ASSIGN_OR_RETURN(const std::string url, FindBackupUrl(flags));
   const bool dry_run = flags.Bool("dry-run");
-  // Check the directories first, because the download can take a long time.
-  MS_ASSIGN_OR_RETURN(server::Options member,
-                      dry_run ? server::Options() : ChooseNewDirectories(flags));
+  WarnIfServerLooksElsewhere(flags);
+  // Reserve the directories first, because the download can take a long time.
+  std::unique_ptr<RestoredDirectories> directories;
+  if (!dry_run) {
+    MS_ASSIGN_OR_RETURN(directories, RestoredDirectories::Reserve(flags));
+  }
   SetLogLevel(LogLevel::kWarn);
   MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(flags.String("scratch-dir")));
   const std::string snapshot = scratch->path() + "/snapshot.db";
@@ -357,10 +400,10 @@ Status RestoreFromBackups(const Invocation& in) {
   MS_ASSIGN_OR_RETURN(RestoreResult result, flags.Changed("plan")
                                                 ? FollowPlan(flags, backups, snapshot)
                                                 : MakePlan(flags, backups, snapshot));
-  const bool may_differ = result.cluster.members.size() > 1 && !NamesFixedPoint(flags);
+  const bool may_differ = result.cluster.members.size() > 1 && !flags.Changed("plan");
   if (!dry_run && !may_differ) {
-    result.member = std::move(member);
-    MS_RETURN_IF_ERROR(WriteRestoredMember(flags, snapshot, &result));
+    MS_RETURN_IF_ERROR(
+        WriteRestoredMember(flags, backups.catalog, snapshot, *directories, &result));
   }
   Out(flags.String("write-out") == "json" ? RestoreJson(in, result)
                                           : RestoreSummary(result) + RestoreNextSteps(in, result));
@@ -369,8 +412,7 @@ Status RestoreFromBackups(const Invocation& in) {
   }
   if (!dry_run && may_differ) {
     return FailedPrecondition(
-        fmt::format("{} can differ between machines; run the commands with --plan instead",
-                    ParseTimeOrAge(flags.String("at")) ? "a relative time" : "the newest state"));
+        "several members need one plan, or their states can differ; run the commands with --plan");
   }
   return absl::OkStatus();
 }
@@ -388,8 +430,7 @@ Command UtilityRestoreCommand() {
           "earlier one. It only reads the backup target.\n\n"
           "Begin with --dry-run. It shows what would be restored and discarded, and prints\n"
           "one command for each member. The --plan in these commands guarantees that all\n"
-          "members get the same state. A cluster of several members needs a plan for a\n"
-          "relative time or the newest state, because these can differ between machines.\n\n"
+          "members get the same state. A cluster of several members always needs a plan.\n\n"
           "  restore --env-file /etc/default/mainstay --at -10m --dry-run",
       .flags = WithPointInTimeFlags(
           {kBackupUrlFlag,

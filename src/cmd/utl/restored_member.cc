@@ -1,11 +1,6 @@
 #include "cmd/utl/restored_member.h"
 
-#include <pwd.h>
-#include <sys/stat.h>
-#include <unistd.h>
-
 #include <algorithm>
-#include <filesystem>
 #include <memory>
 #include <optional>
 #include <utility>
@@ -18,15 +13,12 @@
 #include "base/env/name_service.h"
 #include "base/x509/names.h"
 #include "cmd/utl/snapshot_source.h"
-#include "cmd/utl/stopped_member.h"
 #include "store/membership/buckets.h"
 #include "store/membership/member.h"
 #include "store/snapshot/bolt_reader.h"
 
 namespace mainstay::cli {
 namespace {
-
-namespace fs = std::filesystem;
 
 StatusOr<std::vector<membership::Member>> ReadSnapshotMembers(const std::string& path) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
@@ -133,42 +125,6 @@ Status CheckMemberAddress(const FlagSet& flags,
                   Join(urls, ","), address));
 }
 
-// Returns the member's name from the flag or the variable, or an empty string.
-std::string GivenName(const FlagSet& flags) {
-  return FlagOrServerVariable(flags, "name");
-}
-
-// Returns the outermost directory that has to be created for `dir` to exist, or `dir` if it exists.
-fs::path OutermostMissing(const std::string& dir) {
-  std::error_code unused;  // A directory that cannot be inspected cannot be created either.
-  fs::path path = (fs::weakly_canonical(fs::absolute(dir, unused), unused) / "").parent_path();
-  while (path.has_relative_path() && !fs::exists(path.parent_path(), unused)) {
-    path = path.parent_path();
-  }
-  return path;
-}
-
-// Gives the directory `root` and everything in it to the owner and the group in `owner`. Follows no
-// symbolic link inside `root`. `root` changes last, so that its new owner cannot interfere.
-Status ChangeOwner(const fs::path& root, const struct stat& owner) {
-  std::error_code error;
-  for (fs::recursive_directory_iterator at(root, error), end; !error && at != end;
-       at.increment(error)) {
-    if (::lchown(at->path().c_str(), owner.st_uid, owner.st_gid) != 0) {
-      return ErrnoStatus("chown " + at->path().string(), errno);
-    }
-  }
-  if (error || ::chown(root.c_str(), owner.st_uid, owner.st_gid) != 0) {
-    return ErrnoStatus("chown " + root.string(), error ? error.value() : errno);
-  }
-  return absl::OkStatus();
-}
-
-std::string UserName(uid_t user) {
-  const passwd* const entry = ::getpwuid(user);  // NOLINT(concurrency-mt-unsafe): main thread
-  return entry != nullptr ? entry->pw_name : std::to_string(user);
-}
-
 }  // namespace
 
 StatusOr<NewCluster> ChooseNewCluster(const FlagSet& flags,
@@ -207,47 +163,9 @@ StatusOr<NewCluster> FindPlannedCluster(const FlagSet& flags,
   return out;
 }
 
-StatusOr<server::Options> ChooseNewDirectories(const FlagSet& flags) {
-  const std::string server_name = GivenName(FlagSet());
-  server::Options out;
-  out.data_dir = FlagOrServerVariable(flags, "data-dir");
-  out.wal_dir = FlagOrServerVariable(flags, "wal-dir");
-  if (!flags.Changed("data-dir")) {
-    if (!FlagOrServerVariable(flags, "config-file").empty()) {
-      return FailedPrecondition(
-          "ETCD_CONFIG_FILE is set, so the server ignores its other variables; give --data-dir");
-    }
-    if (!server_name.empty() && server_name != GivenName(flags)) {
-      return FailedPrecondition(
-          fmt::format("--name is {}, but ETCD_NAME is {}; run the command for {} here, or give "
-                      "--data-dir to override the variables",
-                      GivenName(flags), server_name, server_name));
-    }
-    if (out.data_dir.empty() && !server_name.empty()) {
-      out.data_dir = server_name + ".etcd";  // The server's default.
-    }
-  }
-  if (out.data_dir.empty()) {
-    return InvalidArgument(
-        "the data directory is unknown; give --data-dir, or the server's settings as --env-file");
-  }
-  if (const auto member = FindMemberDirectory(out.data_dir); member && IsRunning(*member)) {
-    return Unavailable(
-        fmt::format("a member is running in {}; stop all members first", out.data_dir));
-  }
-  const Status free = server::CheckRestoreDirectories(PosixFileSystem(), out);
-  if (absl::IsFailedPrecondition(free)) {
-    return FailedPrecondition(fmt::format(
-        "{}; move the old directory aside, and keep it until the restored cluster works",
-        Message(free)));
-  }
-  MS_RETURN_IF_ERROR(free);
-  return out;
-}
-
 Status IdentifyNewMember(const FlagSet& flags, const NewCluster& cluster, server::Options* member) {
   const std::string listed = server::InitialClusterText(cluster.members);
-  member->name = GivenName(flags);
+  member->name = FlagOrServerVariable(flags, "name");
   if (member->name.empty() && cluster.members.size() > 1) {
     return InvalidArgument(fmt::format("give --name, to say which of {} this is", listed));
   }
@@ -274,31 +192,6 @@ Status IdentifyNewMember(const FlagSet& flags, const NewCluster& cluster, server
   member->initial_cluster = server::InitialMembers(cluster.members);
   member->initial_cluster_token = cluster.token;
   return absl::OkStatus();
-}
-
-StatusOr<std::string> CreateForOwner(const server::Options& member,
-                                     const std::function<Status()>& create) {
-  std::vector<fs::path> roots{OutermostMissing(member.data_dir)};
-  if (!member.wal_dir.empty()) {
-    roots.push_back(OutermostMissing(member.wal_dir));
-  }
-  struct stat owner{};
-  if (::stat(roots[0].c_str(), &owner) != 0 &&
-      ::stat(roots[0].parent_path().c_str(), &owner) != 0) {
-    return ErrnoStatus("stat " + roots[0].parent_path().string(), errno);
-  }
-  MS_RETURN_IF_ERROR(create());
-  if (::geteuid() != 0 || owner.st_uid == 0) {
-    return UserName(::geteuid());
-  }
-  for (const fs::path& root : roots) {
-    if (const Status status = ChangeOwner(root, owner); !status.ok()) {
-      return FailedPrecondition(fmt::format(
-          "the member is restored, but {}; give its directories to the user that runs the server",
-          Message(status)));
-    }
-  }
-  return UserName(owner.st_uid);
 }
 
 }  // namespace mainstay::cli

@@ -7,7 +7,6 @@
 // Errors      Every error tells the operator which flag resolves it.
 #pragma once
 
-#include <functional>
 #include <string>
 #include <vector>
 
@@ -43,17 +42,8 @@ StatusOr<NewCluster> FindPlannedCluster(const FlagSet& flags,
                                         const std::string& snapshot,
                                         const RestorePlan& plan);
 
-// Returns options in which only data_dir and wal_dir are set. Fails if the data directory is unknown,
-// if a member is running in it, or if one of the directories is not empty. Changes no file.
-StatusOr<server::Options> ChooseNewDirectories(const FlagSet& flags);
 // Sets the name, the initial cluster and the token in `member`. Fails if this machine's name or
 // address does not match a member of `cluster`.
 Status IdentifyNewMember(const FlagSet& flags, const NewCluster& cluster, server::Options* member);
-
-// Calls `create`, which must create the directories of `member`. If this process
-// runs as root, it then gives them to the owner of the data directory's nearest existing ancestor,
-// who normally runs the server. Returns the name of the directories' owner.
-StatusOr<std::string> CreateForOwner(const server::Options& member,
-                                     const std::function<Status()>& create);
 
 }  // namespace mainstay::cli

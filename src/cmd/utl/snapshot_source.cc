@@ -20,13 +20,12 @@
 #include "base/common/text.h"
 #include "base/env/file_system.h"
 #include "cmd/cli/table.h"
+#include "cmd/utl/env_file.h"
 #include "cmd/utl/local_snapshot.h"
 #include "cmd/utl/stopped_member.h"
 
 namespace mainstay::cli {
 namespace {
-
-constexpr uint64_t kEnvFileBytesMax = 1 << 20;
 
 // Converts the value of --at to a time. A relative time counts from now, by this machine's clock.
 std::optional<WallTime> ResolveTime(const std::string& text) {
@@ -69,36 +68,6 @@ StatusOr<backup::Moment> ReadPointInTime(const FlagSet& flags, const std::string
     }
   }
   return out;
-}
-
-// Sets the environment variables that the file `path` assigns. It accepts what systemd's
-// EnvironmentFile and a shell have in common, and also unquoted values with spaces or ampersands.
-// Errors never quote a line, which could hold a credential.
-Status LoadEnvFile(const std::string& path) {
-  MS_ASSIGN_OR_RETURN(const std::string text,
-                      ReadWholeFile(PosixFileSystem(), path, kEnvFileBytesMax));
-  const std::vector<std::string> lines = Split(text, '\n');
-  for (size_t i = 0; i < lines.size(); ++i) {
-    std::string_view line = Trim(lines[i]);
-    if (line.empty() || line.starts_with('#') || line.starts_with(';')) {
-      continue;
-    }
-    line.remove_prefix(line.starts_with("export ") ? line.find(' ') : 0);
-    const size_t equals = line.find('=');
-    const std::string name(Trim(line.substr(0, equals)));
-    std::string_view value = Trim(line.substr(equals + 1));
-    const bool quoted = value.starts_with('"') || value.starts_with('\'');
-    const bool complete =
-        quoted ? value.find(value[0], 1) == value.size() - 1 : !value.ends_with('\\');
-    value = quoted && complete ? value.substr(1, value.size() - 2) : value;
-    if (equals == std::string_view::npos || !complete ||
-        // NOLINTNEXTLINE(concurrency-mt-unsafe): before any thread starts
-        ::setenv(name.c_str(), std::string(value).c_str(), /*replace=*/1) != 0) {
-      return InvalidArgument(
-          fmt::format("line {} of {} must have the form NAME=VALUE, on one line", i + 1, path));
-    }
-  }
-  return absl::OkStatus();
 }
 
 }  // namespace

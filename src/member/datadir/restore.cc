@@ -214,6 +214,9 @@ Status MakeMember(FileSystem& files,
                         .first_revision = imported.revision,
                         .origin = fmt::format("a snapshot of revision {} with checksum {:08x}",
                                               imported.revision, imported.content_crc)};
+  if (options.check_origin) {
+    MS_RETURN_IF_ERROR(options.check_origin(history.origin));
+  }
   MS_RETURN_IF_ERROR(WriteHistory(files, paths.part, {history, /*unused=*/true}));
   MS_RETURN_IF_ERROR(WriteMemberId(files, paths.part + "/store", who.ids));
   MS_RETURN_IF_ERROR(files.MakeDirs(paths.wal));

@@ -29,6 +29,9 @@ struct RestoreOptions {
   // data directory as unfinished. So if the function is interrupted, no member can start on the
   // directory.
   std::function<Status()> make_snapshot = nullptr;
+  // An optional function that receives the new History::origin, which identifies the restored data.
+  // If it returns an error, the restore fails.
+  std::function<Status(const std::string& origin)> check_origin = nullptr;
   // Describes the new member: its name, data_dir, wal_dir, initial_cluster and
   // initial_cluster_token.
   Options member;

@@ -504,9 +504,10 @@ class ThreeMembersTest(TestCase):
         self.assertEqual(c.restored_state('--backup', c.backups()[0], '--at', 'latest'), last)
         for member in c.members:
             member.kill()
+        plan = json.loads(c.utl('restore', '--from', c.url, '--revision', last[0], '--bump-revision=0', '--dry-run', '-w', 'json'))
         for member in c.members:
             shutil.rmtree(member.dir)
-            c.utl('restore', '--from', c.url, '--revision', last[0], '--bump-revision=0', *member.identity_flags())
+            c.utl('restore', '--from', c.url, '--plan', plan['plan'], *member.identity_flags())
         self.assertEqual([state(member) for member in c.start()], [last] * 3)
 
     def test_a_follower_that_caught_up_by_snapshot_leaves_no_gap(self):

@@ -10,8 +10,8 @@ import pathlib
 import re
 import shlex
 import shutil
+import subprocess
 import sys
-import unittest
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
@@ -96,15 +96,23 @@ class SourceTest(RestoreTestCase):
 
     def test_an_env_file_overrides_the_environment_and_a_bad_line_is_not_shown(self):
         self.save({'k': 'v'})
-        key = shutil.copy(self.c.key_file, self.c.work / 'a key&more')
-        for line in f'ETCD_BACKUP_KEY_FILE={key}', f'export ETCD_BACKUP_KEY_FILE="{key}"', f" ETCD_BACKUP_KEY_FILE='{key}'\r":
-            path = self.env_file(self.m, '# A comment.', '', line)
+        for value, name in (('a key&more ', 'a key&more'), (" 'b\\ '\r", 'b\\ '), (r'c\ d\ ', 'c d '), (r'"e\"\f\$"', r'e"\f$'),
+                            ('g\\\nh"i"', 'gh"i"'), ('"j\\\nk\nl" m', 'jk\nlm')):
+            shutil.copy(self.c.key_file, self.c.work / name)
+            path = self.env_file(self.m, '# A comment="', '', f' ETCD_BACKUP_KEY_FILE ={value}')
             self.assertEqual(self.utl('snapshot', 'get', 'k', '--env-file', path, ETCD_BACKUP_KEY_FILE='/missing'), 'k\nv\n')
-        for line in 'hunter2', 'A="hunter2', 'A=hunter2\\', '=hunter2', 'A="':
-            error = self.error('drill', '--env-file', self.env_file(self.m, line))
-            self.assertIn('line 3 of', error)
-            self.assertNotIn('hunter2', error)
+        for line, code in ('hunter2', 0), ('=hunter2', 0), ('export ETCD_BACKUP_KEY_FILE=hunter2', 0), ('A="hunter2', 1):
+            done = self.attempt('snapshot', 'get', 'k', '--env-file', self.env_file(self.m, line))
+            self.assertEqual((done.returncode, 'line 3 of' in done.stderr, 'hunter2' in done.stderr), (code, True, False), done.stderr)
         self.assertIn('/missing', self.error('restore', '--env-file', '/missing'))
+
+    def test_the_credentials_of_an_env_file_are_not_mixed_with_those_of_the_shell(self):
+        def error(*lines, **shell):
+            return self.error('drill', '--from', 's3://bucket?endpoint=http://127.0.0.1:1', '--env-file', self.env_file(self.m, *lines),
+                              AWS_EC2_METADATA_DISABLED='true', **shell)
+        self.assertIn('the environment lacks', error('AWS_ACCESS_KEY_ID=file', AWS_SECRET_ACCESS_KEY='shell'))
+        self.assertIn('names /missing', error('AWS_SHARED_CREDENTIALS_FILE=/missing', AWS_ACCESS_KEY_ID='shell'))
+        self.assertIn('the environment lacks', error('AWS_REGION=eu-west-1', AWS_ACCESS_KEY_ID='shell'))
 
 
 class OneMemberTest(RestoreTestCase):
@@ -142,10 +150,36 @@ class OneMemberTest(RestoreTestCase):
         m.kill()
         before = contents_of(m.dir)
         self.assertIn('move the old directory aside', self.error('restore', '--data-dir', m.dir))
-        self.assertIn('move the old directory aside', self.error('restore', ETCD_NAME='m1', ETCD_WAL_DIR=str(m.wal)))
+        self.assertIn('move the old directory aside', self.error('restore', '--data-dir=new', ETCD_WAL_DIR=str(m.wal)))
         self.assertEqual(contents_of(m.dir), before)
-        self.utl('restore', ETCD_NAME='m1', ETCD_WAL_DIR='wal')
-        self.assertTrue((self.c.work / 'm1.etcd/member').exists() and list(self.c.work.glob('wal/*.wal')))
+
+    def test_a_directory_is_never_guessed_from_the_current_directory(self):
+        data, wal = self.c.work / 'data', self.c.work / 'wal'
+        self.assertIn('give --data-dir', self.error('restore', ETCD_NAME='m1'))
+        self.assertIn('give --data-dir', self.error('restore', ETCD_DATA_DIR='data'))
+        self.assertIn('give --wal-dir', self.error('restore', ETCD_DATA_DIR=str(data), ETCD_WAL_DIR='wal'))
+        for directory, warns in ('data/', False), ('other', True):
+            done = self.attempt('restore', '--dry-run', '--data-dir', directory, ETCD_DATA_DIR=str(data))
+            self.assertEqual(f'--data-dir is not {data}' in done.stderr, warns)
+        self.utl('restore', ETCD_DATA_DIR=str(data), ETCD_WAL_DIR=str(wal))
+        self.assertTrue((data / 'member').exists() and list(wal.glob('*.wal')))
+
+    def kill_before_the_download(self, directory):
+        os.mkfifo(self.c.work / 'never')
+        with subprocess.Popen([*self.c.command('restore', '--from', self.c.url, '--data-dir', directory),
+                               '--backup-key-file', self.c.work / 'never']) as process:
+            try:
+                wait_until((directory / 'member.part').exists, str)
+            finally:
+                process.kill()
+
+    def test_no_member_starts_after_a_restore_was_killed_before_the_download(self):
+        self.lose_all_members()
+        self.kill_before_the_download(self.m.dir)
+        self.error('restore', '--data-dir', self.m.dir, '--revision=99')
+        self.assertIn('restore that was interrupted', self.m.startup_error())
+        self.utl('restore', '--data-dir', self.m.dir)
+        self.m.start()
 
     def test_a_machine_with_another_name_or_address_must_list_the_members(self):
         for variables in ({'ETCD_NAME': 'other'}, {'ETCD_MEMBER_ADDRESS': '10.0.0.1'},
@@ -153,6 +187,7 @@ class OneMemberTest(RestoreTestCase):
             self.assertIn('list the new members in --initial-cluster', self.error('restore', '--data-dir=new', **variables))
             self.assertFalse((self.c.work / 'new').exists())
         self.assertIn('other at http://10.0.0.1:2380', self.utl('restore', '--initial-cluster=other=http://10.0.0.1:2380',
+                                                                '--data-dir=new',
                                                                 ETCD_NAME='other', ETCD_MEMBER_ADDRESS='10.0.0.1:2379'))
 
     def test_a_learner_is_left_out(self):
@@ -182,14 +217,59 @@ class OneMemberTest(RestoreTestCase):
         self.assertIn(f'has already reached revision {BUMP + 3}', self.error(*restore))
         self.assertEqual(self.plan('--revision=2')['start_revision'], 2 * BUMP + 2)
 
-    @unittest.skipUnless(os.geteuid() == 0, 'only root can give files away')
-    def test_root_gives_the_new_directories_to_the_owner_of_their_parent(self):
-        home, wal = self.c.work / 'home', self.c.work / 'wal'
-        home.mkdir()
+    def test_a_plan_is_refused_if_another_plan_has_used_its_revision(self):
+        m = self.m
+        self.save({'a': '1', 'b': '2'})
+        self.lose_all_members()
+        first, same_start, next_start = (self.plan(f'--revision={revision}', f'--bump-revision={bump}')['plan']
+                                         for revision, bump in ((2, 1000), (3, 999), (3, 1000)))
+        self.utl('restore', '--plan', first, '--data-dir', m.dir)
+        m.start()
+        self.c.wait_for_backup(m)
+        self.assertIn('already reached revision 1002', self.error('restore', '--plan', same_start, '--data-dir=new'))
+        self.save({'c': '3'})
+        self.assertIn('already reached revision 1003', self.error('restore', '--plan', next_start, '--data-dir=new'))
+        self.assertFalse((self.c.work / 'new').exists())
+
+    def home_of_service(self):
+        """Returns a directory like /var/lib/mainstay, which belongs to user 4242."""
+        if os.geteuid() != 0:
+            self.skipTest('only root can act as another user')
+        home = self.c.work / 'home'
+        home.mkdir(0o700)
         os.chown(home, 4242, 4343)
-        self.assertIn('owned by 4242', self.c.utl('restore', '--from', self.c.url, '--data-dir', home / 'new/data/', '--wal-dir', wal))
-        self.assertEqual({(path.stat().st_uid, path.stat().st_gid) for path in [*home.rglob('*'), wal, *wal.rglob('*')]}, {(4242, 4343)})
-        self.assertEqual(self.c.work.stat().st_uid, 0)
+        self.c.work.chmod(0o755)
+        self.c.scratch.chmod(0o700)
+        return home
+
+    def test_root_writes_as_the_owner_of_the_parent_also_after_an_interruption(self):
+        home = self.home_of_service()
+        self.error('restore', '--data-dir', home / 'new/data/', '--revision=99')
+        self.assertEqual([*home.iterdir(), *self.c.scratch.iterdir()], [])
+        self.kill_before_the_download(home / 'new/data')
+        self.assertIn('owned by 4242', self.utl('restore', '--data-dir', f'{home}/new/data/', '--wal-dir', home / 'wal'))
+        self.assertEqual({(path.stat().st_uid, path.stat().st_gid) for path in home.rglob('*')}, {(4242, 4343)})
+        wait_until(lambda: not list(self.c.scratch.iterdir()), str)
+        (home / 'roots/member.part').mkdir(parents=True)
+        self.assertIn('user 4242, who cannot write to', self.error('restore', '--data-dir', home / 'roots'))
+
+    def test_the_service_user_cannot_redirect_root_with_a_symbolic_link(self):
+        home, victim = self.home_of_service(), self.c.work / 'victim'
+        for link, names in ('wal', []), ('data', []), ('data/member.part', ['store']), ('data/member.part/wal', ['0.wal']):
+            with self.subTest(link):
+                victim.mkdir(0o755)
+                for name in names:
+                    (victim / name).write_text('precious')
+                (home / link).parent.mkdir(parents=True, exist_ok=True)
+                (home / link).symlink_to(victim)
+                for path in home.rglob('*'):
+                    os.lchown(path, 4242, 4343)
+                # Unlike self.attempt(), this keeps root's right to ignore file permissions.
+                done = self.c.attempt('restore', '--from', self.c.url, '--data-dir', home / 'data',
+                                      *(['--wal-dir', home / link] if link == 'wal' else []))
+                found = done.returncode, victim.stat().st_uid, os.listdir(victim)
+                subprocess.run(['rm', '-r', victim, *home.iterdir()], check=True)
+                self.assertEqual(found, (1, 0, names), done.stderr)
 
     def test_snapshot_restore_warns_about_kubernetes_data_without_a_bump(self):
         def warns(name, *flags):
@@ -241,21 +321,18 @@ class ThreeMembersTest(RestoreTestCase):
         late.start()
         self.assertEqual(state(late), restored)
 
-    def test_a_point_that_can_differ_between_machines_needs_a_plan(self):
+    def test_several_members_need_a_plan(self):
         self.save({'k': 'v'})
-        written = now()
-        wait_until(lambda: self.attempt('snapshot', 'ls', '--at', written).returncode == 0, self.c.logs)
-        restore = ('restore', '--name=m1', '--data-dir=m1.new')
+        for flags in (), ('--revision=2',), ('--backup', self.c.backups()[0]):
+            done = self.attempt('restore', '--name=m1', '--data-dir=new', *flags)
+            self.assertEqual((done.returncode, done.stdout.count('restore --plan'), (self.c.work / 'new').exists()), (1, 3, False))
+            self.assertIn('several members need one plan', done.stderr)
 
-        def refusal(*flags):
-            done = self.attempt(*restore, *flags)
-            self.assertEqual((done.returncode, (self.c.work / 'm1.new').exists()), (1, False))
-            return done.stdout.count('restore --plan') == 3 and done.stderr
-        self.assertIn('the newest state can differ', refusal())
-        self.assertIn('the newest state can differ', refusal('--at=latest'))
-        self.assertIn('a relative time can differ', wait_until(lambda: refusal('--at', ago(written)), self.c.logs))
-        self.assertEqual(re.findall(r'--name (m.) --data-dir (\S+)', self.utl(*restore, '--at', written)),
-                         [('m2', 'm2.new'), ('m3', 'm3.new')])
+    def test_no_printed_command_has_the_path_of_another_member(self):
+        for flag, path, expected in (('data-dir', '/srv/m1.etcd/', '/srv/m2.etcd/'), ('wal-dir', '/wal/m3', '/wal/m2'),
+                                     ('data-dir', '/srv/m10', '/srv/m10'), ('data-dir', '/m1/data', '<data-dir of m2>')):
+            command = self.plan(f'--{flag}={path}')['members'][1]['command']
+            self.assertTrue(command.endswith(f'--name m2 --{flag} {expected}'), command)
 
     def test_a_run_that_would_differ_from_the_plan_writes_nothing(self):
         self.save({'a': '1', 'b': '2'})
@@ -279,19 +356,19 @@ class ThreeMembersTest(RestoreTestCase):
 
     def test_a_member_is_not_restored_as_another_or_on_its_own(self):
         m = self.m
-        restore = ('restore', '--revision', self.save({'k': 'v'})[0])
+        restore = ('restore', '--plan', self.plan()['plan'])
         self.assertIn('give --name', self.error(*restore, '--data-dir=new'))
         self.assertIn('--name is m2, but ETCD_NAME is m1', self.error(*restore, '--name=m2', ETCD_NAME='m1'))
         # kubeadm lists only the first member in that member's --initial-cluster.
-        self.assertIn('unclear which members', self.error(*restore, ETCD_NAME='m1', ETCD_INITIAL_CLUSTER=f'm1={m.peer_url}'))
-        self.utl(*restore, ETCD_NAME='m1', ETCD_INITIAL_CLUSTER=m.identity_flags()[-1])
+        self.assertIn('unclear which members', self.error('restore', '--dry-run', ETCD_INITIAL_CLUSTER=f'm1={m.peer_url}'))
+        self.plan(ETCD_INITIAL_CLUSTER=m.identity_flags()[-1])
 
     def test_members_that_were_restored_differently_say_how_to_restore_them_again(self):
         c = self.c
         self.save({'a': '1', 'b': '2', 'c': '3'})
         self.lose_all_members()
         for revision, member in enumerate(c.members, 2):
-            self.utl('restore', '--revision', revision, '--env-file', self.env_file(member))
+            self.utl('restore', '--plan', self.plan('--revision', revision)['plan'], '--env-file', self.env_file(member))
         for member in c.members:
             member.launch()
         for member in c.members:
