@@ -86,6 +86,7 @@ nav:
       - backups/restore.md
       - backups/point-in-time.md
       - backups/undelete.md
+      - backups/undelete-namespace.md
       - backups/histories.md
   - Concepts:
       - concepts/data-model.md

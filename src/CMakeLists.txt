@@ -9,6 +9,6 @@ foreach(directory
     member/repair member/backup member/server
     api/rpc api/http
     client
-    cmd/cli cmd/session cmd/utl cmd/ctl cmd/proxy cmd/main)
+    cmd/cli cmd/session cmd/utl cmd/undelete cmd/ctl cmd/proxy cmd/main)
   add_subdirectory(${directory})
 endforeach()

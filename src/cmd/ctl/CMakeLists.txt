@@ -7,12 +7,13 @@ mainstay_library(ctl
        history_command.cc value_diff.cc value_lines.cc
        console_command.cc console/access.cc console/handler.cc
        status_command.cc
+       undelete_command.cc
        doctor_checks.cc doctor_commands.cc tar_archive.cc
        usage_commands.cc screen.cc
        auth_commands.cc check_commands.cc cluster_commands.cc concurrency_commands.cc kv_commands.cc
        kv_requests.cc lease_commands.cc member_commands.cc migrate_command.cc migrate_copy.cc migrate_source.cc
        mirror_command.cc distributed_lock.cc quota_commands.cc root.cc snapshot_commands.cc txn_language.cc watch_command.cc
-  DEPS common env fetch net membership snapshot transport backup client cli session utl
+  DEPS common env fetch net membership snapshot transport backup client cli session utl undelete
   LIBS ms_proto_admin absl::strings absl::time ${NCURSES_LINK_LIBRARIES})
 set_source_files_properties(screen.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON INCLUDE_DIRECTORIES "${NCURSES_INCLUDE_DIRS}")
 

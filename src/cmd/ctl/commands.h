@@ -22,6 +22,7 @@ Command ClusterStatusCommand();
 Command DoctorCommand();
 Command SupportBundleCommand();
 Command HistoryCommand();
+Command UndeleteCommand();
 Command ConsoleCommand();
 Command DuCommand();
 Command TopCommand();

@@ -28,6 +28,7 @@ Command MainstayctlRoot() {
   add_extension(DoctorCommand());
   add_extension(SupportBundleCommand());
   add_extension(HistoryCommand());
+  add_extension(UndeleteCommand());
   add_extension(ConsoleCommand());
   add_extension(DuCommand());
   add_extension(TopCommand());

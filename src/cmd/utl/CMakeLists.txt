@@ -4,7 +4,7 @@ mainstay_library(utl
   SRCS backup_restore_command.cc cert_commands.cc compressed_snapshot.cc drill_command.cc env_file.cc
        inspect_commands.cc local_snapshot.cc restore_command.cc restore_plan.cc
        restored_directories.cc restored_member.cc scratch_dir.cc
-       snapshot_source.cc stopped_member.cc undelete.cc utility_commands.cc
+       snapshot_source.cc stopped_member.cc utility_commands.cc
   DEPS common env x509 backend membership snapshot datadir takeover backup client cli session
   LIBS PkgConfig::LIBZIP ZLIB::ZLIB)
 

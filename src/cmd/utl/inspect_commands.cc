@@ -17,10 +17,10 @@
 #include "base/common/go_text.h"
 #include "base/common/sha256.h"
 #include "base/env/file_system.h"
+#include "cmd/session/session.h"
 #include "cmd/utl/commands.h"
 #include "cmd/utl/local_snapshot.h"
 #include "cmd/utl/snapshot_source.h"
-#include "cmd/utl/undelete.h"
 #include "member/backup/inventory.h"
 #include "store/mvcc/request.h"
 #include "store/snapshot/bolt_reader.h"
@@ -212,12 +212,8 @@ Status RunLs(const Invocation& in) {
 
 // ---- snapshot get
 
-// Returns the requested key or prefix as it was at revision `at`. Sets `last_change` to the
-// revision of the last put or deletion of a matching key up to `at`.
-StatusOr<pb::RangeResponse> ReadKeys(const Invocation& in,
-                                     const std::string& path,
-                                     int64_t at,
-                                     int64_t* last_change) {
+// Returns the requested key or prefix as it was at --revision in the snapshot file `path`.
+StatusOr<pb::RangeResponse> ReadKeys(const Invocation& in, const std::string& path) {
   const bool is_prefix = in.flags.Bool("prefix");
   std::map<std::string, std::string> live;
   const auto add = [&](const StoredChange& change) {
@@ -225,14 +221,13 @@ StatusOr<pb::RangeResponse> ReadKeys(const Invocation& in,
     if (is_prefix ? !key.starts_with(in.args[1]) : key != in.args[1]) {
       return;
     }
-    *last_change = change.revision;
     if (change.deleted) {
       live.erase(std::string(key));
     } else {
       live[std::string(key)] = change.bytes;
     }
   };
-  MS_ASSIGN_OR_RETURN(const int64_t revision, ForEachChange(path, at, add));
+  MS_ASSIGN_OR_RETURN(const int64_t revision, ForEachChange(path, in.flags.Int("revision"), add));
   pb::RangeResponse out;
   out.mutable_header()->set_revision(revision);
   for (; !live.empty(); live.erase(live.begin())) {
@@ -244,57 +239,33 @@ StatusOr<pb::RangeResponse> ReadKeys(const Invocation& in,
   return out;
 }
 
-// Returns the keys that `snapshot get` prints or, with --deleted, writes back to a cluster. With
-// --deleted and a single key, the key may already be deleted at the selected revision. The result
-// then has the key's last value before the deletion.
+// Returns the keys that `snapshot get` prints.
 StatusOr<pb::RangeResponse> FindKeys(const Invocation& in) {
+  if (in.flags.Changed("deleted") || in.flags.Changed("drop-leases")) {
+    return InvalidArgument(
+        "snapshot get no longer writes to a cluster; use `mainstayctl undelete KEY --from SOURCE`");
+  }
   if (in.args.size() != 2) {
     return InvalidArgument("snapshot get requires a source or ETCD_BACKUP_TO, and a key");
-  }
-  // Restoring deleted keys by prefix (--deleted --prefix) requires a point in time from the
-  // operator. The keys may have been deleted at different times, and only the operator knows which
-  // deletions were mistakes.
-  if (in.flags.Bool("deleted") && in.flags.Bool("prefix") && HoldsBackups(in.args[0]) &&
-      !in.flags.Changed("at") && !in.flags.Changed("revision") && !in.flags.Changed("backup")) {
-    return InvalidArgument(
-        "--deleted --prefix requires a point in time before the deletion; add --at, --revision or "
-        "--backup");
   }
   MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(in.flags.String("scratch-dir")));
   MS_ASSIGN_OR_RETURN(const std::string path,
                       FindSnapshot(in.flags, in.args[0], scratch->path() + "/db"));
-  int64_t deleted_at = 0;
-  StatusOr<pb::RangeResponse> keys = ReadKeys(in, path, in.flags.Int("revision"), &deleted_at);
-  if (!keys.ok() || keys->count() > 0 || !in.flags.Bool("deleted")) {
-    return keys;
-  }
-  if (deleted_at > 1 && !in.flags.Bool("prefix")) {
-    keys = ReadKeys(in, path, deleted_at - 1, &deleted_at);
-  }
-  if (keys.ok() ? keys->count() == 0 : absl::IsOutOfRange(keys.status())) {
-    return NotFound(
-        "there is no such key in the selected state; select a point in time before the deletion "
-        "with --at or --revision");
-  }
-  return keys;
+  return ReadKeys(in, path);
 }
 
 int RunSnapshotGet(Invocation& in) {
   const StatusOr<pb::RangeResponse> keys = FindKeys(in);
   MS_RETURN_IF_FAILED(ExitWith(keys.status()));
   // Session::Open() reads an ETCDCTL_* variable for each inherited flag. Give it mainstayctl's
-  // global flags, so that variables such as ETCDCTL_ENDPOINTS also work for this command.
+  // global flags, so that the output options work as they do for `mainstayctl get`.
   in.inherited = GlobalFlags();
-  ConnectedSession to;
-  if (in.flags.Bool("deleted")) {
-    MS_RETURN_IF_FAILED(to.Open(in));
-    return ExitWith(Undelete(to, *keys, in.flags.Bool("drop-leases")));
-  }
-  MS_RETURN_IF_FAILED(to.session.Open(in));
+  Session session;
+  MS_RETURN_IF_FAILED(session.Open(in));
   if (in.flags.Bool("print-value-only")) {
-    to.session.set_values_only();
+    session.set_values_only();
   }
-  return to.session.ExitCode(cli::Print(to.session.printer().Get(*keys)), keys->count() == 0);
+  return session.ExitCode(cli::Print(session.printer().Get(*keys)), keys->count() == 0);
 }
 
 // ---- snapshot diff
@@ -394,10 +365,8 @@ Command SnapshotGetCommand() {
        {"prefix", 0, kBool, "false", "select all keys that start with <key>"},
        {"print-value-only", 0, kBool, "false",
         "print values without their keys (simple output format only)"},
-       {"deleted", 0, kBool, "false",
-        "write the selected keys into the cluster at --endpoints, unless they exist there"},
-       {"drop-leases", 0, kBool, "false",
-        "with --deleted, also restore keys whose lease has ended, and attach no lease to them"}});
+       {"deleted", 0, kBool, "false", "removed; use `mainstayctl undelete`", true},
+       {"drop-leases", 0, kBool, "false", "removed; use `mainstayctl undelete`", true}});
   for (const FlagSpec& flag : GlobalFlags()) {
     if (flag.name != "write-out") {
       flags.push_back(flag);
@@ -405,13 +374,10 @@ Command SnapshotGetCommand() {
   }
   return {.name = "get",
           .arguments = "[source] <key>",
-          .summary = "Prints keys from a snapshot or backup, or restores deleted keys",
+          .summary = "Prints keys from a snapshot or backup",
           .description = fmt::format(
-              "Prints a key, or all keys with a prefix, from the source.\n\n"
-              "With --deleted, it writes those keys into a running cluster instead, and never\n"
-              "overwrites a key that exists there. If a single key is already deleted in the\n"
-              "selected state, its last value is used. The connection flags and ETCDCTL_*\n"
-              "variables of mainstayctl select the cluster.{}",
+              "Prints a key, or all keys with a prefix, from the source. To write deleted keys\n"
+              "back into a running cluster, use `mainstayctl undelete`.{}",
               kSourceHelp),
           .flags = std::move(flags),
           .run = WithDefaultSource(1, RunSnapshotGet)};

@@ -147,11 +147,15 @@ std::optional<WallTime> TimeOfRequest(const ArchivedSegment& segment, const raft
                   segment.label.time);
 }
 
-// Holds the state of one attempt of Rebuild().
+// Holds the state of one attempt of Rebuild(), or of Inspect() if there is an inspector.
 class Rebuilder {
  public:
-  Rebuilder(const Environment& env, Archive& archive, const Moment& moment, const std::string& path)
-      : env_(env), archive_(archive), moment_(moment), path_(path) {}
+  Rebuilder(const Environment& env,
+            Archive& archive,
+            const Moment& moment,
+            const std::string& path,
+            const Inspector* inspector = nullptr)
+      : env_(env), archive_(archive), moment_(moment), path_(path), inspector_(inspector) {}
 
   bool base_is_gone() const { return base_is_gone_; }
   StatusOr<Rebuilt> Run() {
@@ -177,6 +181,10 @@ class Rebuilder {
     } else {
       MS_RETURN_IF_ERROR(status);
     }
+    if (inspector_ != nullptr) {
+      MS_RETURN_IF_ERROR(OpenReplay());
+      MS_RETURN_IF_ERROR(ShowRevision(WallTime(0)));
+    }
     arrived_ = moment_.backup_only || at_requested_position();
     if (!arrived_) {
       MS_RETURN_IF_ERROR(FollowLog());
@@ -186,12 +194,18 @@ class Rebuilder {
                                            : absl::OkStatus());
       out_.doubt = DoubtAboutEnd(backup_lease);
     }
+    if (inspector_ != nullptr && inspector_->on_end) {
+      MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, replay_->View());
+      MS_RETURN_IF_ERROR(inspector_->on_end(view));
+    }
     if (!arrived_) {
       MS_RETURN_IF_ERROR(CheckEndIsWanted(backups, backup_lease.value_or(BackupLeaseRecord{})));
     }
     if (replay_ != nullptr) {
-      MS_RETURN_IF_ERROR(Measure());
-      MS_RETURN_IF_ERROR(replay_->Export(path_));
+      if (inspector_ == nullptr) {
+        MS_RETURN_IF_ERROR(Measure());
+        MS_RETURN_IF_ERROR(replay_->Export(path_));
+      }
       replay_.reset();
       MS_RETURN_IF_ERROR(env_.files.RemoveTree(path_ + ".store"));
     }
@@ -354,8 +368,10 @@ class Rebuilder {
       MS_RETURN_IF_ERROR(replay_ == nullptr ? OpenReplay() : absl::OkStatus());
       MS_RETURN_IF_ERROR(replay_->Apply(entry));
       out_.index = entry.index.value();
-      out_.revision = replay_->revision();
       out_.time = std::max(out_.time, time);
+      if (std::exchange(out_.revision, replay_->revision()) != replay_->revision()) {
+        MS_RETURN_IF_ERROR(ShowRevision(time));
+      }
       arrived_ = at_requested_position();
     }
     point_ = Advance(segment.before, segment.entries);
@@ -371,6 +387,14 @@ class Rebuilder {
           segment.keys));
     }
     return absl::OkStatus();
+  }
+
+  Status ShowRevision(WallTime time) {
+    if (inspector_ == nullptr || !inspector_->on_revision) {
+      return absl::OkStatus();
+    }
+    MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, replay_->View());
+    return inspector_->on_revision(view, time);
   }
 
   Status OpenReplay() {
@@ -440,6 +464,7 @@ class Rebuilder {
   Archive& archive_;
   const Moment& moment_;
   const std::string& path_;
+  const Inspector* const inspector_;
   std::unique_ptr<Replay> replay_;  // Null until the first entry has to be applied.
   Rebuilt out_;
   LogPoint point_;  // The Raft log position at the end of the last completely replayed WAL segment.
@@ -473,6 +498,14 @@ StatusOr<Rebuilt> Rebuild(const Environment& env,
   // probably because the running cluster deleted it as expired.
   MS_RETURN_IF_ERROR(env.files.RemoveTree(path));
   return Rebuilder(env, archive, moment, path).Run();
+}
+
+StatusOr<Rebuilt> Inspect(const Environment& env,
+                          Archive& archive,
+                          const Moment& moment,
+                          const std::string& path,
+                          const Inspector& inspector) {
+  return Rebuilder(env, archive, moment, path, &inspector).Run();
 }
 
 }  // namespace mainstay::backup

@@ -12,11 +12,13 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <string>
 
 #include "member/backup/archive.h"
 #include "member/backup/environment.h"
+#include "store/mvcc/store.h"
 
 namespace mainstay::backup {
 
@@ -57,5 +59,22 @@ StatusOr<Rebuilt> Rebuild(const Environment& env,
                           Archive& archive,
                           const Moment& moment,
                           const std::string& path);
+
+// The callbacks of Inspect(). Each is optional, must not keep its view, and can end the replay with an
+// error.
+struct Inspector {
+  // Receives the state of the full backup with a time of 0, and then each later revision with the time
+  // of the request that wrote it.
+  std::function<Status(const mvcc::ReadView& view, WallTime time)> on_revision{};
+  // Receives the last state that the replay has reached, even if the archived WAL ends too early.
+  std::function<Status(const mvcc::ReadView& view)> on_end{};
+};
+// Replays like Rebuild(), but shows the states to `inspector` instead of writing a snapshot file. It
+// uses `path` and `path` + ".store" as scratch space, which the caller must delete after an error.
+StatusOr<Rebuilt> Inspect(const Environment& env,
+                          Archive& archive,
+                          const Moment& moment,
+                          const std::string& path,
+                          const Inspector& inspector);
 
 }  // namespace mainstay::backup

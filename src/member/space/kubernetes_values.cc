@@ -19,6 +19,11 @@ constexpr std::string_view kCborMagic = "\xd9\xd9\xf7";
 constexpr uint32_t kRawObjectField = 2;          // In runtime.Unknown.
 constexpr uint32_t kMetadataField = 1;           // In every object.
 constexpr uint32_t kDeletionTimestampField = 9;  // In ObjectMeta.
+constexpr uint32_t kUidField = 5;                // In ObjectMeta.
+constexpr uint32_t kOwnersField = 13;            // In ObjectMeta.
+constexpr uint32_t kOwnerKindField = 1;          // In OwnerReference.
+constexpr uint32_t kOwnerNameField = 3;          // In OwnerReference.
+constexpr uint32_t kOwnerUidField = 4;           // In OwnerReference.
 constexpr uint32_t kManagedFieldsField = 17;     // In ObjectMeta.
 constexpr uint32_t kManagerField = 1;            // In ManagedFieldsEntry.
 constexpr uint32_t kManagedTimeField = 4;        // In ManagedFieldsEntry.
@@ -48,6 +53,41 @@ std::string_view FirstField(std::string_view message, uint32_t number) {
 std::string_view ProtobufMetadata(std::string_view value) {
   return FirstField(FirstField(value.substr(kProtobufMagic.size()), kRawObjectField),
                     kMetadataField);
+}
+
+ObjectMetadata ReadProtobufMetadata(std::string_view metadata) {
+  ObjectMetadata out{.is_object = true,
+                     .terminating = !FirstField(metadata, kDeletionTimestampField).empty(),
+                     .uid = std::string(FirstField(metadata, kUidField))};
+  for (WireReader reader(metadata); reader.Next();) {
+    if (reader.tag() == BytesTag(kOwnersField)) {
+      const auto text = [&](uint32_t number) {
+        return std::string(FirstField(reader.bytes(), number));
+      };
+      out.owners.push_back({text(kOwnerKindField), text(kOwnerNameField), text(kOwnerUidField)});
+    }
+  }
+  return out;
+}
+
+ObjectMetadata ReadJsonMetadata(std::string_view value) {
+  if (value.find(R"("apiVersion":")") == std::string_view::npos) {
+    return {};
+  }
+  const Json object(value);
+  if (!object.ok()) {  // The object may only be nested too deeply for the parser.
+    return {.is_object = true, .terminating = MayBeTerminatingObject(value)};
+  }
+  const Json metadata = object["metadata"];
+  const Json deletion = metadata["deletionTimestamp"];
+  ObjectMetadata out{.is_object = true,
+                     .terminating = deletion.exists() && !deletion.is_null(),
+                     .uid = metadata["uid"].String()};
+  for (const Json& owner : metadata["ownerReferences"].Items()) {
+    out.owners.push_back({owner["kind"].String(), owner["name"].String(), owner["uid"].String()});
+  }
+  // A manifest that another application stores has no UID.
+  return out.uid.empty() ? ObjectMetadata{} : out;
 }
 
 // Collects the managers of the managedFields entries that have the latest time.
@@ -129,11 +169,37 @@ std::string LastManagerOf(std::string_view value) {
   return value.starts_with(kEncryptedMagic) ? "(encrypted)" : "";
 }
 
-KubernetesKey ParseKubernetesKey(std::string_view key) {
-  if (!key.starts_with(kKubernetesPrefix)) {
+std::string_view ObjectFieldAt(std::string_view value, std::initializer_list<uint32_t> path) {
+  if (!value.starts_with(kProtobufMagic)) {
     return {};
   }
-  size_t end = kKubernetesPrefix.size();
+  value = FirstField(value.substr(kProtobufMagic.size()), kRawObjectField);
+  for (const uint32_t number : path) {
+    value = FirstField(value, number);
+  }
+  return value;
+}
+
+ObjectMetadata ReadObjectMetadata(std::string_view value) {
+  if (value.starts_with(kProtobufMagic)) {
+    return ReadProtobufMetadata(ProtobufMetadata(value));
+  }
+  if (value.starts_with('{')) {
+    return ReadJsonMetadata(value);
+  }
+  if (value.starts_with(kCborMagic)) {
+    return {.is_object = value.find("apiVersion") != std::string_view::npos,
+            .terminating = MayBeTerminatingObject(value)};
+  }
+  const bool encrypted = value.starts_with(kEncryptedMagic);
+  return {.is_object = encrypted, .encrypted = encrypted};
+}
+
+KubernetesKey ParseKubernetesKey(std::string_view key, std::string_view root) {
+  if (!key.starts_with(root)) {
+    return {};
+  }
+  size_t end = root.size();
   std::optional<std::string_view> directory = DirectoryAt(key, end);
   // The name of an API group contains a dot, and is followed by the name of the resource.
   if (directory && (*directory == "services" || directory->find('.') != std::string_view::npos)) {
@@ -148,12 +214,12 @@ KubernetesKey ParseKubernetesKey(std::string_view key) {
   return {key.substr(0, end), DirectoryAt(key, end).value_or("")};
 }
 
-std::string KubernetesResourceOf(std::string_view key) {
-  std::string_view path = ParseKubernetesKey(key).resource_prefix;
+std::string KubernetesResourceOf(std::string_view key, std::string_view root) {
+  std::string_view path = ParseKubernetesKey(key, root).resource_prefix;
   if (path.empty()) {
     return "";
   }
-  path.remove_prefix(kKubernetesPrefix.size());
+  path.remove_prefix(root.size());
   path.remove_suffix(1);
   for (const auto& [directory, name] : kRenamedResources) {
     if (path == directory) {

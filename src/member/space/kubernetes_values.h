@@ -6,8 +6,11 @@
 //             k8s.io/apimachinery/pkg/apis/meta/v1/generated.proto.
 #pragma once
 
+#include <cstdint>
+#include <initializer_list>
 #include <string>
 #include <string_view>
+#include <vector>
 
 namespace mainstay::server {
 
@@ -22,6 +25,27 @@ bool MayBeTerminatingObject(std::string_view value);
 // entries. It is not escaped.
 std::string LastManagerOf(std::string_view value);
 
+// Returns the string or message that the field numbers in `path` lead to in a protobuf object. For
+// example, {1, 5} is metadata.uid. Returns an empty string if the field is absent or `value` has another
+// encoding. The result points into `value`.
+std::string_view ObjectFieldAt(std::string_view value, std::initializer_list<uint32_t> path);
+
+// The parts of an object's metadata that concern its deletion.
+struct ObjectMetadata {
+  struct Owner {
+    std::string kind, name, uid;
+  };
+  bool is_object = false;  // False if the value is not a Kubernetes object.
+  // True if the object is encrypted, so that all following fields are unknown.
+  bool encrypted = false;
+  bool terminating = false;  // True if the object has a deletionTimestamp.
+  // The UID and the owners are also unknown, and empty, for CBOR and for very deeply nested JSON.
+  std::string uid{};
+  std::vector<Owner> owners{};
+};
+// Reads the metadata of a stored value.
+ObjectMetadata ReadObjectMetadata(std::string_view value);
+
 // The prefix under which the API server stores its objects by default.
 inline constexpr std::string_view kKubernetesPrefix = "/registry/";
 
@@ -33,10 +57,10 @@ struct KubernetesKey {
   // The namespace, or empty for a cluster-scoped object.
   std::string_view namespace_name;
 };
-// Splits a key, or a prefix of keys.
-KubernetesKey ParseKubernetesKey(std::string_view key);
+// Splits a key, or a prefix of keys. `root` is the API server's --etcd-prefix, with a trailing slash.
+KubernetesKey ParseKubernetesKey(std::string_view key, std::string_view root = kKubernetesPrefix);
 // Returns the name under which kubectl knows the resource of a key or prefix, such as "nodes" for
 // "/registry/minions/". Returns an empty string if the key belongs to no resource.
-std::string KubernetesResourceOf(std::string_view key);
+std::string KubernetesResourceOf(std::string_view key, std::string_view root = kKubernetesPrefix);
 
 }  // namespace mainstay::server

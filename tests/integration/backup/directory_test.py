@@ -455,26 +455,6 @@ class OneMemberTest(TestCase):
                          [['added', '/r/pods/a', '0', '2']])
         self.assertIn('contains revisions 1 to 8', c.attempt('snapshot', 'ls', c.work / 'db', '--revision=9').stderr)
 
-    def test_undelete_restores_deleted_keys_and_overwrites_nothing(self):
-        m, c = self.m, self.c
-        self.start()
-        m.call('lease/grant', {'ID': 7, 'TTL': 900})
-        m.call('kv/put', {'key': encode('p/lock'), 'value': encode('v'), 'lease': 7})
-        pairs = m.put({f'p/{i}': str(i) for i in range(130)})
-        whole = state(m)[0]
-        m.call('kv/deleterange', ALL_KEYS)
-        m.call('lease/revoke', {'ID': 7})
-        newer = self.save({'p/0': 'newer'})[0]
-        get = ('snapshot', 'get', '--deleted', f'--endpoints=127.0.0.1:{m.port}', '--command-timeout=60s', c.url)
-        self.assertIn('requires a point in time', c.attempt(*get, 'p/', '--prefix').stderr)
-        self.assertIn(f'Restored 41 keys of revision {whole} in 1 txns', c.utl(*get, 'p/1', '--prefix', '--revision', whole))
-        self.assertEqual(state(m)[0], newer + 1)
-        self.assertIn('in 2 txns; 42 exist, 1 were left out', c.utl(*get, 'p/', '--prefix', '--revision', whole))
-        self.assertEqual(m.contents(), {**pairs, 'p/0': 'newer'})
-        c.utl(*get, 'p/lock', '--drop-leases')
-        self.assertIn('p/lock', m.contents())
-        self.assertIn('no such key', c.attempt(*get, 'never').stderr)
-
 
 class ThreeMembersTest(TestCase):
     def setUp(self):

@@ -1,0 +1,272 @@
+#include "cmd/undelete/backups.h"
+
+#include <algorithm>
+#include <chrono>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "cmd/utl/local_snapshot.h"
+#include "member/backup/backup_lease.h"
+#include "member/backup/replay.h"
+#include "member/backup/retention.h"
+
+namespace mainstay::undelete {
+namespace {
+
+// AwaitRevision() waits for kArchiveRounds times --backup-log-every plus kArchiveWaitExtra.
+constexpr int kArchiveRounds = 3;
+constexpr std::chrono::seconds kArchiveWaitExtra{10};
+constexpr std::chrono::seconds kArchiveWaitMax{70};
+constexpr std::chrono::milliseconds kArchivePollPeriod{250};
+
+Status Decode(const Buffer& encoded, mvccpb::KeyValue* kv) {
+  return kv->ParseFromArray(encoded.view().data(), static_cast<int>(encoded.size()))
+             ? absl::OkStatus()
+             : DataLoss("a key-value in the backup cannot be decoded");
+}
+
+// Returns a reader for the scratch store. It must not outlive `view`.
+RangeReader ReaderOf(const mvcc::ReadView& view) {
+  return [&view](const pb::RangeRequest& request) -> StatusOr<pb::RangeResponse> {
+    MS_ASSIGN_OR_RETURN(const auto result, view.Range({.key = request.key(),
+                                                       .range_end = request.range_end(),
+                                                       .limit = request.limit(),
+                                                       .revision = request.revision(),
+                                                       .keys_only = request.keys_only()}));
+    if (!result.ok()) {
+      return absl::OutOfRangeError(fmt::format(
+          "the snapshot contains revisions {} to {}, but revision {} was requested",
+          std::max<int64_t>(view.compact_revision(), 1), view.revision(), request.revision()));
+    }
+    pb::RangeResponse response;
+    response.set_more(result->more);
+    for (const Buffer& kv : result->kvs) {
+      MS_RETURN_IF_ERROR(Decode(kv, response.add_kvs()));
+    }
+    return response;
+  };
+}
+
+// Returns the selected keys at `revision`, where 0 means the view's own revision.
+StatusOr<State> StateOf(const mvcc::ReadView& view,
+                        int64_t revision,
+                        const Selection& selection,
+                        ValueFile& values) {
+  State state{.revision = revision != 0 ? revision : view.revision()};
+  MS_ASSIGN_OR_RETURN(state.items, ReadItems(ReaderOf(view), selection, state.revision, values));
+  return state;
+}
+
+Status AddWrite(const mvcc::ReadView& view,
+                const mvcc::ReadView::Write& write,
+                WallTime time,
+                ChangeLog& log) {
+  MS_ASSIGN_OR_RETURN(const Buffer before, view.Get(write.key, write.revision - 1));
+  if (before.size() == 0) {
+    return absl::OkStatus();
+  }
+  mvccpb::Event event;
+  MS_RETURN_IF_ERROR(Decode(before, event.mutable_prev_kv()));
+  if (write.is_delete) {
+    event.set_type(mvccpb::Event::DELETE);
+  } else {
+    MS_ASSIGN_OR_RETURN(const Buffer after, view.Get(write.key, write.revision));
+    MS_RETURN_IF_ERROR(Decode(after, event.mutable_kv()));
+  }
+  event.mutable_kv()->set_key(std::string(write.key));
+  event.mutable_kv()->set_mod_revision(write.revision);
+  return log.Add(event, time / std::chrono::milliseconds(1));
+}
+
+// Adds the changes that `view` retains after the revision `after`.
+Status AddWrites(const mvcc::ReadView& view, int64_t after, WallTime time, ChangeLog& log) {
+  Status status;
+  const auto add = [&](const mvcc::ReadView::Write& write) {
+    if (log.selection.Contains(write.key)) {
+      status = AddWrite(view, write, time, log);
+    }
+    return status.ok();
+  };
+  MS_RETURN_IF_ERROR(
+      view.ForEachWrite(std::max(after, view.compact_revision()) + 1, view.revision(), add));
+  return status;
+}
+
+// Returns the directory on the target that the history `id` has written.
+StatusOr<backup::StoredHistory> ChooseOwnHistory(const backup::Catalog& catalog,
+                                                 const backup::HistoryFilter& filter,
+                                                 uint64_t id,
+                                                 bool any_history) {
+  MS_ASSIGN_OR_RETURN(auto candidates, backup::FilterHistories(catalog, filter));
+  std::string list;
+  for (const backup::StoredHistory* history : candidates) {
+    list += "\n  " + backup::DescribeHistory(*history);
+  }
+  if (!filter.history || (!any_history && id != 0)) {
+    std::erase_if(candidates, [id](const backup::StoredHistory* history) {
+      return id == 0 || history->history_id() != id;
+    });
+  }
+  if (candidates.size() == 1) {
+    MS_RETURN_IF_ERROR(candidates.front()->error);
+    return *candidates.front();
+  }
+  if (candidates.empty() && id != 0) {
+    return FailedPrecondition(
+        fmt::format("no readable backup belongs to this cluster's history {}. Check the URL and "
+                    "the key. To copy "
+                    "keys from another history, give --history together with --at or --revision. "
+                    "These were found:{}",
+                    backup::HistoryName(id), list));
+  }
+  return FailedPrecondition(fmt::format("{}; choose its backups with --history from these:{}",
+                                        id == 0 ? "the member does not report its history ID"
+                                                : "copies of this cluster share the target",
+                                        list));
+}
+
+}  // namespace
+
+Backups::Backups(cli::OpenedBackups opened,
+                 backup::StoredHistory history,
+                 const std::string& scratch)
+    : opened_(std::move(opened)),
+      history_(std::move(history)),
+      archive_(opened_.archive(history_)),
+      path_(scratch + "/backup") {}
+
+StatusOr<std::unique_ptr<Backups>> Backups::Open(const cli::FlagSet& flags,
+                                                 const std::string& url,
+                                                 const Cluster& cluster,
+                                                 bool any_history,
+                                                 const std::string& scratch) {
+  MS_ASSIGN_OR_RETURN(const backup::HistoryFilter filter, cli::ReadHistoryFilter(flags));
+  MS_ASSIGN_OR_RETURN(cli::OpenedBackups opened, cli::OpenBackups(flags, url));
+  // The cluster is asked after the target, so its own backups cannot have a higher revision.
+  MS_ASSIGN_OR_RETURN(const KeyHistoryResponse now, cluster.Describe());
+  MS_ASSIGN_OR_RETURN(backup::StoredHistory history,
+                      ChooseOwnHistory(opened.catalog, filter, now.history_id(), any_history));
+  if (!filter.history && history.end.revision > now.revision()) {
+    return FailedPrecondition(fmt::format(
+        "the backups reach revision {}, but the cluster is at revision {}, so a copy of it wrote "
+        "them; add --history {} to use them anyway",
+        history.end.revision, now.revision(), backup::HistoryName(history.id)));
+  }
+  return std::unique_ptr<Backups>(new Backups(std::move(opened), std::move(history), scratch));
+}
+
+Status Backups::AwaitRevision(int64_t revision) {
+  const backup::Environment env = backup::SystemEnvironment();
+  const MonoTime start = env.clock.Now();
+  while (history_.end.revision < revision && history_.lease && !history_.lease->log_failing &&
+         history_.lease->log_every.count() > 0 &&
+         env.clock.Now() - start <
+             std::min<std::chrono::nanoseconds>(
+                 kArchiveRounds * history_.lease->log_every + kArchiveWaitExtra, kArchiveWaitMax)) {
+    env.sleep(kArchivePollPeriod);
+    const uint64_t id = history_.id;
+    MS_ASSIGN_OR_RETURN(history_, backup::ReadHistory(archive_));
+    history_.id = id;
+  }
+  return absl::OkStatus();
+}
+
+StatusOr<backup::Rebuilt> Backups::Inspect(const backup::Moment& moment,
+                                           const backup::Inspector& inspector) {
+  const backup::Environment env = backup::SystemEnvironment();
+  MS_RETURN_IF_ERROR(env.files.RemoveTree(path_));
+  MS_RETURN_IF_ERROR(env.files.RemoveTree(path_ + ".store"));
+  return backup::Inspect(env, archive_, moment, path_, inspector);
+}
+
+StatusOr<std::optional<Window>> Backups::ReadEarlierChanges(int64_t known_after,
+                                                            int64_t until,
+                                                            ChangeLog& log) {
+  std::optional<Window> window;
+  for (auto label = history_.backups.rbegin(); label != history_.backups.rend() && !window;
+       ++label) {
+    if (label != history_.backups.rbegin() && backup::WentBack(*label, *std::prev(label))) {
+      break;  // Mainstay 0.1.0 wrote the backups from before a restore to the same directory.
+    }
+    if (last_read_ && *label >= *last_read_) {
+      continue;
+    }
+    MS_ASSIGN_OR_RETURN(const backup::Manifest manifest, archive_.ReadManifest(*label));
+    if (label->revision < until || manifest.compact_revision < known_after) {
+      window = Window{.after = std::max<int64_t>(manifest.compact_revision, 1), .backup = *label};
+    }
+  }
+  if (!window) {
+    return window;
+  }
+  last_read_ = window->backup;
+  cli::Err(fmt::format("Searching the backup of {}.\n", backup::TimeText(window->backup.time)));
+  int64_t reached = 0;
+  const auto on_revision = [&](const mvcc::ReadView& view, WallTime time) {
+    return AddWrites(view, std::exchange(reached, view.revision()), time, log);
+  };
+  const auto on_end = [&](const mvcc::ReadView& view) -> Status {
+    if (reached < known_after && log.selection.kind == Selection::Kind::kPrefix) {
+      window->before_gap = State{.revision = reached};
+    } else if (reached < known_after) {
+      MS_ASSIGN_OR_RETURN(window->before_gap, StateOf(view, 0, log.selection, log.values));
+    }
+    return absl::OkStatus();
+  };
+  const bool needs_wal = window->backup.revision < until;
+  const Status status =
+      Inspect(
+          {.backup = window->backup, .revision = needs_wal ? until : 0, .backup_only = !needs_wal},
+          {on_revision, on_end})
+          .status();
+  // OutOfRange after the backup was read means that the archived WAL ends early.
+  MS_RETURN_IF_ERROR(absl::IsOutOfRange(status) && reached > 0 ? absl::OkStatus() : status);
+  return window;
+}
+
+StatusOr<State> Backups::ReadState(backup::Moment moment,
+                                   const Selection& selection,
+                                   ValueFile& values) {
+  const int64_t revision = moment.revision;
+  // The next backup may still retain the revision. It then needs no archived WAL.
+  const auto next = std::ranges::find_if(history_.backups, [revision](const backup::Label& label) {
+    return label.revision >= revision;
+  });
+  if (revision != 0 && next != history_.backups.end() &&
+      std::ranges::is_sorted(history_.backups, {}, &backup::Label::revision)) {
+    const StatusOr<backup::Manifest> manifest = archive_.ReadManifest(*next);
+    if (manifest.ok() && manifest->compact_revision <= revision) {
+      moment = {.backup = *next, .backup_only = true};
+    }
+  }
+  cli::Err("Reading the keys from the backups.\n");
+  State state;
+  const auto on_end = [&](const mvcc::ReadView& view) -> Status {
+    MS_ASSIGN_OR_RETURN(state,
+                        StateOf(view, std::min(revision, view.revision()), selection, values));
+    return absl::OkStatus();
+  };
+  MS_RETURN_IF_ERROR(Inspect(moment, {.on_end = on_end}).status());
+  return state;
+}
+
+StatusOr<State> ReadSnapshotState(const cli::FlagSet& flags,
+                                  const std::string& source,
+                                  int64_t revision,
+                                  const Selection& selection,
+                                  ValueFile& values,
+                                  const std::string& scratch) {
+  std::string path = source;
+  if (cli::NeedsConversion(source)) {
+    path = scratch + "/snapshot";
+    MS_RETURN_IF_ERROR(cli::ConvertToSnapshot(source, flags.String("source-wal-dir"), path));
+  }
+  MS_ASSIGN_OR_RETURN(
+      const std::unique_ptr<backup::Replay> store,
+      backup::Replay::Open(backup::SystemEnvironment(), path, scratch + "/snapshot.store"));
+  MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, store->View());
+  return StateOf(view, revision, selection, values);
+}
+
+}  // namespace mainstay::undelete

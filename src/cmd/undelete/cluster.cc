@@ -1,0 +1,117 @@
+#include "cmd/undelete/cluster.h"
+
+#include <algorithm>
+#include <chrono>
+#include <memory>
+#include <utility>
+
+#include "base/env/clock.h"
+#include "client/admin_client.h"
+
+namespace mainstay::undelete {
+namespace {
+
+constexpr std::chrono::milliseconds kProgressPeriod{50};
+// A watch sends nothing while it passes the history of other keys, which can take longer than
+// --command-timeout.
+constexpr std::chrono::minutes kWatchSilenceMax{2};
+constexpr size_t kWatchResponsesMax = 64;
+
+template <class T>
+StatusOr<T> WithClientErrorText(StatusOr<T> result) {
+  if (result.ok() || Message(result.status()).starts_with("mainstay: ")) {
+    return result;
+  }
+  return Status(result.status().code(), cli::ErrorText(result.status()));
+}
+
+}  // namespace
+
+RangeReader Cluster::reader() const {
+  return [this](const pb::RangeRequest& request) {
+    return WithClientErrorText(to_.client->Range(request, to_.session.Timed()));
+  };
+}
+
+StatusOr<std::optional<mvccpb::KeyValue>> Cluster::Get(const std::string& key) const {
+  pb::RangeRequest request;
+  request.set_key(key);
+  MS_ASSIGN_OR_RETURN(const pb::RangeResponse response, reader()(request));
+  return response.kvs().empty() ? std::nullopt : std::optional(response.kvs(0));
+}
+
+StatusOr<pb::TxnResponse> Cluster::Txn(const pb::TxnRequest& request) const {
+  return WithClientErrorText(to_.client->Txn(request, to_.session.Timed()));
+}
+
+StatusOr<KeyHistoryResponse> Cluster::LastWrite(const std::string& key, int64_t revision) const {
+  KeyHistoryRequest request;
+  request.set_key(key);
+  request.set_limit(1);
+  request.set_max_revision(revision);
+  return WithClientErrorText(
+      client::AdminClient(*to_.client).Call<KeyHistoryResponse>(request, to_.session.Timed()));
+}
+
+StatusOr<int64_t> Cluster::RevisionAt(int64_t time_ms) const {
+  RevisionAtTimeRequest request;
+  request.set_time_ms(time_ms);
+  MS_ASSIGN_OR_RETURN(
+      const RevisionAtTimeResponse response,
+      WithClientErrorText(client::AdminClient(*to_.client)
+                              .Call<RevisionAtTimeResponse>(request, to_.session.Timed())));
+  return response.revision();
+}
+
+StatusOr<bool> Cluster::HasLease(int64_t lease) {
+  if (!leases_.contains(lease)) {
+    MS_ASSIGN_OR_RETURN(
+        const pb::LeaseTimeToLiveResponse response,
+        WithClientErrorText(to_.client->LeaseTimeToLive(lease, false, to_.session.Timed())));
+    leases_[lease] = response.ttl() >= 0;
+  }
+  return leases_[lease];
+}
+
+Status Cluster::ReadChanges(int64_t after, int64_t until, ChangeLog& log) const {
+  if (after >= until) {
+    return absl::OkStatus();
+  }
+  const auto [key, range_end] = log.selection.Range();
+  const std::unique_ptr<client::Watch> watch =
+      to_.client->StartWatch({.key = key,
+                              .range_end = range_end,
+                              .start_revision = after + 1,
+                              .prev_kv = true,
+                              .fragment = true,
+                              .require_leader = true,
+                              .pending_max = kWatchResponsesMax});
+  const Clock& clock = SystemClock();
+  for (MonoTime heard = clock.Now(); after < until;) {
+    const std::optional<client::WatchResult> result = watch->Next(kProgressPeriod);
+    if (!result) {
+      if (watch->done() || clock.Now() > heard + kWatchSilenceMax) {
+        return Unavailable("the member does not send its history; try another in --endpoints");
+      }
+      watch->RequestProgress();
+      continue;
+    }
+    if (result->canceled) {
+      return result->compact_revision != 0
+                 ? absl::OutOfRangeError("the history was compacted while it was read; try again")
+                 : Unavailable("cannot read the history: " + cli::ErrorText(result->status));
+    }
+    for (const mvccpb::Event& event : result->events) {
+      if (!event.has_prev_kv() && event.kv().version() != 1) {
+        return absl::OutOfRangeError("the history was compacted while it was read; try again");
+      }
+      MS_RETURN_IF_ERROR(log.Add(event, 0));
+    }
+    after = result->IsProgress() ? result->header.revision()
+                                 : result->events.back().kv().mod_revision();
+    heard = clock.Now();
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace mainstay::undelete

@@ -1,0 +1,167 @@
+#include "cmd/undelete/past.h"
+
+#include "fmt/format.h"
+
+#include "base/common/keys.h"
+#include "member/space/kubernetes_values.h"
+
+namespace mainstay::undelete {
+namespace {
+
+constexpr int64_t kPageKeysMax = 128;
+// An upper estimate of the memory that the search and the plan use for a key, apart from its copies.
+constexpr size_t kBytesPerKey = 512;
+constexpr size_t kCopiesPerKey = 3;
+
+// Visits one range for each Kubernetes resource. A resource is found by reading its first key.
+Status ForEachInNamespace(const RangeReader& read,
+                          const Selection& selection,
+                          int64_t revision,
+                          const KeyVisitor& visit) {
+  pb::RangeRequest next;
+  next.set_key(selection.root);
+  next.set_range_end(RangeEndOfPrefix(selection.root));
+  next.set_revision(revision);
+  next.set_limit(1);
+  next.set_keys_only(true);
+  while (true) {
+    MS_ASSIGN_OR_RETURN(const pb::RangeResponse found, read(next));
+    if (found.kvs().empty()) {
+      return ForEachInRange(read, {selection.NamespaceKey(selection.name), ""}, revision, visit);
+    }
+    const std::string& key = found.kvs(0).key();
+    const std::string_view resource =
+        server::ParseKubernetesKey(key, selection.root).resource_prefix;
+    if (resource.empty()) {
+      next.set_key(key + '\0');
+      continue;
+    }
+    const std::string prefix = fmt::format("{}{}/", resource, selection.name);
+    MS_RETURN_IF_ERROR(ForEachInRange(read, {prefix, RangeEndOfPrefix(prefix)}, revision, visit));
+    next.set_key(RangeEndOfPrefix(resource));
+  }
+}
+
+}  // namespace
+
+bool Selection::Contains(std::string_view key) const {
+  if (kind == Kind::kNamespace) {
+    return server::ParseKubernetesKey(key, root).namespace_name == name ||
+           key == NamespaceKey(name);
+  }
+  return kind == Kind::kPrefix ? key.starts_with(name) : key == name;
+}
+
+std::pair<std::string, std::string> Selection::Range() const {
+  if (kind == Kind::kKey) {
+    return {name, ""};
+  }
+  const std::string& prefix = kind == Kind::kPrefix ? name : root;
+  return {prefix.empty() ? std::string(1, '\0') : prefix, RangeEndOfPrefix(prefix)};
+}
+
+std::string Selection::NamespaceKey(std::string_view space) const {
+  return fmt::format("{}namespaces/{}", root, space);
+}
+
+std::string Selection::DefaultAccountKey(std::string_view space) const {
+  return fmt::format("{}serviceaccounts/{}/default", root, space);
+}
+
+StatusOr<Version> ValueFile::Add(const mvccpb::KeyValue& kv) {
+  key_memory_bytes_ += kBytesPerKey + kCopiesPerKey * kv.key().size();
+  if (key_memory_bytes_ > kKeyMemoryBytesMax) {
+    return ResourceExhausted(fmt::format(
+        "the selected keys need more than {} MiB of memory; undelete a longer prefix at a time",
+        kKeyMemoryBytesMax >> 20));
+  }
+  MS_RETURN_IF_ERROR(file_->WriteAt(end_, kv.value()));
+  const server::ObjectMetadata metadata = server::ReadObjectMetadata(kv.value());
+  return Version{.create_revision = kv.create_revision(),
+                 .lease = kv.lease(),
+                 .offset = std::exchange(end_, end_ + kv.value().size()),
+                 .size = kv.value().size(),
+                 .terminating = metadata.terminating,
+                 .encrypted = metadata.encrypted};
+}
+
+StatusOr<std::string> ValueFile::Read(const Version& version) const {
+  std::string value;
+  MS_RETURN_IF_ERROR(file_->ReadAt(version.offset, version.size, &value));
+  return value;
+}
+
+Status ChangeLog::Add(const mvccpb::Event& event, int64_t time_ms) {
+  const mvccpb::KeyValue& kv = event.kv();
+  const bool deleted = event.type() == mvccpb::Event::DELETE;
+  if (!event.has_prev_kv() || !selection.Contains(kv.key())) {
+    return absl::OkStatus();
+  }
+  if (!deleted) {
+    // MayBeTerminatingObject() is much cheaper than reading the metadata.
+    if (!server::MayBeTerminatingObject(kv.value())) {
+      return absl::OkStatus();
+    }
+    const server::ObjectMetadata after = server::ReadObjectMetadata(kv.value());
+    const bool may_begin =
+        after.encrypted ? kv.key() == selection.NamespaceKey(selection.name) : after.terminating;
+    if (!may_begin || server::ReadObjectMetadata(event.prev_kv().value()).terminating) {
+      return absl::OkStatus();
+    }
+  }
+  const auto [change, is_new] = changes.try_emplace({kv.mod_revision(), kv.key()});
+  if (is_new) {
+    change->second.deleted = deleted;
+    MS_ASSIGN_OR_RETURN(change->second.before, values.Add(event.prev_kv()));
+  }
+  if (time_ms != 0) {
+    change->second.time_ms = time_ms;
+  }
+  return absl::OkStatus();
+}
+
+Status ForEachInRange(const RangeReader& read,
+                      const std::pair<std::string, std::string>& range,
+                      int64_t revision,
+                      const KeyVisitor& visit) {
+  pb::RangeRequest request;
+  request.set_key(range.first);
+  request.set_range_end(range.second);
+  request.set_revision(revision);
+  request.set_limit(kPageKeysMax);
+  while (true) {
+    MS_ASSIGN_OR_RETURN(const pb::RangeResponse page, read(request));
+    for (const mvccpb::KeyValue& kv : page.kvs()) {
+      MS_RETURN_IF_ERROR(visit(kv));
+    }
+    if (!page.more() || page.kvs().empty()) {
+      return absl::OkStatus();
+    }
+    request.set_key(page.kvs().rbegin()->key() + '\0');
+  }
+}
+
+Status ForEachSelected(const RangeReader& read,
+                       const Selection& selection,
+                       int64_t revision,
+                       const KeyVisitor& visit) {
+  return selection.kind == Selection::Kind::kNamespace
+             ? ForEachInNamespace(read, selection, revision, visit)
+             : ForEachInRange(read, selection.Range(), revision, visit);
+}
+
+StatusOr<std::vector<Item>> ReadItems(const RangeReader& read,
+                                      const Selection& selection,
+                                      int64_t revision,
+                                      ValueFile& values) {
+  std::vector<Item> items;
+  const auto add = [&](const mvccpb::KeyValue& kv) -> Status {
+    MS_ASSIGN_OR_RETURN(const Version version, values.Add(kv));
+    items.push_back({.key = kv.key(), .version = version});
+    return absl::OkStatus();
+  };
+  MS_RETURN_IF_ERROR(ForEachSelected(read, selection, revision, add));
+  return items;
+}
+
+}  // namespace mainstay::undelete

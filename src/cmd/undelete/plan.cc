@@ -1,0 +1,401 @@
+#include "cmd/undelete/plan.h"
+
+#include <algorithm>
+#include <map>
+#include <set>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/ascii.h"
+#include "fmt/format.h"
+
+#include "base/common/keys.h"
+#include "cmd/undelete/kubernetes.h"
+#include "member/space/kubernetes_values.h"
+
+namespace mainstay::undelete {
+namespace {
+
+// Longer chains of owners, and cycles, share the last stage.
+constexpr int kStageMax = kNamespaceStage - 1;
+
+Status TooBroad() {
+  return FailedPrecondition(
+      "this prefix covers several Kubernetes resources, so it could bring back objects that were "
+      "deleted on purpose; use --namespace, the prefix of one resource, or a point-in-time "
+      "restore");
+}
+
+// A Kubernetes object among the items.
+struct Object {
+  Item* item;
+  std::string resource;
+  std::string_view space;  // Its namespace, or empty.
+  server::ObjectMetadata metadata;
+  std::vector<const Object*> owners{};  // Those of its owners that are among the items.
+
+  bool restored() const { return item->skip_reason.empty(); }
+  std::string_view name() const {
+    return std::string_view(item->key).substr(item->key.rfind('/') + 1);
+  }
+};
+
+class Planner {
+ public:
+  Planner(Cluster& cluster, const Selection& selection, const ValueFile& values, Plan& plan)
+      : cluster_(cluster), selection_(selection), values_(values), plan_(plan) {}
+
+  Status Run(bool drop_leases) {
+    std::ranges::sort(plan_.items, {}, &Item::key);
+    MS_RETURN_IF_ERROR(SkipExistingKeys());
+    for (Item& item : plan_.items) {
+      MS_ASSIGN_OR_RETURN(const bool has_lease, cluster_.HasLease(item.version.lease));
+      if (item.version.terminating) {
+        Skip(item, "it was already being deleted at that moment");
+      } else if (!has_lease && !drop_leases) {
+        Skip(item, kLeaseEndedReason);
+      }
+    }
+    MS_RETURN_IF_ERROR(ListObjects());
+    MS_RETURN_IF_ERROR(selection_.kind == Selection::Kind::kNamespace ? CheckOwnNamespace()
+                                                                      : CheckNamespacesOfObjects());
+    MS_RETURN_IF_ERROR(CheckServices());
+    LinkOwners();
+    AssignStages();
+    MS_RETURN_IF_ERROR(AddNotes());
+    // Within a stage, the order of creation puts owners first, unless they adopted their dependents.
+    std::ranges::stable_sort(plan_.items, {}, [](const Item& item) {
+      return std::pair(item.stage, item.version.create_revision);
+    });
+    const auto never_deleted = [this](const Item& item) {
+      return never_deleted_.contains(item.key);
+    };
+    plan_.never_deleted = static_cast<int64_t>(std::erase_if(plan_.items, never_deleted));
+    return absl::OkStatus();
+  }
+
+ private:
+  // Skips an item unless it already has a reason.
+  static void Skip(Item& item, std::string reason) {
+    if (item.skip_reason.empty()) {
+      item.skip_reason = std::move(reason);
+    }
+  }
+
+  Item* FindItem(const std::string& key) const {
+    const auto item = std::ranges::lower_bound(plan_.items, key, {}, &Item::key);
+    return item != plan_.items.end() && item->key == key ? &*item : nullptr;
+  }
+
+  Status SkipExistingKeys() {
+    const auto compare = [this](const mvccpb::KeyValue& live) -> Status {
+      Item* const item = FindItem(live.key());
+      if (item == nullptr) {
+        return absl::OkStatus();
+      }
+      MS_ASSIGN_OR_RETURN(const std::string value, values_.Read(item->version));
+      const server::ObjectMetadata now = server::ReadObjectMetadata(live.value());
+      const bool same_key = live.create_revision() == item->version.create_revision;
+      item->exists = true;
+      if (now.terminating) {
+        item->skip_reason = "it is still being deleted; run the command again when it is gone";
+      } else if (now.uid != server::ReadObjectMetadata(value).uid) {
+        item->skip_reason = "a new object has the same name";
+      } else {
+        item->skip_reason = kExistsReason;
+        if (same_key && selection_.kind != Selection::Kind::kKey) {
+          never_deleted_.insert(item->key);
+        }
+        if (!now.uid.empty() || same_key || value == live.value()) {
+          present_.insert(item);
+        }
+      }
+      return absl::OkStatus();
+    };
+    if (selection_.kind == Selection::Kind::kNamespace) {
+      return ForEachSelected(cluster_.reader(), selection_, 0, compare);
+    }
+    return ForEachInRange(cluster_.reader(),
+                          {plan_.items.front().key, plan_.items.back().key + '\0'}, 0, compare);
+  }
+
+  Status ListObjects() {
+    std::set<std::string> resources;
+    for (Item& item : plan_.items) {
+      MS_ASSIGN_OR_RETURN(const std::string value, values_.Read(item.version));
+      server::ObjectMetadata metadata = server::ReadObjectMetadata(value);
+      std::string resource = server::KubernetesResourceOf(item.key, selection_.root);
+      if (metadata.is_object && resource.empty() && !value.starts_with('{') &&
+          item.skip_reason.empty()) {
+        return FailedPrecondition(fmt::format(
+            "the keys hold Kubernetes objects outside {}; set --etcd-prefix as for the API server",
+            selection_.root));
+      }
+      if (!resource.empty() &&
+          (metadata.is_object || selection_.kind == Selection::Kind::kNamespace)) {
+        resources.insert(resource);
+        objects_.push_back({&item, std::move(resource),
+                            server::ParseKubernetesKey(item.key, selection_.root).namespace_name,
+                            std::move(metadata)});
+      }
+    }
+    return selection_.kind == Selection::Kind::kPrefix && resources.size() > 1 ? TooBroad()
+                                                                               : absl::OkStatus();
+  }
+
+  Status CheckOwnNamespace() {
+    Item* const space = FindItem(selection_.NamespaceKey(selection_.name));
+    if (space == nullptr || space->version.terminating) {
+      return FailedPrecondition(fmt::format(
+          "the namespace {} at revision {}; choose an earlier moment",
+          space == nullptr ? "does not exist" : "is already terminating", plan_.revision));
+    }
+    plan_.namespace_last = !space->exists;
+    if (space->exists && present_.contains(space) && !plan_.chosen) {
+      // The Namespace object is written last, so whatever is missing now was deleted afterward.
+      for (Item& item : plan_.items) {
+        Skip(item, "the namespace is already restored");
+      }
+      plan_.notes = {
+          fmt::format("The namespace is already restored. To restore objects that are missing "
+                      "nevertheless, add --revision {}.",
+                      plan_.revision)};
+    }
+    return absl::OkStatus();
+  }
+
+  Status CheckNamespacesOfObjects() {
+    std::map<std::string_view, NamespaceState> states{{"", NamespaceState::kActive}};
+    for (const Object& object : objects_) {
+      if (!states.contains(object.space)) {
+        MS_ASSIGN_OR_RETURN(states[object.space],
+                            ReadNamespaceState(cluster_, selection_, object.space));
+      }
+      if (states[object.space] != NamespaceState::kActive) {
+        Skip(*object.item,
+             fmt::format("its namespace is deleted; use --namespace {}", object.space));
+      }
+    }
+    return absl::OkStatus();
+  }
+
+  // Skips the Services whose cluster IP or node port another Service has got in the meantime.
+  Status CheckServices() {
+    const auto is_service = [](const Object& object) {
+      return object.resource == "services" && object.restored();
+    };
+    if (std::ranges::none_of(objects_, is_service)) {
+      return absl::OkStatus();
+    }
+    bool all_known = true;
+    std::map<std::string, std::vector<Item*>> wanted;
+    for (const Object& object : objects_) {
+      if (is_service(object)) {
+        MS_ASSIGN_OR_RETURN(const std::string value, values_.Read(object.item->version));
+        const auto addresses = AddressesOfService(value);
+        all_known = all_known && addresses;
+        for (const std::string& address : addresses.value_or(std::vector<std::string>())) {
+          wanted[address].push_back(object.item);
+        }
+      }
+    }
+    const std::string prefix = selection_.root + "services/specs/";
+    const auto compare = [&](const mvccpb::KeyValue& live) {
+      const auto addresses = AddressesOfService(live.value());
+      all_known = all_known && addresses;
+      for (const std::string& address : addresses.value_or(std::vector<std::string>())) {
+        if (const auto taken = wanted.find(address); taken != wanted.end()) {
+          for (Item* item : taken->second) {
+            Skip(*item, fmt::format("its {} now belongs to {}", address,
+                                    live.key().substr(prefix.size())));
+          }
+        }
+      }
+      return absl::OkStatus();
+    };
+    MS_RETURN_IF_ERROR(
+        ForEachInRange(cluster_.reader(), {prefix, RangeEndOfPrefix(prefix)}, 0, compare));
+    if (!all_known) {
+      plan_.notes.emplace_back(
+          "Some Services cannot be read. Check with `kubectl get services -A` that no cluster IP "
+          "or node port is used twice.");
+    }
+    return absl::OkStatus();
+  }
+
+  // Fills in Object::owners. An owner whose UID cannot be read is recognized by its kind and name.
+  void LinkOwners() {
+    std::map<std::string_view, const Object*> by_uid;
+    std::multimap<std::string_view, const Object*> by_name;
+    for (const Object& object : objects_) {
+      if (object.metadata.uid.empty()) {
+        by_name.emplace(object.name(), &object);
+      } else {
+        by_uid[object.metadata.uid] = &object;
+      }
+    }
+    for (Object& object : objects_) {
+      for (const server::ObjectMetadata::Owner& owner : object.metadata.owners) {
+        if (const auto found = by_uid.find(owner.uid); found != by_uid.end()) {
+          object.owners.push_back(found->second);
+          continue;
+        }
+        // The last letter of a kind can change in the plural.
+        const std::string stem = absl::AsciiStrToLower(owner.kind.substr(0, owner.kind.size() - 1));
+        for (auto [at, end] = by_name.equal_range(owner.name); at != end; ++at) {
+          if (at->second->resource.starts_with(stem) && at->second->space == object.space) {
+            object.owners.push_back(at->second);
+          }
+        }
+      }
+    }
+  }
+
+  // Gives each object a later stage than its owners, and skips it if all of its owners stay deleted.
+  void AssignStages() {
+    std::set<const Object*> owners;
+    for (const Object& object : objects_) {
+      owners.insert(object.owners.begin(), object.owners.end());
+    }
+    for (const Object& object : objects_) {
+      object.item->stage =
+          UsualStageOf(object.resource, !object.metadata.uid.empty() || owners.contains(&object));
+    }
+    const auto stays_deleted = [this](const Object* owner) {
+      return !owner->restored() && !present_.contains(owner->item);
+    };
+    for (int round = 0; round < kStageMax; ++round) {
+      for (const Object& object : objects_) {
+        for (const Object* owner : object.owners) {
+          object.item->stage = std::clamp(owner->item->stage + 1, object.item->stage, kStageMax);
+        }
+        if (!object.owners.empty() && object.owners.size() >= object.metadata.owners.size() &&
+            std::ranges::all_of(object.owners, stays_deleted)) {
+          Skip(*object.item, "its owner is not restored");
+        }
+      }
+    }
+    if (plan_.namespace_last) {
+      PlaceNamespace();
+    }
+  }
+
+  // Puts the Namespace object after its contents, except for the objects that it owns.
+  void PlaceNamespace() {
+    FindItem(selection_.NamespaceKey(selection_.name))->stage = kNamespaceStage;
+    for (int round = 0; round < kStageMax; ++round) {
+      for (const Object& object : objects_) {
+        for (const Object* owner : object.owners) {
+          if (owner->item->stage >= kNamespaceStage) {
+            object.item->stage = std::max(object.item->stage, owner->item->stage + 1);
+          }
+        }
+      }
+    }
+  }
+
+  // Returns true if a running controller could create a second copy of the object, because its owner is
+  // restored before it while the namespace exists.
+  bool CanBeDuplicated(const Object& object) const {
+    if (plan_.namespace_last && object.item->stage <= kNamespaceStage) {
+      return false;
+    }
+    if (object.metadata.uid.empty()) {
+      return selection_.kind == Selection::Kind::kNamespace &&
+             UsualStageOf(object.resource, true) != 1;
+    }
+    return std::ranges::any_of(object.owners, [](const Object* owner) {
+      return owner->restored() && owner->resource != "namespaces";
+    });
+  }
+
+  Status AddNotes() {
+    std::set<std::string> notes;
+    std::set<std::string_view> custom_resources;
+    for (const Object& object : objects_) {
+      if (!object.restored()) {
+        continue;
+      }
+      plan_.has_objects = true;
+      plan_.needs_stopped_controllers = plan_.needs_stopped_controllers || CanBeDuplicated(object);
+      if (object.owners.size() < object.metadata.owners.size()) {
+        notes.emplace(
+            "Some objects have an owner outside this plan. Kubernetes deletes them again if that "
+            "owner is gone or has replaced them.");
+      }
+      if (object.metadata.encrypted && selection_.kind != Selection::Kind::kNamespace &&
+          !plan_.chosen) {
+        notes.emplace(
+            "An encrypted object gets its last value. If it had finalizers, that value is "
+            "terminating. Choose an earlier one with --at in that case.");
+      }
+      if (object.resource == "namespaces" && selection_.kind != Selection::Kind::kNamespace) {
+        notes.emplace(
+            "A namespace comes back empty. To get its objects too, use --namespace instead.");
+      }
+      if (object.resource == "persistentvolumeclaims") {
+        MS_ASSIGN_OR_RETURN(const std::string value, values_.Read(object.item->version));
+        MS_ASSIGN_OR_RETURN(const std::string advice,
+                            CheckVolumeOfClaim(cluster_, selection_, object.item->key, value));
+        notes.insert(advice);
+      } else if (object.resource.find('.') != std::string::npos && !object.space.empty()) {
+        custom_resources.insert(object.resource);
+      }
+    }
+    for (const std::string_view resource : custom_resources) {
+      const std::string key = fmt::format("{}apiextensions.k8s.io/customresourcedefinitions/{}",
+                                          selection_.root, resource);
+      MS_ASSIGN_OR_RETURN(const auto definition, cluster_.Get(key));
+      if (!definition) {
+        notes.insert(
+            fmt::format("The definition of {} is missing. If it was deleted, undelete {} first.",
+                        resource, key));
+      }
+    }
+    notes.erase("");
+    plan_.notes.insert(plan_.notes.end(), notes.begin(), notes.end());
+    return absl::OkStatus();
+  }
+
+  Cluster& cluster_;
+  const Selection& selection_;
+  const ValueFile& values_;
+  Plan& plan_;
+  std::vector<Object> objects_;
+  std::set<const Item*>
+      present_;  // The items that exist as the same object as before the deletion.
+  std::set<std::string> never_deleted_;
+};
+
+}  // namespace
+
+Status CheckSelection(const Cluster& cluster, const Selection& selection) {
+  if (selection.kind == Selection::Kind::kPrefix && selection.root.starts_with(selection.name)) {
+    MS_ASSIGN_OR_RETURN(const auto system, cluster.Get(selection.NamespaceKey("kube-system")));
+    return system ? TooBroad() : absl::OkStatus();
+  }
+  if (selection.kind != Selection::Kind::kNamespace) {
+    return absl::OkStatus();
+  }
+  MS_ASSIGN_OR_RETURN(const NamespaceState state,
+                      ReadNamespaceState(cluster, selection, selection.name));
+  if (state == NamespaceState::kTerminating) {
+    return FailedPrecondition(fmt::format(
+        "the namespace is still terminating, so Kubernetes would delete every restored object; run "
+        "the "
+        "command again when it is gone (`kubectl describe namespace {}` shows what it waits for)",
+        selection.name));
+  }
+  return absl::OkStatus();
+}
+
+Status MakePlan(Cluster& cluster,
+                const Selection& selection,
+                const ValueFile& values,
+                bool drop_leases,
+                Plan& plan) {
+  return Planner(cluster, selection, values, plan).Run(drop_leases);
+}
+
+}  // namespace mainstay::undelete

@@ -1,0 +1,40 @@
+// Decides which of the keys that the search has found are restored, and in what order.
+//
+// Kubernetes controllers must neither delete nor duplicate what is restored:
+//
+// - The garbage collector deletes an object whose owner is missing. So owners are written in an earlier
+//   stage than their dependents.
+// - A controller whose object lacks its dependents creates new ones. The API server refuses to create
+//   or update anything in a namespace that does not exist. So the Namespace object is written last.
+// - If the namespace exists, nothing holds the controllers back. They must then be stopped.
+//
+// Errors      FailedPrecondition if restoring is unsafe, and the errors of Cluster and ValueFile.
+// Sources     docs/backups/undelete-namespace.md and decision D121.
+#pragma once
+
+#include "cmd/undelete/cluster.h"
+#include "cmd/undelete/past.h"
+#include "cmd/undelete/search.h"
+
+namespace mainstay::undelete {
+
+// The stage of the Namespace object. Only objects that it owns have a later one.
+inline constexpr int kNamespaceStage = 13;
+
+// The reasons for skipping a key that can also arise while it is written.
+inline constexpr char kExistsReason[] = "it exists";
+inline constexpr char kLeaseEndedReason[] = "its lease has ended (see --drop-leases)";
+
+// Fails if no search can lead to a safe plan: the prefix covers all of Kubernetes, or the namespace is
+// still terminating.
+Status CheckSelection(const Cluster& cluster, const Selection& selection);
+
+// Compares the items of `plan` with the cluster, gives a reason to those that are skipped, sorts them
+// into the order of writing, and adds notes. It changes nothing in the cluster.
+Status MakePlan(Cluster& cluster,
+                const Selection& selection,
+                const ValueFile& values,
+                bool drop_leases,
+                Plan& plan);
+
+}  // namespace mainstay::undelete

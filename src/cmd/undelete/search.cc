@@ -1,0 +1,540 @@
+#include "cmd/undelete/search.h"
+
+#include <algorithm>
+#include <limits>
+#include <map>
+#include <memory>
+#include <ranges>
+#include <set>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "cmd/undelete/backups.h"
+#include "cmd/undelete/kubernetes.h"
+#include "member/space/kubernetes_values.h"
+
+namespace mainstay::undelete {
+namespace {
+
+using Entry = std::pair<const ChangeLog::Position, Change>;
+
+// Objects that were deleted this shortly before their namespace are pointed out to the operator.
+constexpr int64_t kShortlyBeforeMs = 60'000;
+constexpr int kCompactionRetriesMax = 3;
+constexpr char kStoreHistory[] = "the store's history";
+
+// The deletion of one key.
+struct Deletion {
+  Entry* end;  // The delete.
+  // The write that replaced the last ordinary version. It is `end` unless the key is a Kubernetes object
+  // that was terminating. It is null if that write has not been read yet.
+  Entry* begin;
+
+  Entry& first_known() const { return begin != nullptr ? *begin : *end; }
+};
+
+int64_t RevisionOf(const Entry& entry) {
+  return entry.first.first;
+}
+
+const std::string& KeyOf(const Entry& entry) {
+  return entry.first.second;
+}
+
+// Returns the deletions in `log`, the newest first.
+std::vector<Deletion> ListDeletions(ChangeLog& log) {
+  std::vector<Deletion> deletions;
+  std::map<std::string_view, Entry*> begun;
+  for (Entry& entry : log.changes) {
+    if (!entry.second.deleted) {
+      begun[KeyOf(entry)] = &entry;
+      continue;
+    }
+    const auto begin = begun.extract(KeyOf(entry));
+    deletions.push_back({&entry, !entry.second.before.terminating ? &entry
+                                 : begin                          ? begin.mapped()
+                                                                  : nullptr});
+  }
+  std::ranges::reverse(deletions);
+  return deletions;
+}
+
+// What the changes that have been read say about the deletion.
+struct Finding {
+  std::optional<Plan> plan{};  // The best result so far.
+  bool complete = false;       // False if earlier changes could alter the result.
+};
+
+class Search {
+ public:
+  Search(Cluster& cluster,
+         const Selection& selection,
+         const SearchOptions& options,
+         const cli::FlagSet& flags,
+         ValueFile& values)
+      : cluster_(cluster),
+        selection_(selection),
+        options_(options),
+        flags_(flags),
+        log_{selection, values} {}
+
+  StatusOr<Plan> Run() {
+    MS_ASSIGN_OR_RETURN(now_, cluster_.Describe());
+    compacted_ = known_after_ = timed_after_ = std::max<int64_t>(now_.compact_revision(), 1);
+    if (options_.revision != 0 || options_.time_ms || HasSnapshotSource()) {
+      return ReadChosenMoment();
+    }
+    if (selection_.kind != Selection::Kind::kPrefix) {
+      MS_ASSIGN_OR_RETURN(const std::optional<mvccpb::KeyValue> live, cluster_.Get(MainKey()));
+      if (live && selection_.kind == Selection::Kind::kKey) {
+        MS_ASSIGN_OR_RETURN(const Version version, log_.values.Add(*live));
+        return Plan{.revision = now_.revision(),
+                    .source = kStoreHistory,
+                    .items = {{live->key(), version}}};
+      }
+      if (live) {  // The namespace was created again, and its deletion precedes that.
+        known_after_ = timed_after_ = std::min(known_after_, live->create_revision() - 1);
+      }
+    }
+    MS_RETURN_IF_ERROR(cluster_.ReadChanges(compacted_, now_.revision(), log_));
+    return SearchBackward();
+  }
+
+  // Returns true if the store has been compacted since Run() began.
+  bool WasOvertaken() const {
+    const StatusOr<KeyHistoryResponse> later = cluster_.Describe();
+    return later.ok() && later->compact_revision() > now_.compact_revision();
+  }
+
+ private:
+  // Returns the key whose deletion is searched for, unless the selection is a prefix.
+  std::string MainKey() const {
+    return selection_.kind == Selection::Kind::kKey ? selection_.name
+                                                    : selection_.NamespaceKey(selection_.name);
+  }
+
+  bool HasSnapshotSource() const {
+    return !options_.source.empty() && !cli::HoldsBackups(options_.source);
+  }
+
+  std::string SourceOf(int64_t revision) const {
+    return revision >= compacted_ ? kStoreHistory
+                                  : "the backups of history " + backups_->history_name();
+  }
+
+  // Opens the backups on the first call, and waits for them to reach `revision`.
+  Status OpenBackups(int64_t revision, bool any_history = false) {
+    if (backups_ != nullptr) {
+      return absl::OkStatus();
+    }
+    if (options_.source.empty()) {
+      return NotFound(
+          fmt::format("the store's history begins at revision {}; to read the backups, "
+                      "give --from URL or set ETCD_BACKUP_TO",
+                      compacted_));
+    }
+    MS_ASSIGN_OR_RETURN(
+        backups_, Backups::Open(flags_, options_.source, cluster_, any_history, options_.scratch));
+    return backups_->AwaitRevision(revision);
+  }
+
+  // Returns a plan with all selected keys of `revision`.
+  StatusOr<Plan> ReadRevision(int64_t revision) {
+    State state;
+    if (revision >= compacted_) {
+      MS_ASSIGN_OR_RETURN(state.items,
+                          ReadItems(cluster_.reader(), selection_, revision, log_.values));
+    } else {
+      MS_RETURN_IF_ERROR(OpenBackups(revision));
+      MS_ASSIGN_OR_RETURN(state,
+                          backups_->ReadState({.revision = revision}, selection_, log_.values));
+    }
+    return Plan{
+        .revision = revision, .source = SourceOf(revision), .items = std::move(state.items)};
+  }
+
+  StatusOr<Plan> ReadChosenMoment() {
+    const bool names_history = flags_.Changed("history");
+    backup::Moment moment{.revision = options_.revision};
+    if (options_.time_ms) {
+      moment.time = std::chrono::milliseconds(*options_.time_ms +
+                                              (*options_.time_ms > 0 ? 0 : now_.time_ms()));
+    }
+    if (options_.time_ms && !names_history && !HasSnapshotSource()) {
+      const StatusOr<int64_t> revision = cluster_.RevisionAt(*options_.time_ms);
+      if (revision.ok()) {
+        moment = {.revision = *revision};
+      } else if (!IsUnknownTime(revision.status())) {
+        return revision.status();
+      } else if (options_.source.empty()) {
+        return NotFound(
+            fmt::format("{}; to read the backups, give --from URL or set ETCD_BACKUP_TO",
+                        Message(revision.status())));
+      }
+    }
+    if (moment.revision > now_.revision() && !options_.time_ms && !names_history &&
+        !HasSnapshotSource()) {
+      return InvalidArgument(
+          fmt::format("--revision is after the current revision {}", now_.revision()));
+    }
+    Plan plan;
+    if (HasSnapshotSource()) {
+      MS_ASSIGN_OR_RETURN(State state,
+                          ReadSnapshotState(flags_, options_.source, options_.revision, selection_,
+                                            log_.values, options_.scratch));
+      plan = {
+          .revision = state.revision, .source = options_.source, .items = std::move(state.items)};
+    } else if (moment.time || names_history) {
+      MS_RETURN_IF_ERROR(OpenBackups(names_history ? 0 : now_.revision(), true));
+      MS_ASSIGN_OR_RETURN(State state, backups_->ReadState(moment, selection_, log_.values));
+      plan = {.revision = state.revision, .source = SourceOf(0), .items = std::move(state.items)};
+    } else {
+      MS_ASSIGN_OR_RETURN(plan, ReadRevision(moment.revision));
+    }
+    if (plan.items.empty()) {
+      return NotFound(fmt::format(
+          "no such key exists at revision {} in {}; choose a moment before the deletion",
+          plan.revision, plan.source));
+    }
+    plan.chosen = true;
+    return plan;
+  }
+
+  static bool IsUnknownTime(const Status& status) {
+    return absl::IsOutOfRange(status) || absl::IsFailedPrecondition(status);
+  }
+
+  StatusOr<Plan> SearchBackward() {
+    for (int read = 0;; ++read) {
+      MS_ASSIGN_OR_RETURN(Finding finding, selection_.kind == Selection::Kind::kNamespace
+                                               ? FindNamespace()
+                                               : FindKeys());
+      if (finding.complete) {
+        return *std::move(finding.plan);
+      }
+      std::optional<Window> window;
+      if (timed_after_ > 1 && !options_.source.empty() && read < kSearchedBackupsMax) {
+        MS_RETURN_IF_ERROR(OpenBackups(known_after_));
+        MS_ASSIGN_OR_RETURN(window, backups_->ReadEarlierChanges(known_after_, timed_after_, log_));
+      }
+      if (!window) {
+        return GiveUp(std::move(finding), NothingFound());
+      }
+      if (window->before_gap && selection_.kind == Selection::Kind::kPrefix) {
+        return GiveUp(
+            std::move(finding),
+            NotFound(fmt::format(
+                "no deletion was found after revision {0}, and the archived WAL lacks the "
+                "revisions from {1} "
+                "to there; to restore all keys that existed before that gap, add --revision {2}",
+                known_after_, window->before_gap->revision + 1, window->before_gap->revision)));
+      }
+      if (window->before_gap && IsIntact(*window->before_gap)) {
+        return PlanFromBeforeGap(*std::move(window->before_gap));
+      }
+      known_after_ = std::min(known_after_, window->after);
+      timed_after_ = std::min(timed_after_, window->backup.revision);
+      timed_since_ms_ = window->backup.time / std::chrono::milliseconds(1);
+    }
+  }
+
+  // Ends the search although the deletion may have begun earlier.
+  StatusOr<Plan> GiveUp(Finding finding, Status if_nothing_found) const {
+    if (!finding.plan) {
+      return if_nothing_found;
+    }
+    if (timed_after_ > 1) {
+      finding.plan->notes.push_back(fmt::format(
+          "The deletion may have begun at or before revision {}, and be larger than this plan. {}",
+          timed_after_,
+          options_.source.empty()
+              ? "To search the backups, give --from URL or set ETCD_BACKUP_TO."
+              : "The backups do not tell. Use --revision to choose an earlier moment."));
+    }
+    return *std::move(finding.plan);
+  }
+
+  Status NothingFound() const {
+    std::string text = known_after_ <= 1
+                           ? "no deletion was found"
+                           : fmt::format("no deletion began after revision {}", known_after_);
+    if (known_after_ > 1) {
+      text += options_.source.empty()
+                  ? "; to search the backups, give --from URL or set ETCD_BACKUP_TO"
+                  : "; for an earlier one, give --at or --revision";
+    }
+    switch (selection_.kind) {
+      case Selection::Kind::kKey:
+        return NotFound(text + "; check the key's spelling, or add --prefix");
+      case Selection::Kind::kPrefix:
+        return NotFound(text + "; keys whose lease has ended count only with --drop-leases");
+      case Selection::Kind::kNamespace:
+        break;
+    }
+    return NotFound(
+        text + "; if only objects in the namespace were deleted, add --at with an earlier time");
+  }
+
+  // Returns true if the key or the namespace exists in `state`, and is not being deleted.
+  bool IsIntact(const State& state) const {
+    const auto main = std::ranges::find(state.items, MainKey(), &Item::key);
+    if (main == state.items.end() || main->version.terminating) {
+      return false;
+    }
+    return selection_.kind == Selection::Kind::kKey || !main->version.encrypted ||
+           std::ranges::count(state.items, selection_.DefaultAccountKey(selection_.name),
+                              &Item::key) > 0;
+  }
+
+  Plan PlanFromBeforeGap(State state) const {
+    return {.revision = state.revision,
+            .source = SourceOf(0),
+            .items = std::move(state.items),
+            .notes = {fmt::format(
+                "The archived WAL lacks revisions {} to {}, in which the deletion began. This is "
+                "the last "
+                "state before them, so changes and other deletions in that time are undone too.",
+                state.revision + 1, known_after_)}};
+  }
+
+  // Returns the time of a change, or 0 if it is unknown.
+  StatusOr<int64_t> TimeOf(Entry& entry) {
+    if (entry.second.time_ms == 0 && RevisionOf(entry) > compacted_) {
+      MS_ASSIGN_OR_RETURN(const KeyHistoryResponse history,
+                          cluster_.LastWrite(KeyOf(entry), RevisionOf(entry)));
+      if (history.compact_revision() >= RevisionOf(entry)) {
+        return absl::OutOfRangeError("the history was compacted while it was read; try again");
+      }
+      entry.second.time_ms = history.revisions().empty() ? 0 : history.revisions(0).time_ms();
+    }
+    return entry.second.time_ms;
+  }
+
+  // ---- A key or a prefix
+
+  // Returns false for a key under a prefix whose lease has ended. Such keys come and go by themselves.
+  StatusOr<bool> Counts(const Deletion& deletion) {
+    if (selection_.kind == Selection::Kind::kKey || options_.drop_leases) {
+      return true;
+    }
+    return cluster_.HasLease(deletion.end->second.before.lease);
+  }
+
+  // Returns true if all changes since `time_ms` have been read with their times.
+  StatusOr<bool> HasReadSince(int64_t time_ms) const {
+    if (timed_since_ms_) {
+      return *timed_since_ms_ <= time_ms;
+    }
+    const Status status = cluster_.RevisionAt(std::max<int64_t>(time_ms, 1)).status();
+    MS_RETURN_IF_ERROR(IsUnknownTime(status) ? absl::OkStatus() : status);
+    return status.ok();
+  }
+
+  // Consecutive deletions that belong together.
+  struct Series {
+    int64_t last = 0;           // The revision of the last delete.
+    Entry* first = nullptr;     // The earliest known write.
+    Entry* previous = nullptr;  // The beginning of the deletion before the series, if there is one.
+    bool complete = false;      // False if the series may have begun before `first`.
+  };
+
+  // Returns true if the deletion that ends with `end` belongs to the series that follows it.
+  StatusOr<bool> Joins(Entry& end, Series& series) {
+    if (RevisionOf(end) >= RevisionOf(*series.first)) {
+      return true;
+    }
+    MS_ASSIGN_OR_RETURN(const int64_t time, TimeOf(end));
+    MS_ASSIGN_OR_RETURN(const int64_t next_time, TimeOf(*series.first));
+    return time != 0 && next_time != 0 && next_time - time < options_.gap.count() &&
+           options_.gap.count() > 0;
+  }
+
+  StatusOr<Series> FindSeries(const std::vector<Deletion>& deletions) {
+    Series series;
+    bool alone = selection_.kind == Selection::Kind::kKey;
+    for (const Deletion& deletion : deletions) {
+      MS_ASSIGN_OR_RETURN(const bool counts, Counts(deletion));
+      if (!counts) {
+        continue;
+      }
+      const int64_t revision = RevisionOf(*deletion.end);
+      if (series.first == nullptr) {
+        series = {.last = revision, .first = deletion.end};
+        alone = alone || std::ranges::count_if(deletions, [revision](const Deletion& other) {
+                           return RevisionOf(*other.end) == revision;
+                         }) > 1;
+      }
+      MS_ASSIGN_OR_RETURN(const bool joins, alone ? StatusOr<bool>(revision == series.last)
+                                                  : Joins(*deletion.end, series));
+      if (!joins) {
+        series.previous = &deletion.first_known();
+        // A change that was read from a full backup gets its time from the WAL before that backup.
+        series.complete = alone || revision > timed_after_;
+        return series;
+      }
+      if (RevisionOf(deletion.first_known()) < RevisionOf(*series.first)) {
+        series.first = &deletion.first_known();
+      }
+    }
+    series.complete = alone || options_.gap.count() == 0;
+    if (series.first != nullptr && !series.complete) {
+      MS_ASSIGN_OR_RETURN(const int64_t time, TimeOf(*series.first));
+      MS_ASSIGN_OR_RETURN(series.complete, HasReadSince(time - options_.gap.count()));
+    }
+    return series;
+  }
+
+  StatusOr<Finding> FindKeys() {
+    const std::vector<Deletion> deletions = ListDeletions(log_);
+    MS_ASSIGN_OR_RETURN(const Series series, FindSeries(deletions));
+    if (series.first == nullptr) {
+      return Finding{};
+    }
+    const int64_t first = RevisionOf(*series.first);
+    Finding finding{Plan{.revision = first - 1, .source = SourceOf(first - 1)}, series.complete};
+    MS_ASSIGN_OR_RETURN(finding.plan->deleted_ms, TimeOf(*series.first));
+    std::set<std::string_view> seen;
+    // A key that was deleted twice gets the value from before the first time.
+    for (const Deletion& deletion : deletions | std::views::reverse) {
+      const int64_t revision = RevisionOf(*deletion.end);
+      if (revision < first || revision > series.last || !seen.insert(KeyOf(*deletion.end)).second) {
+        continue;
+      }
+      Item item{.key = KeyOf(*deletion.end), .version = deletion.first_known().second.before};
+      if (deletion.begin == nullptr) {
+        finding.complete = false;
+        item.skip_reason = "only its terminating state was found";
+      } else if (item.version.encrypted && AlwaysTerminatesFirst(item.key, selection_.root)) {
+        item.skip_reason =
+            "its last value is encrypted and probably terminating; choose one with --at";
+      }
+      finding.plan->items.push_back(std::move(item));
+    }
+    if (series.previous != nullptr && selection_.kind == Selection::Kind::kPrefix) {
+      MS_ASSIGN_OR_RETURN(const int64_t time, TimeOf(*series.previous));
+      finding.plan->notes.push_back(
+          fmt::format("Earlier deletions under this prefix are not undone. The last of them began "
+                      "{}. To include it, add --revision {}.",
+                      time == 0 ? "at an unknown time"
+                                : "at " + backup::TimeText(std::chrono::milliseconds(time)),
+                      RevisionOf(*series.previous) - 1));
+    }
+    return finding;
+  }
+
+  // ---- A namespace
+
+  // Returns the write that began the deletion of an encrypted namespace, or null if it has not been read
+  // yet. The namespace controller deletes the default ServiceAccount before it first updates the
+  // namespace. So the wanted write is the last one before that ServiceAccount was deleted for good.
+  Entry* FindEncryptedBegin(Entry& end) {
+    const std::string account = selection_.DefaultAccountKey(selection_.name);
+    const int64_t created = end.second.before.create_revision;
+    bool before_account = false;
+    for (Entry& entry : log_.changes | std::views::reverse) {
+      if (RevisionOf(entry) >= RevisionOf(end) || RevisionOf(entry) <= created) {
+        continue;
+      }
+      if (before_account && KeyOf(entry) == KeyOf(end)) {
+        return &entry;
+      }
+      before_account = before_account || (entry.second.deleted && KeyOf(entry) == account);
+    }
+    return known_after_ <= created ? &end : nullptr;  // The key was deleted without Kubernetes.
+  }
+
+  StatusOr<Finding> FindNamespace() {
+    const std::vector<Deletion> deletions = ListDeletions(log_);
+    const auto deletion = std::ranges::find(deletions, MainKey(),
+                                            [](const Deletion& one) { return KeyOf(*one.end); });
+    if (deletion == deletions.end()) {
+      return Finding{};
+    }
+    Entry* const begin = deletion->end->second.before.encrypted ? FindEncryptedBegin(*deletion->end)
+                                                                : deletion->begin;
+    if (begin == nullptr) {
+      return Finding{};
+    }
+    MS_ASSIGN_OR_RETURN(Plan plan, ReadRevision(RevisionOf(*begin) - 1));
+    MS_ASSIGN_OR_RETURN(plan.deleted_ms, TimeOf(*begin));
+    if (begin->second.before.encrypted) {
+      plan.notes.emplace_back(
+          "The namespace is encrypted, so the moment was inferred from the order of the writes. If "
+          "Kubernetes deletes the namespace again, choose an earlier moment with --at.");
+    }
+    MS_RETURN_IF_ERROR(AddRecentDeletions(deletions, begin->second.before.create_revision, plan));
+    return Finding{std::move(plan), true};
+  }
+
+  // Adds the objects that were deleted shortly before the namespace as skipped items. They may be part of
+  // the same accident, for example of `kubectl delete -f DIR`. `created` is the namespace's create
+  // revision.
+  Status AddRecentDeletions(const std::vector<Deletion>& deletions, int64_t created, Plan& plan) {
+    std::set<std::string> listed;
+    for (const Item& item : plan.items) {
+      listed.insert(item.key);
+    }
+    int64_t earliest = std::numeric_limits<int64_t>::max();
+    for (const Deletion& deletion : deletions) {
+      Entry& first = deletion.first_known();
+      if (RevisionOf(first) > plan.revision || RevisionOf(first) < created ||
+          first.second.before.lease != 0) {
+        continue;
+      }
+      MS_ASSIGN_OR_RETURN(const int64_t ended, TimeOf(*deletion.end));
+      if (ended == 0 || ended < plan.deleted_ms - kShortlyBeforeMs) {
+        break;
+      }
+      MS_ASSIGN_OR_RETURN(const std::string value, log_.values.Read(first.second.before));
+      if (!server::ReadObjectMetadata(value).owners.empty()) {
+        continue;  // Controllers replace their dependents all the time.
+      }
+      earliest = std::min(earliest, RevisionOf(first) - 1);
+      if (listed.insert(KeyOf(first)).second) {
+        plan.items.push_back(
+            {KeyOf(first), first.second.before, "it was deleted before the namespace"});
+      }
+    }
+    if (earliest < plan.revision) {
+      plan.notes.push_back(
+          fmt::format("Some objects were deleted in the minute before the namespace, as by "
+                      "`kubectl delete -f`. "
+                      "They stay deleted. To restore them too, add --revision {}.",
+                      earliest));
+    }
+    return absl::OkStatus();
+  }
+
+  Cluster& cluster_;
+  const Selection& selection_;
+  const SearchOptions& options_;
+  const cli::FlagSet& flags_;
+  ChangeLog log_;
+  std::unique_ptr<Backups> backups_;  // Null until the backups are needed.
+  KeyHistoryResponse now_;
+  int64_t compacted_ = 0;    // The oldest revision that the cluster can read.
+  int64_t known_after_ = 0;  // The changes after this revision have been read.
+  int64_t timed_after_ = 0;  // The changes after this revision have been read with their times.
+  std::optional<int64_t>
+      timed_since_ms_;  // The time of `timed_after_`, once a backup has been read.
+};
+
+}  // namespace
+
+StatusOr<Plan> FindDeletion(Cluster& cluster,
+                            const Selection& selection,
+                            const SearchOptions& options,
+                            const cli::FlagSet& flags,
+                            ValueFile& values) {
+  for (int retries = 0;; ++retries) {
+    Search search(cluster, selection, options, flags, values);
+    StatusOr<Plan> plan = search.Run();
+    if (!absl::IsOutOfRange(plan.status()) || retries == kCompactionRetriesMax ||
+        !search.WasOvertaken()) {
+      return plan;
+    }
+  }
+}
+
+}  // namespace mainstay::undelete

@@ -1,0 +1,68 @@
+// Finds the deletion of the selected keys, and their values from before it began.
+//
+// The search reads the store's retained history, and then the backups from the newest to the oldest.
+// It stops as soon as it knows where the last deletion began. What counts as that deletion depends on
+// the selection:
+//
+// - For a key, it is the key's last delete.
+// - For a prefix, it is the last request that deleted a key there. If that request deleted only one
+//   key, the deletes that precede it without a pause belong to it.
+// - For a namespace, it begins with the write that made the namespace terminate.
+//
+// Invariants  I1 Whether a key exists again has no effect on which deletion is found. A second run
+//                therefore finds the same deletion, and does not go on to an earlier one.
+// Errors      NotFound if there is no deletion, and the errors of Cluster and Backups.
+// Limits      The search reads at most kSearchedBackupsMax backups.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "cmd/cli/flags.h"
+#include "cmd/undelete/cluster.h"
+#include "cmd/undelete/past.h"
+
+namespace mainstay::undelete {
+
+inline constexpr int kSearchedBackupsMax = 48;
+
+struct SearchOptions {
+  // The operator's choice of the moment, which replaces the search. At most one of the two is set. The
+  // time has the form of RevisionAtTimeRequest.time_ms.
+  int64_t revision = 0;
+  std::optional<int64_t> time_ms{};
+  // The longest pause between two deletes under a prefix that belong together.
+  std::chrono::milliseconds gap{0};
+  bool drop_leases = false;  // Restore a key whose lease has ended, without a lease.
+  std::string source{};      // A backup target, snapshot file or data directory. May be empty.
+  std::string scratch{};     // An existing private directory.
+};
+
+// The result of the search. MakePlan() then skips and orders its items.
+struct Plan {
+  int64_t revision = 0;    // The last revision before the deletion began, or the chosen one.
+  int64_t deleted_ms = 0;  // When the deletion began, or 0 if that is unknown.
+  bool chosen = false;     // True if the operator chose the moment.
+  std::string source{};    // Where the values come from, such as "the store's history".
+  std::vector<Item> items{};
+  int64_t never_deleted = 0;  // The number of keys of that moment that were left out of `items`.
+  std::vector<std::string> notes{};  // What else the operator should know, as complete sentences.
+  bool has_objects = false;          // True if Kubernetes objects are restored.
+  // True if the Namespace object is restored. Its absence holds back the controllers until then.
+  bool namespace_last = false;
+  bool needs_stopped_controllers =
+      false;  // True if kube-controller-manager must not run meanwhile.
+};
+
+// Finds the keys that may be restored, and copies their values to `values`. `flags` are those of
+// WithBackupFlags(). Prints a line to stderr for each backup that it reads.
+StatusOr<Plan> FindDeletion(Cluster& cluster,
+                            const Selection& selection,
+                            const SearchOptions& options,
+                            const cli::FlagSet& flags,
+                            ValueFile& values);
+
+}  // namespace mainstay::undelete

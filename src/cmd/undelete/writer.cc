@@ -1,0 +1,176 @@
+#include "cmd/undelete/writer.h"
+
+#include <algorithm>
+#include <iterator>
+#include <span>
+#include <thread>
+
+#include "cmd/undelete/plan.h"
+#include "member/space/kubernetes_values.h"
+
+namespace mainstay::undelete {
+namespace {
+
+constexpr size_t kTxnKeysMax = 100;
+constexpr size_t kTxnBytesMax = 1 << 20;
+
+using Items = std::span<Item* const>;
+
+class Writer {
+ public:
+  Writer(Cluster& cluster, const ValueFile& values, const WriteOptions& options, bool has_objects)
+      : cluster_(cluster), values_(values), options_(options), has_objects_(has_objects) {}
+
+  // Writes `items` in their order, and lets the controllers settle after each stage.
+  Status WriteStages(Items items) {
+    // Kubernetes expects one object for each revision. A watch that resumes at a revision skips the other
+    // objects of that revision, and its controller then never learns of them.
+    const size_t keys_max = has_objects_ ? 1 : kTxnKeysMax;
+    while (!items.empty()) {
+      size_t count = 0;
+      for (size_t bytes = 0;
+           count < std::min(items.size(), keys_max) && items[count]->stage == items[0]->stage;
+           ++count) {
+        bytes += 2 * items[count]->key.size() + items[count]->version.size;
+        if (count > 0 && bytes > kTxnBytesMax) {
+          break;
+        }
+      }
+      MS_RETURN_IF_ERROR(WriteBatch(items.first(count)));
+      if (count == items.size() || items[count]->stage != items[0]->stage) {
+        Settle();
+      }
+      items = items.subspan(count);
+    }
+    return absl::OkStatus();
+  }
+
+  void Settle() const {
+    if (has_objects_) {
+      std::this_thread::sleep_for(options_.settle);
+    }
+  }
+
+  // Returns those of the written `items` that are gone or terminating, other than through their lease.
+  StatusOr<std::vector<Item*>> FindDeleted(Items items) const {
+    std::vector<Item*> deleted;
+    for (Item* item : items) {
+      if (item->skip_reason.empty() && item->version.lease == 0) {
+        MS_ASSIGN_OR_RETURN(const auto live, cluster_.Get(item->key));
+        if (!live || server::ReadObjectMetadata(live->value()).terminating) {
+          deleted.push_back(item);
+        }
+      }
+    }
+    return deleted;
+  }
+
+ private:
+  StatusOr<pb::TxnRequest> MakeTxn(Items items) {
+    pb::TxnRequest outer;
+    // The fence can be the key of the namespace, which must exist for the stages that follow it.
+    if (options_.fence &&
+        (options_.fence->mod_revision != 0 || items[0]->stage <= kNamespaceStage)) {
+      pb::Compare& unchanged = *outer.add_compare();
+      unchanged.set_key(options_.fence->key);
+      unchanged.set_target(pb::Compare::MOD);
+      unchanged.set_mod_revision(options_.fence->mod_revision);
+    }
+    for (const Item* item : items) {
+      pb::TxnRequest& txn = *outer.add_success()->mutable_request_txn();
+      pb::Compare& absent = *txn.add_compare();
+      absent.set_key(item->key);
+      absent.set_target(pb::Compare::CREATE);
+      absent.set_create_revision(0);
+      pb::PutRequest& put = *txn.add_success()->mutable_request_put();
+      put.set_key(item->key);
+      MS_ASSIGN_OR_RETURN(*put.mutable_value(), values_.Read(item->version));
+      MS_ASSIGN_OR_RETURN(const bool has_lease, cluster_.HasLease(item->version.lease));
+      put.set_lease(has_lease ? item->version.lease : 0);
+    }
+    return outer;
+  }
+
+  Status WriteBatch(Items items) {
+    MS_ASSIGN_OR_RETURN(const pb::TxnRequest request, MakeTxn(items));
+    const StatusOr<pb::TxnResponse> response = cluster_.Txn(request);
+    if (!response.ok()) {
+      return Recover(items, response.status());
+    }
+    if (options_.fence && !response->succeeded()) {
+      return FailedPrecondition(options_.fence->violation);
+    }
+    if (static_cast<size_t>(response->responses_size()) != items.size()) {
+      return Internal("the response to a transaction is incomplete");
+    }
+    for (size_t i = 0; i < items.size(); ++i) {
+      if (!response->responses(static_cast<int>(i)).response_txn().succeeded()) {
+        items[i]->skip_reason = kExistsReason;
+        items[i]->exists = true;
+      }
+    }
+    return absl::OkStatus();
+  }
+
+  // Handles a transaction that was refused because it is too large, or because a lease has just ended.
+  Status Recover(Items items, const Status& refusal) {
+    const bool lease_ended = absl::IsNotFound(refusal);
+    if (items.size() > 1 &&
+        (lease_ended || absl::IsInvalidArgument(refusal) || absl::IsResourceExhausted(refusal))) {
+      MS_RETURN_IF_ERROR(WriteBatch(items.first(items.size() / 2)));
+      return WriteBatch(items.subspan(items.size() / 2));
+    }
+    if (!lease_ended || items[0]->version.lease == 0) {
+      return refusal;
+    }
+    if (options_.drop_leases) {
+      items[0]->version.lease = 0;
+      return WriteBatch(items);
+    }
+    items[0]->skip_reason = kLeaseEndedReason;
+    return absl::OkStatus();
+  }
+
+  Cluster& cluster_;
+  const ValueFile& values_;
+  const WriteOptions& options_;
+  const bool has_objects_;
+};
+
+}  // namespace
+
+StatusOr<std::vector<std::string>> WritePlan(Cluster& cluster,
+                                             const ValueFile& values,
+                                             const WriteOptions& options,
+                                             Plan& plan) {
+  std::vector<Item*> wanted;
+  for (Item& item : plan.items) {
+    if (item.skip_reason.empty()) {
+      wanted.push_back(&item);
+    }
+  }
+  Writer writer(cluster, values, options, plan.has_objects);
+  const Items contents(wanted.begin(), std::ranges::find(wanted, kNamespaceStage, &Item::stage));
+  MS_RETURN_IF_ERROR(writer.WriteStages(contents));
+  if (plan.namespace_last) {
+    // Controllers can still delete objects while the namespace is missing. The garbage collector does so
+    // if it sees a dependent before its owner. Nothing has replaced those objects, so they can be
+    // written again.
+    MS_ASSIGN_OR_RETURN(const std::vector<Item*> deleted, writer.FindDeleted(contents));
+    MS_RETURN_IF_ERROR(writer.WriteStages(deleted));
+    for (Item* item : deleted) {  // An object that is still terminating is reported below.
+      item->skip_reason.clear();
+      item->exists = false;
+    }
+    writer.Settle();
+  }
+  MS_RETURN_IF_ERROR(writer.WriteStages(Items(wanted).subspan(contents.size())));
+  std::vector<std::string> keys;
+  if (plan.has_objects) {
+    MS_ASSIGN_OR_RETURN(const std::vector<Item*> deleted, writer.FindDeleted(wanted));
+    std::ranges::transform(deleted, std::back_inserter(keys), &Item::key);
+  }
+  return keys;
+}
+
+}  // namespace mainstay::undelete

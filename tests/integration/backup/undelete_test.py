@@ -1,0 +1,395 @@
+#!/usr/bin/env python3
+"""Tests `mainstayctl undelete` on real members. The Kubernetes objects are written as the API server would store them.
+
+tests/conformance/kube/undelete.py tests the command under real controllers.
+"""
+import base64
+import json
+import os
+import pty
+import subprocess
+import sys
+
+sys.dont_write_bytecode = True
+from backups import BackupCluster, now, state  # noqa: E402
+from harness import TIMEOUT_S, TestCase, encode, main, run, wait_until  # noqa: E402
+
+NAMESPACE = '/registry/namespaces/shop'
+ACCOUNT = '/registry/serviceaccounts/shop/default'
+DEPLOYMENT = '/registry/deployments/shop/web'
+REPLICA_SET = '/registry/replicasets/shop/web-1'
+POD = '/registry/pods/shop/web-1-a'
+MANAGER_LEASE = '/registry/leases/kube-system/kube-controller-manager'
+ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith('ETCD')}
+
+
+def varint(number):
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
+
+
+def field(number, value):
+    """Encodes one protobuf field."""
+    if isinstance(value, int):
+        return varint(number << 3) + varint(value)
+    value = value.encode() if isinstance(value, str) else value
+    return varint(number << 3 | 2) + varint(len(value)) + value
+
+
+def stored(uid, owner=None, terminating=False, spec=b''):
+    """Returns an object in the API server's protobuf encoding. `owner` is a UID, or a kind, a name and a UID."""
+    metadata = field(5, uid) + (field(9, field(1, 1800000000)) if terminating else b'')
+    if owner:
+        kind, name, owner_uid = ('Kind', 'name', owner) if isinstance(owner, str) else owner
+        metadata += field(13, field(1, kind) + field(3, name) + field(4, owner_uid))
+    return b'k8s\0' + field(2, field(1, metadata) + field(2, spec))
+
+
+def custom(uid, **metadata):
+    return json.dumps({'apiVersion': 'example.com/v1', 'metadata': {'uid': uid, **metadata}}, separators=(',', ':')).encode()
+
+
+def encrypted(value):
+    return b'k8s:enc:aescbc:v1:key:' + bytes(byte ^ 0x5a for byte in value)
+
+
+class UndeleteTestCase(TestCase):
+    def start(self, *flags, backups=False):
+        self.c = self.enterContext(BackupCluster(1))
+        self.m, = self.c.members
+        if not backups:
+            self.c.flags = ['--unsafe-no-fsync']
+        self.m.start(*flags)
+        if backups:
+            self.c.wait_for_backup(self.m)
+
+    def put(self, pairs, **options):
+        for key, value in pairs.items():
+            value = value.encode() if isinstance(value, str) else value
+            self.m.call('kv/put', {'key': encode(key), 'value': base64.b64encode(value).decode(), **options})
+        return pairs
+
+    def delete(self, *keys):
+        for key in keys:
+            self.assertEqual(self.m.call('kv/deleterange', {'key': encode(key)}).get('deleted'), '1', key)
+
+    def delete_prefix(self, prefix):
+        self.m.ctl('del', '--prefix', prefix)
+
+    def revision(self):
+        return state(self.m)[0]
+
+    def compact(self):
+        self.put({'compact_rev_key': 'x'})
+        self.m.call('kv/compaction', {'revision': self.revision()})
+
+    def live(self, prefix='/'):
+        """Returns the key-values with `prefix`, by key."""
+        kvs = self.m.call('kv/range', {'key': encode(prefix), 'range_end': encode(prefix + '\x7f')}).get('kvs', [])
+        return {base64.b64decode(kv['key']).decode(): kv for kv in kvs}
+
+    def values(self, prefix='/'):
+        return {key: base64.b64decode(kv.get('value', '')) for key, kv in self.live(prefix).items()}
+
+    def arguments(self, *arguments):
+        return ['--endpoints', self.m.address, f'--command-timeout={TIMEOUT_S}s', 'undelete', '--settle=0s',
+                '--scratch-dir', self.c.scratch, *map(str, arguments)]
+
+    def attempt(self, *arguments, stdin=subprocess.DEVNULL, **variables):
+        done = run('mainstayctl', *self.arguments(*arguments), stdin=stdin, env=ENVIRONMENT | variables)
+        self.assertFalse(list(self.c.scratch.iterdir()))
+        return done
+
+    def undelete(self, *arguments, **variables):
+        """Expects success, and returns the JSON result. Its `restored` and `skipped` are added for the tests."""
+        done = self.attempt('--yes', '-w', 'json', *arguments, **variables)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        result = json.loads(done.stdout)
+        return result | {'restored': [one['key'] for one in result['keys'] if one['action'] == 'restore'],
+                         'skipped': {one['key']: one['reason'] for one in result['keys'] if one['action'] == 'skip'},
+                         'notes': ' '.join(result['notes'])}
+
+    def refusal(self, *arguments):
+        """Expects a failure that writes nothing, and returns the output."""
+        before = self.revision()
+        done = self.attempt('--yes', *arguments)
+        self.assertNotEqual(done.returncode, 0, done.stdout)
+        self.assertEqual(self.revision(), before)
+        return ' '.join((done.stdout + done.stderr).split())
+
+
+class KeysTest(UndeleteTestCase):
+    def test_a_key_gets_its_last_value_only_after_the_operator_agrees(self):
+        self.start()
+        self.put({'/a': 'old', '/b': 'other'})
+        self.put({'/a': 'last'})
+        self.delete('/a', '/b')
+        self.assertIn('there is no terminal', self.attempt('/a').stderr)
+        self.assertIn('restore  /a\n', self.attempt('/a', '--dry-run').stdout)
+        for answer, code, values in ((b'\n', 1, {}), (b'y\n', 0, {'/a': b'last'})):
+            keyboard, terminal = pty.openpty()
+            os.write(keyboard, answer)
+            done = self.attempt('/a', stdin=terminal)
+            os.close(keyboard), os.close(terminal)
+            self.assertIn('Restore 1 key? [y/N]', done.stderr)
+            self.assertEqual((done.returncode, self.values()), (code, values))
+        self.put({'/a': 'newer'})
+        self.assertEqual(self.undelete('/a')['skipped'], {'/a': 'it exists'})
+        self.assertEqual(self.values(), {'/a': b'newer'})
+        self.assertIn('no deletion was found', self.refusal('/never'))
+        self.assertIn('mainstayctl undelete', self.c.attempt('snapshot', 'get', self.c.url, '/a', '--deleted').stderr)
+
+    def test_a_prefix_gets_only_its_last_deletion_back_even_in_a_second_run(self):
+        self.start('--max-txn-ops=8', '--max-request-bytes=20000')
+        self.m.call('lease/grant', {'ID': 7, 'TTL': 900})
+        self.m.call('lease/grant', {'ID': 8, 'TTL': 900})
+        self.put({'/p/ended': 'v'}, lease=7)
+        self.put({'/p/held': 'v'}, lease=8)
+        pairs = self.put({f'/p/{i}': b'x' * 9000 if i < 4 else b'v' for i in range(20)})
+        self.put({'/p/unwanted': 'v'})
+        whole = self.revision()
+        self.delete('/p/unwanted')
+        self.delete_prefix('/p/')
+        pairs |= self.put({'/p/0': b'newer'}) | {'/p/held': b'v'}
+        self.put({'/p/lock': 'v'}, lease=7)
+        self.m.call('lease/revoke', {'ID': 7})
+        result = self.undelete('/p/', '--prefix', '--gap=1h')
+        self.assertEqual(result['skipped'], {'/p/0': 'it exists', '/p/ended': 'its lease has ended (see --drop-leases)'})
+        self.assertIn(f'--revision {whole}', result['notes'])
+        self.assertEqual((self.values(), self.live()['/p/held']['lease']), (pairs, '8'))
+        self.assertEqual(self.undelete('/p/', '--prefix')['restored'], [])
+        self.assertCountEqual(self.undelete('/p/', '--prefix', '--revision', whole, '--drop-leases')['restored'],
+                              ['/p/ended', '/p/unwanted'])
+
+    def test_single_deletes_without_a_pause_are_one_deletion_also_across_a_compaction(self):
+        self.start(backups=True)
+        self.put({'/p/a': 'a', '/p/b': 'b', '/p/c': 'c'})
+        self.delete('/p/a')
+        self.compact()
+        self.delete('/p/b', '/p/c')
+        prefix = ('/p/', '--prefix', '--dry-run')
+        self.assertEqual(self.undelete(*prefix, '--gap=0s')['restored'], ['/p/c'])
+        partial = self.undelete(*prefix, '--gap=1h')
+        self.assertEqual(partial['restored'], ['/p/b', '/p/c'])
+        self.assertIn('may have begun', partial['notes'])
+        self.assertEqual(self.undelete(*prefix, '--gap=1h', '--from', self.c.url)['restored'], ['/p/a', '/p/b', '/p/c'])
+
+    def test_a_compacted_deletion_is_found_in_an_older_backup_and_its_wal(self):
+        self.start('--backup-every=1s', '--backup-keep=1000s', backups=True)
+        self.put({'/a': 'first'})
+        first = self.revision()
+        between = now()
+        wait_until(lambda: now()[:22] > between[:22])  # The store records times in milliseconds.
+        self.put({'/a': 'last'})
+        self.delete('/a')
+        for _ in range(2):
+            self.compact()
+            self.c.wait_for_backup(self.m)
+        self.assertIn('give --from URL or set ETCD_BACKUP_TO', self.refusal('/a'))
+        for moment, value in (((), b'last'), (('--revision', first), b'first')):
+            self.assertNotIn('"level"', self.attempt('/a', *moment, '--dry-run', '--from', self.c.url).stderr)
+            self.assertIn('the backups', self.undelete('/a', *moment, ETCD_BACKUP_TO=self.c.url)['source'])
+            self.assertEqual(self.values(), {'/a': value})
+            self.delete('/a')
+        self.assertEqual(self.undelete('/a', '--at', between[:22] + '9Z', '--from', self.c.url)['revision'], first)
+
+    def test_without_archived_wal_a_key_comes_from_the_last_backup_that_has_it(self):
+        self.start('--backup-every=1s', '--backup-keep=1000s', '--backup-keep-log=0', backups=True)
+        self.put({'/p/a': 'a'})
+        saved = self.c.wait_for_backup(self.m)[0]
+        self.m.stop()
+        self.m.start('--backup-to=')
+        self.delete('/p/a')
+        self.compact()
+        self.assertIn(f'add --revision {saved}', self.refusal('/p/', '--prefix', '--from', self.c.url))
+        self.assertIn('The archived WAL lacks', self.undelete('/p/a', '--from', self.c.url)['notes'])
+        self.assertEqual(self.values(), {'/p/a': b'a'})
+
+    def test_backups_of_another_cluster_and_snapshot_files_are_used_only_on_request(self):
+        self.start(backups=True)
+        self.put({'/a': 'foreign'})
+        revision = self.c.wait_until_archived(self.m)[0]
+        url, (history,), snapshot = self.c.url, self.c.histories(), self.c.work / 'db'
+        self.m.ctl('snapshot', 'save', snapshot)
+        self.start()
+        self.put({'/a': 'own'})
+        self.delete('/a')
+        self.compact()
+        for flags in ((), ('--revision', revision), ('--history', history)):
+            self.assertIn("no readable backup belongs to this cluster's history", self.refusal('/a', '--from', url, *flags))
+        for flags in (('--from', url, '--history', history, '--revision', revision), ('--from', snapshot)):
+            self.undelete('/a', *flags)
+            self.assertEqual(self.values(), {'/a': b'foreign'})
+            self.delete('/a')
+
+
+class KubernetesTest(UndeleteTestCase):
+    def create_shop(self, seal=lambda value: value):
+        """Creates a namespace whose pod is older than the ReplicaSet that has adopted it. Returns its objects."""
+        objects = {NAMESPACE: stored('shop'), ACCOUNT: stored('account'), POD: stored('pod', 'set'),
+                   REPLICA_SET: stored('set', 'web'), DEPLOYMENT: stored('web', 'widget'),
+                   '/registry/example.com/widgets/shop/w': custom('widget'),
+                   '/registry/services/specs/shop/web': stored('service', spec=field(3, '10.96.0.7')),
+                   '/registry/services/endpoints/shop/web': stored('endpoints')}
+        self.seal = seal
+        self.objects = self.put({key: seal(value) for key, value in objects.items()})
+        return self.objects
+
+    def begin_deletion(self):
+        self.put({NAMESPACE: self.seal(stored('shop', terminating=True)),
+                  POD: self.seal(stored('pod', 'set', terminating=True)),
+                  '/registry/services/endpoints/shop/web': self.seal(stored('endpoints', spec=b'emptied'))})
+        self.delete(ACCOUNT, DEPLOYMENT)
+
+    def finish_deletion(self):
+        self.put({NAMESPACE: self.seal(stored('shop', terminating=True, spec=b'conditions'))})
+        self.delete(*(key for key in self.objects if key not in (ACCOUNT, DEPLOYMENT, NAMESPACE)), NAMESPACE)
+
+    def delete_shop(self):
+        self.begin_deletion()
+        self.finish_deletion()
+
+    def assert_written_in_order(self, *keys):
+        live = self.live()
+        revisions = [int(live[key]['mod_revision']) for key in keys]
+        self.assertEqual(revisions, sorted(set(revisions)), keys)
+
+    def assert_shop_is_back(self):
+        self.assertEqual(self.values(), self.objects)
+        revisions = {kv['mod_revision'] for kv in self.live().values()}
+        self.assertEqual(len(revisions), len(self.objects), 'a resumed watch misses objects that share a revision')
+        self.assert_written_in_order('/registry/example.com/widgets/shop/w', DEPLOYMENT, REPLICA_SET, POD,
+                                     '/registry/services/endpoints/shop/web', NAMESPACE)
+
+    def test_a_namespace_comes_back_alone_as_it_was_with_owners_first_and_itself_last(self):
+        self.start()
+        self.create_shop()
+        early, leaving = '/registry/secrets/shop/early', '/registry/replicasets/shop/leaving'
+        unrelated = self.put({key: stored(key) for key in (
+            '/registry/clusterrolebindings/shop', '/registry/example.com/shop/cluster-scoped', '/registry/pods/shop2/a',
+            '/registry/pods/other/shop', '/registry/namespaces/shop2')})
+        self.put({early: stored('early'), leaving: stored('leaving'), '/registry/pods/shop/left': stored('left', 'leaving')})
+        whole = self.revision()
+        self.delete(early)
+        self.put({leaving: stored('leaving', terminating=True)})
+        self.begin_deletion()
+        self.assertIn('still terminating', self.refusal('--namespace', 'shop'))
+        self.delete(*unrelated, leaving, '/registry/pods/shop/left')
+        self.finish_deletion()
+        self.assertIn('covers several Kubernetes resources', self.refusal('/registry/', '--prefix', '--revision', whole))
+        self.assertIn('its namespace is deleted; use --namespace shop', self.refusal(POD))
+        result = self.undelete('--namespace', 'shop')
+        self.assert_shop_is_back()
+        self.assertEqual(result['skipped'], {early: 'it was deleted before the namespace',
+                                             leaving: 'it was already being deleted at that moment',
+                                             '/registry/pods/shop/left': 'its owner is not restored'})
+        self.assertIn(f'add --revision {whole}', result['notes'])
+        self.delete(POD)
+        self.assertEqual(self.undelete('--namespace', 'shop')['skipped'][POD], 'the namespace is already restored')
+
+    def test_a_deletion_that_began_before_the_compaction_is_completed_from_the_backups(self):
+        for seal in (lambda value: value, encrypted):
+            self.start(backups=True)
+            self.create_shop(seal)
+            self.objects |= self.put({NAMESPACE: seal(stored('shop', spec=b'labeled'))})
+            self.begin_deletion()
+            self.assertIn('still terminating', self.refusal('--namespace', 'shop'))
+            self.compact()
+            self.finish_deletion()
+            self.assertIn('set ETCD_BACKUP_TO', self.refusal('--namespace', 'shop'))
+            self.undelete('--namespace', 'shop', '--from', self.c.url)
+            self.assert_shop_is_back()
+
+    def test_an_interrupted_run_leaves_the_namespace_missing_and_the_next_run_finishes(self):
+        self.start()
+        self.create_shop()
+        self.delete_shop()
+        command = self.c.spawn('mainstayctl', *self.arguments('--namespace=shop', '--yes', '--settle=1h'), env=ENVIRONMENT)
+        self.assertEqual(list(wait_until(self.live, command.log)), ['/registry/example.com/widgets/shop/w'])
+        command.kill()
+        wait_until(lambda: not list(self.c.scratch.iterdir()))
+        self.assertFalse(self.undelete('--namespace', 'shop')['needs_stopped_controllers'])
+        self.assert_shop_is_back()
+
+    def interfere(self, arguments, first_key, action):
+        """Runs the command, and calls `action` after it has written `first_key` and before it writes another stage."""
+        before = set(self.live())
+        for seconds in (1, 4, 16):  # A slow machine may miss the pause between the stages.
+            command = self.c.spawn('mainstayctl', *self.arguments('--yes', f'--settle={seconds}s', *arguments), env=ENVIRONMENT)
+            wait_until(lambda: first_key in self.live(), command.log)
+            command.pause()
+            if set(self.live()) - before == {first_key}:
+                action()
+                command.resume()
+                return command.process.wait(3 * TIMEOUT_S), command.log()
+            command.kill()
+            self.delete(*set(self.live()) - before)
+        self.fail('the command does not pause between stages')
+
+    def test_an_object_that_a_controller_deletes_meanwhile_is_written_again_or_reported(self):
+        self.start()
+        objects = self.put({NAMESPACE: stored('shop'), REPLICA_SET: stored('set'), POD: stored('pod', 'set')})
+        arguments = ('--namespace=shop', '--revision', self.revision(), '--controllers-stopped')
+        self.delete(*objects)
+        code, log = self.interfere(arguments, REPLICA_SET, lambda: self.delete(REPLICA_SET))
+        self.assertEqual((code, self.values()), (0, objects), log)
+        self.delete(REPLICA_SET, POD)
+        code, log = self.interfere(arguments, REPLICA_SET, lambda: self.delete(REPLICA_SET))
+        self.assertIn(f'Kubernetes has deleted {REPLICA_SET} again', log)
+
+    def test_a_recreated_namespace_is_filled_only_while_the_controller_manager_is_stopped(self):
+        self.start()
+        objects = self.put({NAMESPACE: stored('shop'), ACCOUNT: stored('account'), REPLICA_SET: stored('set'), POD: stored('pod', 'set')})
+        self.delete(*reversed(objects))
+        whole = self.revision() - len(objects)
+        objects |= self.put({NAMESPACE: stored('new shop'), ACCOUNT: stored('new account')})
+        arguments = ('--namespace=shop', '--revision', whole)
+        self.assertIn('kube-controller-manager must be stopped', self.attempt(*arguments, '--dry-run').stdout)
+        self.assertIn('has no leader Lease', self.refusal(*arguments))
+        self.put({MANAGER_LEASE: stored('lease', spec=field(2, 3600))})
+        self.assertIn('still holds its leader Lease', self.refusal(*arguments, '--wait=0s'))
+        objects |= self.put({MANAGER_LEASE: stored('lease', spec=field(2, 1))})
+        code, log = self.interfere(arguments, REPLICA_SET, lambda: self.put({MANAGER_LEASE: objects[MANAGER_LEASE]}))
+        self.assertEqual((code, POD in self.live()), (1, False))
+        self.assertIn('kube-controller-manager has started again', log)
+        self.assertEqual(self.undelete(*arguments)['skipped'][ACCOUNT], 'a new object has the same name')
+        self.assertEqual(self.values(), objects)
+
+    def test_taken_addresses_and_lost_volumes_are_reported(self):
+        self.start()
+        self.create_shop()
+        self.objects |= self.put({
+            '/registry/services/specs/shop/port': stored('port', spec=field(1, field(5, 30080)) + field(3, '10.96.0.8')),
+            '/registry/services/specs/shop/headless': stored('headless', spec=field(3, 'None')),
+            '/registry/persistentvolumeclaims/shop/kept': stored('kept', spec=field(3, 'pv-kept')),
+            '/registry/persistentvolumeclaims/shop/taken': stored('taken', spec=field(3, 'pv-taken')),
+            '/registry/persistentvolumeclaims/shop/lost': stored('lost', spec=field(3, 'pv-lost'))})
+        self.delete_shop()
+        self.put({'/registry/services/specs/other/a': stored('a', spec=field(3, '10.96.0.7') + field(1, field(5, 30080))),
+                  '/registry/services/specs/other/b': stored('b', spec=field(3, 'None')),
+                  '/registry/persistentvolumes/pv-kept': stored('pv', spec=field(4, field(4, 'kept'))),
+                  '/registry/persistentvolumes/pv-taken': stored('pv', spec=field(4, field(4, 'another')))})
+        result = self.undelete('--namespace', 'shop')
+        self.assertEqual(result['skipped'], {'/registry/services/specs/shop/web': 'its cluster IP 10.96.0.7 now belongs to other/a',
+                                             '/registry/services/specs/shop/port': 'its node port 30080 now belongs to other/a'})
+        for advice in ('undelete /registry/persistentvolumes/pv-lost', 'pv-taken is no longer reserved', 'widgets.example.com is missing'):
+            self.assertIn(advice, result['notes'])
+        self.assertNotIn('kept', result['notes'])
+
+    def test_single_objects_do_not_come_back_terminating_under_any_etcd_prefix(self):
+        self.start()
+        pod, widget, sealed = '/k/pods/shop/a', '/k/example.com/widgets/shop/w', '/k/pods/shop/sealed'
+        objects = self.put({'/k/namespaces/shop': stored('shop'), pod: stored('a'), widget: custom('w', deletionTimestamp=None)})
+        self.put({pod: stored('a', terminating=True), widget: custom('w', deletionTimestamp='2026-01-01T00:00:00Z'),
+                  sealed: encrypted(stored('sealed', terminating=True))})
+        self.assertIn('still being deleted', self.undelete(pod, '--etcd-prefix=k')['skipped'][pod])
+        self.put({pod: stored('a', terminating=True, spec=b'stopped')})
+        self.delete(sealed, pod, widget)
+        self.assertIn('set --etcd-prefix', self.refusal(pod))
+        self.assertIn('probably terminating', self.refusal(sealed, '--etcd-prefix=/k'))
+        self.undelete('/k/pods/', '--prefix', '--etcd-prefix=/k/')
+        self.undelete(widget, '--etcd-prefix=/k')
+        self.assertEqual(self.values(), objects)
+
+
+if __name__ == '__main__':
+    main()
