@@ -1,4 +1,5 @@
-// Implements `undelete`: its flags, its output and its question. The library cmd/undelete does the work.
+// Implements `undelete`: its flags, its output and its question. The library cmd/undelete does the
+// work.
 #include <fmt/format.h>
 #include <unistd.h>
 
@@ -178,7 +179,8 @@ Status ConfirmUndelete(const Plan& plan) {
              : absl::CancelledError("canceled; nothing was restored");
 }
 
-// Asks the operator, checks that the plan is still safe, and writes it. Returns as WritePlan() does.
+// Asks the operator, checks that the plan is still safe, and writes it. Returns as WritePlan()
+// does.
 StatusOr<std::vector<std::string>> ExecuteUndelete(const FlagSet& flags,
                                                    undelete::Cluster& cluster,
                                                    const Selection& selection,

@@ -63,7 +63,7 @@ Status AddWrite(const mvcc::ReadView& view,
                 WallTime time,
                 ChangeLog& log) {
   MS_ASSIGN_OR_RETURN(const Buffer before, view.Get(write.key, write.revision - 1));
-  if (before.size() == 0) {
+  if (before.empty()) {
     return absl::OkStatus();
   }
   mvccpb::Event event;

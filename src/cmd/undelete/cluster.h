@@ -1,6 +1,7 @@
 // undelete::Cluster reads the present and the retained history of the running cluster.
 //
-// Errors      Errors of the client keep their code, and get the text that mainstayctl prints for them.
+// Errors      Errors of the client keep their code, and get the text that mainstayctl prints for
+//             them.
 #pragma once
 
 #include <cstdint>
@@ -25,13 +26,14 @@ class Cluster {
   StatusOr<std::optional<mvccpb::KeyValue>> Get(const std::string& key) const;
   // Executes a transaction. After Unavailable or a timeout, it may have been applied.
   StatusOr<pb::TxnResponse> Txn(const pb::TxnRequest& request) const;
-  // Returns the last retained write of `key` up to `revision`, where 0 means the current revision. The
-  // response also has the store's revisions, time and history ID. Fails with Unimplemented on etcd.
+  // Returns the last retained write of `key` up to `revision`, where 0 means the current revision.
+  // The response also has the store's revisions, time and history ID. Fails with Unimplemented on
+  // etcd.
   StatusOr<KeyHistoryResponse> LastWrite(const std::string& key, int64_t revision = 0) const;
   // Returns the store's revisions, time and history ID, as LastWrite() does.
   StatusOr<KeyHistoryResponse> Describe() const { return LastWrite("/"); }
-  // Returns the revision at a time. Fails with OutOfRange or FailedPrecondition if the retained history
-  // does not tell.
+  // Returns the revision at a time. Fails with OutOfRange or FailedPrecondition if the retained
+  // history does not tell.
   StatusOr<int64_t> RevisionAt(int64_t time_ms) const;
   // Returns true if the lease exists or `lease` is 0. The cluster is asked once for each lease.
   StatusOr<bool> HasLease(int64_t lease);

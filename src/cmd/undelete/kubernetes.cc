@@ -27,9 +27,9 @@ constexpr uint32_t kLeaseDurationField = 2;         // In LeaseSpec.
 constexpr int64_t kDefaultLeaseSeconds = 15;
 constexpr std::chrono::milliseconds kLeasePollPeriod{250};
 
-// Custom resources have stage 0, because operators own Deployments and StatefulSets. Resources that are
-// not listed have stage 1. Endpoints follow the pods, because their controllers delete those without
-// pods.
+// Custom resources have stage 0, because operators own Deployments and StatefulSets. Resources that
+// are not listed have stage 1. Endpoints follow the pods, because their controllers delete those
+// without pods.
 constexpr int kLastUsualStage = 4;
 constexpr std::pair<std::string_view, int> kUsualStages[] = {{"controllerrevisions", 2},
                                                              {"jobs", 2},

@@ -17,12 +17,12 @@
 
 namespace mainstay::undelete {
 
-// Returns true if objects of the key's resource are normally terminating when they are deleted. `root`
-// is Selection::root.
+// Returns true if objects of the key's resource are normally terminating when they are deleted.
+// `root` is Selection::root.
 bool AlwaysTerminatesFirst(std::string_view key, std::string_view root);
 
-// Returns the earliest stage in which an object of `resource` is written. The stages follow the usual
-// chains of ownership, so that they also order objects whose owner references cannot be read.
+// Returns the earliest stage in which an object of `resource` is written. The stages follow the
+// usual chains of ownership, so that they also order objects whose owner references cannot be read.
 // `resource` is the result of KubernetesResourceOf().
 int UsualStageOf(std::string_view resource, bool owners_known);
 
@@ -32,8 +32,8 @@ StatusOr<NamespaceState> ReadNamespaceState(const Cluster& cluster,
                                             const Selection& selection,
                                             std::string_view name);
 
-// Returns the addresses that a Service has allocated, as in "cluster IP 10.96.0.7" and "node port 30080".
-// Returns nullopt if the value is not readable protobuf.
+// Returns the addresses that a Service has allocated, as in "cluster IP 10.96.0.7" and "node port
+// 30080". Returns nullopt if the value is not readable protobuf.
 std::optional<std::vector<std::string>> AddressesOfService(std::string_view value);
 
 // Returns advice if the PersistentVolumeClaim with `key` and `value` cannot get its volume back by
@@ -49,9 +49,9 @@ struct Fence {
   int64_t mod_revision = 0;  // It is 0 if the key must not exist.
   std::string violation;     // The error if the key has changed.
 };
-// Waits for at most `wait` until the leader Lease of kube-controller-manager has expired, and returns
-// that Lease. A controller manager writes it before it starts any controller. Returns FailedPrecondition
-// if the Lease does not exist or is still being renewed.
+// Waits for at most `wait` until the leader Lease of kube-controller-manager has expired, and
+// returns that Lease. A controller manager writes it before it starts any controller. Returns
+// FailedPrecondition if the Lease does not exist or is still being renewed.
 StatusOr<Fence> AwaitStoppedControllers(const Cluster& cluster,
                                         const Selection& selection,
                                         std::chrono::nanoseconds wait);

@@ -9,7 +9,8 @@ namespace mainstay::undelete {
 namespace {
 
 constexpr int64_t kPageKeysMax = 128;
-// An upper estimate of the memory that the search and the plan use for a key, apart from its copies.
+// An upper estimate of the memory that the search and the plan use for a key, apart from its
+// copies.
 constexpr size_t kBytesPerKey = 512;
 constexpr size_t kCopiesPerKey = 3;
 

@@ -1,11 +1,12 @@
-// The types in which `mainstayctl undelete` collects what it learns about the past, whether that comes
-// from the running cluster (cluster.h) or from its backups (backups.h).
+// The types in which `mainstayctl undelete` collects what it learns about the past, whether that
+// comes from the running cluster (cluster.h) or from its backups (backups.h).
 //
 // The command has three steps. search.h finds the deletion and the values from before it, plan.h
 // decides which of them to restore and in what order, and writer.h writes them.
 //
 // Threads     Nothing in this library is thread-safe. All calls block.
-// Limits      Values are kept in a scratch file. The keys in memory are limited to kKeyMemoryBytesMax.
+// Limits      Values are kept in a scratch file. The keys in memory are limited to
+//             kKeyMemoryBytesMax.
 // Sources     docs/backups/undelete.md and decision D121.
 #pragma once
 
@@ -41,8 +42,8 @@ struct Selection {
   std::pair<std::string, std::string> Range() const;
   // Returns the key of the Namespace object `space`.
   std::string NamespaceKey(std::string_view space) const;
-  // Returns the key of the ServiceAccount that Kubernetes keeps in the namespace `space` for as long
-  // as the namespace is not being deleted.
+  // Returns the key of the ServiceAccount that Kubernetes keeps in the namespace `space` for as
+  // long as the namespace is not being deleted.
   std::string DefaultAccountKey(std::string_view space) const;
 };
 
@@ -85,9 +86,9 @@ struct Change {
 struct ChangeLog {
   using Position = std::pair<int64_t, std::string>;  // A revision and a key.
 
-  // Adds `event`, which must have its prev_kv, if it is a change of a selected key. Every write to an
-  // encrypted namespace counts, because any of them may have begun its deletion. Adding an event again
-  // only sets its time. Returns the errors of ValueFile::Add().
+  // Adds `event`, which must have its prev_kv, if it is a change of a selected key. Every write to
+  // an encrypted namespace counts, because any of them may have begun its deletion. Adding an event
+  // again only sets its time. Returns the errors of ValueFile::Add().
   Status Add(const mvccpb::Event& event, int64_t time_ms);
 
   const Selection& selection;
@@ -108,8 +109,8 @@ struct Item {
 using RangeReader = std::function<StatusOr<pb::RangeResponse>(const pb::RangeRequest&)>;
 using KeyVisitor = std::function<Status(const mvccpb::KeyValue&)>;
 
-// Calls `visit` for each key of the range at `revision`, in key order and in small pages. A revision of
-// 0 reads the newest state. Returns the first error of `read` or `visit`.
+// Calls `visit` for each key of the range at `revision`, in key order and in small pages. A
+// revision of 0 reads the newest state. Returns the first error of `read` or `visit`.
 Status ForEachInRange(const RangeReader& read,
                       const std::pair<std::string, std::string>& range,
                       int64_t revision,

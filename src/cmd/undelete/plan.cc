@@ -64,7 +64,8 @@ class Planner {
     LinkOwners();
     AssignStages();
     MS_RETURN_IF_ERROR(AddNotes());
-    // Within a stage, the order of creation puts owners first, unless they adopted their dependents.
+    // Within a stage, the order of creation puts owners first, unless they adopted their
+    // dependents.
     std::ranges::stable_sort(plan_.items, {}, [](const Item& item) {
       return std::pair(item.stage, item.version.create_revision);
     });
@@ -252,7 +253,8 @@ class Planner {
     }
   }
 
-  // Gives each object a later stage than its owners, and skips it if all of its owners stay deleted.
+  // Gives each object a later stage than its owners, and skips it if all of its owners stay
+  // deleted.
   void AssignStages() {
     std::set<const Object*> owners;
     for (const Object& object : objects_) {
@@ -295,8 +297,8 @@ class Planner {
     }
   }
 
-  // Returns true if a running controller could create a second copy of the object, because its owner is
-  // restored before it while the namespace exists.
+  // Returns true if a running controller could create a second copy of the object, because its
+  // owner is restored before it while the namespace exists.
   bool CanBeDuplicated(const Object& object) const {
     if (plan_.namespace_last && object.item->stage <= kNamespaceStage) {
       return false;

@@ -27,8 +27,8 @@ constexpr char kStoreHistory[] = "the store's history";
 // The deletion of one key.
 struct Deletion {
   Entry* end;  // The delete.
-  // The write that replaced the last ordinary version. It is `end` unless the key is a Kubernetes object
-  // that was terminating. It is null if that write has not been read yet.
+  // The write that replaced the last ordinary version. It is `end` unless the key is a Kubernetes
+  // object that was terminating. It is null if that write has not been read yet.
   Entry* begin;
 
   Entry& first_known() const { return begin != nullptr ? *begin : *end; }
@@ -313,7 +313,8 @@ class Search {
 
   // ---- A key or a prefix
 
-  // Returns false for a key under a prefix whose lease has ended. Such keys come and go by themselves.
+  // Returns false for a key under a prefix whose lease has ended. Such keys come and go by
+  // themselves.
   StatusOr<bool> Counts(const Deletion& deletion) {
     if (selection_.kind == Selection::Kind::kKey || options_.drop_leases) {
       return true;
@@ -425,9 +426,10 @@ class Search {
 
   // ---- A namespace
 
-  // Returns the write that began the deletion of an encrypted namespace, or null if it has not been read
-  // yet. The namespace controller deletes the default ServiceAccount before it first updates the
-  // namespace. So the wanted write is the last one before that ServiceAccount was deleted for good.
+  // Returns the write that began the deletion of an encrypted namespace, or null if it has not been
+  // read yet. The namespace controller deletes the default ServiceAccount before it first updates
+  // the namespace. So the wanted write is the last one before that ServiceAccount was deleted for
+  // good.
   Entry* FindEncryptedBegin(Entry& end) {
     const std::string account = selection_.DefaultAccountKey(selection_.name);
     const int64_t created = end.second.before.create_revision;
@@ -467,9 +469,9 @@ class Search {
     return Finding{std::move(plan), true};
   }
 
-  // Adds the objects that were deleted shortly before the namespace as skipped items. They may be part of
-  // the same accident, for example of `kubectl delete -f DIR`. `created` is the namespace's create
-  // revision.
+  // Adds the objects that were deleted shortly before the namespace as skipped items. They may be
+  // part of the same accident, for example of `kubectl delete -f DIR`. `created` is the namespace's
+  // create revision.
   Status AddRecentDeletions(const std::vector<Deletion>& deletions, int64_t created, Plan& plan) {
     std::set<std::string> listed;
     for (const Item& item : plan.items) {

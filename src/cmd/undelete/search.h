@@ -1,8 +1,8 @@
 // Finds the deletion of the selected keys, and their values from before it began.
 //
-// The search reads the store's retained history, and then the backups from the newest to the oldest.
-// It stops as soon as it knows where the last deletion began. What counts as that deletion depends on
-// the selection:
+// The search reads the store's retained history, and then the backups from the newest to the
+// oldest. It stops as soon as it knows where the last deletion began. What counts as that deletion
+// depends on the selection:
 //
 // - For a key, it is the key's last delete.
 // - For a prefix, it is the last request that deleted a key there. If that request deleted only one
@@ -30,8 +30,8 @@ namespace mainstay::undelete {
 inline constexpr int kSearchedBackupsMax = 48;
 
 struct SearchOptions {
-  // The operator's choice of the moment, which replaces the search. At most one of the two is set. The
-  // time has the form of RevisionAtTimeRequest.time_ms.
+  // The operator's choice of the moment, which replaces the search. At most one of the two is set.
+  // The time has the form of RevisionAtTimeRequest.time_ms.
   int64_t revision = 0;
   std::optional<int64_t> time_ms{};
   // The longest pause between two deletes under a prefix that belong together.

@@ -23,8 +23,8 @@ class Writer {
 
   // Writes `items` in their order, and lets the controllers settle after each stage.
   Status WriteStages(Items items) {
-    // Kubernetes expects one object for each revision. A watch that resumes at a revision skips the other
-    // objects of that revision, and its controller then never learns of them.
+    // Kubernetes expects one object for each revision. A watch that resumes at a revision skips the
+    // other objects of that revision, and its controller then never learns of them.
     const size_t keys_max = has_objects_ ? 1 : kTxnKeysMax;
     while (!items.empty()) {
       size_t count = 0;
@@ -51,7 +51,8 @@ class Writer {
     }
   }
 
-  // Returns those of the written `items` that are gone or terminating, other than through their lease.
+  // Returns those of the written `items` that are gone or terminating, other than through their
+  // lease.
   StatusOr<std::vector<Item*>> FindDeleted(Items items) const {
     std::vector<Item*> deleted;
     for (Item* item : items) {
@@ -112,7 +113,8 @@ class Writer {
     return absl::OkStatus();
   }
 
-  // Handles a transaction that was refused because it is too large, or because a lease has just ended.
+  // Handles a transaction that was refused because it is too large, or because a lease has just
+  // ended.
   Status Recover(Items items, const Status& refusal) {
     const bool lease_ended = absl::IsNotFound(refusal);
     if (items.size() > 1 &&
@@ -153,9 +155,9 @@ StatusOr<std::vector<std::string>> WritePlan(Cluster& cluster,
   const Items contents(wanted.begin(), std::ranges::find(wanted, kNamespaceStage, &Item::stage));
   MS_RETURN_IF_ERROR(writer.WriteStages(contents));
   if (plan.namespace_last) {
-    // Controllers can still delete objects while the namespace is missing. The garbage collector does so
-    // if it sees a dependent before its owner. Nothing has replaced those objects, so they can be
-    // written again.
+    // Controllers can still delete objects while the namespace is missing. The garbage collector
+    // does so if it sees a dependent before its owner. Nothing has replaced those objects, so they
+    // can be written again.
     MS_ASSIGN_OR_RETURN(const std::vector<Item*> deleted, writer.FindDeleted(contents));
     MS_RETURN_IF_ERROR(writer.WriteStages(deleted));
     for (Item* item : deleted) {  // An object that is still terminating is reported below.

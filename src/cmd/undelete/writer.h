@@ -2,8 +2,9 @@
 //
 // Invariants  I1 A key is written only if it does not exist. An interrupted run can be repeated.
 //             I2 Each Kubernetes object is written at a revision of its own.
-// Limits      A transaction has at most 100 keys and 1 MiB, which servers accept by default. It is split
-//             if the server has lower limits. A larger key-value gets a transaction of its own.
+// Limits      A transaction has at most 100 keys and 1 MiB, which servers accept by default. It is
+//             split if the server has lower limits. A larger key-value gets a transaction of its
+//             own.
 #pragma once
 
 #include <chrono>
@@ -24,9 +25,9 @@ struct WriteOptions {
   std::optional<Fence> fence{};  // If its key changes, nothing more is written.
 };
 
-// Writes the items of `plan` that have no skip reason, and gives a reason to those that can no longer be
-// written. Returns the keys of the Kubernetes objects that were deleted again right after they were
-// restored. After an error, any part of the plan may have been written.
+// Writes the items of `plan` that have no skip reason, and gives a reason to those that can no
+// longer be written. Returns the keys of the Kubernetes objects that were deleted again right after
+// they were restored. After an error, any part of the plan may have been written.
 StatusOr<std::vector<std::string>> WritePlan(Cluster& cluster,
                                              const ValueFile& values,
                                              const WriteOptions& options,
