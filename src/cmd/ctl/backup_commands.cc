@@ -268,8 +268,9 @@ int PrintBackupListing(const Session& session, const StatusOr<BackupListing>& li
   MS_RETURN_IF_FAILED(ExitWith(listing.status()));
   MS_RETURN_IF_FAILED(
       PrintAdminResponse(session, *listing, RenderBackupListing(session, *listing)));
-  const bool complete = std::ranges::all_of(
-      listing->histories(), [](const BackupHistory& one) { return one.problem().empty(); });
+  const bool complete = std::ranges::all_of(listing->histories(), [](const BackupHistory& one) {
+    return one.problem().empty() || !one.backups().empty();
+  });
   return complete ? kExitOk : kExitError;
 }
 

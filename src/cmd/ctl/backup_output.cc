@@ -114,7 +114,10 @@ void JudgeListing(const BackupListing& listing,
   const BackupHistory& history =
       current == listing.histories().end() ? BackupHistory::default_instance() : *current;
   if (!history.problem().empty()) {
-    return report.add_problems("the backups cannot be listed: " + history.problem());
+    if (history.backups().empty()) {
+      return report.add_problems("the backups cannot be listed: " + history.problem());
+    }
+    report.add_problems(history.problem());
   }
   *report.mutable_spans() = history.spans();
   report.clear_last_backup();

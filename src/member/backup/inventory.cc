@@ -1,15 +1,20 @@
 #include "member/backup/inventory.h"
 
 #include <algorithm>
+#include <iterator>
 #include <utility>
 #include <vector>
+
+#include "fmt/format.h"
 
 namespace mainstay::backup {
 namespace {
 
-// Returns the position that a replay reaches if it starts at the backup `base`. Its time and revision
-// are those of the last segment that records a revision, because only such a segment is known to
-// hold all entries up to its time. REQUIRES: `segments` is sorted.
+// The end time of a span is looked for in this many of its last WAL segments.
+constexpr int kEndSegmentsMax = 4;
+
+// Returns the index that a replay reaches if it starts at the backup `base`, and the last revision
+// that a segment on the way records. REQUIRES: `segments` is sorted.
 Label ReachOf(const Label& base, const std::vector<Label>& segments) {
   Label end = base;
   for (auto it =
@@ -20,42 +25,57 @@ Label ReachOf(const Label& base, const std::vector<Label>& segments) {
     }
     end.index = it->index;
     if (it->revision != 0) {
-      end.time = std::max(end.time, it->time);
       end.revision = it->revision;
     }
   }
   return end;
 }
 
-// Collects the spans of one history from its readable backups.
-class SpanBuilder {
- public:
-  SpanBuilder(const StoredHistory& history, BackupHistory* out) : history_(history), out_(*out) {}
-
-  // Adds the time from the backup `base` to `reach`, where the WAL after it ends. Call this for the
-  // backups in their order.
-  void Add(const Label& base, Label reach) {
-    // An idle cluster archives no segments. Its backup lease says how long the state has lasted.
-    if (const std::optional<BackupLeaseRecord>& lease = history_.lease;
-        lease && lease->timeline == reach.timeline && lease->point.index == reach.index) {
-      reach.time = std::max(base.time, lease->as_of);
-    }
-    if (base.timeline != end_.timeline || base.index > end_.index) {
-      RestorableSpan& span = *out_.add_spans();
-      span.set_from_ms(WholeMilliseconds(base.time));
-      span.set_from_revision(base.revision);
-    }
-    RestorableSpan& span = *out_.mutable_spans(out_.spans_size() - 1);
-    span.set_to_ms(std::max(span.to_ms(), WholeMilliseconds(reach.time)));
-    span.set_to_revision(std::max(span.to_revision(), reach.revision));
-    end_ = reach;
-  }
-
- private:
-  const StoredHistory& history_;
-  BackupHistory& out_;
-  Label end_;  // Where the last span ends.
+// One span of time that can be restored.
+struct Stretch {
+  Label first, last;  // Its first and last backup.
+  Label reach;        // Where the WAL after `last` ends.
 };
+
+// Returns the latest time for which a restore knows that `stretch` has all writes. Like Rebuild(),
+// it uses only the last backup and what follows it. The time in a segment's name would be too late,
+// because it was taken after the writer had caught up with the cluster.
+StatusOr<WallTime> EndTimeOf(Archive& archive,
+                             const std::optional<BackupLeaseRecord>& lease,
+                             const std::vector<Label>& segments,
+                             const Stretch& stretch) {
+  const auto& [first, last, reach] = stretch;
+  // An idle cluster archives no segments. Its backup lease says how long the state has lasted.
+  if (lease && lease->timeline == reach.timeline && lease->point.index == reach.index) {
+    return std::max(last.time, lease->as_of);
+  }
+  const auto begin = std::ranges::lower_bound(segments, Label{last.timeline, last.index + 1});
+  auto it = std::ranges::lower_bound(segments, Label{last.timeline, reach.index + 1});
+  for (int reads = 0; it != begin && reads < kEndSegmentsMax;) {
+    --it;
+    // A restore uses only the first of several segments that end at the same index.
+    if (it->revision == 0 || (it != begin && std::prev(it)->index == it->index)) {
+      continue;
+    }
+    ++reads;
+    const StatusOr<ArchivedSegment> segment = archive.ReadSegment(*it);
+    MS_RETURN_IF_ERROR(IsBadObject(segment.status()) ? absl::OkStatus() : segment.status());
+    if (segment.ok() && segment->as_of != WallTime(0)) {
+      return std::max(last.time, segment->as_of);
+    }
+  }
+  return last.time;
+}
+
+// Returns why a restore of the newest state would have doubts about the backup lease, or "".
+std::string LeaseProblemOf(const StoredHistory& history) {
+  if (history.lease || history.backups.empty()) {
+    return "";
+  }
+  return LegibleText(fmt::format(
+      "a restore cannot tell whether it reaches the newest state without the backup lease: {}",
+      history.damage.ok() ? "it is missing" : Message(history.damage)));
+}
 
 BackupInfo InfoOfUnreadable(const Label& label, const Status& problem) {
   BackupInfo out = InfoOf({.label = label});
@@ -94,7 +114,8 @@ StatusOr<BackupHistory> ReadInventory(Archive archive, const StoredHistory& hist
   MS_RETURN_IF_ERROR(history.error);
   MS_ASSIGN_OR_RETURN(const std::vector<Label> segments, archive.ListSegments({}));
   BackupHistory out = HeadingOf(history);
-  SpanBuilder spans(history, &out);
+  out.set_problem(LeaseProblemOf(history));
+  std::vector<Stretch> stretches;
   for (const Label& label : history.backups) {
     const StatusOr<Manifest> manifest = archive.ReadManifest(label);
     if (absl::IsNotFound(manifest.status())) {
@@ -111,7 +132,20 @@ StatusOr<BackupHistory> ReadInventory(Archive archive, const StoredHistory& hist
     const Label reach = ReachOf(label, segments);
     BackupInfo& info = *out.add_backups() = InfoOf(*manifest);
     info.set_log_revision(reach.revision);
-    spans.Add(label, reach);
+    const bool continues = !stretches.empty() &&
+                           stretches.back().reach.timeline == label.timeline &&
+                           stretches.back().reach.index >= label.index;
+    Stretch& stretch =
+        continues ? stretches.back() : stretches.emplace_back(Stretch{label, {}, {}});
+    stretch = {stretch.first, label, reach};
+  }
+  for (const Stretch& stretch : stretches) {
+    MS_ASSIGN_OR_RETURN(const WallTime end, EndTimeOf(archive, history.lease, segments, stretch));
+    RestorableSpan& span = *out.add_spans();
+    span.set_from_ms(WholeMilliseconds(stretch.first.time));
+    span.set_from_revision(stretch.first.revision);
+    span.set_to_ms(WholeMilliseconds(end));
+    span.set_to_revision(stretch.reach.revision);
   }
   return out;
 }

@@ -2,8 +2,9 @@
 // the spans of time that can be restored.
 //
 // Invariants  I1 A span never covers a gap in the archived WAL, and never starts at a backup whose
-//                manifest is unreadable. WAL segments are judged by their names alone, so only a
-//                restore or a drill finds a damaged one.
+//                manifest is unreadable. Gaps are found by the names of the WAL segments alone, so
+//                only a restore or a drill finds a damaged segment.
+//             I2 Rebuild() accepts the times at which a span begins and ends.
 // Threads     The functions run on the caller's thread and only read from the target.
 #pragma once
 
@@ -29,7 +30,8 @@ std::string LegibleText(std::string_view text);
 BackupInfo InfoOf(const Manifest& manifest);
 
 // Reads the manifests of `history` from `archive`, lists its WAL segments, and returns its backups
-// and spans. An unreadable backup is reported in the result. Fails if the target cannot be reached.
+// and spans. An unreadable backup or backup lease is reported in the result. Fails if the target
+// cannot be reached.
 StatusOr<BackupHistory> ReadInventory(Archive archive, const StoredHistory& history);
 
 // Returns all histories on `target`, and marks the one in the directory `current`. If `current_only`

@@ -81,11 +81,13 @@ StatusOr<std::vector<uint64_t>> ListRecords(Archive& archive,
   return out;
 }
 
-// Returns false if `plain`, the content of duty.json, was written after `record`. The record is not
-// verified first, so that members with different keys agree on which object is the lease.
-bool Supersedes(std::string_view record, std::string_view plain) {
-  const std::string superseded = Json(record)["content"]["supersedes"].String();
-  return plain.empty() || superseded.empty() || superseded == Hex(Sha256Of(plain));
+// Returns false only if `record` proves that `plain`, the content of duty.json, was written after
+// it. A record that fails verification proves nothing. It counts as the lease, so that its reader
+// reports the damage instead of trusting a duty.json that may be long outdated.
+bool Supersedes(const FrameCodec& codec, const StoredLease& record, std::string_view plain) {
+  const StatusOr<Json> content = codec.Verify(record.name, record.document);
+  return !content.ok() || plain.empty() ||
+         (*content)["supersedes"].String() == Hex(Sha256Of(plain));
 }
 
 }  // namespace
@@ -102,7 +104,7 @@ StatusOr<StoredLease> LeaseStore::Read() {
   if (current_.empty() || previous.value_or(current_) == current_) {
     StatusOr<StoredLease> record = ReadNewestRecord();
     MS_RETURN_IF_ERROR(absl::IsNotFound(record.status()) ? absl::OkStatus() : record.status());
-    if (record.ok() && Supersedes(record->document, current_)) {
+    if (record.ok() && Supersedes(archive_.codec(), *record, current_)) {
       in_records_ = true;
       plain_ = std::exchange(current_, record->document);
       return record;
@@ -188,8 +190,10 @@ Status LeaseStore::WriteRecord(std::string_view fields, std::string* written) {
   MS_CHECK(plain_.has_value());
   const uint64_t number = newest_ ? *newest_ + 1 : 0;
   if (number == kRecordGroupsMax * kRecordsPerGroup) {
-    return FailedPrecondition(fmt::format("no lease record can follow {}; use another --backup-to",
-                                          RecordName(archive_, number - 1)));
+    return FailedPrecondition(fmt::format(
+        "the foreign object {} blocks the backup lease and must be deleted; if it is locked, "
+        "restart the members with another --backup-to",
+        RecordName(archive_, number - 1)));
   }
   const std::string name = RecordName(archive_, number);
   *written = archive_.codec().Sign(
@@ -227,9 +231,13 @@ Status LeaseStore::RemoveOldRecords() {
 }
 
 bool IsProtected(Archive& archive, const Status& status) {
-  // If the listing fails, the caller reports `status` as an ordinary failure.
-  return IsImmutable(status) ||
-         (IsRefused(status) && !ListGroups(archive).value_or(std::vector<uint64_t>()).empty());
+  if (IsImmutable(status) || !IsRefused(status)) {
+    return IsImmutable(status);
+  }
+  // If the read fails, the caller reports `status` as an ordinary failure.
+  const StatusOr<StoredLease> lease = LeaseStore(archive).Read();
+  return lease.ok() && lease->name != PlainLeaseName(archive) &&
+         archive.codec().Verify(lease->name, lease->document).ok();
 }
 
 }  // namespace mainstay::backup

@@ -5,8 +5,9 @@
 // replace it, each renewal creates a new numbered object below lease/ instead, a "lease record".
 // Each record names the version of duty.json that it supersedes.
 //
-// Invariants  I1 The lease is the newest record, unless duty.json was written after that record.
-//                Older Mainstay versions, which know only duty.json, are therefore never ignored.
+// Invariants  I1 The lease is the newest record, unless that record passes verification and shows
+//                that duty.json was written after it. Older Mainstay versions, which know only
+//                duty.json, are therefore not ignored.
 //             I2 No record is written while duty.json can be replaced, except for a short time
 //                after the target has stopped being immutable.
 // Threads     The class is not thread-safe.
@@ -68,9 +69,9 @@ class LeaseStore {
 };
 
 // Returns true if `status`, the result of a deletion in `archive`, means that the object is
-// immutable for now. That includes a refusal without a reason, if lease records show that the
-// target also refuses to replace objects. On any other target, such a refusal is a missing
-// permission.
+// immutable for now. That includes a refusal without a reason while the lease is a valid record,
+// which shows that the target also refuses to replace objects. At any other time, such a refusal is
+// a missing permission.
 bool IsProtected(Archive& archive, const Status& status);
 
 }  // namespace mainstay::backup

@@ -34,6 +34,10 @@ constexpr std::chrono::milliseconds kFastSegmentTime{200};
 constexpr int kRoundsPerRecheck = 12;
 // How often a member that has no leader tries again to begin a requested backup.
 constexpr std::chrono::milliseconds kRequestRetryPause{200};
+// After a requested backup, the next one waits for this many rounds, but at most for
+// kRequestedPauseMax. That is long enough for a leader to hand over the backup lease.
+constexpr int kRequestedPauseRounds = 3;
+constexpr std::chrono::minutes kRequestedPauseMax{1};
 // After this many consecutive failures of WAL archiving or of full backups, this member invites
 // another member to take over writing the backups.
 constexpr int kFailuresBeforeOffer = 2;
@@ -477,9 +481,11 @@ class RunningScheduler : public Scheduler {
       MutexLock lock(mu_);
       backup_session_number_ = session_number_;
       const uint32_t timeline = timeline_;
-      const MonoTime start =
-          timeline == 0 || stopping() ? kNever : std::max(due_, earliest_backup_);
-      if (start == kNever || (Now() < start && !wanted)) {
+      const MonoTime scheduled = std::max(due_, earliest_backup_);
+      const MonoTime start = timeline == 0 || stopping()
+                                 ? kNever
+                                 : std::min(scheduled, wanted ? earliest_requested_ : kNever);
+      if (Now() < start) {
         activity_.RecordIdleUntil(start);
         return start;
       }
@@ -490,7 +496,11 @@ class RunningScheduler : public Scheduler {
     RunBackup(destination, requested);
     backup_timeline_ = 0;
     earliest_backup_ = Now() + std::min(backup_pause_, p_.settings.every / 2);
-    if (!requested) {
+    if (requested) {
+      earliest_requested_ =
+          Now() +
+          std::min<MonoTime>(kRequestedPauseRounds * p_.settings.log_every, kRequestedPauseMax);
+    } else {
       backup_pause_ = std::min(2 * backup_pause_, p_.settings.every);
     }
     return Now();
@@ -535,6 +545,21 @@ class RunningScheduler : public Scheduler {
                              : absl::DeadlineExceededError("it took longer than --backup-timeout");
   }
 
+  // Returns OK if an operator can rely on `backup`, whose manifest has just been written. A member
+  // that took the backup lease before that write may delete the snapshot as a leftover, even later.
+  // `holds_lease_` cannot rule that out, because it is only as recent as the last successful read.
+  Status CheckBackupStays(Archive& archive, const Label& backup) const {
+    const StatusOr<BackupLeaseRecord> lease = ReadBackupLease(archive);
+    if (!lease.ok()) {
+      return {lease.status().code(),
+              "the backup was written, but may not last, because the backup lease is unreadable: " +
+                  std::string(Message(lease.status()))};
+    }
+    return lease->member == p_.self
+               ? archive.ReadManifest(backup).status()
+               : absl::CancelledError("this member no longer holds the backup lease");
+  }
+
   // Writes and verifies one full backup, and then deletes the expired backups and WAL segments.
   Status BackUp(Archive& archive, const HistoryRecord& history, bool requested) {
     RunCleanup([&] { return RemoveLeftovers(archive, attempted_); });
@@ -561,10 +586,7 @@ class RunningScheduler : public Scheduler {
     MS_RETURN_IF_ERROR(WriteBackup(p_.env, archive, std::move(state), backup_control_,
                                    WorkControl(stopping_), &manifest));
     attempted_ = {};
-    // If the backup lease has just moved, its next holder may have deleted the snapshot as a leftover.
-    // An operator who is about to rely on this backup must not be told that it exists.
-    MS_RETURN_IF_ERROR(requested ? archive.ReadManifest(manifest.label).status()
-                                 : absl::OkStatus());
+    MS_RETURN_IF_ERROR(requested ? CheckBackupStays(archive, manifest.label) : absl::OkStatus());
     const MonoTime took = Now() - began;
     MS_LOG(kInfo, "made and verified a backup")
         .Str("name", manifest.label.Text())
@@ -662,7 +684,8 @@ class RunningScheduler : public Scheduler {
   // a backup starts on schedule.
   MonoTime backup_pause_ = p_.settings.log_every;
   MonoTime earliest_backup_{0};
-  int backup_failures_ = 0;  // Number of consecutive failed backups.
+  MonoTime earliest_requested_{0};  // A request for a backup waits until this time.
+  int backup_failures_ = 0;         // Number of consecutive failed backups.
   uint64_t backup_session_number_ = 0;
   bool logged_undeleted_ = false;
   // The last attempted backup, if that attempt failed. Its leftover snapshot may be deleted.

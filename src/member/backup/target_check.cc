@@ -266,56 +266,77 @@ class TargetChecker {
     }
   }
 
-  // Returns the results of reading the manifests of the backups in `own`, or of all backups if it is
-  // nullopt. The newest backup comes first. A manifest is authenticated with its snapshot's key.
-  StatusOr<std::vector<Status>> ReadManifests(const FrameCodec& codec,
-                                              const std::optional<HistoryDir>& own) {
+  // The results of reading the manifests of one history, newest first. A manifest is authenticated
+  // with its snapshot's key.
+  struct KeyTrial {
+    HistoryDir dir;
+    std::vector<Status> reads{};
+  };
+
+  // Returns a trial for `own`, or for each history if it is nullopt. Omits those without a backup.
+  StatusOr<std::vector<KeyTrial>> ReadManifests(const FrameCodec& codec,
+                                                const std::optional<HistoryDir>& own) {
     MS_ASSIGN_OR_RETURN(const std::vector<HistoryDir> dirs,
                         own ? std::vector{*own} : Archive::ListDirs(*target_));
-    std::vector<std::pair<Label, HistoryDir>> backups;
+    std::vector<KeyTrial> out;
     for (const HistoryDir& dir : dirs) {
-      MS_ASSIGN_OR_RETURN(const std::vector<Label> labels,
-                          Archive(*target_, codec, dir).ListBackups());
+      deadline_ = env_.clock.Now() + kProbeTimeMax;
+      Archive archive(*target_, codec, dir);
+      MS_ASSIGN_OR_RETURN(std::vector<Label> labels, archive.ListBackups());
+      std::ranges::reverse(labels);
+      labels.resize(std::min(labels.size(), kKeyTestBackupsMax));
+      KeyTrial& trial = out.emplace_back(KeyTrial{dir});
       for (const Label& label : labels) {
-        backups.emplace_back(label, dir);
+        const Status status = archive.ReadManifest(label).status();
+        MS_RETURN_IF_ERROR(IsBadObject(status) ? absl::OkStatus() : status);
+        // A backup that has just expired says nothing about the key.
+        if (!absl::IsNotFound(status)) {
+          trial.reads.push_back(status);
+        }
       }
     }
-    std::ranges::sort(backups, std::greater(), [](const auto& one) { return one.first.time; });
-    backups.resize(std::min(backups.size(), kKeyTestBackupsMax));
-    std::vector<Status> out;
-    for (const auto& [label, dir] : backups) {
-      const Status status = Archive(*target_, codec, dir).ReadManifest(label).status();
-      MS_RETURN_IF_ERROR(IsBadObject(status) ? absl::OkStatus() : status);
-      // A backup that has just expired says nothing about the key.
-      if (!absl::IsNotFound(status)) {
-        out.push_back(status);
-      }
-    }
+    std::erase_if(out, [](const KeyTrial& trial) { return trial.reads.empty(); });
     return out;
   }
 
-  void TestKey(const FrameCodec& codec, const std::optional<HistoryDir>& own) {
-    const StatusOr<std::vector<Status>> read = ReadManifests(codec, own);
-    if (!read.ok()) {
-      return Add("key", Grade::kUnknown,
-                 fmt::format("the backups cannot be read: {}", Message(read.status())));
-    }
-    const auto bad = std::ranges::find(*read, false, &Status::ok);
-    if (bad == read->end()) {
+  // Adds the finding for one history. Unreadable backups get the grade `if_unreadable`.
+  void JudgeKey(const FrameCodec& codec, const KeyTrial& trial, Grade if_unreadable) {
+    const auto& [dir, reads] = trial;
+    const std::string history = "history " + HistoryName(dir.id());
+    const auto bad = std::ranges::find(reads, false, &Status::ok);
+    if (bad == reads.end()) {
       return Add("key", Grade::kOk,
-                 !codec.encrypts() ? "there is no key file, and no backup needs one"
-                 : read->empty()
-                     ? "the key file is valid; there is no backup to test it on yet"
-                     : fmt::format("the key file fits all backups ({} tested)", read->size()));
+                 codec.encrypts()
+                     ? fmt::format("the key file fits {} ({} tested)", history, reads.size())
+                     : fmt::format("there is no key file, and {} needs none", history));
     }
-    Add("key", bad == read->begin() ? Grade::kFailure : Grade::kWarning,
-        fmt::format("{} of {} backups cannot be read{}: {}",
-                    std::ranges::count(*read, false, &Status::ok), read->size(),
-                    bad == read->begin() ? ", including the newest" : "", Message(*bad)),
+    Add("key", if_unreadable,
+        fmt::format("{} of {} backups of {} cannot be read{}: {}",
+                    std::ranges::count(reads, false, &Status::ok), reads.size(), history,
+                    bad == reads.begin() ? ", including the newest" : "", Message(*bad)),
         absl::IsUnauthenticated(*bad)
-            ? "These backups cannot be restored with this key file. It needs every key that a "
-              "backup still uses. See docs/backups/targets.md."
+            ? "These backups cannot be restored with this key file. Unless they are another "
+              "cluster's, add their key to it. See docs/backups/targets.md."
             : "These backups cannot be restored. Make a new one with `mainstayctl backup now`.");
+  }
+
+  void TestKey(const FrameCodec& codec, const std::optional<HistoryDir>& own) {
+    const StatusOr<std::vector<KeyTrial>> trials = ReadManifests(codec, own);
+    if (!trials.ok()) {
+      return Add("key", Grade::kUnknown,
+                 fmt::format("the backups cannot be read: {}", Message(trials.status())));
+    }
+    if (trials->empty()) {
+      return Add("key", Grade::kOk,
+                 codec.encrypts() ? "the key file is valid; there is no backup to test it on yet"
+                                  : "there is no key file, and no backup needs one");
+    }
+    // If the key fits one history, the others may belong to clusters that have their own keys.
+    const bool fits = std::ranges::any_of(
+        *trials, [](const KeyTrial& trial) { return trial.reads.front().ok(); });
+    for (const KeyTrial& trial : *trials) {
+      JudgeKey(codec, trial, fits ? Grade::kWarning : Grade::kFailure);
+    }
   }
 
   const Environment& env_;

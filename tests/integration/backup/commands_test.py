@@ -114,7 +114,9 @@ class DirectoryTest(CommandsTest):
         made = report(member, 'now')[1]
         code, status = report(member, 'status')
         self.assertEqual((code, status['spans'][1]['from_revision']), (0, revisions[2]))
-        self.assertRegex(backup(member, 'status').stdout, r'\nany moment .*\nnothing \(gap\) .*\n')
+        times = re.search(r'\nany moment +(\S+) +(\S+) .*\nnothing \(gap\) +\S+ +(\S+) ', backup(member, 'status').stdout).groups()
+        for number, time in enumerate(times):
+            self.c.utl('restore', '--from', self.c.url, '--data-dir', self.c.work / f'restored{number}', '--at', time)
         next(self.c.target.glob(f'*/snapshots/{made["name"]}.db.enc')).write_bytes(b'cut')
         self.assertRegex(backup(member, 'list').stdout, f'{made["name"]} .* unreadable\n')
 
@@ -143,6 +145,37 @@ class DirectoryTest(CommandsTest):
         self.assertIn('needs a key that is not in the key file', str(check))
         code, check = report(None, 'check', '--backup-to', f'{self.c.url}/unmounted')
         self.assertEqual((code, remarks(check['results'][0])), (1, {'list': 'failure', 'other tests': 'unknown'}))
+
+    def test_status_fails_while_a_restore_cannot_read_the_lease(self):
+        member, = self.start(1)
+        self.wait_until_healthy(member)
+        records = next(self.c.target.iterdir()) / 'lease/000000005'
+        records.mkdir(parents=True)
+        (records / '000.json').write_text('{"content":{"supersedes":"00"}}')
+        self.assertIn('000.json is damaged', self.c.restore_error())
+        code, status = report(member, 'status')
+        self.assertEqual((code, len(status['spans'])), (1, 1))
+        self.assertRegex(status['problems'][0], 'without the backup lease: .*000.json is damaged')
+        (records / '000.json').unlink()
+        self.wait_until_healthy(member)
+
+    def test_a_local_check_only_warns_of_another_cluster_with_another_key(self):
+        member, = self.start(1)
+        self.c.wait_for_backup(member)
+        other = self.enterContext(BackupCluster(1))
+        other.key_file.write_text('11' * 32 + '\n')
+        other.configure(self.c.url, access=('--backup-key-file', other.key_file))
+        other.wait_for_backup(other.start()[0])
+        history, = (one['id'] for one in report(member, 'list')[1]['histories'] if not one.get('current'))
+        code, check = report(None, 'check', '--backup-to', self.c.url, *self.c.access)
+        self.assertEqual((code, remarks(check['results'][0])), (0, {'key': 'warning'}))
+        self.assertIn(f'backups of history {history} cannot be read', str(check))
+        self.assertEqual(report(member, 'check')[1]['verdict'], 'ok')
+
+    def test_requested_backups_are_three_rounds_apart(self):
+        member, = self.start(1, '--backup-log-every=500ms')
+        first, second = (report(member, 'now')[1]['time_ms'] for _ in range(2))
+        self.assertGreaterEqual(second - first, 1500)
 
     def test_every_command_says_that_backups_are_off(self):
         member = self.member()
@@ -260,6 +293,21 @@ class BucketTest(CommandsTest):
             self.assertIn(f'Revision: {revision}\n', command.log())
         self.assertLess(len({re.search('Backup: +(.*)', command.log())[1] for command in later}), len(later))
         self.assertIn(f'Not included: {holder.name} does not respond', backup(leader, 'check').stdout)
+
+    def test_a_backup_is_not_confirmed_unless_the_lease_is_read_after_its_manifest_was_written(self):
+        self.prepare(1)
+        member, = self.c.start()
+        self.wait_until_healthy(member)
+        written = threading.Event()
+
+        def hide_lease_after_manifest(request):
+            if request.command == 'PUT' and re.search(r'/snapshots/.*\.json$', request.path):
+                written.set()
+            return written.is_set() and request.path.endswith('/duty.json') and refusal(request)
+        self.link.fault = hide_lease_after_manifest
+        failed = backup(member, 'now')
+        self.assertEqual((failed.returncode, failed.stdout), (1, ''))
+        self.assertIn('may not last, because the backup lease is unreadable', failed.stderr)
 
     def test_a_denied_permission_is_the_cause_that_all_commands_show(self):
         self.prepare(3)

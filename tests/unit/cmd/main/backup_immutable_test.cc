@@ -193,6 +193,27 @@ TEST_P(ImmutableTargetTest, ADamagedRecordIsReportedAndThenSuperseded) {
   Renew(1);
 }
 
+TEST_P(ImmutableTargetTest, AForgedRecordDoesNotBringBackAnOutdatedDutyJson) {
+  Renew(3);
+  const std::string forged = archive_.directory() + "lease/999999999/999.json";
+  ASSERT_EQ(target_->Put(forged, R"({"content":{"supersedes":"00"}})"), Status());
+  EXPECT_THAT(ReadBackupLease(archive_).status().ToString(), HasSubstr(forged + " is damaged"));
+  ASSERT_EQ(b_.Read(), Status());
+  now_ += 1min;
+  ASSERT_EQ(b_.Read(), Status());
+  EXPECT_THAT(Write(b_, 2).ToString(), HasSubstr(forged + " blocks the backup lease"));
+}
+
+TEST_P(ImmutableTargetTest, RecordsOfAnEarlierRefusalDoNotHideAMissingPermissionToDelete) {
+  Renew(2);
+  lock_period_ = 0s;
+  Renew(100);
+  denied_ = Request::Kind::kRemove;
+  AddHour();
+  AddHour();
+  EXPECT_TRUE(absl::IsPermissionDenied(Prune(archive_, *ParseRetention("1h", "0"), AddHour())));
+}
+
 TEST_P(ImmutableTargetTest, TheRequestsPerRoundDoNotGrowWithTheNumberOfRecords) {
   using enum Request::Kind;
   Renew(2);

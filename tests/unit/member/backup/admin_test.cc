@@ -94,8 +94,13 @@ class BackupInventoryTest : public ::testing::Test {
               Status());
     return label;
   }
+  // Adds a segment that has all writes up to a second before the time in its name.
   void AddSegment(const Label& label) {
-    EXPECT_EQ(target_->Put(archive_.directory() + "log/" + label.Text() + ".log", "x"), Status());
+    ArchivedSegment segment{.label = label, .before = {label.first - 1}, .as_of = label.time - 1s};
+    for (uint64_t index = label.first; index <= label.index; ++index) {
+      segment.entries.push_back({Term(1), Index(index)});
+    }
+    EXPECT_EQ(archive_.WriteSegment(segment), Status());
   }
   // Returns each span as "FROM-TO" in seconds, followed by its revisions.
   std::vector<std::string> Spans(std::optional<BackupLeaseRecord> lease = {}) {
@@ -126,7 +131,16 @@ TEST_F(BackupInventoryTest, SpansEndAtEveryGapAndJoinAcrossBackups) {
   AddSegment({1, 35, 35s, 35, 30});
   AddBackup(2, 25, 40s);
   AddSegment({2, 45, 45s, 45, 26});
-  EXPECT_THAT(Spans(), ElementsAre("5-5s r2-2", "10-20s r10-20", "40-45s r25-45"));
+  EXPECT_THAT(Spans(), ElementsAre("5-5s r2-2", "10-19s r10-20", "40-44s r25-45"));
+}
+
+TEST_F(BackupInventoryTest, ASegmentThatARestoreSkipsDoesNotExtendASpan) {
+  AddBackup(1, 10, 10s);
+  AddSegment({1, 15, 15s, 15, 11});
+  AddSegment({1, 15, 30s, 15, 11});
+  EXPECT_THAT(Spans(), ElementsAre("10-14s r10-15"));
+  AddBackup(1, 15, 12s);
+  EXPECT_THAT(Spans(), ElementsAre("10-12s r10-15"));
 }
 
 TEST_F(BackupInventoryTest, TheBackupLeaseExtendsASpanOnlyIfNothingHasBeenWrittenSince) {
@@ -139,7 +153,7 @@ TEST_F(BackupInventoryTest, NoSpanBeginsAtAnUnreadableBackup) {
   ASSERT_EQ(target_->Remove(archive_.SnapshotName(AddBackup(1, 10, 10s))), Status());
   AddSegment({1, 30, 30s, 30, 11});
   AddBackup(1, 20, 20s);
-  EXPECT_THAT(Spans(), ElementsAre("20-30s r20-30"));
+  EXPECT_THAT(Spans(), ElementsAre("20-29s r20-30"));
 }
 
 TEST_F(BackupInventoryTest, RetentionKeepsTheNewestRequestedBackupsForAWeek) {
