@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <cstdlib>
 #include <iostream>
 
 #include "base/common/go_text.h"
@@ -85,6 +86,9 @@ void PrintUndeletePlan(const Plan& plan, TextSink print) {
   for (const std::string& note : plan.notes) {
     print("\n" + LabeledParagraph("Note:", EscapedText(note)));
   }
+  for (const std::string& warning : plan.warnings) {
+    print("\n" + LabeledParagraph("WARNING:", EscapedText(warning)));
+  }
 }
 
 // Prints the plan, or the result if `written` is true, as one JSON object.
@@ -98,9 +102,10 @@ void PrintUndeleteJson(const Plan& plan,
   };
   Out(fmt::format(
       R"({{"written":{},"revision":{},"deleted_time_ms":{},"source":{},"never_deleted":{},)"
-      R"("needs_stopped_controllers":{},"notes":{},"deleted_again":{},"keys":[)",
+      R"("needs_stopped_controllers":{},"notes":{},"warnings":{},"deleted_again":{},"keys":[)",
       written, plan.revision, plan.deleted_ms, JsonString(plan.source), plan.never_deleted,
-      plan.needs_stopped_controllers, array(plan.notes), array(deleted_again)));
+      plan.needs_stopped_controllers, array(plan.notes), array(plan.warnings),
+      array(deleted_again)));
   for (const Item& item : plan.items) {
     Out(fmt::format(R"({}{{"key":{},"action":{}}})", &item == plan.items.data() ? "" : ",",
                     JsonString(EscapedText(item.key)),
@@ -151,6 +156,7 @@ int ReadUndeleteOptions(const FlagSet& flags, undelete::SearchOptions& options) 
     }
   }
   options.gap = std::chrono::ceil<std::chrono::milliseconds>(flags.Duration("gap"));
+  options.gap_chosen = flags.Changed("gap");
   options.drop_leases = flags.Bool("drop-leases");
   const StatusOr<std::string> source = FindBackupUrl(flags);
   if (!source.ok() && !absl::IsNotFound(source.status())) {
@@ -169,7 +175,15 @@ int ReadUndeleteOptions(const FlagSet& flags, undelete::SearchOptions& options) 
   return kExitOk;
 }
 
-Status ConfirmUndelete(const Plan& plan) {
+Status ConfirmUndelete(const FlagSet& flags, const Plan& plan) {
+  if (flags.Bool("yes")) {
+    return plan.warnings.empty() || plan.chosen
+               ? absl::OkStatus()
+               : FailedPrecondition(fmt::format(
+                     "--yes does not accept a plan with a warning, so nothing was restored; answer "
+                     "the question instead, or choose the state with --revision {}",
+                     plan.revision));
+  }
   Err(fmt::format("\nRestore {}? [y/N] ", KeyCountText(CountRestored(plan))));
   std::string answer;
   std::getline(std::cin, answer);
@@ -186,7 +200,7 @@ StatusOr<std::vector<std::string>> ExecuteUndelete(const FlagSet& flags,
                                                    const Selection& selection,
                                                    const undelete::ValueFile& values,
                                                    Plan& plan) {
-  MS_RETURN_IF_ERROR(flags.Bool("yes") ? absl::OkStatus() : ConfirmUndelete(plan));
+  MS_RETURN_IF_ERROR(ConfirmUndelete(flags, plan));
   MS_RETURN_IF_ERROR(undelete::CheckSelection(cluster, selection));
   undelete::WriteOptions options{.settle = flags.Duration("settle"),
                                  .drop_leases = flags.Bool("drop-leases")};
@@ -198,13 +212,17 @@ StatusOr<std::vector<std::string>> ExecuteUndelete(const FlagSet& flags,
     options.fence = {selection.NamespaceKey(selection.name), 0,
                      "the namespace was created meanwhile"};
   }
+  // A new search could find a newer deletion, or take the namespace for restored.
+  const std::string finish =
+      fmt::format("run the command again with --revision {}{}.", plan.revision,
+                  flags.Changed("at") ? " instead of --at" : "");
+  Err(fmt::format("\nIf this run is interrupted, {}\n", finish));
   StatusOr<std::vector<std::string>> deleted_again =
       undelete::WritePlan(cluster, values, options, plan);
   if (!deleted_again.ok()) {
-    return Status(
-        deleted_again.status().code(),
-        fmt::format("{}\nSome keys may have been restored. Run the command again to finish.",
-                    Message(deleted_again.status())));
+    return Status(deleted_again.status().code(),
+                  fmt::format("{}\nSome keys may have been restored.\nTo finish, {}",
+                              Message(deleted_again.status()), finish));
   }
   return deleted_again;
 }
@@ -226,6 +244,22 @@ void PrintUndeleteResult(const Plan& plan,
   }
 }
 
+// Returns an error if the operator has not got what they asked for.
+Status CheckUndeleteOutcome(const Plan& plan) {
+  if (const auto item = std::ranges::find(plan.items, true, &Item::blocked);
+      item != plan.items.end()) {
+    return FailedPrecondition(
+        fmt::format("{} cannot be restored yet, such as {}: {}",
+                    KeyCountText(std::ranges::count(plan.items, true, &Item::blocked)),
+                    EscapedText(item->key), item->skip_reason));
+  }
+  if (CountRestored(plan) == 0 && plan.never_deleted == 0 &&
+      std::ranges::none_of(plan.items, &Item::exists)) {
+    return FailedPrecondition("no key can be restored; the plan gives the reasons");
+  }
+  return absl::OkStatus();
+}
+
 Status Undelete(const FlagSet& flags,
                 const ConnectedSession& to,
                 const Selection& selection,
@@ -243,7 +277,8 @@ Status Undelete(const FlagSet& flags,
     plan.notes.emplace_back(kStopControllersNote);
   }
   const bool writes = !flags.Bool("dry-run") && CountRestored(plan) > 0;
-  if (!json || (writes && (!flags.Bool("yes") || plan.needs_stopped_controllers))) {
+  const bool needs_attention = plan.needs_stopped_controllers || !plan.warnings.empty();
+  if (!json || (writes && (!flags.Bool("yes") || needs_attention))) {
     PrintUndeletePlan(plan, json ? Err : Out);
   }
   std::vector<bool> planned;
@@ -259,11 +294,16 @@ Status Undelete(const FlagSet& flags,
   } else if (writes) {
     PrintUndeleteResult(plan, planned, deleted_again);
   }
-  if (CountRestored(plan) == 0 && plan.never_deleted == 0 &&
-      std::ranges::none_of(plan.items, &Item::exists)) {
-    return FailedPrecondition("no key can be restored; the plan gives the reasons");
+  return CheckUndeleteOutcome(plan);
+}
+
+// Lifts the client's limit on requests unless the operator has set one, because the server may have
+// accepted larger values. Setting the flag would conflict with its variable.
+void LiftSendLimit(FlagSet& flags) {
+  // NOLINTNEXTLINE(concurrency-mt-unsafe): before any thread starts
+  if (!flags.Changed("max-request-bytes") && std::getenv("ETCDCTL_MAX_REQUEST_BYTES") == nullptr) {
+    static_cast<void>(flags.Set("max-request-bytes", std::to_string(INT32_MAX)));
   }
-  return absl::OkStatus();
 }
 
 int RunUndelete(Invocation& in) {
@@ -277,6 +317,7 @@ int RunUndelete(Invocation& in) {
       ScratchDir::Make(in.flags.String("scratch-dir"));
   MS_RETURN_IF_FAILED(ExitWith(scratch.status()));
   options.scratch = (*scratch)->path();
+  LiftSendLimit(in.flags);
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   if (const Format format = to.session.printer().format();
@@ -289,6 +330,11 @@ int RunUndelete(Invocation& in) {
   }
   if (status.ok()) {
     return kExitOk;
+  }
+  if (Message(status) == "etcdserver: permission denied" ||
+      Message(status) == "etcdserver: user name is empty") {
+    return Fail(kExitError,
+                fmt::format("{}; undelete needs a --user with the root role", Message(status)));
   }
   // Only the first line is wrapped. Further lines are short or belong to a list.
   const std::string_view text = Message(status);
@@ -309,7 +355,8 @@ Command UndeleteCommand() {
        .description =
            "Finds the last deletion in the store's history, or else in the backups, and restores\n"
            "the keys as they were before it began. It shows its plan and asks before it writes.\n"
-           "It never overwrites a key, so it can be run again after an interruption.\n\n"
+           "It never overwrites a key, and prints the --revision that finishes an interrupted "
+           "run.\n\n"
            "  undelete /app/config                 one key\n"
            "  undelete /app/ --prefix              the keys of the last deletion under a prefix\n"
            "  undelete /app/ --prefix --at -10m    all keys that existed ten minutes ago\n"
@@ -320,7 +367,7 @@ Command UndeleteCommand() {
             {"namespace", 'n', kString, "", "select this Kubernetes namespace and its objects"},
             {"etcd-prefix", 0, kString, "/registry", "the API server's --etcd-prefix"},
             {"dry-run", 0, kBool, "false", "show the plan and write nothing"},
-            {"yes", 'y', kBool, "false", "write without asking"},
+            {"yes", 'y', kBool, "false", "write without asking, unless the plan has a warning"},
             {"at", 0, kString, "", "restore the state at this time, such as -10m"},
             {"revision", 0, kInt, "0", "restore the state at this revision"},
             {"from", 0, kString, "", "backup URL or snapshot file (default: $ETCD_BACKUP_TO)"},

@@ -21,6 +21,9 @@ constexpr uint32_t kClusterIpsField = 18;           // In ServiceSpec.
 constexpr uint32_t kNodePortField = 5;              // In ServicePort.
 constexpr uint32_t kVolumeNameField = 3;            // In PersistentVolumeClaimSpec.
 constexpr uint32_t kClaimRefField = 4;              // In PersistentVolumeSpec.
+constexpr uint32_t kReclaimPolicyField = 5;         // In PersistentVolumeSpec.
+constexpr uint32_t kReferenceNamespaceField = 2;    // In ObjectReference.
+constexpr uint32_t kReferenceNameField = 3;         // In ObjectReference.
 constexpr uint32_t kReferenceUidField = 4;          // In ObjectReference.
 constexpr uint32_t kLeaseDurationField = 2;         // In LeaseSpec.
 
@@ -143,6 +146,34 @@ StatusOr<std::string> CheckVolumeOfClaim(const Cluster& cluster,
         name, claim);
   }
   return std::string();
+}
+
+StatusOr<std::string> CheckClaimOfVolume(const Cluster& cluster,
+                                         const Selection& selection,
+                                         std::string_view value) {
+  if (server::ObjectFieldAt(value, {kSpecField}).empty()) {
+    return std::string(
+        "it cannot be read, and Kubernetes might destroy its disk; create a new volume for the "
+        "disk");
+  }
+  const auto reference = [value](uint32_t field) {
+    return server::ObjectFieldAt(value, {kSpecField, kClaimRefField, field});
+  };
+  // Kubernetes reclaims only a volume that has been bound, which gives its reference a UID.
+  if (reference(kReferenceUidField).empty() ||
+      server::ObjectFieldAt(value, {kSpecField, kReclaimPolicyField}) == "Retain") {
+    return std::string();
+  }
+  const std::string key =
+      fmt::format("{}persistentvolumeclaims/{}/{}", selection.root,
+                  reference(kReferenceNamespaceField), reference(kReferenceNameField));
+  MS_ASSIGN_OR_RETURN(const auto claim, cluster.Get(key));
+  const server::ObjectMetadata metadata =
+      claim ? server::ReadObjectMetadata(claim->value()) : server::ObjectMetadata{};
+  if (metadata.uid == reference(kReferenceUidField) && !metadata.terminating) {
+    return std::string();
+  }
+  return fmt::format("Kubernetes would destroy its disk without its claim; undelete {} first", key);
 }
 
 StatusOr<Fence> AwaitStoppedControllers(const Cluster& cluster,

@@ -43,6 +43,12 @@ StatusOr<std::string> CheckVolumeOfClaim(const Cluster& cluster,
                                          std::string_view key,
                                          std::string_view value);
 
+// Returns a reason to skip the PersistentVolume with `value` if Kubernetes could reclaim its disk
+// once it is restored, and otherwise an empty string.
+StatusOr<std::string> CheckClaimOfVolume(const Cluster& cluster,
+                                         const Selection& selection,
+                                         std::string_view value);
+
 // A key that must not change while keys are restored.
 struct Fence {
   std::string key;

@@ -79,6 +79,7 @@ StatusOr<Version> ValueFile::Add(const mvccpb::KeyValue& kv) {
   MS_RETURN_IF_ERROR(file_->WriteAt(end_, kv.value()));
   const server::ObjectMetadata metadata = server::ReadObjectMetadata(kv.value());
   return Version{.create_revision = kv.create_revision(),
+                 .mod_revision = kv.mod_revision(),
                  .lease = kv.lease(),
                  .offset = std::exchange(end_, end_ + kv.value().size()),
                  .size = kv.value().size(),

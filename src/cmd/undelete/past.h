@@ -50,6 +50,7 @@ struct Selection {
 // One version of a key. Its value is in the ValueFile.
 struct Version {
   int64_t create_revision = 0;
+  int64_t mod_revision = 0;
   int64_t lease = 0;
   uint64_t offset = 0;
   size_t size = 0;
@@ -102,6 +103,7 @@ struct Item {
   Version version{};
   std::string skip_reason{};  // Why the key is not restored, or empty if it is.
   bool exists = false;        // True if the key is skipped because it exists.
+  bool blocked = false;       // True if the key is skipped although it should come back.
   int stage = 0;              // Keys of a lower stage are written first.
 };
 

@@ -23,8 +23,16 @@ constexpr int kStageMax = kNamespaceStage - 1;
 Status TooBroad() {
   return FailedPrecondition(
       "this prefix covers several Kubernetes resources, so it could bring back objects that were "
-      "deleted on purpose; use --namespace, the prefix of one resource, or a point-in-time "
-      "restore");
+      "deleted on purpose; use --namespace, the directory of one resource with its final slash, "
+      "or a point-in-time restore");
+}
+
+// Returns true if `selection` is a prefix that can match the keys of several Kubernetes resources.
+bool SpansResources(const Selection& selection) {
+  return selection.kind == Selection::Kind::kPrefix &&
+         (selection.root.starts_with(selection.name) ||
+          selection.name.starts_with(selection.root)) &&
+         server::ParseKubernetesKey(selection.name, selection.root).resource_prefix.empty();
 }
 
 // A Kubernetes object among the items.
@@ -61,6 +69,7 @@ class Planner {
     MS_RETURN_IF_ERROR(selection_.kind == Selection::Kind::kNamespace ? CheckOwnNamespace()
                                                                       : CheckNamespacesOfObjects());
     MS_RETURN_IF_ERROR(CheckServices());
+    MS_RETURN_IF_ERROR(CheckVolumes());
     LinkOwners();
     AssignStages();
     MS_RETURN_IF_ERROR(AddNotes());
@@ -101,6 +110,7 @@ class Planner {
       item->exists = true;
       if (now.terminating) {
         item->skip_reason = "it is still being deleted; run the command again when it is gone";
+        item->blocked = true;
       } else if (now.uid != server::ReadObjectMetadata(value).uid) {
         item->skip_reason = "a new object has the same name";
       } else {
@@ -122,7 +132,6 @@ class Planner {
   }
 
   Status ListObjects() {
-    std::set<std::string> resources;
     for (Item& item : plan_.items) {
       MS_ASSIGN_OR_RETURN(const std::string value, values_.Read(item.version));
       server::ObjectMetadata metadata = server::ReadObjectMetadata(value);
@@ -135,14 +144,12 @@ class Planner {
       }
       if (!resource.empty() &&
           (metadata.is_object || selection_.kind == Selection::Kind::kNamespace)) {
-        resources.insert(resource);
         objects_.push_back({&item, std::move(resource),
                             server::ParseKubernetesKey(item.key, selection_.root).namespace_name,
                             std::move(metadata)});
       }
     }
-    return selection_.kind == Selection::Kind::kPrefix && resources.size() > 1 ? TooBroad()
-                                                                               : absl::OkStatus();
+    return SpansResources(selection_) && !objects_.empty() ? TooBroad() : absl::OkStatus();
   }
 
   Status CheckOwnNamespace() {
@@ -153,15 +160,69 @@ class Planner {
           space == nullptr ? "does not exist" : "is already terminating", plan_.revision));
     }
     plan_.namespace_last = !space->exists;
-    if (space->exists && present_.contains(space) && !plan_.chosen) {
-      // The Namespace object is written last, so whatever is missing now was deleted afterward.
-      for (Item& item : plan_.items) {
-        Skip(item, "the namespace is already restored");
+    if (!space->exists) {
+      return absl::OkStatus();
+    }
+    if (!present_.contains(space)) {
+      return CheckOtherNamespace(*space);
+    }
+    if (!plan_.chosen) {
+      SkipRestoredNamespace();
+    }
+    return absl::OkStatus();
+  }
+
+  // Handles a live namespace that is not known to be the deleted one, `space`.
+  Status CheckOtherNamespace(const Item& space) {
+    MS_ASSIGN_OR_RETURN(const auto live, cluster_.Get(space.key));
+    if (live && !server::ReadObjectMetadata(live->value()).uid.empty() &&
+        !space.version.encrypted) {
+      plan_.warnings.emplace_back(
+          "The namespace was created again with another UID, and may belong to someone else. This "
+          "plan puts the objects of the old one into it, including Secrets and RoleBindings.");
+    } else if (plan_.chosen) {
+      plan_.warnings.emplace_back(
+          "The namespace exists, but its UID cannot be read. If it was created again, it may "
+          "belong to someone else.");
+    } else {
+      return FailedPrecondition(fmt::format(
+          "the namespace exists, but its UID cannot be read, so it may be a new one or already "
+          "restored; to restore every object that it has lacked since its deletion, add "
+          "--revision {}",
+          plan_.revision));
+    }
+    return absl::OkStatus();
+  }
+
+  // The Namespace object is written after its contents, so what is missing now was deleted
+  // afterward. The exception is an object that it owns, directly or through other objects.
+  void SkipRestoredNamespace() {
+    const bool owns_objects = std::ranges::any_of(objects_, [](const Object& object) {
+      return std::ranges::count(object.metadata.owners, "Namespace",
+                                &server::ObjectMetadata::Owner::kind) > 0;
+    });
+    for (const Object& object : objects_) {
+      if (owns_objects && object.restored() && !object.metadata.owners.empty()) {
+        Skip(*object.item, fmt::format("an interrupted run may have left it out; add --revision {}",
+                                       plan_.revision));
+        object.item->blocked = true;
       }
-      plan_.notes = {
-          fmt::format("The namespace is already restored. To restore objects that are missing "
-                      "nevertheless, add --revision {}.",
-                      plan_.revision)};
+      Skip(*object.item, "the namespace is already restored");
+    }
+    plan_.notes.insert(plan_.notes.begin(),
+                       fmt::format("The namespace is already restored. To restore objects that are "
+                                   "missing nevertheless, add --revision {}.",
+                                   plan_.revision));
+  }
+
+  // Skips the PersistentVolumes whose disks Kubernetes could destroy.
+  Status CheckVolumes() {
+    for (const Object& object : objects_) {
+      if (object.resource == "persistentvolumes" && object.restored()) {
+        MS_ASSIGN_OR_RETURN(const std::string value, values_.Read(object.item->version));
+        MS_ASSIGN_OR_RETURN(object.item->skip_reason,
+                            CheckClaimOfVolume(cluster_, selection_, value));
+      }
     }
     return absl::OkStatus();
   }
@@ -373,7 +434,7 @@ class Planner {
 }  // namespace
 
 Status CheckSelection(const Cluster& cluster, const Selection& selection) {
-  if (selection.kind == Selection::Kind::kPrefix && selection.root.starts_with(selection.name)) {
+  if (SpansResources(selection)) {
     MS_ASSIGN_OR_RETURN(const auto system, cluster.Get(selection.NamespaceKey("kube-system")));
     return system ? TooBroad() : absl::OkStatus();
   }

@@ -6,7 +6,7 @@
 //   earlier stage than their dependents.
 // - A controller whose object lacks its dependents creates new ones. The API server refuses to
 //   create or update anything in a namespace that does not exist. So the Namespace object is
-//   written last.
+//   written after its contents. Only the objects that it owns, and their dependents, follow it.
 // - If the namespace exists, nothing holds the controllers back. They must then be stopped.
 //
 // Errors      FailedPrecondition if restoring is unsafe, and the errors of Cluster and ValueFile.
@@ -26,8 +26,8 @@ inline constexpr int kNamespaceStage = 13;
 inline constexpr char kExistsReason[] = "it exists";
 inline constexpr char kLeaseEndedReason[] = "its lease has ended (see --drop-leases)";
 
-// Fails if no search can lead to a safe plan: the prefix covers all of Kubernetes, or the namespace
-// is still terminating.
+// Fails if no search can lead to a safe plan: the prefix can cover several Kubernetes resources, or
+// the namespace is still terminating.
 Status CheckSelection(const Cluster& cluster, const Selection& selection);
 
 // Compares the items of `plan` with the cluster, gives a reason to those that are skipped, sorts

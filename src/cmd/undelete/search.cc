@@ -60,6 +60,15 @@ std::vector<Deletion> ListDeletions(ChangeLog& log) {
   return deletions;
 }
 
+// Returns advice on how to undo an earlier deletion too. The order matters, because `revision` has
+// older values, and a key that has been restored is never overwritten.
+std::string SecondRunAdvice(int64_t revision) {
+  return fmt::format(
+      "restore this plan first, so that its keys get their newest values. Then run the command "
+      "again with --revision {}.",
+      revision);
+}
+
 // What the changes that have been read say about the deletion.
 struct Finding {
   std::optional<Plan> plan{};  // The best result so far.
@@ -362,9 +371,9 @@ class Search {
       const int64_t revision = RevisionOf(*deletion.end);
       if (series.first == nullptr) {
         series = {.last = revision, .first = deletion.end};
-        alone = alone || std::ranges::count_if(deletions, [revision](const Deletion& other) {
-                           return RevisionOf(*other.end) == revision;
-                         }) > 1;
+        const auto keys = std::ranges::count(
+            deletions, revision, [](const Deletion& other) { return RevisionOf(*other.end); });
+        alone = alone || (keys > 1 && !options_.gap_chosen);
       }
       MS_ASSIGN_OR_RETURN(const bool joins, alone ? StatusOr<bool>(revision == series.last)
                                                   : Joins(*deletion.end, series));
@@ -396,10 +405,15 @@ class Search {
     Finding finding{Plan{.revision = first - 1, .source = SourceOf(first - 1)}, series.complete};
     MS_ASSIGN_OR_RETURN(finding.plan->deleted_ms, TimeOf(*series.first));
     std::set<std::string_view> seen;
+    std::set<std::string_view> repeated;
     // A key that was deleted twice gets the value from before the first time.
     for (const Deletion& deletion : deletions | std::views::reverse) {
       const int64_t revision = RevisionOf(*deletion.end);
-      if (revision < first || revision > series.last || !seen.insert(KeyOf(*deletion.end)).second) {
+      if (revision < first || revision > series.last) {
+        continue;
+      }
+      if (!seen.insert(KeyOf(*deletion.end)).second) {
+        repeated.insert(KeyOf(*deletion.end));
         continue;
       }
       Item item{.key = KeyOf(*deletion.end), .version = deletion.first_known().second.before};
@@ -412,16 +426,46 @@ class Search {
       }
       finding.plan->items.push_back(std::move(item));
     }
-    if (series.previous != nullptr && selection_.kind == Selection::Kind::kPrefix) {
-      MS_ASSIGN_OR_RETURN(const int64_t time, TimeOf(*series.previous));
-      finding.plan->notes.push_back(
-          fmt::format("Earlier deletions under this prefix are not undone. The last of them began "
-                      "{}. To include it, add --revision {}.",
-                      time == 0 ? "at an unknown time"
-                                : "at " + backup::TimeText(std::chrono::milliseconds(time)),
-                      RevisionOf(*series.previous) - 1));
+    if (!repeated.empty()) {
+      finding.plan->warnings.push_back(fmt::format(
+          "Keys that were deleted more than once get the value from before the first time. There "
+          "are {}, such as {}. To get the last value of such a key, undelete it alone first.",
+          repeated.size(), *repeated.begin()));
+    }
+    if (selection_.kind == Selection::Kind::kPrefix) {
+      MS_RETURN_IF_ERROR(DescribeLimits(series, *deletions.front().end, *finding.plan));
     }
     return finding;
+  }
+
+  // Tells the operator what lies before and after `series`, and what its revision lacks. `newest`
+  // is the last delete under the prefix.
+  Status DescribeLimits(const Series& series, const Entry& newest, Plan& plan) {
+    if (RevisionOf(newest) > series.last) {
+      plan.warnings.push_back(fmt::format(
+          "This is not the last deletion under this prefix. Newer ones, up to revision {}, were "
+          "passed over because the leases of their keys have ended. To undo the last one instead, "
+          "add --drop-leases.",
+          RevisionOf(newest)));
+    }
+    const auto newer = std::ranges::find_if(plan.items, [&plan](const Item& item) {
+      return item.version.mod_revision > plan.revision;
+    });
+    if (newer != plan.items.end()) {
+      plan.notes.push_back(fmt::format(
+          "Some keys, such as {}, were written during the deletion, so revision {} lacks their "
+          "values. If they are missing, undelete each alone before you use that revision.",
+          newer->key, plan.revision));
+    }
+    if (series.previous != nullptr) {
+      MS_ASSIGN_OR_RETURN(const int64_t time, TimeOf(*series.previous));
+      plan.notes.push_back(fmt::format(
+          "Earlier deletions under this prefix are not undone. The last of them began at {}. To "
+          "undo it too, {}",
+          time == 0 ? "an unknown time" : backup::TimeText(std::chrono::milliseconds(time)),
+          SecondRunAdvice(RevisionOf(*series.previous) - 1)));
+    }
+    return absl::OkStatus();
   }
 
   // ---- A namespace
@@ -501,9 +545,16 @@ class Search {
     if (earliest < plan.revision) {
       plan.notes.push_back(
           fmt::format("Some objects were deleted in the minute before the namespace, as by "
-                      "`kubectl delete -f`. "
-                      "They stay deleted. To restore them too, add --revision {}.",
-                      earliest));
+                      "`kubectl delete -f`. They stay deleted. To get them too, {}",
+                      SecondRunAdvice(earliest)));
+    }
+    MS_ASSIGN_OR_RETURN(const bool has_read, HasReadSince(plan.deleted_ms - kShortlyBeforeMs));
+    if (!has_read && timed_after_ > created) {
+      plan.notes.push_back(fmt::format(
+          "Objects that were deleted shortly before the namespace, up to revision {}, may be "
+          "missing from this list. To look for them, restore this plan first. Then run the command "
+          "again with --dry-run and an earlier time in --at.",
+          timed_after_));
     }
     return absl::OkStatus();
   }

@@ -6,11 +6,11 @@
 //
 // - For a key, it is the key's last delete.
 // - For a prefix, it is the last request that deleted a key there. If that request deleted only one
-//   key, the deletes that precede it without a pause belong to it.
+//   key, or the operator has set the gap, the deletes that precede it without a pause belong to it.
 // - For a namespace, it begins with the write that made the namespace terminate.
 //
 // Invariants  I1 Whether a key exists again has no effect on which deletion is found. A second run
-//                therefore finds the same deletion, and does not go on to an earlier one.
+//                therefore finds the same deletion, unless there has been a newer one.
 // Errors      NotFound if there is no deletion, and the errors of Cluster and Backups.
 // Limits      The search reads at most kSearchedBackupsMax backups.
 #pragma once
@@ -36,6 +36,7 @@ struct SearchOptions {
   std::optional<int64_t> time_ms{};
   // The longest pause between two deletes under a prefix that belong together.
   std::chrono::milliseconds gap{0};
+  bool gap_chosen = false;   // If true, `gap` also joins requests that deleted several keys.
   bool drop_leases = false;  // Restore a key whose lease has ended, without a lease.
   std::string source{};      // A backup target, snapshot file or data directory. May be empty.
   std::string scratch{};     // An existing private directory.
@@ -50,7 +51,10 @@ struct Plan {
   std::vector<Item> items{};
   int64_t never_deleted = 0;  // The number of keys of that moment that were left out of `items`.
   std::vector<std::string> notes{};  // What else the operator should know, as complete sentences.
-  bool has_objects = false;          // True if Kubernetes objects are restored.
+  // Reasons to doubt that the operator wants this plan. Unless `chosen` is true, --yes does not
+  // accept a plan that has any.
+  std::vector<std::string> warnings{};
+  bool has_objects = false;  // True if Kubernetes objects are restored.
   // True if the Namespace object is restored. Its absence holds back the controllers until then.
   bool namespace_last = false;
   bool needs_stopped_controllers =

@@ -16,6 +16,13 @@ constexpr size_t kTxnBytesMax = 1 << 20;
 
 using Items = std::span<Item* const>;
 
+// Returns true if the server or gRPC has refused a request for its size. The codes alone do not
+// tell, because a full database has the same one.
+bool IsTooLarge(const Status& refusal) {
+  return Message(refusal).ends_with("request is too large") ||
+         Message(refusal).find("message larger than max") != std::string_view::npos;
+}
+
 class Writer {
  public:
   Writer(Cluster& cluster, const ValueFile& values, const WriteOptions& options, bool has_objects)
@@ -121,6 +128,11 @@ class Writer {
         (lease_ended || absl::IsInvalidArgument(refusal) || absl::IsResourceExhausted(refusal))) {
       MS_RETURN_IF_ERROR(WriteBatch(items.first(items.size() / 2)));
       return WriteBatch(items.subspan(items.size() / 2));
+    }
+    if (IsTooLarge(refusal)) {
+      items[0]->skip_reason = "it is too large; raise --max-request-bytes on the members";
+      items[0]->blocked = true;
+      return absl::OkStatus();
     }
     if (!lease_ended || items[0]->version.lease == 0) {
       return refusal;

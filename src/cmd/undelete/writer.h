@@ -4,7 +4,7 @@
 //             I2 Each Kubernetes object is written at a revision of its own.
 // Limits      A transaction has at most 100 keys and 1 MiB, which servers accept by default. It is
 //             split if the server has lower limits. A larger key-value gets a transaction of its
-//             own.
+//             own, and is skipped if the server refuses that too.
 #pragma once
 
 #include <chrono>

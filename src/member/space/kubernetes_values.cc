@@ -203,8 +203,13 @@ KubernetesKey ParseKubernetesKey(std::string_view key, std::string_view root) {
   std::optional<std::string_view> directory = DirectoryAt(key, end);
   // The name of an API group contains a dot, and is followed by the name of the resource.
   if (directory && (*directory == "services" || directory->find('.') != std::string_view::npos)) {
-    end += directory->size() + 1;
+    const std::string_view group = *directory;
+    end += group.size() + 1;
     directory = DirectoryAt(key, end);
+    if (directory == group && group != "services") {  // An aggregated API server repeats its group.
+      end += group.size() + 1;
+      directory = DirectoryAt(key, end);
+    }
   }
   if (!directory) {
     return {};
@@ -227,7 +232,7 @@ std::string KubernetesResourceOf(std::string_view key, std::string_view root) {
     }
   }
   const std::optional<std::string_view> group = DirectoryAt(path, 0);
-  return group ? std::string(path.substr(group->size() + 1)) + "." + std::string(*group)
+  return group ? std::string(path.substr(path.rfind('/') + 1)) + "." + std::string(*group)
                : std::string(path);
 }
 

@@ -11,6 +11,7 @@ import base64
 import json
 import os
 import pathlib
+import re
 import signal
 import subprocess
 import sys
@@ -144,17 +145,23 @@ def lose_and_undelete(plane, c, name, replicas, compact=False, recreate=False):
     plane.request('DELETE', path)
     plane.request('DELETE', f'{RBAC}/clusterrolebindings/{name}')
     plane.wait(lambda: plane.api.call('GET', path)[0] == 404)
+    moment = ()
     if recreate:
         plane.request('POST', '/api/v1/namespaces', {'metadata': {'name': name}})
         before |= plane.wait(lambda: len(fresh := plane.objects(name)) == 2 and fresh)
         refused = plane.undelete('--namespace', name, '--wait=0s')
+        advice = re.search(r'--revision\s+(\d+)', refused.stderr)
+        if not c.check(f'{name}: refused without a revision', refused.returncode == 1 and advice is not None, refused):
+            return
+        moment = ('--revision', advice[1])
+        refused = plane.undelete('--namespace', name, *moment, '--wait=0s')
         c.check(f'{name}: refused while the controller manager runs', refused.returncode == 1 and 'must be stopped' in refused.stdout
                 and len(plane.objects(name)) == 2, refused)
         plane.manager.kill()
     start = state(plane.member)[0]
     if compact:
         plane.member.call('kv/compaction', {'revision': start})
-    done = plane.undelete('--namespace', name)
+    done = plane.undelete('--namespace', name, *moment)
     source = 'the backups' if compact else "the store's history"
     if not c.check(f'{name}: undeleted from {source}', done.returncode == 0 and f'from {source}' in done.stdout, done):
         return

@@ -7,11 +7,12 @@ import base64
 import json
 import os
 import pty
+import re
 import subprocess
 import sys
 
 sys.dont_write_bytecode = True
-from backups import BackupCluster, now, state  # noqa: E402
+from backups import BackupCluster, enable_auth, now, state  # noqa: E402
 from harness import TIMEOUT_S, TestCase, encode, main, run, wait_until  # noqa: E402
 
 NAMESPACE = '/registry/namespaces/shop'
@@ -150,15 +151,79 @@ class KeysTest(UndeleteTestCase):
         self.delete('/p/unwanted')
         self.delete_prefix('/p/')
         pairs |= self.put({'/p/0': b'newer'}) | {'/p/held': b'v'}
-        self.put({'/p/lock': 'v'}, lease=7)
         self.m.call('lease/revoke', {'ID': 7})
-        result = self.undelete('/p/', '--prefix', '--gap=1h')
+        result = self.undelete('/p/', '--prefix')
         self.assertEqual(result['skipped'], {'/p/0': 'it exists', '/p/ended': 'its lease has ended (see --drop-leases)'})
-        self.assertIn(f'--revision {whole}', result['notes'])
+        self.assertRegex(result['notes'], f'restore this plan first.* again with --revision {whole}')
         self.assertEqual((self.values(), self.live()['/p/held']['lease']), (pairs, '8'))
         self.assertEqual(self.undelete('/p/', '--prefix')['restored'], [])
         self.assertCountEqual(self.undelete('/p/', '--prefix', '--revision', whole, '--drop-leases')['restored'],
                               ['/p/ended', '/p/unwanted'])
+
+    def test_passing_over_a_newer_deletion_of_leased_keys_needs_a_revision(self):
+        self.start()
+        self.put({'/p/revoked': 'v'})
+        whole = self.revision()
+        self.delete('/p/revoked')
+        self.m.call('lease/grant', {'ID': 7, 'TTL': 900})
+        self.put({'/p/lock': 'v'}, lease=7)
+        self.m.call('lease/revoke', {'ID': 7})
+        self.assertRegex(self.refusal('/p/', '--prefix'), f'restore /p/revoked .* WARNING: .* passed over .* --revision {whole}')
+        self.assertEqual(self.undelete('/p/', '--prefix', '--revision', whole)['restored'], ['/p/revoked'])
+
+    def test_a_key_that_was_deleted_twice_is_pointed_out(self):
+        self.start()
+        self.put({'/p/a': 'old'})
+        self.delete('/p/a')
+        self.put({'/p/a': 'new', '/p/b': 'b'})
+        self.delete('/p/a', '/p/b')
+        self.assertRegex(self.refusal('/p/', '--prefix', '--gap=1h'),
+                         'such as /p/b, were written during the deletion.* WARNING: .* more than once .* such as /p/a')
+        self.undelete('/p/a')
+        self.assertEqual(self.values(), {'/p/a': b'new'})
+
+    def test_an_explicit_gap_joins_requests_that_deleted_several_keys(self):
+        self.start()
+        self.put({key: 'v' for key in ('/p/a/1', '/p/a/2', '/p/b/1', '/p/b/2')})
+        self.delete_prefix('/p/a/')
+        self.delete_prefix('/p/b/')
+        self.assertEqual(self.undelete('/p/', '--prefix', '--dry-run')['restored'], ['/p/b/1', '/p/b/2'])
+        self.assertEqual(len(self.undelete('/p/', '--prefix', '--gap=1h')['restored']), 4)
+
+    def test_an_oversized_key_fails_the_run_but_does_not_block_the_others(self):
+        self.start('--max-request-bytes=4000000')
+        self.put({'/p/a': 'a', '/p/large': 'x' * 30000, '/p/huge': 'x' * 2200000, '/p/z': 'z'})
+        self.delete_prefix('/p/')
+        self.m.stop()
+        self.m.start('--max-request-bytes=20000')
+        done = self.attempt('/p/', '--prefix', '--yes')
+        self.assertEqual((done.returncode, list(self.live())), (1, ['/p/a', '/p/z']), done.stderr)
+        for key in ('/p/large', '/p/huge'):
+            self.assertIn(f'{key}: it is too large', done.stdout)
+        self.m.stop()
+        self.m.start('--max-request-bytes=4000000')
+        self.assertEqual(self.undelete('/p/', '--prefix')['restored'], ['/p/large', '/p/huge'])
+
+    def test_only_root_undeletes_from_encrypted_backups_if_authentication_is_enabled(self):
+        self.c = self.enterContext(BackupCluster(1))
+        self.m, = self.c.members
+        self.c.configure(self.c.url, access=('--backup-key-file', str(self.c.key_file)))
+        self.m.start()
+        self.c.wait_for_backup(self.m)
+        self.m.call('auth/user/add', {'name': 'app', 'password': 'secret'})
+        self.m.call('auth/role/add', {'name': 'app'})
+        self.m.ctl('role', 'grant-permission', 'app', 'readwrite', '/', '--prefix')
+        self.m.call('auth/user/grant', {'user': 'app', 'role': 'app'})
+        enable_auth(self.m)
+        self.put({'/a': 'secret'})
+        self.delete('/a')
+        self.compact()
+        arguments = ('/a', '--from', self.c.url, f'--dial-timeout={TIMEOUT_S}s')
+        for user in ((), ('--user=app:secret',)):
+            self.assertIn('needs a --user with the root role', self.refusal(*arguments, *self.c.access, *user))
+        self.assertRegex(self.refusal(*arguments, '--user=root:hunter2'), 'encrypted|the key')
+        self.assertIn('the backups', self.undelete(*arguments, *self.c.access, '--user=root:hunter2')['source'])
+        self.assertEqual(self.values(), {'/a': b'secret'})
 
     def test_single_deletes_without_a_pause_are_one_deletion_also_across_a_compaction(self):
         self.start(backups=True)
@@ -282,9 +347,79 @@ class KubernetesTest(UndeleteTestCase):
         self.assertEqual(result['skipped'], {early: 'it was deleted before the namespace',
                                              leaving: 'it was already being deleted at that moment',
                                              '/registry/pods/shop/left': 'its owner is not restored'})
-        self.assertIn(f'add --revision {whole}', result['notes'])
+        self.assertRegex(result['notes'], f'restore this plan first.* again with --revision {whole}')
         self.delete(POD)
         self.assertEqual(self.undelete('--namespace', 'shop')['skipped'][POD], 'the namespace is already restored')
+
+    def test_the_advised_second_run_adds_earlier_objects_and_keeps_the_newest_values(self):
+        self.start()
+        early, secret = '/registry/configmaps/shop/early', '/registry/secrets/shop/password'
+        aggregated = '/registry/wardle.example.com/wardle.example.com/flunders/shop/f'
+        objects = self.put({NAMESPACE: stored('shop'), early: stored('early'), secret: stored('secret', spec=b'old')})
+        self.delete(early)
+        objects |= self.put({secret: stored('secret', spec=b'rotated'), aggregated: custom('f')})
+        self.put({NAMESPACE: stored('shop', terminating=True)})
+        self.delete(secret, aggregated, NAMESPACE)
+        notes = self.undelete('-n', 'shop')['notes']
+        self.assertNotIn('may be missing', notes)
+        revision = re.search(r'again with --revision (\d+)', notes)[1]
+        self.assertEqual(self.undelete('-n', 'shop', '--revision', revision)['restored'], [early])
+        self.assertEqual(self.values(), objects)
+
+    def test_the_plan_admits_that_a_compaction_hides_the_minute_before_the_namespace(self):
+        self.start()
+        self.put({NAMESPACE: stored('shop'), POD: stored('pod')})
+        self.delete(POD)
+        self.compact()
+        self.put({NAMESPACE: stored('shop', terminating=True)})
+        self.delete(NAMESPACE)
+        self.assertIn('may be missing from this list', self.undelete('-n', 'shop')['notes'])
+
+    def test_a_namespace_that_may_be_another_one_is_filled_only_at_a_chosen_revision(self):
+        binding = '/registry/rolebindings/shop/admin'
+        for seal, reason in ((lambda value: value, 'WARNING: The namespace was created again'), (encrypted, 'UID cannot be read')):
+            self.start()
+            self.put({NAMESPACE: seal(stored('shop')), binding: seal(stored('binding'))})
+            whole = self.revision()
+            self.delete(NAMESPACE, binding)
+            self.put({NAMESPACE: seal(stored('other shop'))})
+            self.assertRegex(self.refusal('-n', 'shop'), f'{reason}.* --revision {whole}')
+            result = self.undelete('-n', 'shop', '--revision', whole, '--controllers-stopped')
+            self.assertEqual((result['restored'], len(result['warnings'])), ([binding], 1))
+
+    def test_a_missing_object_that_the_restored_namespace_owns_is_a_failure(self):
+        self.start()
+        policy = '/registry/networkpolicies/shop/deny'
+        objects = self.put({NAMESPACE: stored('shop'), policy: stored('deny', ('Namespace', 'shop', 'shop'))})
+        whole = self.revision()
+        self.delete(NAMESPACE, policy)
+        self.put({NAMESPACE: objects[NAMESPACE]})  # This is what an interrupted run leaves.
+        self.assertIn(f'may have left it out; add --revision {whole}', self.refusal('-n', 'shop'))
+        self.undelete('-n', 'shop', '--revision', whole)
+        self.assertEqual(self.values(), objects)
+
+    def test_a_volume_is_skipped_if_kubernetes_could_destroy_its_disk(self):
+        self.start()
+        self.put({f'/registry/persistentvolumeclaims/shop/{name}': stored(uid) for name, uid in (('bound', 'bound'), ('replaced', 'new'))})
+        volumes = {name: stored(name, spec=field(4, field(2, 'shop') + field(3, name) + field(4, name)) + field(5, policy))
+                   for name, policy in (('bound', 'Delete'), ('retained', 'Retain'), ('lost', 'Delete'), ('replaced', 'Delete'))}
+        volumes |= {'unbound': stored('unbound', spec=field(5, 'Delete')), 'sealed': encrypted(volumes['lost'])}
+        prefix = '/registry/persistentvolumes/'
+        self.put({prefix + name: value for name, value in volumes.items()})
+        whole = self.revision()
+        self.delete_prefix(prefix)
+        result = self.undelete(prefix, '--prefix', '--revision', whole)
+        self.assertCountEqual(self.values(prefix), [prefix + name for name in ('bound', 'retained', 'unbound')])
+        self.assertIn('undelete /registry/persistentvolumeclaims/shop/lost first', result['skipped'][prefix + 'lost'])
+
+    def test_a_prefix_must_contain_the_whole_directory_of_a_resource(self):
+        self.start()
+        binding = '/registry/clusterrolebindings/revoked'
+        self.put({binding: stored('revoked')})
+        self.delete(binding)
+        for prefix in ('/registry/c', '/registry/clusterrolebindings'):
+            self.assertIn('covers several Kubernetes resources', self.refusal(prefix, '--prefix'))
+        self.assertEqual(self.undelete('/registry/clusterrolebindings/r', '--prefix')['restored'], [binding])
 
     def test_a_deletion_that_began_before_the_compaction_is_completed_from_the_backups(self):
         for seal in (lambda value: value, encrypted):
@@ -306,6 +441,7 @@ class KubernetesTest(UndeleteTestCase):
         command = self.c.spawn('mainstayctl', *self.arguments('--namespace=shop', '--yes', '--settle=1h'), env=ENVIRONMENT)
         self.assertEqual(list(wait_until(self.live, command.log)), ['/registry/example.com/widgets/shop/w'])
         command.kill()
+        self.assertIn(f'interrupted, run the command again with --revision {len(self.objects) + 1}.', command.log())
         wait_until(lambda: not list(self.c.scratch.iterdir()))
         self.assertFalse(self.undelete('--namespace', 'shop')['needs_stopped_controllers'])
         self.assert_shop_is_back()
@@ -351,6 +487,7 @@ class KubernetesTest(UndeleteTestCase):
         code, log = self.interfere(arguments, REPLICA_SET, lambda: self.put({MANAGER_LEASE: objects[MANAGER_LEASE]}))
         self.assertEqual((code, POD in self.live()), (1, False))
         self.assertIn('kube-controller-manager has started again', log)
+        self.assertIn(f'To finish, run the command again with --revision {whole}.', log)
         self.assertEqual(self.undelete(*arguments)['skipped'][ACCOUNT], 'a new object has the same name')
         self.assertEqual(self.values(), objects)
 
@@ -381,7 +518,7 @@ class KubernetesTest(UndeleteTestCase):
         objects = self.put({'/k/namespaces/shop': stored('shop'), pod: stored('a'), widget: custom('w', deletionTimestamp=None)})
         self.put({pod: stored('a', terminating=True), widget: custom('w', deletionTimestamp='2026-01-01T00:00:00Z'),
                   sealed: encrypted(stored('sealed', terminating=True))})
-        self.assertIn('still being deleted', self.undelete(pod, '--etcd-prefix=k')['skipped'][pod])
+        self.assertIn('still being deleted', self.refusal(pod, '--etcd-prefix=k'))
         self.put({pod: stored('a', terminating=True, spec=b'stopped')})
         self.delete(sealed, pod, widget)
         self.assertIn('set --etcd-prefix', self.refusal(pod))
