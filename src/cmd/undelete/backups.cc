@@ -29,11 +29,13 @@ Status Decode(const Buffer& encoded, mvccpb::KeyValue* kv) {
 // Returns a reader for the scratch store. It must not outlive `view`.
 RangeReader ReaderOf(const mvcc::ReadView& view) {
   return [&view](const pb::RangeRequest& request) -> StatusOr<pb::RangeResponse> {
-    MS_ASSIGN_OR_RETURN(const auto result, view.Range({.key = request.key(),
-                                                       .range_end = request.range_end(),
-                                                       .limit = request.limit(),
-                                                       .revision = request.revision(),
-                                                       .keys_only = request.keys_only()}));
+    const auto read = view.Range({.key = request.key(),
+                                  .range_end = request.range_end(),
+                                  .limit = request.limit(),
+                                  .revision = request.revision(),
+                                  .keys_only = request.keys_only()});
+    MS_RETURN_IF_ERROR(read.status());
+    const ErrorOr<mvcc::RangeResult>& result = *read;
     if (!result.ok()) {
       return absl::OutOfRangeError(fmt::format(
           "the snapshot contains revisions {} to {}, but revision {} was requested",
