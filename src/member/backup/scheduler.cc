@@ -610,6 +610,7 @@ class RunningScheduler : public Scheduler {
   Status RemoveExpired(Archive& archive, const Label& verified) {
     Undeleted undeleted;
     MS_RETURN_IF_ERROR(Prune(archive, retention_, verified, &undeleted));
+    activity_.RecordStep(Activity::Step::kPrune, absl::OkStatus());
     metrics_.undeleted.Set(static_cast<double>(undeleted.count));
     if (undeleted.count > 0 && !std::exchange(logged_undeleted_, true)) {
       MS_LOG(kInfo, "expired backups are still immutable; they are deleted when the target allows")
@@ -624,13 +625,13 @@ class RunningScheduler : public Scheduler {
   void RunCleanup(const std::function<Status()>& work) {
     deadline_ = Now() + p_.settings.timeout;
     const Status status = work();
-    activity_.RecordStep(Activity::Step::kPrune, absl::IsAborted(status) ? Status() : status);
     if (absl::IsAborted(status)) {
       // Another member has written newer backups in the meantime, so this member's knowledge of the
       // archive is outdated. Clearing `timeline_` pauses this member's backups until it has listed
       // the archive again.
       timeline_ = 0;
     } else if (!status.ok() && !absl::IsCancelled(status)) {
+      activity_.RecordStep(Activity::Step::kPrune, status);
       metrics_.prune_failures.Add();
       LogFailure("failed to remove old or unfinished backups", status);
     }

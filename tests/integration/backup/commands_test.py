@@ -309,6 +309,24 @@ class BucketTest(CommandsTest):
         self.assertEqual((failed.returncode, failed.stdout), (1, ''))
         self.assertIn('may not last, because the backup lease is unreadable', failed.stderr)
 
+    def test_a_denied_deletion_stays_a_warning_while_the_next_backup_runs(self):
+        self.prepare(1)
+        denied, uploading, release = threading.Event(), threading.Event(), threading.Event()
+        self.addCleanup(release.set)
+
+        def fault(request):
+            if request.command == 'DELETE':
+                denied.set()
+                return refusal(request)
+            if denied.is_set() and request.command == 'PUT' and '.db.' in request.path:
+                uploading.set()
+                release.wait(TIMEOUT_S)
+        self.link.fault = fault
+        member, = self.c.members
+        member.start('--backup-every=100ms', '--backup-keep=1s')
+        wait_until(uploading.is_set, member.log)
+        self.assertRegex(unwrapped(backup(member, 'status').stdout), 'Warning: .*s3:DeleteObject')
+
     def test_a_denied_permission_is_the_cause_that_all_commands_show(self):
         self.prepare(3)
         self.link.fault = lambda request: operation(request) == 'put' and refusal(request)
