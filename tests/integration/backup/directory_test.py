@@ -323,14 +323,17 @@ class OneMemberTest(TestCase):
         self.assertEqual([c.restored_state('--history', one) for one in (first, second)], [old, new])
         self.assertTrue(all(path.exists() for path in objects))
 
-    def test_a_snapshot_without_a_manifest_is_kept_if_it_is_the_only_one(self):
+    def test_the_only_snapshot_outlives_its_manifest_until_it_expires(self):
         self.start()
         self.m.stop()
         snapshot, manifest = self.files('snapshots/*')
         manifest.unlink()
-        self.start('--backup-every=100ms')
-        wait_until(lambda: metric(self.m, 'successes_total') > 1, self.m.log)
+        self.start()
+        wait_until(lambda: metric(self.m, 'successes_total') > 0, self.m.log)
+        self.m.stop()
         self.assertTrue(snapshot.exists())
+        self.m.start('--backup-every=100ms', '--backup-keep=1s', '--backup-keep-log=0')
+        wait_until(lambda: not snapshot.exists(), self.m.log)
 
     def test_backups_from_two_copies_of_a_member_are_never_mixed(self):
         m, c = self.m, self.c
