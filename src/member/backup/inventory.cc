@@ -67,6 +67,17 @@ StatusOr<WallTime> EndTimeOf(Archive& archive,
   return last.time;
 }
 
+// Returns true if the archived WAL ends at `reach` and the cluster is going to continue it there.
+// That is not so if archiving is off or fails, or if later entries have already been archived.
+bool WalWillContinue(const std::optional<BackupLeaseRecord>& lease,
+                     const std::vector<Label>& segments,
+                     const Label& reach) {
+  return lease && lease->log_every.count() > 0 && !lease->log_failing && !lease->gap &&
+         lease->timeline == reach.timeline && lease->saved <= reach.index &&
+         std::ranges::lower_bound(segments, Label{reach.timeline, reach.index + 1}) ==
+             segments.end();
+}
+
 // Returns why a restore of the newest state would have doubts about the backup lease, or "".
 std::string LeaseProblemOf(const StoredHistory& history) {
   if (history.lease || history.backups.empty()) {
@@ -132,9 +143,13 @@ StatusOr<BackupHistory> ReadInventory(Archive archive, const StoredHistory& hist
     const Label reach = ReachOf(label, segments);
     BackupInfo& info = *out.add_backups() = InfoOf(*manifest);
     info.set_log_revision(reach.revision);
-    const bool continues = !stretches.empty() &&
-                           stretches.back().reach.timeline == label.timeline &&
-                           stretches.back().reach.index >= label.index;
+    const bool same_timeline =
+        !stretches.empty() && stretches.back().reach.timeline == label.timeline;
+    const bool continues = same_timeline && stretches.back().reach.index >= label.index;
+    if (same_timeline && !continues &&
+        WalWillContinue(history.lease, segments, stretches.back().reach)) {
+      continue;  // This is no gap. The span will include the backup after the next WAL upload.
+    }
     Stretch& stretch =
         continues ? stretches.back() : stretches.emplace_back(Stretch{label, {}, {}});
     stretch = {stretch.first, label, reach};

@@ -149,6 +149,28 @@ TEST_F(BackupInventoryTest, TheBackupLeaseExtendsASpanOnlyIfNothingHasBeenWritte
   EXPECT_THAT(Spans({{.point = {11}, .as_of = 60s, .timeline = 1}}), ElementsAre("10-10s r10-10"));
 }
 
+TEST_F(BackupInventoryTest, ABackupAheadOfTheArchivedWalIsAGapOnlyIfTheWalWillNotReachIt) {
+  AddBackup(1, 10, 10s);
+  AddSegment({1, 15, 15s, 15, 11});
+  AddBackup(1, 20, 18s);
+  const BackupLeaseRecord lease{.point = {17}, .timeline = 1, .saved = 15, .log_every = 5s};
+  EXPECT_THAT(Spans(lease), ElementsAre("10-14s r10-15"));
+
+  std::vector<BackupLeaseRecord> broken(5, lease);
+  broken[0].log_every = 0s;
+  broken[1].log_failing = true;
+  broken[2].gap = true;
+  broken[3].timeline = 2;
+  broken[4].saved = 17;  // A segment has been lost.
+  for (const BackupLeaseRecord& other : broken) {
+    EXPECT_THAT(Spans(other), ElementsAre("10-14s r10-15", "18-18s r20-20"));
+  }
+  AddSegment({1, 25, 25s, 25, 21});
+  EXPECT_THAT(Spans(lease), ElementsAre("10-14s r10-15", "18-24s r20-25"));
+  AddSegment({1, 20, 20s, 20, 16});
+  EXPECT_THAT(Spans(lease), ElementsAre("10-24s r10-25"));
+}
+
 TEST_F(BackupInventoryTest, NoSpanBeginsAtAnUnreadableBackup) {
   ASSERT_EQ(target_->Remove(archive_.SnapshotName(AddBackup(1, 10, 10s))), Status());
   AddSegment({1, 30, 30s, 30, 11});
