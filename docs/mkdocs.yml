@@ -76,6 +76,7 @@ nav:
   - Backups:
       - backups/index.md
       - backups/tutorial.md
+      - backups/kubeadm.md
       - backups/targets.md
       - backups/s3.md
       - backups/s3-credentials.md

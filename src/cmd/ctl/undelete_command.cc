@@ -60,7 +60,16 @@ void PrintSkipped(const Item& item, TextSink print) {
   print(fmt::format("skip     {}: {}\n", EscapedText(item.key), EscapedText(item.skip_reason)));
 }
 
-void PrintUndeletePlan(const Plan& plan, TextSink print) {
+// Returns a remark on how many of the restored keys are Kubernetes Events, or "" if none is.
+std::string EventCountText(const Plan& plan, const Selection& selection) {
+  const std::string prefix = selection.root + "events/";
+  const auto events = std::ranges::count_if(plan.items, [&prefix](const Item& item) {
+    return item.skip_reason.empty() && item.key.starts_with(prefix);
+  });
+  return events == 0 ? "" : fmt::format(" (including {} Event{})", events, events == 1 ? "" : "s");
+}
+
+void PrintUndeletePlan(const Plan& plan, const Selection& selection, TextSink print) {
   for (const Item& item : plan.items) {
     if (item.skip_reason.empty()) {
       print(fmt::format("restore  {}\n", EscapedText(item.key)));
@@ -80,7 +89,8 @@ void PrintUndeletePlan(const Plan& plan, TextSink print) {
   lines.emplace_back(
       "Plan",
       fmt::format(
-          "restore {} and skip {}{}", KeyCountText(restored), std::ssize(plan.items) - restored,
+          "restore {}{} and skip {}{}", KeyCountText(restored), EventCountText(plan, selection),
+          std::ssize(plan.items) - restored,
           plan.never_deleted == 0 ? "" : fmt::format("; {} more still exist", plan.never_deleted)));
   print((plan.items.empty() ? "" : "\n") + RenderSummary(lines));
   for (const std::string& note : plan.notes) {
@@ -279,7 +289,7 @@ Status Undelete(const FlagSet& flags,
   const bool writes = !flags.Bool("dry-run") && CountRestored(plan) > 0;
   const bool needs_attention = plan.needs_stopped_controllers || !plan.warnings.empty();
   if (!json || (writes && (!flags.Bool("yes") || needs_attention))) {
-    PrintUndeletePlan(plan, json ? Err : Out);
+    PrintUndeletePlan(plan, selection, json ? Err : Out);
   }
   std::vector<bool> planned;
   for (const Item& item : plan.items) {

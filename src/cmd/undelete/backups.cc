@@ -95,6 +95,19 @@ Status AddWrites(const mvcc::ReadView& view, int64_t after, WallTime time, Chang
   return status;
 }
 
+// Returns why one of `histories` does not reveal which history wrote it, or OK if all of them do.
+// The directory that is named after the history `id` takes precedence.
+Status WhyUnidentified(const std::vector<const backup::StoredHistory*>& histories, uint64_t id) {
+  Status cause;
+  for (const backup::StoredHistory* history : histories) {
+    const Status& problem = history->error.ok() ? history->damage : history->error;
+    if (history->history_id() == 0 && !problem.ok() && (cause.ok() || history->dir.id() == id)) {
+      cause = problem;
+    }
+  }
+  return cause;
+}
+
 // Returns the directory on the target that the history `id` has written.
 StatusOr<backup::StoredHistory> ChooseOwnHistory(const backup::Catalog& catalog,
                                                  const backup::HistoryFilter& filter,
@@ -105,6 +118,7 @@ StatusOr<backup::StoredHistory> ChooseOwnHistory(const backup::Catalog& catalog,
   for (const backup::StoredHistory* history : candidates) {
     list += "\n  " + backup::DescribeHistory(*history);
   }
+  const Status cause = WhyUnidentified(candidates, id);
   if (!filter.history || (!any_history && id != 0)) {
     std::erase_if(candidates, [id](const backup::StoredHistory* history) {
       return id == 0 || history->history_id() != id;
@@ -113,6 +127,11 @@ StatusOr<backup::StoredHistory> ChooseOwnHistory(const backup::Catalog& catalog,
   if (candidates.size() == 1) {
     MS_RETURN_IF_ERROR(candidates.front()->error);
     return *candidates.front();
+  }
+  if (candidates.empty() && id != 0 && !cause.ok()) {
+    return FailedPrecondition(fmt::format(
+        "{}\nNo readable backup belongs to this cluster's history {}. These were found:{}",
+        Message(cause), backup::HistoryName(id), list));
   }
   if (candidates.empty() && id != 0) {
     return FailedPrecondition(

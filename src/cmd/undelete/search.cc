@@ -23,6 +23,9 @@ using Entry = std::pair<const ChangeLog::Position, Change>;
 constexpr int64_t kShortlyBeforeMs = 60'000;
 constexpr int kCompactionRetriesMax = 3;
 constexpr char kStoreHistory[] = "the store's history";
+constexpr char kBackupsAdvice[] =
+    "give --from URL or set ETCD_BACKUP_TO, with --backup-key-file if they are encrypted, or give "
+    "the member's settings with --env-file";
 
 // The deletion of one key.
 struct Deletion {
@@ -138,10 +141,8 @@ class Search {
       return absl::OkStatus();
     }
     if (options_.source.empty()) {
-      return NotFound(
-          fmt::format("the store's history begins at revision {}; to read the backups, "
-                      "give --from URL or set ETCD_BACKUP_TO",
-                      compacted_));
+      return NotFound(fmt::format("the store was compacted at revision {}; to read the backups, {}",
+                                  compacted_, kBackupsAdvice));
     }
     MS_ASSIGN_OR_RETURN(
         backups_, Backups::Open(flags_, options_.source, cluster_, any_history, options_.scratch));
@@ -178,8 +179,7 @@ class Search {
         return revision.status();
       } else if (options_.source.empty()) {
         return NotFound(
-            fmt::format("{}; to read the backups, give --from URL or set ETCD_BACKUP_TO",
-                        Message(revision.status())));
+            fmt::format("{}; to read the backups, {}", Message(revision.status()), kBackupsAdvice));
       }
     }
     if (moment.revision > now_.revision() && !options_.time_ms && !names_history &&
@@ -258,20 +258,23 @@ class Search {
           "The deletion may have begun at or before revision {}, and be larger than this plan. {}",
           timed_after_,
           options_.source.empty()
-              ? "To search the backups, give --from URL or set ETCD_BACKUP_TO."
+              ? fmt::format("To search the backups, {}.", kBackupsAdvice)
               : "The backups do not tell. Use --revision to choose an earlier moment."));
     }
     return *std::move(finding.plan);
   }
 
   Status NothingFound() const {
-    std::string text = known_after_ <= 1
-                           ? "no deletion was found"
-                           : fmt::format("no deletion began after revision {}", known_after_);
-    if (known_after_ > 1) {
-      text += options_.source.empty()
-                  ? "; to search the backups, give --from URL or set ETCD_BACKUP_TO"
-                  : "; for an earlier one, give --at or --revision";
+    std::string text = "no deletion was found";
+    if (known_after_ > 1 && options_.source.empty()) {
+      text = fmt::format(
+          "the store was compacted at revision {}, and no deletion began after that; to search the "
+          "backups, {}",
+          compacted_, kBackupsAdvice);
+    } else if (known_after_ > 1) {
+      text = fmt::format(
+          "no deletion began after revision {}; for an earlier one, give --at or --revision",
+          known_after_);
     }
     switch (selection_.kind) {
       case Selection::Kind::kKey:

@@ -333,6 +333,7 @@ std::string RestoreNextSteps(const Invocation& in, const RestoreResult& result) 
   const bool several = result.cluster.members.size() > 1;
   std::vector<std::string> steps;
   if (!result.written) {
+    steps.emplace_back("Under Kubernetes, stop the API servers first.");
     steps.push_back(several ? "Stop all members, and move their data directories aside."
                             : "Stop the member, and move its data directory aside.");
     std::string step =
@@ -348,7 +349,8 @@ std::string RestoreNextSteps(const Invocation& in, const RestoreResult& result) 
     steps.emplace_back("If the server does not run as root, `chown -R` the directory to its user.");
   }
   steps.emplace_back(several ? "Start all members." : "Start the member.");
-  steps.emplace_back("Under Kubernetes, restart the API servers, controllers and kubelets.");
+  steps.emplace_back(
+      "Under Kubernetes, restart the API servers, controller managers, schedulers and kubelets.");
   std::string out = "\nNext steps:\n";
   for (size_t i = 0; i < steps.size(); ++i) {
     out += fmt::format("  {}. {}\n", i + 1, steps[i]);

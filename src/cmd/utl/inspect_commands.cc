@@ -15,6 +15,7 @@
 
 #include "base/common/coding.h"
 #include "base/common/go_text.h"
+#include "base/common/log.h"
 #include "base/common/sha256.h"
 #include "base/env/file_system.h"
 #include "cmd/session/session.h"
@@ -34,19 +35,26 @@ using TableRows = std::vector<std::vector<std::string>>;
 constexpr std::string_view kSourceHelp =
     "\n\n"
     "A source is a snapshot file, the data directory of a stopped member, or the URL\n"
-    "or directory of a backup target. The default is $ETCD_BACKUP_TO. The command\n"
-    "reads the newest state of the source, unless --at, --revision or --backup\n"
-    "selects an earlier one.";
+    "or directory of a backup target. You can also give it with --from. The default\n"
+    "is $ETCD_BACKUP_TO. The command reads the newest state of the source, unless\n"
+    "--at, --revision or --backup selects an earlier one.";
 
-// Returns a Command::run function that calls `run`. If the arguments lack the source, it first
-// inserts ETCD_BACKUP_TO. `others` is the number of required arguments that follow the source.
+// Returns a Command::run function that calls `run`. It first inserts the source into the arguments
+// if --from gives it, or if they lack it and ETCD_BACKUP_TO is set. `others` is the number of required arguments that follow the source.
 std::function<int(Invocation&)> WithDefaultSource(size_t others,
                                                   std::function<int(Invocation&)> run) {
   return [others, run = std::move(run)](Invocation& in) {
-    if (in.args.size() == others && (others == 0 || !IsUrl(in.args[0]))) {
-      if (const StatusOr<std::string> url = FindBackupUrl(in.flags); url.ok()) {
-        in.args.insert(in.args.begin(), *url);
-      }
+    SetLogLevel(LogLevel::kWarn);  // The replay of a backup would log as a member does.
+    const StatusOr<std::string> url = FindBackupUrl(in.flags);
+    const bool begins_with_url = !in.args.empty() && IsUrl(in.args[0]);
+    const bool has_flag = in.flags.Changed("from");
+    if (has_flag && (!url.ok() || begins_with_url)) {
+      return ExitWith(
+          url.ok() ? InvalidArgument("give the source with --from or as an argument, but not both")
+                   : url.status());
+    }
+    if (url.ok() && !begins_with_url && (has_flag || in.args.size() == others)) {
+      in.args.insert(in.args.begin(), *url);
     }
     return run(in);
   };
@@ -350,7 +358,8 @@ Command SnapshotLsCommand() {
               "target instead.{}",
               kSourceHelp),
           .flags = WithPointInTimeFlags(
-              {kSourceWalDirFlag,
+              {kBackupUrlFlag,
+               kSourceWalDirFlag,
                {"depth", 0, FlagType::kUint, "2",
                 "number of slash-separated components after [prefix] by which keys are grouped"},
                {"backups", 0, FlagType::kBool, "false",
@@ -361,7 +370,8 @@ Command SnapshotLsCommand() {
 Command SnapshotGetCommand() {
   using enum FlagType;
   std::vector<FlagSpec> flags = WithPointInTimeFlags(
-      {kSourceWalDirFlag,
+      {kBackupUrlFlag,
+       kSourceWalDirFlag,
        {"prefix", 0, kBool, "false", "select all keys that start with <key>"},
        {"print-value-only", 0, kBool, "false",
         "print values without their keys (simple output format only)"},
@@ -395,6 +405,7 @@ Command SnapshotDiffCommand() {
               kSourceHelp),
           .flags = WithPointInTimeFlags(
               {{"prefix", 0, kString, "", "compare only keys that start with this prefix"},
+               kBackupUrlFlag,
                kSourceWalDirFlag,
                {"to-source-wal-dir", 0, kString, "", "like --source-wal-dir, for the second state"},
                {"to-at", 0, kString, "", "like --at, for the second state"},
@@ -405,7 +416,7 @@ Command SnapshotDiffCommand() {
 }
 
 Command SnapshotUnpackCommand() {
-  std::vector<FlagSpec> flags = WithPointInTimeFlags({});
+  std::vector<FlagSpec> flags = WithPointInTimeFlags({kBackupUrlFlag});
   // `unpack` has no --scratch-dir. Its temporary file must be in the directory of the output file,
   // so that it can be renamed into place.
   std::erase_if(flags, [](const FlagSpec& flag) { return flag.name == "scratch-dir"; });
@@ -413,7 +424,7 @@ Command SnapshotUnpackCommand() {
           .arguments = "[URL] <filename>",
           .summary = "Converts backups into an etcd snapshot file",
           .description =
-              "Reads the backup target at URL, or at $ETCD_BACKUP_TO, and writes its newest\n"
+              "Reads the backup target at URL, --from or $ETCD_BACKUP_TO, and writes its newest\n"
               "state to the new file <filename>. Use --at, --revision or --backup for an\n"
               "earlier state. Both etcdutl and mainstayutl can restore the file.",
           .flags = std::move(flags),

@@ -230,8 +230,8 @@ StatusOr<RebuiltState> RebuildFrom(const FlagSet& flags,
                                    const std::string& path,
                                    const std::string& flag_prefix) {
   MS_ASSIGN_OR_RETURN(RebuiltState state, RebuildQuietly(flags, source, path, flag_prefix));
-  Err(fmt::format("Using history {}, because {}.\n", backup::HistoryName(state.history),
-                  state.reason));
+  Err(fmt::format("{} history {}, because {}.\n", flag_prefix.empty() ? "Using" : "Comparing with",
+                  backup::HistoryName(state.history), state.reason));
   MS_RETURN_IF_ERROR(CheckEndOfHistory(flags, state, flag_prefix));
   return state;
 }

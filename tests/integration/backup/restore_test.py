@@ -86,6 +86,19 @@ class SourceTest(RestoreTestCase):
         self.assertIn('give --from URL or set ETCD_BACKUP_TO', self.error('drill', ETCD_BACKUP_TO=''))
         self.assertIn('and a file name', self.error('snapshot', 'unpack', c.url))
 
+    def test_the_snapshot_commands_take_their_source_from_the_flag(self):
+        before = self.save({'/p/a': 'old'})[0]
+        self.m.call('kv/compaction', {'revision': before})
+        self.save({'/p/a': 'new'})
+        self.variables['ETCD_BACKUP_TO'] = 'file:///missing'
+        for arguments, expected in ((('ls',), '/p/'), (('ls', '/p/'), '/p/a'), (('ls', '--backups'), 'REVISION'), (('get', '/p/a'), 'new'),
+                                    (('diff', '--revision', str(before)), 'changed'), (('unpack', 'db'), 'Unpacked')):
+            done = self.attempt('snapshot', *arguments, '--from', self.c.url)
+            self.assertIn(expected, done.stdout, done.stderr)
+            self.assertNotIn('"level":"info"', done.stderr)
+        self.assertIn('but not both', self.error('snapshot', 'ls', self.c.url, '--from', self.c.url))
+        self.assertIn('--from must be', self.error('snapshot', 'ls', '--from='))
+
     def test_a_relative_time_counts_back_from_now(self):
         self.save({'k': 'v'})
         written = now()

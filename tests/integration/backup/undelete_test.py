@@ -221,7 +221,7 @@ class KeysTest(UndeleteTestCase):
         arguments = ('/a', '--from', self.c.url, f'--dial-timeout={TIMEOUT_S}s')
         for user in ((), ('--user=app:secret',)):
             self.assertIn('needs a --user with the root role', self.refusal(*arguments, *self.c.access, *user))
-        self.assertRegex(self.refusal(*arguments, '--user=root:hunter2'), 'encrypted|the key')
+        self.assertRegex(self.refusal(*arguments, '--user=root:hunter2'), r'^Error: \S+ is encrypted and needs --backup-key-file')
         self.assertIn('the backups', self.undelete(*arguments, *self.c.access, '--user=root:hunter2')['source'])
         self.assertEqual(self.values(), {'/a': b'secret'})
 
@@ -249,7 +249,9 @@ class KeysTest(UndeleteTestCase):
         for _ in range(2):
             self.compact()
             self.c.wait_for_backup(self.m)
-        self.assertIn('give --from URL or set ETCD_BACKUP_TO', self.refusal('/a'))
+        for moment in ((), ('--revision', first)):
+            self.assertRegex(self.refusal('/a', *moment), f'^Error: the store was compacted at revision {self.revision()}[,;].* '
+                             'give --from URL or set ETCD_BACKUP_TO.* --backup-key-file .* --env-file')
         for moment, value in (((), b'last'), (('--revision', first), b'first')):
             self.assertNotIn('"level"', self.attempt('/a', *moment, '--dry-run', '--from', self.c.url).stderr)
             self.assertIn('the backups', self.undelete('/a', *moment, ETCD_BACKUP_TO=self.c.url)['source'])
@@ -365,6 +367,11 @@ class KubernetesTest(UndeleteTestCase):
         revision = re.search(r'again with --revision (\d+)', notes)[1]
         self.assertEqual(self.undelete('-n', 'shop', '--revision', revision)['restored'], [early])
         self.assertEqual(self.values(), objects)
+
+    def test_the_plan_counts_events(self):
+        self.start()
+        self.delete(*self.put({NAMESPACE: stored('shop'), '/registry/events/shop/e': stored('e')}))
+        self.assertIn('restore 2 keys (including 1 Event) and', self.attempt('-n', 'shop', '--dry-run').stdout)
 
     def test_the_plan_admits_that_a_compaction_hides_the_minute_before_the_namespace(self):
         self.start()
