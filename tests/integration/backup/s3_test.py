@@ -80,7 +80,9 @@ class S3Test(TestCase):
         self.m.put({'while': 'full'})
         during = state(self.m)
         self.assertTrue(self.m.wait_for_log('failed to make a backup'))
-        self.assertRegex(self.m.log(), 'failed to make a backup.*"advice":.*(free up space|quota)')
+        # SeaweedFS reports a full bucket as an internal error, which gets the general advice.
+        advice = 'has free space' if self.s3.weed else 'free up space'
+        self.assertRegex(self.m.log(), f'failed to make a backup.*"advice":.*{advice}')
         self.assertEqual(self.c.restored_state(), before)
         self.m.put({'still': 'full'})
         self.s3.set_full(False)
