@@ -1,7 +1,7 @@
 # tests/unit mirrors src. The tests of member/ and of the command-line tools share a few binaries, which
 # are defined one level up, because each test binary takes about half a minute to compile.
 foreach(directory
-    base/common base/env base/fetch
+    base/common base/compress base/env base/fetch
     net
     raft
     store/wal store/backend store/mvcc store/lease store/auth store/membership store/snapshot store/watch

@@ -1,7 +1,5 @@
 #include "member/backup/frame_codec.h"
 
-#include <zstd.h>
-
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -13,6 +11,7 @@
 #include "base/common/coding.h"
 #include "base/common/sha256.h"
 #include "base/common/text.h"
+#include "base/compress/codec.h"
 #include "base/env/file_system.h"
 #include "member/backup/crypto.h"
 
@@ -29,7 +28,6 @@ constexpr std::string_view kEncryptedMagic = "MSE1";
 constexpr size_t kKeyIdBytes = 4;
 constexpr size_t kKeyBytes = 32;
 constexpr size_t kKeyFileBytesMax = 64 << 10;
-constexpr int kZstdLevel = 1;
 constexpr std::string_view kContentField = ",\"content\":";
 constexpr std::string_view kDocumentEnd = "}\n";
 
@@ -42,19 +40,6 @@ std::string SignedDocument(std::string_view key, std::string_view name, std::str
   return fmt::format(R"({{"key":"{}","check":"{}"{}{}{})", Hex(KeyId(key)),
                      Hex(key.empty() ? Sha256Of(statement) : HmacSha256(key, statement)),
                      kContentField, json, kDocumentEnd);
-}
-
-std::string Compress(std::string_view plain) {
-  std::string out(ZSTD_compressBound(plain.size()), '\0');
-  ZSTD_CCtx* const context = ZSTD_createCCtx();
-  MS_CHECK(context != nullptr);
-  ZSTD_CCtx_setParameter(context, ZSTD_c_compressionLevel, kZstdLevel);
-  ZSTD_CCtx_setParameter(context, ZSTD_c_checksumFlag, 1);
-  const size_t size = ZSTD_compress2(context, out.data(), out.size(), plain.data(), plain.size());
-  ZSTD_freeCCtx(context);
-  MS_CHECK(!ZSTD_isError(size));
-  out.resize(size);
-  return out;
 }
 
 }  // namespace
@@ -95,7 +80,7 @@ StatusOr<std::string> FrameCodec::FindKey(std::string_view name, std::string_vie
 std::string FrameCodec::Encode(std::string_view name,
                                uint64_t number,
                                std::string_view plain) const {
-  std::string body = Compress(plain);
+  std::string body = compress::CompressWithChecksum(plain);
   std::string head(kPlainHead);
   if (encrypts()) {
     body = Encrypt(keys_.front(), fmt::format("{}\n{}", name, number), body);
@@ -135,15 +120,9 @@ StatusOr<std::string> FrameCodec::Decode(std::string_view name,
     }
     body = *decrypted;
   }
-  // The size check below also rejects an invalid zstd frame or an unknown size, because zstd
-  // reports both as a huge value.
-  const uint64_t size = ZSTD_getFrameContentSize(body.data(), body.size());
-  if (size > plain_bytes_max) {
-    return damaged("has an invalid or too large size");
-  }
-  std::string plain(size, '\0');
-  if (ZSTD_decompress(plain.data(), plain.size(), body.data(), body.size()) != size) {
-    return damaged("does not decompress");
+  StatusOr<std::string> plain = compress::Decompressor().Decompress(body, plain_bytes_max);
+  if (!plain.ok()) {
+    return damaged(Message(plain.status()));
   }
   return plain;
 }

@@ -1,0 +1,5 @@
+pkg_check_modules(LIBZSTD REQUIRED IMPORTED_TARGET libzstd)
+mainstay_library(compress
+  SRCS codec.cc
+  DEPS common
+  LIBS PkgConfig::LIBZSTD)
