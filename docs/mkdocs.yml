@@ -92,6 +92,7 @@ nav:
   - Concepts:
       - concepts/data-model.md
       - concepts/guarantees.md
+      - concepts/compression.md
       - concepts/how-it-is-tested.md
       - concepts/failure-handling.md
       - concepts/threat-model.md

@@ -260,6 +260,7 @@ StatusOr<RecoveredLog> OpenStoreAndLog(const BootContext& boot, BootResult& out)
     return log;
   }
   ShrinkLogIfDiskIsFull(boot, out);
+  MS_RETURN_IF_ERROR(UpgradeDataDir(boot.env.files, out.dir));
   MS_RETURN_IF_ERROR(RecordStoreFault(OpenBackend(boot, out), out));
   StatusOr<RecoveredLog> log = RecoverLog(boot, out);
   if (absl::IsDataLoss(log.status()) && out.store_fault.empty() && boot.acts_on_damage &&
@@ -469,6 +470,7 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
         "{}; no other member has the data: {}, or restore a snapshot into a new --data-dir",
         out.store_fault, StoreRepairAdvice(env.files, out.dir)));
   }
+  MS_RETURN_IF_ERROR(UpgradeDataDir(env.files, out.dir));
   StatusOr<RecoveredLog> opened = OpenLogAtCommit(out.dir.wal, open_log);
   if (absl::IsDataLoss(opened.status())) {
     return DataLoss(fmt::format(

@@ -413,10 +413,18 @@ StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options) {
   return dir;
 }
 
+// One copy of member.id is enough, because every version refuses a directory if either copy has a
+// newer format. The store's copy is the second choice, since the store may be unusable.
+Status UpgradeDataDir(FileSystem& files, const DataDir& dir) {
+  MS_CHECK(dir.lock != nullptr);
+  MS_ASSIGN_OR_RETURN(const bool found, UpgradeMemberId(files, dir.member));
+  return found || !dir.identity ? absl::OkStatus() : UpgradeMemberId(files, dir.store).status();
+}
+
 Status ConfirmDataDir(FileSystem& files, const DataDir& dir, const LogIdentity& identity) {
   MS_RETURN_IF_ERROR(RemoveUnusedStores(files, dir, /*confirmed=*/true));
   for (const std::string& directory : {dir.store, dir.member}) {
-    MS_ASSIGN_OR_RETURN(const std::optional<LogIdentity> found, ReadMemberId(files, directory));
+    MS_ASSIGN_OR_RETURN(const bool found, UpgradeMemberId(files, directory));
     if (!found) {
       MS_RETURN_IF_ERROR(WriteMemberId(files, directory, identity));
     }

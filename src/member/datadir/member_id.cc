@@ -16,9 +16,24 @@ std::string MemberIdText(const LogIdentity& identity, unsigned format = kDataDir
   return LineWithChecksum(fmt::format("format {} {}", format, identity.ToString()));
 }
 
-}  // namespace
+// Returns true if `text` ends with the checksum that it would have in a format that this version
+// reads.
+bool HasChecksumOfKnownFormat(std::string_view text, const LogIdentity& identity) {
+  for (unsigned format = kOldestDataDirFormat; format <= kDataDirFormat; ++format) {
+    if (const std::string known = MemberIdText(identity, format);
+        text.ends_with(known.substr(known.rfind(' ')))) {
+      return true;
+    }
+  }
+  return false;
+}
 
-StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::string& dir) {
+struct MemberIdFile {
+  LogIdentity identity;
+  unsigned format = 0;
+};
+
+StatusOr<std::optional<MemberIdFile>> ReadMemberIdFile(FileSystem& files, const std::string& dir) {
   const std::string path = dir + kMemberIdFile;
   const StatusOr<std::string> text = ReadWholeFile(files, path, kMemberIdBytesMax);
   if (absl::IsNotFound(text.status())) {
@@ -32,22 +47,40 @@ StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::
   words >> std::hex >> label >> cluster >> label >> member >> label >> instance;
   const LogIdentity identity{MemberId(member), ClusterId(cluster), instance};
   // A format number that is too high means either a newer Mainstay version or a corrupted digit. To
-  // tell them apart, rebuild the line with this version's format number. If the file's checksum
-  // matches the rebuilt line, the digit was corrupted. If not, report the newer format.
-  const std::string own = MemberIdText(identity);
-  if (newer && !text->ends_with(own.substr(own.rfind(' ')))) {
+  // tell them apart, rebuild the line with each known format number. If the file's checksum matches
+  // a rebuilt line, the digit was corrupted. If not, report the newer format.
+  if (newer && !HasChecksumOfKnownFormat(*text, identity)) {
     return FailedPrecondition(
         fmt::format("{} says format {}, but this version of Mainstay reads formats up to {}; start "
                     "the newer version that wrote it",
                     path, format, kDataDirFormat));
   }
   if (text.ok() && *text == MemberIdText(identity, format)) {
-    return identity;
+    return MemberIdFile{identity, format};
   }
   MS_LOG(kWarn, "ignoring a damaged copy of the member's identity")
       .Str("path", path)
       .Error(text.ok() ? "checksum mismatch" : Message(text.status()));
   return std::nullopt;
+}
+
+}  // namespace
+
+StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::string& dir) {
+  MS_ASSIGN_OR_RETURN(const std::optional<MemberIdFile> file, ReadMemberIdFile(files, dir));
+  return file ? std::optional(file->identity) : std::nullopt;
+}
+
+StatusOr<bool> UpgradeMemberId(FileSystem& files, const std::string& dir) {
+  MS_ASSIGN_OR_RETURN(const std::optional<MemberIdFile> file, ReadMemberIdFile(files, dir));
+  if (file && file->format < kDataDirFormat) {
+    MS_RETURN_IF_ERROR(WriteMemberId(files, dir, file->identity));
+    MS_LOG(kInfo, "upgraded the format of the data directory; older versions cannot open it")
+        .Str("path", dir + kMemberIdFile)
+        .Unsigned("old-format", file->format)
+        .Unsigned("format", kDataDirFormat);
+  }
+  return file.has_value();
 }
 
 bool HasOldMemberId(FileSystem& files, const std::string& dir) {

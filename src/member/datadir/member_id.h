@@ -20,9 +20,11 @@
 namespace mainstay::server {
 
 inline constexpr char kMemberIdFile[] = "/member.id";
-// The version number of the data directory's format. Mainstay reads and writes only this format.
-// Formats 1 and 2 were never released.
-inline constexpr unsigned kDataDirFormat = 3;
+// The version number of the data directory's format that this version writes. Format 4 added
+// compression.
+inline constexpr unsigned kDataDirFormat = 4;
+// The oldest format that this version reads. Formats 1 and 2 were never released.
+inline constexpr unsigned kOldestDataDirFormat = 3;
 
 using LogIdentity = wal::Metadata;
 
@@ -33,6 +35,9 @@ StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::
 bool HasOldMemberId(FileSystem& files, const std::string& dir);
 // Writes `dir`/member.id. The file is durable when this returns.
 Status WriteMemberId(FileSystem& files, const std::string& dir, const LogIdentity& identity);
+// Durably raises the format number in `dir`/member.id to kDataDirFormat, if it is lower. Returns
+// false, and writes nothing, if the file is absent or damaged.
+StatusOr<bool> UpgradeMemberId(FileSystem& files, const std::string& dir);
 
 // Returns `text` followed by " crc ", its CRC-32C in hex and a newline.
 std::string LineWithChecksum(std::string_view text);

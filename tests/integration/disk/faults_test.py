@@ -420,7 +420,20 @@ class DiskFaultTest(TestCase):
             member.start()
             self.assertEqual(member.contents(), pairs('stored', 3) | pairs('logged', 3))
             member.kill()
-        self.assertTrue((member.dir / 'member' / 'member.id').read_text().startswith('format 3 '))
+        self.assertEqual(self.formats(member), {'member.id': '4', 'store/member.id': '4'})
+
+    def formats(self, member):
+        """Returns the format number in each copy of member.id."""
+        root = member.dir / 'member'
+        return {str(path.relative_to(root)): path.read_text().split()[1] for path in root.rglob('member.id')}
+
+    def test_offline_defragmentation_raises_the_format_in_the_first_intact_copy_of_the_identity(self):
+        member = self.member_with_format_3_directory()
+        check_output('mainstayutl', 'defrag', '--data-dir', member.dir)
+        self.assertEqual(self.formats(member), {'member.id': '4', 'store/member.id': '3'})
+        (member.dir / 'member' / 'member.id').unlink()
+        check_output('mainstayutl', 'defrag', '--data-dir', member.dir)
+        self.assertEqual(self.formats(member), {'store/member.id': '4'})
 
     def assert_rejected_as_unreleased(self, member):
         before = files(member.dir)

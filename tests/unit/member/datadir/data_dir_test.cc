@@ -223,8 +223,8 @@ TEST_F(DataDirTest, RebuildingAnIntactWalAborts) {
 TEST_F(DataDirTest, NewerFormatIsRejected) {
   const std::string path = options_.data_dir + "/member/member.id";
   Touch(path);
-  ASSERT_TRUE(WriteFileAtomically(files_, path, "format 4 and what else it holds").ok());
-  EXPECT_NE(OpenError().find("says format 4"), std::string::npos) << OpenError();
+  ASSERT_TRUE(WriteFileAtomically(files_, path, "format 5 and what else it holds").ok());
+  EXPECT_NE(OpenError().find("says format 5"), std::string::npos) << OpenError();
 }
 
 TEST_F(DataDirTest, Format1IsRejectedAndLeftUntouched) {
@@ -259,11 +259,13 @@ TEST_F(DataDirTest, Format2IsRejectedUnlessItWasUpgraded) {
 TEST_F(DataDirTest, FlippedBitIsNotMistakenForANewerFormat) {
   const std::string member = options_.data_dir + "/member";
   Touch(member + kMemberIdFile);
-  ASSERT_TRUE(WriteMemberId(files_, member, {MemberId(1), ClusterId(2), 3}).ok());
-  std::string text = ReadWholeFile(files_, member + kMemberIdFile, 4096).value();
-  text[text.find(' ') + 1] ^= 4;
-  ASSERT_TRUE(WriteFileAtomically(files_, member + kMemberIdFile, text).ok());
-  EXPECT_EQ(ReadMemberId(files_, member).value(), std::nullopt);
+  const LogIdentity identity{MemberId(1), ClusterId(2), 3};
+  for (const char* format : {"format 3 ", "format 4 "}) {
+    std::string text = LineWithChecksum(format + identity.ToString());
+    text[text.find(' ') + 1] |= format[7] == '3' ? 4 : 2;
+    ASSERT_TRUE(WriteFileAtomically(files_, member + kMemberIdFile, text).ok());
+    EXPECT_EQ(ReadMemberId(files_, member).value(), std::nullopt) << text;
+  }
 }
 
 TEST_F(DataDirTest, KeepsStoreCopiesMadeByAnOperator) {
