@@ -14,6 +14,7 @@ if(JEMALLOC_FOUND AND NOT MAINSTAY_SANITIZER)
 endif()
 
 add_executable(relay relay.cc)
+add_subdirectory(floor)
 
 mainstay_script_test(bench_tools tools_test.py)
 
