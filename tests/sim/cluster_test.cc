@@ -132,9 +132,6 @@ TEST_F(WalSizeTest, StaysBoundedWithFrequentRestarts) {
 TEST_F(WalSizeTest, MemberStartsOnACompletelyFullDisk) {
   Node& follower = Follower();
   follower.Stop();
-  // Remove the preallocated next WAL segment before filling the disk. Otherwise the member could
-  // get free space by deleting that file.
-  ASSERT_TRUE(follower.disk().RemoveTree(follower.member_dir() + "/wal/next.tmp").ok());
   constexpr uint64_t kLarge = uint64_t{1} << 40;
   follower.disk().SetCapacity(kLarge);
   follower.disk().SetCapacity(kLarge - *follower.disk().FreeBytes("/"));

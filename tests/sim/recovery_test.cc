@@ -353,6 +353,7 @@ TEST(RecoveryTest, SpareWalSegmentIsDeletedBeforeAnyWriteOnAFullDisk) {
   ASSERT_TRUE(rig.AllServeEverything());
   rig.Write(3);
   Disk& disk = rig.Kill(0);
+  // Older versions kept their next WAL segment in this file.
   disk.SetContent("/m0/member/wal/next.tmp", std::string(8 << 10, '\0'));
   uint64_t used = 0;
   for (const std::string& path : disk.FilesBelow("/m0")) {

@@ -32,7 +32,6 @@ struct FileKind {
 constexpr FileKind kFileKinds[] = {
     {"wal", "*.wal", kDiskSync | kDiskRename},
     {"walNewSegment", "*/[01].tmp", kDiskSync | kDiskRename},
-    {"walZeroedSegment", "*/next.tmp", kDiskSync | kDiskRename},
     {"walTornTail", "*.broken.tmp", kDiskSync | kDiskRename},
     {"newestMark", "*/log.newest.tmp", kDiskSync | kDiskRename},
     {"syncedMark", "*/log.synced.tmp", kDiskSync | kDiskRename},

@@ -70,8 +70,7 @@ namespace mainstay::main {
 namespace {
 
 // Number of threads in the pool for client reads. Reads have their own pool so that they never
-// queue behind slow maintenance work (hashes, snapshots, defragmentation). The WAL also uses this
-// pool to create its next segment file in advance, which can occupy one of the threads.
+// queue behind slow maintenance work (hashes, snapshots, defragmentation).
 constexpr int kReadThreads = 3;
 // Thread count and nice value of the pool that produces large responses, such as a list of all
 // keys. The pool is small and has a low priority, so that such requests cannot occupy all cores of

@@ -29,7 +29,6 @@ class WalLog : public DurableLog {
     const MonoTime began = clock_.Now();
     const Status status = writer_->Sync();
     syncs_->Record(began, clock_.Now());
-    Prepare();
     Evict();
     return status;
   }
@@ -55,16 +54,6 @@ class WalLog : public DurableLog {
   }
 
  private:
-  // Preallocates the next WAL segment on the worker pool, because filling a segment with zeros is
-  // slow. The constructor does not call this method, to keep startup fast. The first call comes
-  // from Sync().
-  void Prepare() {
-    if (writer_->wants_next()) {
-      // Ignore the result. If the pool is full, the next Sync() submits the job again. If no
-      // segment is ready in time, the writer creates one itself.
-      (void)pool_.TrySubmit([this] { writer_->PrepareNext(); });
-    }
-  }
   // Drops an old WAL segment from the page cache, because the segment is unlikely to be read again.
   // The work runs on the worker pool.
   void Evict() {
@@ -80,7 +69,7 @@ class WalLog : public DurableLog {
   const std::shared_ptr<RecentSyncs> syncs_;
   FileSystem& files_;
   // Declared last so that it is destroyed first. Its destructor waits for the running jobs, which
-  // use `writer_` and `files_`.
+  // use `files_`.
   TrackedPool pool_;
 };
 

@@ -20,11 +20,6 @@ constexpr uint32_t kMemberField = 1, kClusterField = 2, kInstanceField = 20000;
 // Field numbers of walpb.Snapshot.
 constexpr uint32_t kIndexField = 1, kTermField = 2, kConfStateField = 3;
 
-// Zero() fills a segment with writes of this size. The kernel caches each write as one group of
-// pages (a folio), and a sync processes a modified folio as a whole. Larger writes would create
-// larger folios, which would slow down later WAL syncs.
-constexpr size_t kZeroChunk = 32 << 10;
-
 bool AllZero(std::string_view bytes) {
   return std::all_of(bytes.begin(), bytes.end(), [](char c) { return c == '\0'; });
 }
@@ -167,11 +162,12 @@ Status PreallocateIfSpace(FileSystem& fs, File& file, uint64_t size) {
   return CheckFreeSpace(fs, file.path(), size).ok() ? file.Preallocate(size) : absl::OkStatus();
 }
 
+// Each write covers one page. The kernel caches a larger write as one group of pages (a folio). It
+// then charges the process for the whole folio whenever a sync writes a few bytes of it.
 Status Zero(File& file, uint64_t from, uint64_t to) {
-  const std::string zeros(kZeroChunk, '\0');
-  for (uint64_t at = from; at < to; at += kZeroChunk) {
-    MS_RETURN_IF_ERROR(file.WriteAt(
-        at, std::string_view(zeros).substr(0, std::min<uint64_t>(kZeroChunk, to - at))));
+  const std::string zeros(kPageBytes, '\0');
+  for (uint64_t at = from; at < to; at += kPageBytes) {
+    MS_RETURN_IF_ERROR(file.WriteAt(at, std::string_view(zeros).substr(0, to - at)));
   }
   return absl::OkStatus();
 }

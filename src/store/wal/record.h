@@ -20,6 +20,8 @@ enum RecordType : int64_t { kMetadata = 1, kEntry = 2, kState = 3, kCrc = 4, kSn
 
 // The unit that a disk is assumed to write atomically.
 inline constexpr size_t kSectorBytes = 512;
+// The usual size of a page in the kernel's cache, and of a file system block.
+inline constexpr size_t kPageBytes = 4096;
 
 // A decoded WAL frame, with the fields of the walpb.Record in it. `data` points into the bytes that
 // were passed to ReadFrame().
@@ -49,9 +51,7 @@ FrameResult ReadFrame(std::string_view segment, uint64_t offset, uint32_t* crc, 
 void AppendFrame(
     std::string* out, int64_t type, uint32_t crc, std::string_view data, bool with_data);
 
-// Writes zeros to the byte range [from, to), to speed up later syncs of WAL writes in that range.
-// Preallocation alone is slower, because the first sync of a preallocated block must also update
-// file system metadata.
+// Writes zeros to the byte range [from, to), without syncing. Returns the file system's error.
 Status Zero(File& file, uint64_t from, uint64_t to);
 
 // Preallocates a WAL segment to `size` bytes. On a nearly full disk, does nothing and leaves the

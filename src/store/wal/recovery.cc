@@ -230,6 +230,8 @@ class Recovery {
     // exist only in the page cache, but Raft will treat all of them as durable.
     MS_RETURN_IF_ERROR(writer->file_->DataSync());
     MS_RETURN_IF_ERROR(fs_.SyncDir(dir_));
+    // Reading the segment has cached its unused end in large folios. See Zero() for their cost.
+    fs_.Evict(path_);
     writer->segments_ = std::move(segments_);
     writer->synced_to_ = writer->offset_ = end_;
     writer->crc_ = crc_;

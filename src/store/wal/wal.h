@@ -14,8 +14,7 @@
 //             I5 The sync marks (sync_mark.h) never point beyond the durable data.
 //             I6 Segment sequence numbers ascend, and a segment is fully synced before the next one
 //                begins.
-// Threads     One thread uses a Writer. Only PrepareNext() and Read() may run concurrently on other
-//             threads.
+// Threads     One thread uses a Writer. Only Read() may run concurrently on other threads.
 // Errors      After a failed write or sync, every later write returns that error, and nothing is
 //             retried. Recover() cuts off a torn write that lies beyond the sync marks. For any
 //             other corruption it returns DataLoss with the file and offset. If the WAL and the
@@ -35,7 +34,6 @@
 #include <vector>
 
 #include "base/common/metrics.h"
-#include "base/common/mutex.h"
 #include "base/common/status.h"
 #include "base/common/types.h"
 #include "base/env/file_system.h"
@@ -125,23 +123,7 @@ class Writer {
   // Writes all appended records and makes them durable. Then starts a new segment if the current
   // one is full. Returns the file system's error if a step fails. The caller must then stop the
   // member.
-  //
-  // Sync() may also start a new segment early, to switch from an ordinary file to one that
-  // PrepareNext() has filled with zeros. Syncs are faster in a zero-filled file.
   Status Sync();
-  // Returns true if the caller should now run PrepareNext() on a background thread. PrepareNext()
-  // fills the next segment with zeros, which makes later syncs faster. Returns false in these
-  // cases:
-  //
-  // - PrepareNext() is running, or has already run for the next segment.
-  // - The member has just started, and zero-filling would slow down its first writes.
-  // - The current segment is zero-filled and less than a quarter full.
-  // - The average sync is so large that filling with zeros would cost more than it saves.
-  bool wants_next() const;
-  // Creates the next segment file and fills it with zeros. Syncs in that segment are then faster,
-  // because they need no file system metadata updates. A failure is harmless: the Writer then
-  // creates the segment when the current one is full.
-  void PrepareNext();
   // Returns the path of an older segment that is unlikely to be read again, so that the caller can
   // evict it from the page cache. Each path is returned only once. Returns an empty string if there
   // is no new such segment.
@@ -172,9 +154,7 @@ class Writer {
   Status RemoveOldest(size_t count, uint64_t kept);
   Status Start(uint64_t sequence, Index first);
   Status Cut();
-  bool ShouldSwitchToZeroedSegment() const;
-  Status CutEarly();
-  StatusOr<std::unique_ptr<File>> NextFile(uint64_t sequence);
+  Status ZeroAhead();
   Status Fail(Status status);
 
   FileSystem& fs_;
@@ -187,12 +167,11 @@ class Writer {
   // The open file log.synced, which records how far the WAL has been synced. Null if
   // LogOptions::marks_dir is empty.
   std::unique_ptr<File> mark_file_;
-  bool zeroed_ = false;        // True if the current segment was filled with zeros in advance.
-  uint64_t offset_ = 0;        // End of the data written to the current segment.
-  uint64_t synced_to_ = 0;     // End of the durable data in the current segment.
-  uint64_t synced_bytes_ = 0;  // Total bytes that this Writer has synced.
-  uint64_t sync_bytes_ = 0;    // Moving average of the bytes per sync.
-  std::string pending_;        // Encoded frames that are not written yet.
+  uint64_t offset_ = 0;      // End of the data written to the current segment.
+  uint64_t synced_to_ = 0;   // End of the durable data in the current segment.
+  uint64_t zeroed_to_ = 0;   // End of the zeros that ZeroAhead() wrote to the current segment.
+  uint64_t sync_bytes_ = 0;  // Moving average of the bytes per sync.
+  std::string pending_;      // Encoded frames that are not written yet.
   std::string scratch_;
   std::string cold_segment_;
   uint32_t crc_ = 0;
@@ -200,15 +179,6 @@ class Writer {
   raft::HardState state_;
   Status failed_;
   std::unique_ptr<EntryOffsets> entry_offsets_;
-
-  mutable Mutex mu_;
-  // The state of next.tmp, the file that PrepareNext() fills with zeros to become the next segment.
-  // PrepareNext() runs only in state kNone. kBlocked means that the file is being renamed to a
-  // segment, or that PrepareNext() has failed. kBlocked lasts until the next segment has been
-  // started.
-  enum class Spare : uint8_t { kNone, kPreparing, kReady, kBlocked };
-  Spare spare_ ABSL_GUARDED_BY(mu_) = Spare::kNone;
-  std::unique_ptr<File> prepared_ ABSL_GUARDED_BY(mu_);
 };
 
 // The result of Recover().

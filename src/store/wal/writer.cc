@@ -15,10 +15,12 @@ namespace mainstay::wal {
 namespace {
 
 constexpr std::chrono::milliseconds kSlowSync{1000};
-// If the average sync writes more bytes than this, segments are not filled with zeros in advance.
-// Zero-filling makes each sync faster but writes every block twice, which does not pay off for
-// large syncs.
-constexpr uint64_t kLargeSync = 64 << 10;
+// ZeroAhead() does nothing while the average sync writes more bytes than this. Zeroing writes every
+// block twice, which does not pay off for large syncs.
+constexpr uint64_t kLargeSync = 16 << 10;
+// The number of bytes that ZeroAhead() writes at a time. This is also the amount at which
+// PosixFileSystem() starts a write-back, so the zeros usually reach the disk between two syncs.
+constexpr uint64_t kZeroAheadBytes = 256 << 10;
 // A large batch is written in chunks of this size, so that the disk can work on one chunk while the
 // next is being encoded.
 constexpr size_t kWriteChunkBytes = 512 << 10;
@@ -137,31 +139,16 @@ Status Writer::OpenMarks() {
   return absl::OkStatus();
 }
 
-StatusOr<std::unique_ptr<File>> Writer::NextFile(uint64_t sequence) {
-  {
-    MutexLock lock(mu_);
-    zeroed_ = spare_ == Spare::kReady;
-    if (zeroed_) {
-      // Use next.tmp, the zero-filled file that PrepareNext() has created. Block further
-      // PrepareNext() calls until Start() has renamed the file, because they would overwrite it.
-      spare_ = Spare::kBlocked;
-      return std::move(prepared_);
-    }
-  }
-  const std::string temp = TempName(dir_, sequence);
-  MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, fs_.Open(temp, OpenMode::kCreateOrOpen));
-  MS_RETURN_IF_ERROR(file->Truncate(0));
-  MS_RETURN_IF_ERROR(PreallocateIfSpace(fs_, *file, options_.segment_bytes));
-  return file;
-}
-
 // Creates a new segment that begins with the frames buffered in pending_, and makes it the current
 // segment. The file is written and synced under a temporary name, and then renamed.
 Status Writer::Start(uint64_t sequence, Index first) {
   // Segments are numbered consecutively (I6 in wal.h).
   MS_CHECK(segments_.empty() || sequence == segments_.back().sequence + 1);
   MS_CHECK_EQ(synced_to_, offset_);  // The previous segment must be fully synced (I6 in wal.h).
-  MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, NextFile(sequence));
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
+                      fs_.Open(TempName(dir_, sequence), OpenMode::kCreateOrOpen));
+  MS_RETURN_IF_ERROR(file->Truncate(0));
+  MS_RETURN_IF_ERROR(PreallocateIfSpace(fs_, *file, options_.segment_bytes));
   MS_RETURN_IF_ERROR(file->WriteAt(0, pending_));
   MS_RETURN_IF_ERROR(file->DataSync());
   const std::string name = SegmentName(sequence, first);
@@ -179,12 +166,7 @@ Status Writer::Start(uint64_t sequence, Index first) {
   entry_offsets_->BeginSegment(sequence, name);
   synced_to_ = offset_ = pending_.size();
   pending_.clear();
-  {
-    MutexLock lock(mu_);
-    if (spare_ == Spare::kBlocked) {
-      spare_ = Spare::kNone;
-    }
-  }
+  zeroed_to_ = 0;
   return OpenMarks();
 }
 
@@ -294,7 +276,6 @@ Status Writer::Sync() {
     MS_LOG(kWarn, "slow fdatasync").Duration("took", took).Duration("expected-duration", kSlowSync);
   }
   const uint64_t bytes = offset_ - std::exchange(synced_to_, offset_);
-  synced_bytes_ += bytes;
   sync_bytes_ = (sync_bytes_ * 63 + bytes) / 64;
   if (mark_file_ != nullptr && !options_.unsafe_no_fsync) {
     if (Status s = mark_file_->WriteAt(0, EncodeSyncMark(Mark())); !s.ok()) {
@@ -304,32 +285,25 @@ Status Writer::Sync() {
   if (offset_ >= options_.segment_bytes) {
     return Cut();
   }
-  return ShouldSwitchToZeroedSegment() ? CutEarly() : absl::OkStatus();
+  const Status zeroed = ZeroAhead();
+  return zeroed.ok() ? zeroed : Fail(zeroed);
 }
 
-// Returns true if the Writer should switch to the next segment before the current one is full.
-// Syncs are faster in a file that was filled with zeros in advance. So the Writer switches if the
-// current segment is not such a file and PrepareNext() has one ready.
-bool Writer::ShouldSwitchToZeroedSegment() const {
-  if (zeroed_) {
-    return false;
+// Writes zeros to the preallocated blocks that the next records will go to. The first sync of a
+// preallocated block must also update the file system's metadata, which can take longer than the
+// write itself. With the zeros, one sync does that for many blocks.
+//
+// The blocks read as zeros already, so a crash at any point leaves the same content.
+Status Writer::ZeroAhead() {
+  if (offset_ + kZeroAheadBytes / 2 <= zeroed_to_ || sync_bytes_ > kLargeSync ||
+      options_.unsafe_no_fsync) {
+    return absl::OkStatus();
   }
-  MutexLock lock(mu_);
-  return spare_ == Spare::kReady;
-}
-
-// Switches to the next segment although the current one is not full. Then truncates the old
-// segment, to free its unused preallocated space.
-Status Writer::CutEarly() {
-  const std::unique_ptr<File> left = std::move(file_);
-  const uint64_t end = offset_;
-  MS_RETURN_IF_ERROR(Cut());
-  MS_CHECK_NE(left->path(), file_->path());  // Never truncate the segment that is being written.
-  if (const Status s = left->Truncate(end); !s.ok()) {
-    // Only log the failure, because an untruncated segment merely wastes disk space.
-    MS_LOG(kWarn, "failed to truncate a WAL segment").Error(s.ToString());
-  }
-  return absl::OkStatus();
+  const uint64_t from = std::max(zeroed_to_, (offset_ / kPageBytes + 1) * kPageBytes);
+  zeroed_to_ = from + kZeroAheadBytes;
+  // Never grow the file. On a nearly full disk it was not preallocated, in order to save space.
+  MS_ASSIGN_OR_RETURN(const uint64_t size, file_->Size());
+  return Zero(*file_, from, std::min(zeroed_to_, size));
 }
 
 Status Writer::Cut() {
@@ -343,49 +317,6 @@ Status Writer::Cut() {
     cold_segment_ = dir_ + "/" + segments_.rbegin()[kCachedSegments].name;
   }
   return absl::OkStatus();
-}
-
-bool Writer::wants_next() const {
-  const bool early = zeroed_ ? offset_ < options_.segment_bytes / 4
-                             : synced_bytes_ < options_.segment_bytes / 1024;
-  if (early || sync_bytes_ > kLargeSync) {
-    return false;
-  }
-  MutexLock lock(mu_);
-  return spare_ == Spare::kNone;
-}
-
-void Writer::PrepareNext() {
-  {
-    MutexLock lock(mu_);
-    if (spare_ != Spare::kNone) {
-      return;
-    }
-    spare_ = Spare::kPreparing;
-  }
-  const std::string path = dir_ + "/next.tmp";
-  const auto prepare = [&]() -> StatusOr<std::unique_ptr<File>> {
-    MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, fs_.Open(path, OpenMode::kCreateOrOpen));
-    MS_RETURN_IF_ERROR(file->Truncate(0));
-    MS_RETURN_IF_ERROR(CheckFreeSpace(fs_, dir_, options_.segment_bytes));
-    MS_RETURN_IF_ERROR(Zero(*file, 0, options_.segment_bytes));
-    MS_RETURN_IF_ERROR(file->DataSync());
-    return file;
-  };
-  StatusOr<std::unique_ptr<File>> file = prepare();
-  if (!file.ok()) {
-    // Delete the partly written file. The failure was probably caused by a full disk, and the
-    // key-value store needs the space more.
-    const bool removed = fs_.Remove(path).ok();
-    MS_LOG(kWarn, "failed to prepare the next WAL segment")
-        .Bool("removed", removed)
-        .Error(file.status().ToString());
-  }
-  MutexLock lock(mu_);
-  spare_ = file.ok() ? Spare::kReady : Spare::kBlocked;
-  if (file.ok()) {
-    prepared_ = *std::move(file);
-  }
 }
 
 Status Writer::Release(Index index) {

@@ -63,11 +63,6 @@ void LogSync(benchmark::State& state) {
     MS_CHECK(writer->Append({&entry, 1}, std::nullopt).ok());
     MS_CHECK(writer->Sync().ok());
   };
-  writer->PrepareNext();
-  // Fill the first WAL segment with one huge entry, so that the measured writes go to the second
-  // segment. PrepareNext() has filled that segment with zeros, which makes syncs faster, as on a
-  // running member.
-  write(EntryOf(LogOptions().segment_bytes));
   const raft::Entry small = EntryOf(300);
   for (auto _ : state) {
     write(small);

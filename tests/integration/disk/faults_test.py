@@ -2,9 +2,11 @@
 
 Tests how real members handle operator mistakes and damaged data directories.
 """
+import base64
 import contextlib
 import http.client
 import pathlib
+import random
 import re
 import shutil
 import socket
@@ -370,13 +372,12 @@ class DiskFaultTest(TestCase):
 
     def test_max_wals_limits_the_number_of_wal_segments(self):
         member, = self.cluster(1, '--snapshot-count', '1', '--snapshot-catchup-entries', '1', '--max-wals', '2').start()
-        # Create two more WAL segments. Soon after each startup the member switches to a new
-        # segment, so restart it and write until that happens.
-        for _ in range(2):
-            member.kill()
-            member.start()
-            newest = member.wal_segments()[-1]
-            wait_until(lambda: member.put(pairs('k', 1, 10000)) and member.wal_segments()[-1] != newest, member.log)
+        # Fill two WAL segments. A member with --max-wals 0 purges none of them.
+        member.kill()
+        member.start('--max-wals', '0')
+        incompressible = base64.b64encode(random.Random(1).randbytes(1 << 20)).decode()
+        while len(member.wal_segments()) < 3:
+            member.call('kv/put', {'key': encode('large'), 'value': incompressible})
         # Write so many entries that the next startup flushes the store after replaying them. The
         # member can purge old WAL segments only after such a flush.
         member.put(pairs('k', 1100, 1))

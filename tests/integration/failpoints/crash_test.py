@@ -236,16 +236,6 @@ class CrashTest(TestCase):
     def test_writes(self, names):
         self.crash_while_running(self.started(1), names)
 
-    @scenario('walZeroedSegment.*')
-    def test_switching_to_a_zeroed_wal_segment(self, names):
-        rig = self.started(1)
-        for name in names:
-            with self.round(name):
-                rig.failpoints[rig.victim].enable(name, 'panic')
-                sizes = [70000]  # The member prepares the segment once it has synced 62,500 bytes.
-                rig.wait_for_panic(name, lambda: rig.write(size=sizes.pop() if sizes else 10))
-                rig.restart_and_check()
-
     @scenario('compact.*')
     def test_compaction(self, names):
         rig = self.started(1, '--compaction-batch-limit=1')

@@ -122,10 +122,7 @@ class History {
 
  private:
   Status Operation(Writer& writer) {
-    switch (random_.Below(8)) {
-      case 0:
-        writer.PrepareNext();
-        return absl::OkStatus();
+    switch (random_.Below(7)) {
       case 1:
         if (const State& state = states_[acknowledged_]; state.entries.size() > 12) {
           const Index below(state.last().value() - 6);
@@ -253,9 +250,7 @@ TEST_P(WalCrashTest, PowerLossAtEveryStepLosesNothingAcknowledged) {
       SeededRandom random(seed * 1000 + step);
       History history(seed);
       disk.PowerOffAt(step);
-      // Ignore the result. Run() usually fails because of the power loss, but it succeeds if the
-      // power loss only hit the optional preparation of the next segment.
-      (void)history.Run(disk, kOperations);
+      ASSERT_FALSE(history.Run(disk, kOperations).ok());
       disk.PowerOff();
       disk.PowerOn(GetParam(), random);
       RecoverAndCompare(disk, history, random, GetParam());
@@ -335,11 +330,7 @@ TEST(WalFaultTest, AFailedCallIsNotRetriedAndNothingAcknowledgedIsLost) {
       History history(seed);
       disk.FailAt(step, DataLoss("input/output error"));
       const Status status = history.Run(disk, kOperations);
-      if (!status.ok()) {
-        // A failure must report the injected error. Run() need not fail, because the WAL ignores
-        // errors while it preallocates the next segment.
-        EXPECT_TRUE(absl::IsDataLoss(status)) << status.ToString();
-      }
+      EXPECT_TRUE(absl::IsDataLoss(status)) << status.ToString();
       disk.PowerOff();
       disk.PowerOn(Survival::kRandom, random);
       RecoverAndCompare(disk, history, random, Survival::kRandom);
@@ -374,6 +365,74 @@ TEST(WalFaultTest, FullDiskIsReported) {
   auto found = Recover(disk, kDir, Index(0), kOptions);
   ASSERT_TRUE(found.ok());
   EXPECT_TRUE(history.Find(*found).has_value());
+}
+
+// Counts the writes to a WAL segment that are not writes of records.
+class WalZeroingTest : public testing::Test {
+ protected:
+  void Create(uint64_t segment_bytes) {
+    ASSERT_TRUE(disk_.MakeDirs(kDir).ok());
+    writer_ =
+        Writer::Create(disk_, kDir, {MemberId(1), ClusterId(2)}, {.segment_bytes = segment_bytes})
+            .value();
+    disk_.FailWhen([this](const sim::DiskStep& step) {
+      writes_ += step.kind == sim::DiskStep::Kind::kWrite && step.path.ends_with(".wal") ? 1 : 0;
+      return Status();
+    });
+  }
+  // Appends and syncs `count` entries, one at a time. Returns how many KiB of zeros that wrote.
+  int ZeroedBy(int count, size_t bytes) {
+    writes_ = 0;
+    for (int i = 0; i < count; ++i) {
+      entries_.push_back({Term(1), Index(entries_.size() + 1), raft::EntryType::kNormal,
+                          Buffer::Copy(std::string(bytes, 'x'))});
+      EXPECT_TRUE(writer_->Append({&entries_.back(), 1}, std::nullopt).ok());
+      EXPECT_TRUE(writer_->Sync().ok());
+    }
+    return (writes_ - count) * 4;
+  }
+  uint64_t SegmentSize() { return disk_.Content(disk_.FilesBelow(kDir).back()).size(); }
+
+  Disk disk_;
+  std::unique_ptr<Writer> writer_;
+  std::vector<raft::Entry> entries_;
+  int writes_ = 0;
+};
+
+TEST_F(WalZeroingTest, SmallSyncsZeroOnlyALittleAhead) {
+  Create(8 << 20);
+  EXPECT_EQ(ZeroedBy(1, 1000), 256);
+  EXPECT_EQ(ZeroedBy(100, 1000), 0);
+  EXPECT_EQ(ZeroedBy(100, 1000), 256);
+}
+
+TEST_F(WalZeroingTest, LargeSyncsAreNotWrittenTwice) {
+  Create(8 << 20);
+  ZeroedBy(20, 100 << 10);
+  EXPECT_EQ(ZeroedBy(20, 100 << 10), 0);
+  EXPECT_GT(ZeroedBy(100, 100), 0) << "small syncs gain from zeros again";
+}
+
+TEST_F(WalZeroingTest, ZerosNeverOverwriteRecordsOrGrowASegment) {
+  Create(600 << 10);
+  for (int i = 0; i < 12; ++i) {
+    ZeroedBy(40, 100);
+    ZeroedBy(1, i % 4 == 0 ? 300 << 10 : 50 << 10);  // The larger entry overtakes the zeros.
+    ZeroedBy(1, 100);
+    EXPECT_EQ(SegmentSize(), 600u << 10);
+    Recovered found = Recover(disk_, kDir, Index(0), {.segment_bytes = 600 << 10}).value();
+    ASSERT_EQ(found.entries, entries_);
+    if (i % 3 == 0) {
+      writer_ = std::move(found.writer);
+    }
+  }
+}
+
+TEST_F(WalZeroingTest, NothingIsZeroedOnANearlyFullDisk) {
+  disk_.SetCapacity(1 << 20);
+  Create(512 << 10);
+  EXPECT_EQ(ZeroedBy(10, 1000), 0);
+  EXPECT_LT(SegmentSize(), 11'000u);
 }
 
 TEST(WalRotTest, FlippedBitIsRejectedOrHarmless) {

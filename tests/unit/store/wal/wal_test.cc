@@ -195,10 +195,6 @@ TEST_F(WalTest, SegmentsAreCutReadAcrossAndReleased) {
       ASSERT_TRUE(
           writer->Append({&entry, 1}, raft::HardState{Term(1), MemberId(7), Index(i)}).ok());
       ASSERT_TRUE(writer->Sync().ok());
-      if (i == 50) {
-        writer->PrepareNext();
-        EXPECT_FALSE(writer->wants_next());
-      }
     }
     EXPECT_EQ(writer->Read(Index(20), Index(40), 1 << 20)->size(), 20u);
     EXPECT_EQ(writer->Read(Index(20), Index(40), 5000)->size(), 4u);
@@ -210,74 +206,6 @@ TEST_F(WalTest, SegmentsAreCutReadAcrossAndReleased) {
   ASSERT_TRUE(found.ok()) << found.status().ToString();
   EXPECT_EQ(found->entries.size(), 30u);
   EXPECT_EQ(found->hard_state.commit, Index(100));
-}
-
-TEST_F(WalTest, NextSegmentIsPreparedOnlyAfterTheFirstWrites) {
-  constexpr uint64_t kSegmentBytes = 1 << 20;
-  Make({.segment_bytes = kSegmentBytes});
-  auto found = Reopen();
-  ASSERT_TRUE(found.ok()) << found.status().ToString();
-  Writer& writer = *found->writer;
-  EXPECT_FALSE(writer.wants_next());
-  const raft::Entry first = MakeEntry(1, 1, "that it leads");
-  ASSERT_TRUE(writer.Append({&first, 1}, std::nullopt).ok());
-  ASSERT_TRUE(writer.Sync().ok());
-  EXPECT_FALSE(writer.wants_next());
-  const raft::Entry second = MakeEntry(1, 2, std::string(kSegmentBytes / 1024, 'x'));
-  ASSERT_TRUE(writer.Append({&second, 1}, std::nullopt).ok());
-  ASSERT_TRUE(writer.Sync().ok());
-  EXPECT_TRUE(writer.wants_next());
-  writer.PrepareNext();
-  EXPECT_FALSE(writer.wants_next());
-}
-
-TEST_F(WalTest, WalSwitchesEarlyFromASegmentThatIsNotZeroed) {
-  constexpr uint64_t kSegmentBytes = 1 << 20;
-  auto writer = Make({.segment_bytes = kSegmentBytes});
-  const auto write = [&](size_t bytes) { WriteOne(*writer, bytes); };
-  const auto sizes = [&] {
-    std::vector<uint64_t> out;
-    const std::vector<std::string> names = fs_.List(dir_).value();
-    for (const std::string& name : names) {
-      out.push_back(std::filesystem::file_size(dir_ + "/" + name));
-    }
-    return out;
-  };
-  write(kSegmentBytes / 1024);
-  ASSERT_TRUE(writer->wants_next());
-  writer->PrepareNext();
-  write(3000);
-  ASSERT_EQ(sizes().size(), 2u);
-  EXPECT_LT(sizes()[0], 8000u);  // The first segment was truncated to its used size.
-  EXPECT_EQ(sizes()[1], kSegmentBytes);
-  // The writer asks for the next segment early only to get one that is prefilled with zeros, which
-  // syncs faster. The second segment is already prefilled, so the writer must not ask for a third
-  // until the second is a quarter full.
-  write(kSegmentBytes / 8);
-  EXPECT_FALSE(writer->wants_next());
-  write(kSegmentBytes / 8);
-  EXPECT_TRUE(writer->wants_next());
-  writer->PrepareNext();
-  write(3000);
-  // There are two segments with data, plus the one that PrepareNext() has just created.
-  EXPECT_EQ(sizes().size(), 3u);
-  writer = nullptr;
-  auto found = Reopen();
-  ASSERT_TRUE(found.ok()) << found.status().ToString();
-  EXPECT_EQ(found->entries.size(), last_.value());
-}
-
-TEST_F(WalTest, LargeSyncsDoNotUseAZeroedSegment) {
-  auto writer = Make({.segment_bytes = 64 << 20});
-  const auto write = [&](size_t bytes) { WriteOne(*writer, bytes); };
-  for (int i = 0; i < 100; ++i) {
-    write(128 << 10);
-  }
-  EXPECT_FALSE(writer->wants_next()) << "it would be written twice";
-  for (int i = 0; i < 100; ++i) {
-    write(1 << 10);
-  }
-  EXPECT_TRUE(writer->wants_next()) << "small ones gain from it again";
 }
 
 TEST_F(WalTest, ReadTouchesOnlyItsRangeAndSeesOverwrites) {
