@@ -30,6 +30,15 @@ std::string RangeRequest(std::string_view key) {
   return out;
 }
 
+std::string IncompressibleBytes(size_t size) {
+  SeededRandom random(1);
+  std::string out;
+  while (out.size() < size) {
+    AppendBE64(&out, random.Next64());
+  }
+  return out;
+}
+
 TEST(Cluster, ThreeMembersElectALeaderAndEachServesRequests) {
   Cluster cluster(1, {});
   cluster.StartAll();
@@ -101,7 +110,7 @@ class WalSizeTest : public ::testing::Test {
   }
   void TearDown() override { EXPECT_EQ(cluster_.world.violations(), std::vector<std::string>()); }
 
-  const std::string large_ = std::string(64 << 10, 'x');
+  const std::string large_ = IncompressibleBytes(64 << 10);
   Cluster cluster_{1, {}};
 };
 

@@ -40,7 +40,9 @@ class ObjectClient : public Client {
 
  private:
   void Write(const std::string& key, int64_t mod_revision, bool deletes) {
-    const std::string value = c_.checker.NewValue(c_.world.random().Below(1000));
+    // Some objects are large enough to be compressed.
+    const uint64_t bytes_max = c_.world.random().Below(8) == 0 ? 10'000 : 1000;
+    const std::string value = c_.checker.NewValue(c_.world.random().Below(bytes_max));
     c_.client_network.Write(
         node(), server::RequestKind::kTxn,
         GuardedBytes(key, mod_revision, deletes ? nullptr : &value), kClientTimeout,

@@ -116,6 +116,7 @@ wal::LogOptions WalOptions(const Options& options) {
   wal::LogOptions out;
   out.segment_bytes = options.wal_segment_bytes;
   out.unsafe_no_fsync = options.unsafe_no_fsync;
+  out.compress_entries = true;
   out.segments_kept = options.max_wals;
   out.marks_dir = options.data_dir + "/member";
   return out;

@@ -4,7 +4,7 @@
 
 #include "fmt/format.h"
 
-#include "raft/codec.h"
+#include "store/wal/entry_codec.h"
 #include "store/wal/frame_reader.h"
 #include "store/wal/wal.h"
 
@@ -34,6 +34,7 @@ StatusOr<std::vector<raft::Entry>> Writer::Read(Index from, Index to, size_t byt
   std::vector<raft::Entry> out;
   size_t bytes = 0;
   Index next = from;
+  EntryDecoder decoder;
   while (next < to) {
     const std::optional<EntryOffsets::Run> run = entry_offsets_->Find(next);
     if (!run) {
@@ -46,24 +47,29 @@ StatusOr<std::vector<raft::Entry>> Writer::Read(Index from, Index to, size_t byt
     const Index end = std::min(run->end, to);
     while (next < end) {
       MS_ASSIGN_OR_RETURN(const FrameView frame, NextOf(frames, file->path()));
-      if (frame.type != kEntry) {
+      if (!HoldsEntry(frame)) {
         continue;
       }
-      MS_ASSIGN_OR_RETURN(raft::Entry entry, raft::DecodeEntry(Buffer::Copy(frame.data)));
-      if (entry.index < next) {
+      MS_ASSIGN_OR_RETURN(const raft::EntryId id, DecodeEntryId(frame));
+      if (id.index < next) {
         // Skip this entry, which comes before the requested range. entry_offsets_ knows the file
         // offsets of only some entries, so reading may have started a few entries early.
         continue;
       }
-      if (entry.index > next) {
+      if (id.index > next) {
         return DataLoss(fmt::format("wal: {}: found index {} but expected {}", file->path(),
-                                    entry.index.value(), next.value()));
+                                    id.index.value(), next.value()));
       }
-      bytes += entry.cost_bytes();
+      StatusOr<raft::Entry> entry = decoder.Decode(frame);
+      if (!entry.ok()) {
+        return DataLoss(fmt::format("wal: {}: entry {} {}", file->path(), id.index.value(),
+                                    Message(entry.status())));
+      }
+      bytes += entry->cost_bytes();
       if (!out.empty() && bytes > bytes_max) {
         return out;
       }
-      out.push_back(std::move(entry));
+      out.push_back(*std::move(entry));
       next = next.Next();
     }
   }

@@ -15,8 +15,15 @@
 
 namespace mainstay::wal {
 
-// The values of walpb.Record.type.
-enum RecordType : int64_t { kMetadata = 1, kEntry = 2, kState = 3, kCrc = 4, kSnapshot = 5 };
+// The values of walpb.Record.type. kCompressedEntry (entry_codec.h) is unknown to etcd.
+enum RecordType : int64_t {
+  kMetadata = 1,
+  kEntry = 2,
+  kState = 3,
+  kCrc = 4,
+  kSnapshot = 5,
+  kCompressedEntry = 100,
+};
 
 // The unit that a disk is assumed to write atomically.
 inline constexpr size_t kSectorBytes = 512;

@@ -9,6 +9,7 @@
 #include "base/common/coding.h"
 #include "base/common/log.h"
 #include "raft/codec.h"
+#include "store/wal/entry_codec.h"
 #include "store/wal/frame_reader.h"
 
 namespace mainstay::wal {
@@ -88,7 +89,8 @@ class Replay {
         return absl::OkStatus();
       }
       case kEntry:
-        return AddEntry(frame.data, where);
+      case kCompressedEntry:
+        return AddEntry(frame, where);
       case kState: {
         const StatusOr<raft::HardState> state = raft::DecodeHardState(frame.data);
         if (!state.ok()) {
@@ -154,12 +156,21 @@ class Replay {
     first_ = id.index.Next();
   }
 
-  Status AddEntry(std::string_view bytes, const RecordLocation& where) {
-    // Decode the entry without copying its payload. Most entries have already been applied to the
-    // store and are dropped below, so a copy would be wasted.
-    StatusOr<raft::Entry> decoded = raft::DecodeEntry(Buffer::Static(bytes));
+  // Decodes the entry in `frame`. Leaves out its data if the store has already applied the entry,
+  // as it has most of them. That saves the copy and the decompression.
+  StatusOr<raft::Entry> DecodeNeededPart(const FrameView& frame) {
+    MS_ASSIGN_OR_RETURN(const raft::EntryId id, DecodeEntryId(frame));
+    if (id.index > after_) {
+      return decoder_.Decode(frame);
+    }
+    return raft::Entry{id.term, id.index, raft::EntryType::kNormal, Buffer()};
+  }
+
+  Status AddEntry(const FrameView& frame, const RecordLocation& where) {
+    StatusOr<raft::Entry> decoded = DecodeNeededPart(frame);
     if (!decoded.ok()) {
-      return DataLoss("wal: " + where.Text() + ": an entry does not decode");
+      return DataLoss(fmt::format("wal: {}: an entry does not decode: {}", where.Text(),
+                                  Message(decoded.status())));
     }
     raft::Entry& entry = *decoded;
     if (entry.index == Index(0) || (first_ != Index(0) && entry.index > last_.Next())) {
@@ -191,12 +202,12 @@ class Replay {
     while (!entries_.empty() && entries_.back().index >= entry.index) {
       entries_.pop_back();
     }
-    MS_ASSIGN_OR_RETURN(raft::Entry kept, raft::DecodeEntry(Buffer::Copy(bytes)));
-    entries_.push_back(std::move(kept));
+    entries_.push_back(std::move(entry));
     return absl::OkStatus();
   }
 
   const Index after_;
+  EntryDecoder decoder_;
   bool has_metadata_ = false;
   Metadata metadata_;
   raft::HardState state_;
@@ -383,7 +394,7 @@ class Recovery {
       }
       MS_RETURN_IF_ERROR(frame.type == kCrc ? CheckChain(frame.crc)
                                             : replay_.Add(frame, {path_, end_}));
-      if (frame.type == kEntry) {
+      if (HoldsEntry(frame)) {
         entry_offsets_->Record(replay_.last(), end_, crc_before);
       }
       if (end_ < synced && frames.offset() >= synced &&

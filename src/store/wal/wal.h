@@ -1,5 +1,5 @@
 // The write-ahead log (WAL) stores the Raft log on disk. It uses etcd's format, a sequence of
-// segment files with checksummed records, so etcd's own tools can read it.
+// segment files with checksummed records, with one additional record type for compressed entries.
 //
 // Role        The "wal" thread appends through Writer. Recover() reads the WAL at startup. Later,
 //             Writer::Read() serves entries to slow followers and to a store that is behind.
@@ -20,7 +20,7 @@
 //             other corruption it returns DataLoss with the file and offset. If the WAL and the
 //             sync marks belong to different members, it returns FailedPrecondition. In both cases
 //             it changes no file.
-// Limits      A record holds at most kRecordBytesMax.
+// Limits      A record holds at most kRecordBytesMax, also after decompression.
 // Sources     The format is that of etcd's server/storage/wal. docs/internals/on-disk-format.md
 //             describes it.
 #pragma once
@@ -43,6 +43,8 @@
 
 namespace mainstay::wal {
 
+class EntryEncoder;
+
 inline constexpr uint64_t kRecordBytesMax = 512 << 20;
 
 struct LogOptions {
@@ -56,6 +58,9 @@ struct LogOptions {
   // The directory of the sync marks, two small files that record how far the WAL has been synced
   // (sync_mark.h). Empty for a WAL without such files, such as one written by etcd.
   std::string marks_dir{};
+  // If true, large entries are compressed on disk (entry_codec.h). Neither etcd nor a Mainstay that
+  // knows only format 3 can read such a WAL. Reading does not depend on this option.
+  bool compress_entries = false;
   // Optional metrics that the Writer updates.
   Histogram* sync_seconds = nullptr;
   Histogram* write_seconds = nullptr;
@@ -179,6 +184,7 @@ class Writer {
   raft::HardState state_;
   Status failed_;
   std::unique_ptr<EntryOffsets> entry_offsets_;
+  const std::unique_ptr<EntryEncoder> encoder_;
 };
 
 // The result of Recover().

@@ -9,6 +9,7 @@
 #include "base/common/fault_injection.h"
 #include "base/common/log.h"
 #include "raft/codec.h"
+#include "store/wal/entry_codec.h"
 #include "store/wal/record.h"
 
 namespace mainstay::wal {
@@ -40,7 +41,8 @@ Writer::Writer(FileSystem& fs, std::string dir, Metadata metadata, LogOptions op
       dir_(std::move(dir)),
       metadata_(metadata),
       options_(std::move(options)),
-      entry_offsets_(std::make_unique<EntryOffsets>()) {}
+      entry_offsets_(std::make_unique<EntryOffsets>()),
+      encoder_(std::make_unique<EntryEncoder>(options_.compress_entries)) {}
 
 Writer::~Writer() = default;
 
@@ -184,9 +186,8 @@ Status Writer::Append(std::span<const raft::Entry> entries,
       MS_RETURN_IF_ERROR(Sync());
     }
     entry_offsets_->Record(entry.index, offset_ + pending_.size(), crc_);
-    scratch_.resize(raft::EntrySize(entry));
-    raft::PutEntry(scratch_.data(), entry);
-    Frame(kEntry, scratch_, true);
+    const RecordType type = encoder_->Encode(entry, &scratch_);
+    Frame(type, scratch_, true);
     last_ = entry.index;
     // Write a large batch in chunks. Skip this during Rebuild(), which has no open file yet and
     // writes all frames at the end.

@@ -26,7 +26,8 @@ std::string Framed(std::string_view bytes) {
   AppendFrame(&out, kCrc, 0, {}, false);
   uint32_t crc = 0;
   while (bytes.size() >= 2) {
-    const int64_t type = static_cast<uint8_t>(bytes[0]) % 6;
+    const auto choice = static_cast<uint8_t>(bytes[0]);
+    const int64_t type = choice >= 0xF0 ? int64_t{kCompressedEntry} : choice % 6;
     const size_t length = std::min<size_t>(static_cast<uint8_t>(bytes[1]), bytes.size() - 2);
     const std::string_view data = bytes.substr(2, length);
     crc = Crc32cExtend(crc, data);

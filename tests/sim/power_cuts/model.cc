@@ -18,7 +18,8 @@ constexpr size_t kKeys = 24;
 constexpr size_t kLeasesMax = 4;
 // The TTL of a lease is this many seconds plus its ID. No lease expires during a run.
 constexpr int64_t kLeaseSeconds = 1'000'000;
-// Values are slices of one random string of this size.
+// Values are slices of one string of this size. Its first quarter is random. The rest repeats each
+// random block four times, so that most large values compress.
 constexpr size_t kValueSourceBytes = 1 << 20;
 
 std::string_view ValueSource() {
@@ -26,7 +27,13 @@ std::string_view ValueSource() {
     SeededRandom random(1);
     std::string out;
     while (out.size() < kValueSourceBytes) {
-      AppendBE64(&out, random.Next64());
+      std::string block;
+      while (block.size() < 64) {
+        AppendBE64(&block, random.Next64());
+      }
+      for (int copies = out.size() < kValueSourceBytes / 4 ? 1 : 4; copies > 0; --copies) {
+        out += block;
+      }
     }
     return out;
   }();

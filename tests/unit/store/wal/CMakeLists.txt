@@ -1,1 +1,1 @@
-mainstay_test(wal_test SRCS wal_test.cc crash_test.cc damage_test.cc etcd_log_test.cc DEPS wal sim_disk)
+mainstay_test(wal_test SRCS wal_test.cc compression_test.cc crash_test.cc damage_test.cc etcd_log_test.cc DEPS wal sim_disk)

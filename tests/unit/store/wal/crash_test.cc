@@ -18,7 +18,8 @@ using sim::Disk;
 using sim::Survival;
 
 constexpr char kDir[] = "/wal";
-const LogOptions kOptions{.segment_bytes = 6 << 10, .marks_dir = "/member"};
+const LogOptions kOptions{
+    .segment_bytes = 6 << 10, .marks_dir = "/member", .compress_entries = true};
 
 // The logical content of a WAL: its entries and its hard state.
 struct State {
@@ -150,6 +151,10 @@ class History {
       std::string data(random_.Below(3) == 0 ? random_.Below(1500) : random_.Below(100), 'x');
       for (char& c : data) {
         c = static_cast<char>('a' + random_.Below(26));
+      }
+      // Repeat some of the data, so that the entry is large enough to be compressed.
+      for (const bool large = random_.Below(5) == 0; large && data.size() < 5000;) {
+        data += data + ".";
       }
       entries.push_back({Term(term_), next, raft::EntryType::kNormal, Buffer::Copy(data)});
       next = next.Next();
