@@ -187,6 +187,10 @@ class WatchClient : public Client {
     if (message.canceled()) {
       OnCanceled(watch, message);
     } else if (message.events().empty()) {
+      if (!watch.progress || watch.parts.events_size() > 0) {
+        return c_.world.Violation(
+            "a watch gets a progress notification that it did not ask for, or between fragments");
+      }
       OnProgress(watch, message.header().revision());
     } else if (message.fragment() || watch.parts.events_size() > 0) {
       if (!watch.fragment) {

@@ -133,6 +133,7 @@ bool Shard::RunOnce() {
   did |= EndStalled();
   did |= CatchUp();
   did |= RespondToProgressRequests();
+  did |= SendFollowUps();
   return did || WantsDrained() != drained_wakes_;
 }
 
@@ -143,6 +144,9 @@ MonoTime Shard::NextWake() const {
   }
   if (!drained_wakes_) {
     out = std::min(out, idle_at_);
+  }
+  if (FollowUpsPending()) {
+    out = std::min(out, next_follow_up_);
   }
   return std::min(out, stalled_check_at_);
 }
@@ -367,6 +371,7 @@ void Shard::HandleClose(uint64_t number) {
   ReturnCredit(*stream, stream->credit.bytes());
   ticks_.erase({stream->next_tick, number});
   progress_wanted_.erase(number);
+  follow_up_until_.erase(number);
   blocked_streams_ -= stream->credit.blocked() ? 1 : 0;
   --p_.stats->streams;
   --open_streams_;
@@ -419,12 +424,14 @@ void Shard::CancelAllAsCompacted(int64_t revision) {
     }
     stream->sent_revision = std::min(stream->sent_revision, revision);
     stream->progress_from = std::min(stream->progress_from, revision);
+    stream->progress_revision = std::min(stream->progress_revision, revision);
   }
   // CancelAllAsCompacted() is called when this member's data has diverged from the cluster, so
   // discard all state that came from the wrong data. Lower `seen_` (the newest processed revision)
   // to `revision`, if it is higher. Also drop the past events that were read, or are still being
   // read, for unsynced watchers.
   seen_ = std::min(seen_, revision);
+  followed_up_ = std::min(followed_up_, revision);
   chunk_.reset();
   if (history_read_ == HistoryRead::kRunning) {
     history_read_ = HistoryRead::kObsolete;
@@ -720,6 +727,7 @@ void Shard::FlushWatcher(Watcher& watcher) {
     messages.Build(watcher.pending,
                    [&](BufferChain body, size_t events) { Post(stream, std::move(body), events); });
     watcher.sent_since_tick = true;
+    watcher.last_event_revision = last;
     stream.sent_revision = std::max(stream.sent_revision, last);
   }
   watcher.pending.clear();

@@ -161,6 +161,9 @@ struct Stream {
   // The revision that was current when the client requested a progress notification. The
   // notification must report at least this revision.
   int64_t progress_from = 0;
+  // The revision that was last reported for the whole stream, either in the response to a progress
+  // request or in follow-up notifications.
+  int64_t progress_revision = 0;
   // Client requests that arrived while the stream's send buffer was full. They wait until the
   // buffer has space again, because their responses would make the buffer grow further.
   std::deque<ShardMessage> deferred;
@@ -294,6 +297,14 @@ class Shard : public Task {
   std::optional<int64_t> ProgressRevision(const Stream& stream) const;
   void PostProgress(Stream& stream, int64_t watch_id, int64_t revision);
   bool RespondToProgressRequests();
+  // Starts or extends the period in which the stream gets follow-up notifications. These are
+  // progress notifications that report new revisions for a short time after a progress request.
+  void StartFollowUps(const Stream& stream);
+  bool FollowUpsPending() const { return !follow_up_until_.empty() && followed_up_ < seen_; }
+  // Sends one round of follow-up notifications, if any are pending and the rate limit allows it.
+  // Returns true if any work was done.
+  bool SendFollowUps();
+  void FollowUp(Stream& stream);
   bool RunTimers();
 
   const Params p_;
@@ -360,6 +371,12 @@ class Shard : public Task {
   // The streams whose clients are waiting for the response to a progress request. Each element is a
   // Stream::number.
   std::set<uint64_t> progress_wanted_;
+  // The time until which a stream gets follow-up notifications, keyed by Stream::number. An expired
+  // entry is removed by the next round, so it needs no timer.
+  absl::btree_map<uint64_t, MonoTime> follow_up_until_;
+  // The revision that all of those streams had been told about at the end of the last round.
+  int64_t followed_up_ = 0;
+  MonoTime next_follow_up_ = MonoTime::zero();  // The earliest time for the next round.
   // The timers for periodic progress notifications, earliest first. Each stream has one entry,
   // which holds its due time and its Stream::number.
   absl::btree_set<std::pair<MonoTime, uint64_t>> ticks_;

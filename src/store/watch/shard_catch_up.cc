@@ -25,6 +25,17 @@ constexpr size_t kPlainMatchMax = 8;
 // While a stream has more than this many unsynced watchers, the response to its progress request is
 // postponed. Computing the response visits each unsynced watcher, so the limit bounds that cost.
 constexpr size_t kProgressScanMax = 64;
+// How long a stream gets follow-up notifications after a progress request. The Kubernetes API server
+// sends at most one request every 100 ms, and the follow-ups must last until it may send the next.
+constexpr std::chrono::nanoseconds kFollowUpPeriod = std::chrono::milliseconds(120);
+// The pause after a round of follow-up notifications is kFollowUpPausePerWatcher for each watcher
+// that the round visited, but at least kFollowUpPauseMin. This limits the rate for one watcher, and
+// also for all watchers together.
+constexpr std::chrono::nanoseconds kFollowUpPauseMin = std::chrono::milliseconds(2);
+constexpr std::chrono::nanoseconds kFollowUpPausePerWatcher = std::chrono::microseconds(500);
+// A stream with more watchers gets no follow-up notifications. It would make the pause so long that
+// the follow-ups of all other streams became useless.
+constexpr size_t kFollowUpWatchersMax = 128;
 constexpr auto kRetry = std::chrono::milliseconds(10);
 constexpr auto kRetryUnreadable = std::chrono::milliseconds(500);
 constexpr auto kRetryOverByteLimit = std::chrono::milliseconds(100);
@@ -343,9 +354,63 @@ bool Shard::RespondToProgressRequests() {
     did = true;
     if (!unwatched) {
       PostProgress(stream, -1, *revision);
+      stream.progress_revision = *revision;
+      StartFollowUps(stream);
     }
   }
   return did;
+}
+
+void Shard::StartFollowUps(const Stream& stream) {
+  const auto notifies = [](const auto& entry) { return entry.second->progress_notify; };
+  if (stream.watchers.size() <= kFollowUpWatchersMax &&
+      std::any_of(stream.watchers.begin(), stream.watchers.end(), notifies)) {
+    follow_up_until_[stream.number] = now_ + kFollowUpPeriod;
+    followed_up_ = std::min(followed_up_, stream.progress_revision);
+  }
+}
+
+bool Shard::SendFollowUps() {
+  if (!FollowUpsPending() || now_ < next_follow_up_) {
+    return false;
+  }
+  followed_up_ = seen_;
+  int64_t visited = 0;
+  for (auto at = follow_up_until_.begin(); at != follow_up_until_.end();) {
+    Stream& stream = *Find(at->first);
+    if (now_ > at->second || stream.live_watchers == 0 ||
+        stream.watchers.size() > kFollowUpWatchersMax) {
+      at = follow_up_until_.erase(at);
+      continue;
+    }
+    ++at;
+    if (stream.progress_revision < seen_) {
+      FollowUp(stream);
+      visited += static_cast<int64_t>(stream.watchers.size());
+      // If the stream is blocked or catching up, it is still behind, and the next round retries.
+      followed_up_ = std::min(followed_up_, stream.progress_revision);
+    }
+  }
+  if (visited > 0) {
+    next_follow_up_ = now_ + std::max(kFollowUpPauseMin, visited * kFollowUpPausePerWatcher);
+  }
+  return true;
+}
+
+// A follow-up carries the watcher's ID, like a periodic notification. With the ID -1, a client could
+// mistake it for the response to a later request, which must report a later revision.
+void Shard::FollowUp(Stream& stream) {
+  const std::optional<int64_t> revision = ProgressRevision(stream);
+  if (!revision.has_value() || *revision <= stream.progress_revision) {
+    return;
+  }
+  stream.progress_revision = *revision;
+  for (const auto& [id, watcher] : stream.watchers) {
+    if (watcher->progress_notify && watcher->state != Watcher::State::kCompacted &&
+        watcher->last_event_revision < *revision) {
+      PostProgress(stream, id, *revision);
+    }
+  }
 }
 
 bool Shard::RunTimers() {

@@ -44,6 +44,7 @@ struct Watcher {
   // True if events were sent since the progress notification timer last fired. If so, the next
   // periodic notification is skipped, because only idle watchers receive one.
   bool sent_since_tick = false;
+  int64_t last_event_revision = 0;  // The revision of the last event that was sent, or 0.
   int64_t start_revision = 0;  // The start revision from the request. 0 means the next revision.
   // True if the watcher starts exactly at the revision of the last compaction. The events of that
   // revision are sent without prev_kv, because compaction discards their previous values. To match

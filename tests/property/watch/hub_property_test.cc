@@ -28,7 +28,8 @@ struct ModelWatch {
 class HubProperty : public HubFixture {
  public:
   void TestBody() override {}
-  void RunSeed(uint64_t seed);
+  // Returns the number of progress notifications that can only have been follow-ups.
+  int64_t RunSeed(uint64_t seed);
 
  private:
   struct ExpectedResponse {
@@ -70,6 +71,7 @@ class HubProperty : public HubFixture {
   bool with_pool_ = false;
   std::vector<std::unique_ptr<Client>> clients_;
   int64_t events_seen_ = 0;
+  int64_t watcher_notifications_ = 0;  // Progress notifications for a single watcher.
 };
 
 KeyRange RangeOf(const CreateRequest& request) {
@@ -210,7 +212,8 @@ void HubProperty::Step() {
       }
       break;
     case 8:
-      Advance(std::chrono::milliseconds(rng_->Below(200)));
+      // Mostly take short steps, which stay within the follow-ups of a progress request.
+      Advance(std::chrono::milliseconds(rng_->Below(rng_->Below(4) == 0 ? 400 : 10)));
       break;
     case 9:
       if (rng_->Below(30) == 0) {
@@ -290,6 +293,7 @@ void HubProperty::OnResponse(Client& client, const WatchResponse& r) {
   ASSERT_TRUE(IsProgress(r));
   if (r.watch_id() >= 0) {
     ASSERT_TRUE(client.watches.at(r.watch_id()).request.progress_notify);
+    ++watcher_notifications_;
     OnProgress(client.watches.at(r.watch_id()), r.header().revision());
     return;
   }
@@ -400,11 +404,12 @@ void HubProperty::Settle() {
   }
 }
 
-void HubProperty::RunSeed(uint64_t seed) {
+int64_t HubProperty::RunSeed(uint64_t seed) {
   rng_ = std::make_unique<SeededRandom>(seed);
   with_pool_ = rng_->Below(2) == 0;
+  const bool periodic = rng_->Below(2) == 0;
   Start({.shards = 2,
-         .progress_interval = std::chrono::milliseconds(100 + rng_->Below(1000)),
+         .progress_interval = std::chrono::milliseconds(periodic ? 100 + rng_->Below(1000) : 0),
          .log_bytes_max = rng_->Below(4) == 0 ? 0 : rng_->Below(20'000),
          .stream_bytes_max = 500 + rng_->Below(20'000),
          .chunk_revisions_max = 1 + static_cast<int64_t>(rng_->Below(30)),
@@ -429,19 +434,22 @@ void HubProperty::RunSeed(uint64_t seed) {
   EXPECT_GT(events_seen_, 0);
   hub_ = nullptr;
   pool_.pending.clear();
+  return periodic ? 0 : watcher_notifications_;
 }
 
 TEST(HubPropertyTest, EveryWatchSeesExactlyItsEvents) {
   const char* fixed = std::getenv("MAINSTAY_SEED");
   const uint64_t base = fixed != nullptr ? std::stoull(fixed) : SystemRandom().Next64();
+  int64_t follow_ups = 0;
   for (uint64_t run = 0; run < (fixed != nullptr ? 1 : 40); ++run) {
     SCOPED_TRACE(testing::Message() << "repeat with MAINSTAY_SEED=" << base + run);
     HubProperty property;
-    property.RunSeed(base + run);
+    follow_ups += property.RunSeed(base + run);
     if (testing::Test::HasFailure()) {
       return;
     }
   }
+  EXPECT_TRUE(fixed != nullptr || follow_ups > 0) << "no run has checked a follow-up notification";
 }
 
 }  // namespace

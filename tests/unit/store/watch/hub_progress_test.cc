@@ -204,6 +204,151 @@ TEST_F(HubProgressTest, AWatchCanceledByCompactionDoesNotMuteTheStream) {
   EXPECT_TRUE(IsProgress(Next(s)));
 }
 
+// Tests the notifications that follow the response to a progress request.
+class HubFollowUpTest : public HubProgressTest {
+ protected:
+  // Opens a stream with `watchers` watchers of "k" that set progress_notify, and requests progress.
+  TestStream& OpenAndRequest(int watchers = 1) {
+    TestStream& s = Open();
+    for (int i = 0; i < watchers; ++i) {
+      CreateOk(s, {.key = "k", .progress_notify = true, .prev_kv = true});
+    }
+    Request(s);
+    return s;
+  }
+  void Request(TestStream& s) {
+    Progress(s);
+    Run();
+    EXPECT_EQ(Next(s).watch_id(), -1);
+  }
+  // Writes `key` after `pause`, and lets the hub work.
+  void PutAfter(milliseconds pause, const std::string& key) {
+    Advance(pause);
+    Put(key);
+    Run();
+  }
+  // Consumes the next response, which must notify watcher 0 of the current revision.
+  void ExpectFollowUp(TestStream& s) {
+    const WatchResponse r = Next(s);
+    EXPECT_TRUE(IsProgress(r));
+    EXPECT_EQ(r.watch_id(), 0);
+    EXPECT_EQ(r.header().revision(), store_.revision());
+  }
+  std::chrono::nanoseconds UntilWake() { return hub_->shard_task(0).NextWake() - clock_.now; }
+};
+
+TEST_F(HubFollowUpTest, ReportsOtherKeysWritesUntilTheApiServerMayRequestAgain) {
+  TestStream& s = OpenAndRequest();
+  for (int i = 0; i < 11; ++i) {
+    PutAfter(milliseconds(10), "other");
+    ExpectFollowUp(s);
+  }
+  PutAfter(milliseconds(11), "other");
+  EXPECT_TRUE(Quiet(s));
+  Request(s);
+  PutAfter(milliseconds(100), "other");
+  ExpectFollowUp(s);
+}
+
+TEST_F(HubFollowUpTest, NeedsBothARequestAndProgressNotify) {
+  TestStream& never_asks = Open();
+  CreateOk(never_asks, {.key = "k", .progress_notify = true});
+  TestStream& asks = Open();
+  CreateOk(asks, {.key = "k", .progress_notify = true});
+  CreateOk(asks, {.key = "k"});
+  Request(asks);
+  PutAfter(milliseconds(0), "other");
+  ExpectFollowUp(asks);
+  EXPECT_TRUE(Quiet(asks));
+  EXPECT_TRUE(Quiet(never_asks));
+}
+
+TEST_F(HubFollowUpTest, AnEventMakesTheNotificationUnnecessary) {
+  TestStream& s = OpenAndRequest();
+  PutAfter(milliseconds(0), "k");
+  EXPECT_EQ(Next(s).events_size(), 1);
+  EXPECT_TRUE(Quiet(s));
+}
+
+TEST_F(HubFollowUpTest, AFilteredEventIsReportedAsProgress) {
+  TestStream& s = Open();
+  CreateOk(s, {.key = "k", .progress_notify = true, .no_put = true});
+  Request(s);
+  PutAfter(milliseconds(0), "k");
+  ExpectFollowUp(s);
+}
+
+TEST_F(HubFollowUpTest, ABurstEndsWithOneNotificationAndLeavesNoTimer) {
+  TestStream& s = OpenAndRequest();
+  EXPECT_GE(UntilWake(), milliseconds(100));
+  PutAfter(milliseconds(0), "other");
+  ExpectFollowUp(s);
+  for (int i = 0; i < 50; ++i) {
+    PutAfter(milliseconds(0), "other");
+  }
+  EXPECT_TRUE(Quiet(s));
+  EXPECT_EQ(UntilWake(), milliseconds(2));
+  Advance(milliseconds(2));
+  Run();
+  ExpectFollowUp(s);
+  EXPECT_TRUE(Quiet(s));
+  EXPECT_GE(UntilWake(), milliseconds(100));
+}
+
+TEST_F(HubFollowUpTest, AllStreamsShareOneRateLimit) {
+  for (int i = 0; i < 10; ++i) {
+    OpenAndRequest(4);
+  }
+  for (int i = 0; i < 100; ++i) {
+    PutAfter(milliseconds(1), "other");
+  }
+  for (const auto& s : streams_) {
+    EXPECT_EQ(s->sink->responses.size(), 20U) << "200 in 100 ms, in equal shares";
+  }
+}
+
+TEST_F(HubFollowUpTest, AHugeStreamGetsNoneAndDelaysNoOtherStream) {
+  TestStream& huge = OpenAndRequest(129);
+  TestStream& s = OpenAndRequest();
+  for (int i = 0; i < 3; ++i) {
+    PutAfter(milliseconds(2), "other");
+    ExpectFollowUp(s);
+  }
+  EXPECT_TRUE(Quiet(huge));
+}
+
+TEST_F(HubFollowUpTest, WaitsForAnEventThatIsReadFromTheStore) {
+  FakePool pool;
+  live_prev_ = false;
+  Start({}, &pool);
+  Put("k");
+  TestStream& s = OpenAndRequest();
+  PutAfter(milliseconds(2), "k");
+  PutAfter(milliseconds(2), "other");
+  EXPECT_TRUE(Quiet(s));
+  while (pool.RunOne()) {
+    Run();
+  }
+  EXPECT_EQ(Next(s).events_size(), 1);
+  Advance(UntilWake());
+  Run();
+  ExpectFollowUp(s);
+}
+
+TEST_F(HubFollowUpTest, WaitsWhileTheClientDoesNotRead) {
+  Start({.stream_bytes_max = 1000});
+  TestStream& s = OpenAndRequest();
+  s.slow = true;
+  Put("k", std::string(2000, 'v'));
+  PutAfter(milliseconds(2), "other");
+  EXPECT_EQ(Next(s).events_size(), 1);
+  EXPECT_TRUE(Quiet(s));
+  Drain(s);
+  Advance(UntilWake());
+  Run();
+  ExpectFollowUp(s);
+}
+
 TEST_F(HubProgressTest, PeriodicComesPerWatcherWithJitterWhenIdle) {
   Start({.progress_interval = minutes(10)});
   TestStream& s = Open();
