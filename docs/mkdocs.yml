@@ -130,6 +130,7 @@ nav:
       - internals/failpoints.md
       - internals/power-cuts.md
       - internals/fault-testing.md
+      - internals/kubernetes-benchmark.md
       - internals/rejoin-model.md
       - internals/dependencies.md
       - Design decisions:

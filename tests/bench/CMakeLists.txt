@@ -1,22 +1,28 @@
-# The benchmark tools: a load generator, a TCP relay that adds latency, and microbenchmarks.
+# The benchmark tools: two load generators, a TCP relay that adds latency, and microbenchmarks.
 pkg_check_modules(NGHTTP2 REQUIRED IMPORTED_TARGET libnghttp2)
 find_package(OpenSSL REQUIRED)
 
 add_executable(load
   load/load.cc load/options.cc load/report.cc load/requests.cc load/server_use.cc load/streams.cc load/unary.cc
   load/watchers.cc grpc_client.cc)
-target_include_directories(load PRIVATE ${CMAKE_SOURCE_DIR})
-target_link_libraries(load PRIVATE ms_common ms_env PkgConfig::NGHTTP2 OpenSSL::SSL)
-# The load generator shares the CPUs with the server, so it should use as little CPU time as possible.
+add_executable(kubeload
+  kubeload/main.cc kubeload/meta.cc kubeload/mix.cc kubeload/objects.cc kubeload/pod_template.cc kubeload/random.cc
+  kubeload/store_client.cc grpc_client.cc)
+# The load generators share the CPUs with the server, so they should use as little CPU time as possible.
 pkg_check_modules(JEMALLOC IMPORTED_TARGET jemalloc)
-if(JEMALLOC_FOUND AND NOT MAINSTAY_SANITIZER)
-  target_link_libraries(load PRIVATE PkgConfig::JEMALLOC)
-endif()
+foreach(generator load kubeload)
+  target_include_directories(${generator} PRIVATE ${CMAKE_SOURCE_DIR})
+  target_link_libraries(${generator} PRIVATE ms_common ms_env PkgConfig::NGHTTP2 OpenSSL::SSL)
+  if(JEMALLOC_FOUND AND NOT MAINSTAY_SANITIZER)
+    target_link_libraries(${generator} PRIVATE PkgConfig::JEMALLOC)
+  endif()
+endforeach()
 
 add_executable(relay relay.cc)
 add_subdirectory(floor)
 
 mainstay_script_test(bench_tools tools_test.py)
+mainstay_script_test(bench_kubernetes kubernetes_test.py)
 
 # The microbenchmarks are built with -DMAINSTAY_BENCH=ON. They need Debian's libbenchmark-dev.
 if(MAINSTAY_BENCH)

@@ -33,7 +33,7 @@ constexpr int32_t kWindow = 1 << 28;
 }  // namespace
 
 void Die(const std::string& text) {
-  std::fprintf(stderr, "load: %s\n", text.c_str());
+  std::fprintf(stderr, "%s: %s\n", program_invocation_short_name, text.c_str());
   std::exit(1);
 }
 
@@ -296,11 +296,14 @@ class Connection {
   size_t out_at_ = 0;
 };
 
-Client::Client(std::string host, int port, TlsFiles tls, int connections) {
+Client::Client(std::string host, int port, TlsFiles tls, int connections) : host_(std::move(host)) {
   epoll_ = epoll_create1(EPOLL_CLOEXEC);
   if (!tls.ca.empty()) {
     tls_ = SSL_CTX_new(TLS_client_method());
     SSL_CTX_set_verify(tls_, SSL_VERIFY_PEER, nullptr);
+    SSL_CTX_set_read_ahead(tls_, 1);
+    // This is the cipher that Go's clients prefer.
+    SSL_CTX_set_ciphersuites(tls_, "TLS_AES_128_GCM_SHA256");
     if (SSL_CTX_load_verify_locations(tls_, tls.ca.c_str(), nullptr) != 1 ||
         (!tls.cert.empty() &&
          (SSL_CTX_use_certificate_chain_file(tls_, tls.cert.c_str()) != 1 ||
@@ -309,15 +312,19 @@ Client::Client(std::string host, int port, TlsFiles tls, int connections) {
       Die("TLS files");
     }
   }
-  const std::string authority = host + ":" + std::to_string(port);
   for (int i = 0; i < connections; ++i) {
-    connections_.push_back(std::make_unique<Connection>(host, port, tls_, authority));
-    to_flush_.push_back(connections_.back().get());
-    epoll_event event{};
-    event.events = EPOLLIN | EPOLLOUT | EPOLLET;
-    event.data.u32 = static_cast<uint32_t>(i);
-    epoll_ctl(epoll_, EPOLL_CTL_ADD, connections_.back()->fd(), &event);
+    Connect(port);
   }
+}
+
+void Client::Connect(int port) {
+  epoll_event event{};
+  event.events = EPOLLIN | EPOLLOUT | EPOLLET;
+  event.data.u32 = static_cast<uint32_t>(connections_.size());
+  connections_.push_back(
+      std::make_unique<Connection>(host_, port, tls_, host_ + ":" + std::to_string(port)));
+  to_flush_.push_back(connections_.back().get());
+  epoll_ctl(epoll_, EPOLL_CTL_ADD, connections_.back()->fd(), &event);
 }
 
 Client::~Client() {

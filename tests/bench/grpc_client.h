@@ -47,11 +47,13 @@ struct Call {
   size_t position = 0;
 };
 
-// A set of HTTP/2 connections to one server.
+// A set of HTTP/2 connections to one host.
 class Client {
  public:
   Client(std::string host, int port, TlsFiles tls, int connections);
   ~Client();
+  // Adds a connection to `port`. Its index is the previous connection_count().
+  void Connect(int port);
   // Starts a call on connection `index`. `path` is a method such as "/etcdserverpb.KV/Put". It is
   // not copied, so it must outlive the call.
   Call& Start(int index, std::string_view path, std::string_view message);
@@ -66,6 +68,7 @@ class Client {
   // Returns connection `index` and marks it to be flushed by the next RunOnce().
   Connection& Touch(int index);
 
+  const std::string host_;
   int epoll_ = -1;
   std::vector<std::unique_ptr<Connection>> connections_;
   std::vector<Connection*> to_flush_;

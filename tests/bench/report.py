@@ -86,7 +86,7 @@ def line(x1, y1, x2, y2, style):
 def draw_shares(path, title, bars):
     """Draws one bar for each (load, details, share) in `bars`, where share is Mainstay's cost divided by etcd's."""
     width, left, top, step, thickness = 720, 270, 62, 44, 24
-    etcd_length = (width - left - 20) / max(1, *(share for _, _, share in bars))
+    etcd_length = (width - left - (70 if any(share > 0.85 for _, _, share in bars) else 20)) / max(1, *(share for _, _, share in bars))
     parts = [text(16, 28, title, 'large bold'), text(left + etcd_length, top - 8, 'etcd = 100 %', 'quiet', 'end')]
     for i, (load, details, share) in enumerate(bars):
         y = top + i * step
@@ -140,11 +140,12 @@ def leading_number(cell):
     return float(found[1].replace(',', '')) if found else None
 
 
-def main():
-    _, _, rows, _ = find_table(DOCS / 'benchmarks.md', 'chart')
-    bars = [(load, details, leading_number(ours) / leading_number(etcd)) for load, details, ours, etcd in rows]
-    draw_shares(DOCS / 'images/benchmarks.svg', "Mainstay's CPU time as a share of etcd's (shorter is better)", bars)
+def draw_chart(page, image):
+    """Draws Mainstay's costs as shares of etcd's, from the table "chart" in the Markdown file `page`."""
+    _, _, rows, _ = find_table(page, 'chart')
+    bars = [(name, details, leading_number(ours) / leading_number(etcd)) for name, details, ours, etcd in rows]
+    draw_shares(image, "Mainstay's cost as a share of etcd's (shorter is better)", bars)
 
 
 if __name__ == '__main__':
-    main()
+    draw_chart(DOCS / 'benchmarks.md', DOCS / 'images/benchmarks.svg')

@@ -3,6 +3,7 @@
     with Bench(directory, bin_dir) as bench, bench.start(binary) as server:
         result = server.load(work='put', seconds=5)
 """
+import functools
 import http.client
 import json
 import os
@@ -27,7 +28,7 @@ SYSCALLS = 'raw_syscalls:sys_enter'  # The perf event that counts system calls.
 
 def common_options(parser):
     """Adds the options that all benchmark scripts accept."""
-    parser.add_argument('--binaries', default=ROOT / 'build/release/bin', help='the directory that contains load and relay')
+    parser.add_argument('--binaries', default=ROOT / 'build/release/bin', help='the directory that contains the load generators')
     parser.add_argument('--dir', default=ROOT / 'build', help='a directory on the disk to measure (default: build)')
     parser.add_argument('--docs', type=pathlib.Path, default=ROOT / 'build/benchmarks/results.md', help='the results file to update')
     parser.add_argument('--no-docs', action='store_true', help='only print the results')
@@ -37,6 +38,23 @@ def say(text):
     print(text, file=sys.stderr, flush=True)
 
 
+def _cpu_seconds(pid):
+    """Returns the user and system time of all threads of a process, in seconds with nanosecond resolution."""
+    return time.clock_gettime(~pid << 3 | 2)  # This is the clock that clock_getcpuclockid() returns on Linux.
+
+
+def _proc_number(pid, file, name):
+    """Returns the number that follows `name` in /proc/PID/FILE."""
+    for line in pathlib.Path(f'/proc/{pid}/{file}').read_text().splitlines():
+        if line.startswith(name):
+            return int(line.split()[1])
+    raise RuntimeError(f'/proc/{pid}/{file} has no {name}')
+
+
+def _space_bytes(directory):
+    return 512 * sum(path.stat().st_blocks for path in directory.rglob('*') if path.is_file())
+
+
 class Bench:
     """A temporary working directory on the disk that is being measured."""
 
@@ -44,7 +62,6 @@ class Bench:
         harness.set_bin_dir(binaries)
         self.dir = pathlib.Path(tempfile.mkdtemp(prefix='bench.', dir=directory))
         self._certificates = None
-        self.counts_syscalls = self._perf_counts()
 
     def __enter__(self):
         # Turn SIGTERM into an exception, so that the enclosing `with` blocks stop their servers
@@ -59,8 +76,8 @@ class Bench:
     def __exit__(self, *_):
         shutil.rmtree(self.dir)
 
-    @staticmethod
-    def _perf_counts():
+    @functools.cached_property
+    def counts_syscalls(self):
         """Returns whether perf can count system calls here, which requires tracepoints and permission to use them."""
         if shutil.which('perf') is None:
             say('perf is not installed, so system calls are not counted')
@@ -108,12 +125,22 @@ class Bench:
         path.unlink()
         return statistics.median(took) * 1000
 
+    def sync(self):
+        """Writes everything that is buffered for the measured file system to its device."""
+        subprocess.run(['sync', '--file-system', self.dir], check=True)
+
+    def device_bytes(self):
+        """Returns the bytes that anything has written to the measured device, or None if there is no single device."""
+        device = self.dir.stat().st_dev
+        counters = pathlib.Path(f'/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat')
+        return 512 * int(counters.read_text().split()[6]) if counters.exists() else None
+
     def start(self, binary, members=1, tls=False, delay_us=0, quota=QUOTA):
         return Server(self, binary, members, tls, delay_us, quota)
 
 
 class Server:
-    """A running cluster of one or more members on this machine. The load goes to its leader."""
+    """A running cluster of one or more members on this machine. `load` sends its requests to the leader."""
 
     def __init__(self, bench, binary, members=1, tls=False, delay_us=0, quota=QUOTA):
         self.create(bench, binary, pathlib.Path(tempfile.mkdtemp(prefix='data.', dir=bench.dir)), members, quota)
@@ -143,13 +170,16 @@ class Server:
         shutil.rmtree(self.dir)
 
     def _use_tls(self):
+        """Requires mutual TLS from clients and from peers."""
         pki = self.bench.certificates()
         context = ssl.create_default_context(cafile=pki / 'ca.crt')
         context.load_cert_chain(pki / 'client.crt', pki / 'client.key')
         for member in self.members:
             member.tls = context
-            member.flags += ['--cert-file', pki / 'server.crt', '--key-file', pki / 'server.key',
-                             '--trusted-ca-file', pki / 'ca.crt', '--client-cert-auth']
+            member.peer_url = member.peer_url.replace('http:', 'https:')
+            for prefix in '--', '--peer-':
+                member.flags += [f'{prefix}cert-file', pki / 'server.crt', f'{prefix}key-file', pki / 'server.key',
+                                 f'{prefix}trusted-ca-file', pki / 'ca.crt', f'{prefix}client-cert-auth']
 
     def _delay_peer_traffic(self, delay_us):
         """Makes each member advertise a port of the relay, which delays and forwards the traffic."""
@@ -168,6 +198,9 @@ class Server:
         self._wait_until(lambda: all('"true"' in self.get(member, '/health') for member in self.members))
         self.seconds_to_health = time.monotonic() - begin
         self.leader = self._wait_until(lambda: [m for m in self.members if '\netcd_server_is_leader 1' in self.get(m, '/metrics')])[0]
+
+    def _leader_first(self):
+        return sorted(self.members, key=lambda member: member is not self.leader)
 
     def _wait_until(self, condition):
         """Like wait_until(), but fails immediately if a member exits."""
@@ -200,9 +233,33 @@ class Server:
             member.process.wait()
         self._start()
 
+    def shut_down(self):
+        """Shuts the members down cleanly, with the leader last. Returns their final written_bytes()."""
+        for member in reversed(self._leader_first()):
+            member.process.terminate()
+            # WNOWAIT leaves the process a zombie, whose counters can still be read.
+            wait_until(lambda: os.waitid(os.P_PID, member.process.pid, os.WEXITED | os.WNOWAIT | os.WNOHANG), member.log_tail)
+        return self.written_bytes()
+
     def cpu_seconds(self):
-        ticks = pathlib.Path(f'/proc/{self.pid}/stat').read_text().rsplit(')', 1)[1].split()[11:13]
-        return sum(map(int, ticks)) / os.sysconf('SC_CLK_TCK')
+        return _cpu_seconds(self.pid)
+
+    def cluster_cpu_seconds(self):
+        return sum(_cpu_seconds(member.process.pid) for member in self.members)
+
+    def written_bytes(self):
+        """Returns the bytes that all members have written to files, as the kernel charges them to the processes."""
+        return sum(_proc_number(member.process.pid, 'io', 'write_bytes:') for member in self.members)
+
+    def anonymous_bytes(self):
+        """Returns the resident memory that is not backed by a file, as the mean of the members."""
+        return 1024 * statistics.mean(_proc_number(member.process.pid, 'status', 'RssAnon:') for member in self.members)
+
+    def space_bytes(self):
+        """Returns the disk space of a data directory without its WAL, and that of the WAL, as the means of the members."""
+        total = statistics.mean(_space_bytes(member.dir) for member in self.members)
+        wal = statistics.mean(_space_bytes(member.wal) for member in self.members)
+        return total - wal, wal
 
     def settle(self, seconds_max=60):
         """Waits until the leader is idle, which means that it has finished the background work of earlier loads."""
@@ -214,10 +271,7 @@ class Server:
             busy = self.cpu_seconds() - before > 0.05
 
     def memory_mb(self, line='VmRSS:'):
-        for text in pathlib.Path(f'/proc/{self.pid}/status').read_text().splitlines():
-            if text.startswith(line):
-                return int(text.split()[1]) / 1024
-        raise RuntimeError(f'no {line} in the status of {self.pid}')
+        return _proc_number(self.pid, 'status', line) / 1024
 
     def peak_mb(self):
         return self.memory_mb('VmHWM:')
@@ -226,19 +280,24 @@ class Server:
         pathlib.Path(f'/proc/{self.pid}/clear_refs').write_text('5')
 
     def disk_mb(self):
-        files = self.leader.dir.rglob('*')
-        return sum(f.stat().st_blocks for f in files if f.is_file()) * 512 / (1 << 20)
+        return _space_bytes(self.leader.dir) / (1 << 20)
 
-    def start_load(self, **options):
-        """Starts the load generator and returns its Popen. Each option becomes a flag, with "_" replaced by "-"."""
-        pids = [self.pid] + [member.process.pid for member in self.members if member is not self.leader]
-        flags = {'port': self.leader.port, 'pid': ','.join(map(str, pids)), **options}
+    def _start_generator(self, name, flags, **options):
         if self.leader.tls:
             directory = self.bench.certificates()
             flags.update(ca=directory / 'ca.crt', cert=directory / 'client.crt', key=directory / 'client.key')
-        return subprocess.Popen([harness.binary('load')] +
-                                [f"--{name.replace('_', '-')}={value}" for name, value in flags.items()],
-                                stdout=subprocess.PIPE, text=True)
+        return subprocess.Popen([harness.binary(name), *(f"--{flag.replace('_', '-')}={value}" for flag, value in flags.items())],
+                                stdout=subprocess.PIPE, text=True, **options)
+
+    def start_load(self, **options):
+        """Starts the load generator and returns its Popen. Each option becomes a flag, with "_" replaced by "-"."""
+        pids = ','.join(str(member.process.pid) for member in self._leader_first())
+        return self._start_generator('load', {'port': self.leader.port, 'pid': pids, **options})
+
+    def start_kubeload(self, **options):
+        """Like start_load(), but starts the generator of Kubernetes' load, which uses all members."""
+        ports = ','.join(str(member.port) for member in self._leader_first())
+        return self._start_generator('kubeload', {'ports': ports, **options}, stdin=subprocess.PIPE)
 
     def load(self, may_fail=False, **options):
         return finish(self.start_load(**options), may_fail)

@@ -1,0 +1,262 @@
+// The `kubeload` command sends the load of a Kubernetes cluster to a store with the etcd v3 API.
+// tests/bench/kubernetes drives it, and docs/internals/kubernetes-benchmark.md describes the load.
+#include <algorithm>
+#include <cstdio>
+#include <cstdlib>
+#include <ctime>
+#include <fstream>
+#include <iostream>
+#include <sstream>
+
+#include "fmt/format.h"
+
+#include "base/common/coding.h"
+#include "base/env/this_thread.h"
+#include "tests/bench/kubeload/store_client.h"
+
+namespace mainstay::bench {
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr char kUsage[] = R"(usage: kubeload [--NAME=VALUE]...
+  --nodes=500 --pods=1000  the size of the cluster
+  --pod-bytes=0            the size of every pod; 0 selects sizes from 4 to 30 KB
+  --encrypted=0            1 makes the values incompressible
+  --seed=1                 the seed of all objects and times
+  --ports=2379             the members' client ports on 127.0.0.1, separated by commas
+  --ca= --cert= --key=     the files for mutual TLS
+  --preload=1              1 first writes the cluster's objects; the store must be empty
+  --history=0              then writes this many seconds of the load as fast as possible
+  --seconds=10             then measures the load at its real rate for this long
+  --compact=1              1 compacts the history after a third of the measurement
+  --updaters=0             if not 0, measures this many clients that update pods back to back
+  --dump=                  sends nothing, and writes the preload and the history to this file, as
+                           records of key size and value size (32 bits, little-endian), key, value
+The command prints "ready" before the measurement and a JSON object after it. Each time, it then
+waits for a line or the end of its standard input. It exits with status 3 if anything was lost.
+)";
+
+constexpr int kSomeFailed = 3;
+constexpr int kPreloadInFlight = 128;
+// The longest wait for a response or an event after the last request has been sent.
+constexpr auto kPatience = 30s;
+
+struct Options {
+  MixOptions mix;
+  std::vector<int> ports;
+  TlsFiles tls;
+  bool preload = true;
+  double history = 0;
+  double seconds = 0;
+  bool compact = true;
+  int64_t updaters = 0;
+  std::string dump;
+};
+
+std::optional<Options> ParseOptions(const std::vector<std::string>& arguments) {
+  StringMap texts = {{"ports", "2379"}, {"ca", ""}, {"cert", ""}, {"key", ""}, {"dump", ""}};
+  std::map<std::string, double> numbers = {
+      {"nodes", 500}, {"pods", 1000}, {"pod-bytes", 0}, {"encrypted", 0}, {"seed", 1},
+      {"preload", 1}, {"history", 0}, {"seconds", 10},  {"compact", 1},   {"updaters", 0}};
+  for (const std::string& argument : arguments) {
+    const size_t equals = argument.find('=');
+    if (!argument.starts_with("--") || equals == std::string::npos) {
+      return std::nullopt;
+    }
+    const std::string name = argument.substr(2, equals - 2);
+    const std::string value = argument.substr(equals + 1);
+    char* end = nullptr;
+    const double number = std::strtod(value.c_str(), &end);
+    if (texts.contains(name)) {
+      texts[name] = value;
+    } else if (numbers.contains(name) && *end == '\0' && number >= 0 && number <= 1e9) {
+      numbers[name] = number;
+    } else {
+      return std::nullopt;
+    }
+  }
+  Options o{.mix = {.nodes = static_cast<int64_t>(numbers["nodes"]),
+                    .pods = static_cast<int64_t>(numbers["pods"]),
+                    .pod_bytes = static_cast<size_t>(numbers["pod-bytes"]),
+                    .encrypted = numbers["encrypted"] != 0,
+                    .seed = static_cast<uint64_t>(numbers["seed"])},
+            .ports = {},
+            .tls = {texts["ca"], texts["cert"], texts["key"]},
+            .preload = numbers["preload"] != 0,
+            .history = numbers["history"],
+            .seconds = numbers["seconds"],
+            .compact = numbers["compact"] != 0,
+            .updaters = static_cast<int64_t>(numbers["updaters"]),
+            .dump = texts["dump"]};
+  std::istringstream ports(texts["ports"]);
+  for (std::string port; std::getline(ports, port, ',');) {
+    o.ports.push_back(std::atoi(port.c_str()));
+  }
+  const bool valid =
+      o.mix.nodes > 0 && o.mix.pods > 0 && !o.ports.empty() && o.updaters <= o.mix.pods;
+  return valid ? std::optional(o) : std::nullopt;
+}
+
+// Calls `write` for each write of the preload and of the history.
+void ForEachEarlierWrite(const Options& o, Mix& mix, const std::function<void(Request)>& write) {
+  while (std::optional<Request> request = o.preload ? mix.NextInitial() : std::nullopt) {
+    write(std::move(*request));
+  }
+  while (mix.NextTime() < o.history) {
+    if (Request request = mix.Next(); request.type != Request::kGet) {
+      write(std::move(request));
+    }
+  }
+}
+
+void Dump(const Options& o) {
+  Mix mix(o.mix);
+  std::ofstream file(o.dump, std::ios::binary);
+  ForEachEarlierWrite(o, mix, [&](const Request& request) {
+    if (request.type == Request::kWrite) {
+      char sizes[8];
+      StoreLE(sizes, static_cast<uint32_t>(request.key.size()));
+      StoreLE(sizes + 4, static_cast<uint32_t>(request.value.size()));
+      file.write(sizes, sizeof sizes) << request.key << request.value;
+    }
+  });
+  if (!file.flush()) {
+    Die("cannot write " + o.dump);
+  }
+}
+
+Clock::duration Seconds(double seconds) {
+  return std::chrono::duration_cast<Clock::duration>(std::chrono::duration<double>(seconds));
+}
+
+// Prints `line`, and waits until the caller has read the members' counters.
+void PrintAndPause(const std::string& line) {
+  std::cout << line << '\n' << std::flush;
+  std::string ignored;
+  std::getline(std::cin, ignored);
+}
+
+std::string LatencyFields(std::string_view name, const LatencyHistogram& latencies) {
+  return fmt::format(R"("{0}s": {1}, "{0}_p50_us": {2}, "{0}_p99_us": {3}, "{0}_max_us": {4})",
+                     name, latencies.count(), latencies.Quantile(0.5), latencies.Quantile(0.99),
+                     latencies.max());
+}
+
+class Run {
+ public:
+  explicit Run(const Options& options) : o_(options), mix_(o_.mix), store_(o_.ports, o_.tls) {}
+
+  // Returns the exit status.
+  int Execute() {
+    Preload();
+    if (o_.updaters == 0) {
+      store_.Watch();
+    }
+    PrintAndPause("ready");
+    const std::clock_t cpu_before = std::clock();
+    begin_ = Clock::now();
+    if (o_.updaters == 0) {
+      OpenLoop();
+    } else {
+      ClosedLoop();
+    }
+    const Results results = store_.TakeResults();
+    const uint64_t lost = results.failed + results.wrong +
+                          static_cast<uint64_t>(store_.in_flight()) + store_.undelivered();
+    PrintAndPause(fmt::format(
+        R"({{"seconds": {}, "lost": {}, "failed": {}, "wrong": {}, {}, {}, {}, "conflicts": {}, )"
+        R"("compactions": {}, "value_bytes": {}, "logical_bytes": {}, "generator_cpu_us": {}}})",
+        std::chrono::duration<double>(Clock::now() - begin_).count(), lost, results.failed,
+        results.wrong, LatencyFields("write", results.writes), LatencyFields("read", results.reads),
+        LatencyFields("event", results.events), results.conflicts, results.compactions,
+        results.value_bytes, store_.logical_bytes(), std::clock() - cpu_before));
+    return lost == 0 ? 0 : kSomeFailed;
+  }
+
+ private:
+  // Polls until at most `in_flight` requests are unfinished. If that is 0, also waits for all
+  // events. Returns false if it takes too long or if anything has failed.
+  bool Await(int64_t in_flight) {
+    const Clock::time_point deadline = Clock::now() + kPatience;
+    while (store_.in_flight() > in_flight || (in_flight == 0 && store_.undelivered() > 0)) {
+      if (Clock::now() > deadline || store_.has_failed()) {
+        return false;
+      }
+      store_.Poll(1s);
+    }
+    return !store_.has_failed();
+  }
+
+  void Preload() {
+    ForEachEarlierWrite(o_, mix_, [this](Request request) {
+      store_.Send(std::move(request), Clock::now());
+      if (!Await(kPreloadInFlight)) {
+        Die("the preload failed or timed out");
+      }
+    });
+    if (!Await(0)) {
+      Die("the preload failed or timed out");
+    }
+    store_.TakeResults();
+  }
+
+  // Sends each request when it is due, whether or not earlier ones have finished. Gives up when the
+  // store is several seconds behind, which leaves requests in flight.
+  void OpenLoop() {
+    const auto backlog_max = static_cast<size_t>(5000 + o_.mix.nodes / 2);
+    const int64_t first_revision = store_.revision();
+    bool compacts = o_.compact && first_revision > 0;
+    for (int sent = 1; mix_.NextTime() < o_.history + o_.seconds; ++sent) {
+      const double at = mix_.NextTime() - o_.history;
+      const Clock::time_point due = begin_ + Seconds(at);
+      for (Clock::time_point now = Clock::now(); now < due; now = Clock::now()) {
+        store_.Poll(due - now);
+      }
+      store_.Send(mix_.Next(), due);
+      if (compacts && at >= o_.seconds / 3) {
+        store_.Compact(first_revision);
+        compacts = false;
+      }
+      // When the generator is behind its schedule, it must still send and receive.
+      if (sent % 32 == 0) {
+        store_.Poll({});
+      }
+      if (static_cast<size_t>(store_.in_flight()) + store_.undelivered() > backlog_max) {
+        return;
+      }
+    }
+    Await(0);
+  }
+
+  void ClosedLoop() {
+    const Clock::time_point end = begin_ + Seconds(o_.seconds);
+    for (int64_t sent = 0; Clock::now() < end && Await(o_.updaters - 1); ++sent) {
+      store_.Send(mix_.FlipReadiness(static_cast<size_t>(sent % o_.mix.pods)), Clock::now());
+    }
+    Await(0);
+  }
+
+  const Options o_;
+  Mix mix_;
+  StoreClient store_;
+  Clock::time_point begin_;
+};
+
+}  // namespace
+}  // namespace mainstay::bench
+
+int main(int argc, char** argv) {
+  const auto options = mainstay::bench::ParseOptions({argv + 1, argv + argc});
+  if (!options) {
+    std::fputs(mainstay::bench::kUsage, stderr);
+    return 2;
+  }
+  if (!options->dump.empty()) {
+    mainstay::bench::Dump(*options);
+    return 0;
+  }
+  // Without a short time slice, the generator's own wait for a CPU would inflate the latencies.
+  mainstay::UseShortTimeSlice();
+  return mainstay::bench::Run(*options).Execute();
+}

@@ -1,0 +1,331 @@
+#include "tests/bench/kubeload/store_client.h"
+
+#include <algorithm>
+#include <cstdio>
+
+#include "base/common/coding.h"
+#include "base/common/field_numbers.h"
+
+namespace mainstay::bench {
+namespace {
+
+constexpr int kClientsPerApiServer = 58;  // One for each watch, for Events and for master leases.
+constexpr int kWatchesPerApiServer = 56;
+// An API server attaches up to 1,000 Events to one lease, for up to a minute.
+constexpr int kEventsPerLease = 1000;
+constexpr double kLeaseReuseSeconds = 60;
+
+constexpr std::string_view kTxn = "/etcdserverpb.KV/Txn";
+constexpr std::string_view kRange = "/etcdserverpb.KV/Range";
+
+// Returns a reader at the first field `number` of `message`. If there is no such field, the
+// reader's values are zero and empty.
+WireReader Find(std::string_view message, uint32_t number) {
+  for (WireReader reader(message); reader.Next();) {
+    if (reader.field() == number) {
+      return reader;
+    }
+  }
+  return WireReader("");
+}
+
+int64_t HeaderRevision(std::string_view response) {
+  return Find(Find(response, field::response::kHeader).bytes(), field::response_header::kRevision)
+      .i64();
+}
+
+int64_t ModRevision(std::string_view key_value) {
+  return Find(key_value, field::key_value::kModRevision).i64();
+}
+
+Proto GetOperation(std::string_view key) {
+  return Proto().Message(field::op::kRange, Proto().Text(field::range::kKey, key));
+}
+
+// Returns the transaction by which an API server creates, updates or deletes an object.
+Proto GuardedWrite(const Request& request, int64_t expected_revision, int64_t lease) {
+  constexpr int kTargetMod = 2;
+  Proto compare;
+  compare.Int(field::compare::kTarget, kTargetMod).Text(field::compare::kKey, request.key);
+  Proto txn;
+  txn.Message(field::txn::kCompare, compare.Int(field::compare::kModRevision, expected_revision));
+  Proto change;
+  change.Text(field::put::kKey, request.key);
+  if (request.type == Request::kWrite) {
+    change.Text(field::put::kValue, request.value);
+  }
+  if (lease != 0) {
+    change.Int(field::put::kLease, lease);
+  }
+  const uint32_t kind = request.type == Request::kWrite ? field::op::kPut : field::op::kDeleteRange;
+  txn.Message(field::txn::kSuccess, Proto().Message(kind, change));
+  if (expected_revision != 0) {
+    txn.Message(field::txn::kFailure, GetOperation(request.key));
+  }
+  return txn;
+}
+
+uint64_t Microseconds(Clock::duration duration) {
+  return static_cast<uint64_t>(duration / std::chrono::microseconds(1));
+}
+
+}  // namespace
+
+StoreClient::StoreClient(const std::vector<int>& ports, const TlsFiles& tls)
+    : members_(static_cast<int>(ports.size())),
+      client_("127.0.0.1", ports[0], tls, 0),
+      turns_(size_t{kApiServers} * kClientsPerApiServer) {
+  for (size_t i = 0; i < turns_.size(); ++i) {
+    for (const int port : ports) {
+      client_.Connect(port);
+    }
+    Poll({});
+  }
+  for (int server = 0; server < kApiServers; ++server) {
+    Grant(server, kEvents, [this, server](int64_t id) { event_leases_[server].id = id; });
+  }
+  while (in_flight_ > 0) {
+    Poll(std::chrono::seconds(1));
+  }
+}
+
+int StoreClient::ConnectionOf(int api_server, int resource, int member) const {
+  return (api_server * kClientsPerApiServer + resource) * members_ + member % members_;
+}
+
+void StoreClient::Invoke(int api_server,
+                         int resource,
+                         std::string_view method,
+                         const Proto& message,
+                         OnResponse on_response,
+                         std::function<void()> on_failure) {
+  int& turn = turns_[static_cast<size_t>(api_server * kClientsPerApiServer + resource)];
+  turn = (turn + 1) % members_;
+  ++in_flight_;
+  Call& call = client_.Start(ConnectionOf(api_server, resource, turn), method, message.bytes());
+  call.on_message = std::move(on_response);
+  call.on_done = [this, method, on_failure = std::move(on_failure)](Call& ended) {
+    --in_flight_;
+    if (ended.grpc_status != 0) {
+      Fail(results_.failed, std::string(method) + " failed: " + ended.grpc_message);
+      if (on_failure) {
+        on_failure();
+      }
+    }
+  };
+}
+
+void StoreClient::Grant(int api_server, Resource resource, std::function<void(int64_t)> then) {
+  const int64_t seconds_to_live = resource == kEvents ? 3660 : 15;
+  Invoke(
+      api_server, resource, "/etcdserverpb.Lease/LeaseGrant", Proto().Int(1, seconds_to_live),
+      [then](std::string_view response) { then(Find(response, field::lease_response::kId).i64()); },
+      [then] { then(0); });
+}
+
+void StoreClient::Send(Request request, Clock::time_point due, std::function<void()> done) {
+  if (request.type == Request::kGet) {
+    Invoke(request.api_server, request.resource, kRange,
+           Proto().Text(field::range::kKey, request.key).Int(field::range::kLimit, 1),
+           [this, due, done = std::move(done)](std::string_view) {
+             results_.reads.Record(Microseconds(Clock::now() - due));
+             if (done) {
+               done();
+             }
+           });
+    return;
+  }
+  Key& key = keys_[request.key];
+  key.writes.push_back({std::move(request), due, std::move(done)});
+  if (key.writes.size() == 1) {
+    Begin(key);
+  }
+}
+
+// Gets the lease that the key's first write needs, if any, and then commits the write.
+void StoreClient::Begin(Key& key) {
+  Write& write = key.writes.front();
+  const Request& request = write.request;
+  SharedLease& shared = event_leases_[request.api_server];
+  bool needs_grant = request.resource == kMasterLeases;
+  if (request.resource == kEvents) {
+    write.lease = shared.id;
+    if (++shared.uses > kEventsPerLease || request.at - shared.granted_at > kLeaseReuseSeconds) {
+      shared = {.id = shared.id, .uses = 1, .granted_at = request.at};
+      needs_grant = true;
+    }
+  }
+  if (!needs_grant) {
+    Commit(key);
+    return;
+  }
+  Grant(request.api_server, request.resource, [this, &key, &write, &shared](int64_t id) {
+    write.lease = id;
+    if (write.request.resource == kEvents) {
+      shared.id = id;
+    }
+    Commit(key);
+  });
+}
+
+void StoreClient::Commit(Key& key) {
+  Write& write = key.writes.front();
+  Request& request = write.request;
+  request.stale = request.stale && key.revision != 0;
+  Invoke(
+      request.api_server, request.resource, kTxn,
+      GuardedWrite(request, key.revision - (request.stale ? 1 : 0), write.lease),
+      [this, &key](std::string_view response) { OnCommit(key, response); },
+      [this, &key] { Finish(key); });
+}
+
+void StoreClient::OnCommit(Key& key, std::string_view response) {
+  Write& write = key.writes.front();
+  Request& request = write.request;
+  const bool succeeded = Find(response, field::txn_response::kSucceeded).varint() != 0;
+  // The key of a master lease expires if the run pauses between the preload and the measurement.
+  const bool expired = !succeeded && request.resource == kMasterLeases && key.revision != 0;
+  if (!succeeded && (request.stale || expired)) {
+    key.revision = request.stale ? key.revision : 0;
+    request.stale = false;
+    ++results_.conflicts;
+    Commit(key);
+    return;
+  }
+  if (!succeeded || request.stale) {
+    Fail(results_.wrong, "the compare of " + request.key + " had the wrong result");
+    Finish(key);
+    return;
+  }
+  const int64_t revision = HeaderRevision(response);
+  revision_ = std::max(revision_, revision);
+  results_.writes.Record(Microseconds(Clock::now() - write.due));
+  results_.value_bytes += request.value.size();
+  if (watches_ > 0 && IsWatched(request.resource)) {
+    Match(revision, {request.value.size(), key.revision}, write.due);
+  }
+  const bool deleted = request.type == Request::kDelete;
+  const size_t bytes = request.key.size() + request.value.size();
+  logical_bytes_ += bytes;
+  replaced_.emplace_back(revision, key.bytes + (deleted ? bytes : 0));
+  key.revision = deleted ? 0 : revision;
+  key.bytes = deleted ? 0 : bytes;
+  Finish(key);
+}
+
+void StoreClient::Finish(Key& key) {
+  const std::function<void()> done = std::move(key.writes.front().done);
+  key.writes.pop_front();
+  if (!key.writes.empty()) {
+    Begin(key);
+  }
+  if (done) {
+    done();
+  }
+}
+
+void StoreClient::Compact(int64_t revision) {
+  constexpr std::string_view kKey = "compact_rev_key";
+  Proto put;
+  put.Text(field::put::kKey, kKey).Text(field::put::kValue, std::to_string(revision));
+  Proto txn;
+  txn.Message(field::txn::kCompare,
+              Proto().Text(field::compare::kKey, kKey).Int(field::compare::kVersion, 0));
+  txn.Message(field::txn::kSuccess, Proto().Message(field::op::kPut, put));
+  txn.Message(field::txn::kFailure, GetOperation(kKey));
+  const OnResponse on_compacted = [this, revision](std::string_view) {
+    ++results_.compactions;
+    for (const auto& [replaced_at, bytes] : replaced_) {
+      logical_bytes_ -= replaced_at <= revision ? bytes : 0;
+    }
+  };
+  Invoke(0, kMasterLeases, kTxn, txn, [this, revision, on_compacted](std::string_view) {
+    Invoke(0, kMasterLeases, "/etcdserverpb.KV/Compact", Proto().Int(1, revision), on_compacted);
+  });
+}
+
+void StoreClient::Watch() {
+  for (int server = 0; server < kApiServers; ++server) {
+    for (int resource = 0; resource < kClientsPerApiServer; ++resource) {
+      if (resource >= kResourceCount || IsWatched(static_cast<Resource>(resource))) {
+        OpenWatch(server, resource);
+      }
+    }
+  }
+  while (watches_ < kApiServers * kWatchesPerApiServer) {
+    Poll(std::chrono::seconds(1));
+  }
+}
+
+void StoreClient::OpenWatch(int api_server, int resource) {
+  const std::string prefix = resource < kResourceCount
+                                 ? Prefix(static_cast<Resource>(resource))
+                                 : "/registry/resource" + std::to_string(resource) + "/";
+  // The fields are key, range_end, start_revision, progress_notify and prev_kv.
+  Proto create;
+  create.Text(1, prefix).Text(2, prefix.substr(0, prefix.size() - 1) + "0");
+  create.Int(3, revision_ == 0 ? 0 : revision_ + 1).Int(4, 1).Int(6, 1);
+  Call& call = client_.Start(ConnectionOf(api_server, resource, api_server + resource),
+                             "/etcdserverpb.Watch/Watch", Proto().Message(1, create).bytes());
+  call.keep_open = true;
+  call.on_done = [](Call& ended) { Die("a watch ended: " + ended.grpc_message); };
+  // The watch must not get any further event at or below the revision `reached`.
+  call.on_message = [this, reached = revision_](std::string_view response) mutable {
+    bool is_progress = true;
+    for (WireReader reader(response); reader.Next();) {
+      if (reader.field() == field::watch_response::kCanceled) {
+        Die("the server canceled a watch");
+      } else if (reader.field() == field::watch_response::kCreated) {
+        ++watches_;
+        is_progress = false;
+      } else if (reader.field() == field::watch_response::kEvents) {
+        OnEvent(reader.bytes(), &reached);
+        is_progress = false;
+      }
+    }
+    reached = is_progress ? std::max(reached, HeaderRevision(response)) : reached;
+  };
+}
+
+void StoreClient::OnEvent(std::string_view event, int64_t* watch_revision) {
+  const std::string_view key_value = Find(event, field::event::kKv).bytes();
+  const int64_t revision = ModRevision(key_value);
+  if (revision <= *watch_revision) {
+    Fail(results_.wrong,
+         "the event at revision " + std::to_string(revision) + " came late or twice");
+    return;
+  }
+  *watch_revision = revision;
+  Match(revision,
+        {Find(key_value, field::key_value::kValue).bytes().size(),
+         ModRevision(Find(event, field::event::kPrevKv).bytes())},
+        std::nullopt);
+}
+
+void StoreClient::Match(int64_t revision, Change change, std::optional<Clock::time_point> due) {
+  Delivery& delivery = deliveries_.try_emplace(revision, Delivery{change}).first->second;
+  if (delivery.change != change) {
+    Fail(results_.wrong,
+         "an event at revision " + std::to_string(revision) + " differs from its write");
+  }
+  if (due) {
+    delivery.due = due;
+  } else {
+    delivery.arrivals.push_back(Clock::now());
+  }
+  if (delivery.due && delivery.arrivals.size() == kApiServers) {
+    for (const Clock::time_point arrival : delivery.arrivals) {
+      results_.events.Record(Microseconds(arrival - *delivery.due));
+    }
+    deliveries_.erase(revision);
+  }
+}
+
+void StoreClient::Fail(uint64_t& counter, const std::string& reason) {
+  if (!has_failed()) {
+    std::fprintf(stderr, "kubeload: %s\n", reason.c_str());
+  }
+  ++counter;
+}
+
+}  // namespace mainstay::bench

@@ -1,0 +1,121 @@
+// StoreClient sends the requests of a Mix as the API servers would, and checks the results.
+//
+// Like a real API server, each one has a separate etcd client for each resource. Such a client has
+// one connection to every member, uses them in turn, and holds the resource's watch on one of them.
+// Not thread-safe.
+#pragma once
+
+#include <chrono>
+#include <deque>
+#include <list>
+#include <unordered_map>
+#include <utility>
+
+#include "tests/bench/grpc_client.h"
+#include "tests/bench/kubeload/mix.h"
+#include "tests/bench/latency.h"
+
+namespace mainstay::bench {
+
+using Clock = std::chrono::steady_clock;
+
+struct Results {
+  // Latencies count from the time at which the request was due. A write includes any retry.
+  LatencyHistogram writes, reads, events;
+  uint64_t failed = 0;     // The number of requests that ended with an error.
+  uint64_t wrong = 0;      // The number of wrong compare results and wrong events.
+  uint64_t conflicts = 0;  // The number of compares that failed as intended.
+  uint64_t compactions = 0;
+  uint64_t value_bytes = 0;  // The size of all written values.
+};
+
+class StoreClient {
+ public:
+  // Connects to the members that listen on the loopback `ports`.
+  StoreClient(const std::vector<int>& ports, const TlsFiles& tls);
+
+  // Opens all watches at the current revision, and waits until they exist. No request may be in
+  // flight.
+  void Watch();
+  // Sends `request`. A write first waits for earlier writes of its key. `done` may be null.
+  void Send(Request request, Clock::time_point due, std::function<void()> done = nullptr);
+  // Records `revision` in compact_rev_key, and then compacts to it. Call it at most once.
+  void Compact(int64_t revision);
+  // Sends and receives, and waits up to `timeout` if nothing has arrived.
+  void Poll(Clock::duration timeout) { client_.RunOnce(timeout); }
+
+  // Returns the results since the previous call.
+  Results TakeResults() { return std::exchange(results_, {}); }
+  // Returns whether the current results include an error or a wrong response.
+  bool has_failed() const { return results_.failed + results_.wrong > 0; }
+  // Returns the number of unfinished requests.
+  int64_t in_flight() const { return in_flight_; }
+  // Returns the number of revisions whose write or events have not all been seen.
+  size_t undelivered() const { return deliveries_.size(); }
+  int64_t revision() const { return revision_; }
+  // Returns the size of the keys and values of all versions that have not been compacted.
+  uint64_t logical_bytes() const { return logical_bytes_; }
+
+ private:
+  struct Write {
+    Request request;
+    Clock::time_point due;
+    std::function<void()> done;
+    int64_t lease = 0;
+  };
+  struct Key {
+    int64_t revision = 0;     // The mod revision, or 0 if the key does not exist.
+    size_t bytes = 0;         // The size of the key and its newest value.
+    std::list<Write> writes;  // The first one is in flight.
+  };
+  // What a write and its events must agree on: the size of the value and the previous revision.
+  using Change = std::pair<size_t, int64_t>;
+  // One revision on its way to the watchers. Events can arrive before the write's response.
+  struct Delivery {
+    Change change;
+    std::optional<Clock::time_point> due{};
+    std::vector<Clock::time_point> arrivals{};
+  };
+  struct SharedLease {
+    int64_t id = 0;
+    int uses = 0;
+    double granted_at = 0;
+  };
+  using OnResponse = std::function<void(std::string_view)>;
+
+  int ConnectionOf(int api_server, int resource, int member) const;
+  // Calls `on_response` with the response, or `on_failure`, which may be null, after an error.
+  void Invoke(int api_server,
+              int resource,
+              std::string_view method,
+              const Proto& message,
+              OnResponse on_response,
+              std::function<void()> on_failure = nullptr);
+  void Grant(int api_server, Resource resource, std::function<void(int64_t)> then);
+  void Begin(Key& key);
+  void Commit(Key& key);
+  void OnCommit(Key& key, std::string_view response);
+  void Finish(Key& key);
+  void OpenWatch(int api_server, int resource);
+  void OnEvent(std::string_view event, int64_t* watch_revision);
+  // Records a write, which has a `due` time, or one of its events, which has none.
+  void Match(int64_t revision, Change change, std::optional<Clock::time_point> due);
+  // Increments `counter`, and prints `reason` if this is the first failure.
+  void Fail(uint64_t& counter, const std::string& reason);
+
+  const int members_;
+  Client client_;
+  std::vector<int> turns_;  // For each etcd client, the member that got its last request.
+  SharedLease event_leases_[kApiServers];
+  std::unordered_map<std::string, Key> keys_;
+  std::unordered_map<int64_t, Delivery> deliveries_;
+  // For each replaced version, the revision that replaced it, and its size.
+  std::deque<std::pair<int64_t, size_t>> replaced_;
+  Results results_;
+  int watches_ = 0;
+  int64_t in_flight_ = 0;
+  int64_t revision_ = 0;
+  uint64_t logical_bytes_ = 0;
+};
+
+}  // namespace mainstay::bench
