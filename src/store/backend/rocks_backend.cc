@@ -30,7 +30,6 @@
 #include "base/env/this_thread.h"
 #include "store/backend/backend.h"
 #include "store/backend/file_checksum.h"
-#include "store/backend/memtable.h"
 #include "store/backend/rocks_environment.h"
 #include "store/backend/rocks_support.h"
 #include "store/backend/rocksdb_file_system.h"
@@ -234,8 +233,6 @@ class Rocks : public Backend, public rocksdb::EventListener {
     // both limits high, because the slowdown can cut the write rate to a few MB/s.
     o.level0_slowdown_writes_trigger = 240;
     o.level0_stop_writes_trigger = 320;
-    o.memtable_factory = NewMemtables();
-    o.allow_concurrent_memtable_write = false;
     o.file_checksum_gen_factory = NewFileChecksums();  // CheckFiles() verifies these checksums.
     // Keep RocksDB's compactions off during startup, when loading the key index needs all cores.
     // The first Write() turns them on.
