@@ -145,5 +145,8 @@ struct PublishedState {
 // Returns the encoded key-value of `version`, from the cache or the backend. Returns NotFound if
 // garbage collection has removed the key-value from the value log.
 StatusOr<Buffer> FetchRecord(const Shared& shared, const VersionInfo& version);
+// Like FetchRecord(), but adds nothing to the cache. Release the result soon, because it may share
+// a large memory block with other records.
+StatusOr<Buffer> FetchRecordOnce(const Shared& shared, const VersionInfo& version);
 
 }  // namespace mainstay::mvcc

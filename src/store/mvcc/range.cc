@@ -86,7 +86,7 @@ class RecordSource {
       std::transform(items.begin(), items.end(), revisions.begin(),
                      [](const Item& item) { return item.version->revision(); });
       shared_.cache.GetAll({revisions.data(), items.size()}, cached_.data(),
-                           RecordCache::Recent::kPromote);
+                           RecordCache::Use::kRepeated);
     }
   }
 

@@ -56,6 +56,15 @@ Buffer RecordCache::FromRecent(Revision revision) {
   return record;
 }
 
+void RecordCache::Remove(Shard& shard, Slot& slot) {
+  if (!slot.record.empty()) {
+    shard.bytes -= Cost(slot.record);
+    shard.index.erase(slot.revision);
+    shard.free.push_back(static_cast<uint32_t>(&slot - shard.slots.data()));
+    slot.record = Buffer();
+  }
+}
+
 Buffer RecordCache::Get(Revision revision) {
   {
     Shard& shard = ShardOf(revision);
@@ -69,7 +78,7 @@ Buffer RecordCache::Get(Revision revision) {
   return FromRecent(revision);
 }
 
-void RecordCache::GetAll(std::span<const Revision> revisions, Buffer* records, Recent recent) {
+void RecordCache::GetAll(std::span<const Revision> revisions, Buffer* records, Use use) {
   MS_DCHECK(revisions.size() <= kBatchMax);
   // Group the lookups by cache shard, so that each shard is locked only once. wanted[s] lists the
   // positions in `revisions` that belong to shard s.
@@ -114,15 +123,17 @@ void RecordCache::GetAll(std::span<const Revision> revisions, Buffer* records, R
     }
     for (const uint8_t i : places) {
       if (slots[i] != nullptr) {
-        slots[i]->used = true;
+        slots[i]->used |= use == Use::kRepeated;
         records[i] = slots[i]->record;
+        if (use == Use::kLast) {
+          Remove(shard, *slots[i]);
+        }
       }
     }
   }
   for (size_t i = 0; i < revisions.size(); ++i) {
     if (records[i].empty()) {
-      records[i] =
-          recent == Recent::kPromote ? FromRecent(revisions[i]) : recent_.Get(revisions[i]);
+      records[i] = use == Use::kRepeated ? FromRecent(revisions[i]) : recent_.Get(revisions[i]);
     }
   }
 }
@@ -162,10 +173,7 @@ void RecordCache::Put(Revision revision, Buffer record) {
       slot.used = false;
       continue;
     }
-    shard.bytes -= Cost(slot.record);
-    shard.index.erase(slot.revision);
-    shard.free.push_back(static_cast<uint32_t>(shard.hand));
-    slot.record = Buffer();
+    Remove(shard, slot);
     // Prefetch the record in the next slot, which is likely to be evicted next. This avoids a CPU
     // cache miss when that record is freed.
     __builtin_prefetch(shard.slots[(shard.hand + 1) % shard.slots.size()].record.data(), 1);

@@ -3,7 +3,8 @@
 // Eviction uses the CLOCK algorithm.
 //
 // A newly written record first goes into a separate queue, because appending to a queue costs the
-// apply thread little. The record is copied into the main cache when it is read.
+// apply thread little. The record is copied into the main cache when it is read. It leaves
+// the main cache when a watch event carries it as prev_kv, because clients rarely read old versions.
 //
 // Threads     All methods are thread-safe. The cache is sharded by revision, with one lock per
 //             shard.
@@ -64,16 +65,18 @@ class RecordCache {
   Buffer Get(Revision revision);
   // The largest number of revisions that one GetAll() call accepts.
   static constexpr size_t kBatchMax = 256;
-  // Newly written records wait in a queue, recent(), before they enter the main cache. This enum
-  // selects what GetAll() does with a record that it finds in that queue. kPromote copies the
-  // record into the main cache. kLeave returns the queued record itself. Release that record soon,
-  // because it shares a large memory block with others and keeps the whole block allocated.
-  enum class Recent { kPromote, kLeave };
+  // Tells GetAll() whether a record is likely to be read again. With kOnce and kLast, a result may
+  // come straight from recent(). Release it soon, because it keeps a large memory block allocated.
+  enum class Use {
+    kRepeated,  // Copies a record from recent() into the main cache.
+    kOnce,      // Leaves the cache as it is.
+    kLast,      // Removes the record from the main cache.
+  };
   // Looks up many records at once. Sets records[i] to the record written at revisions[i], or leaves
   // it empty on a miss. This is much faster than repeated Get() calls, because it takes each of the
   // cache's locks only once and prefetches memory.
   // REQUIRES: `records` points to revisions.size() empty buffers.
-  void GetAll(std::span<const Revision> revisions, Buffer* records, Recent recent);
+  void GetAll(std::span<const Revision> revisions, Buffer* records, Use use);
   // Returns true if the record is cached. Does not mark it as recently used.
   bool Contains(Revision revision);
   // Adds a record, unless it is empty or too large. `record` should not be a slice of a larger
@@ -117,6 +120,8 @@ class RecordCache {
   static size_t ShardNumber(Revision revision) { return Spread(revision) % kShards; }
   Shard& ShardOf(Revision revision) { return shards_[ShardNumber(revision)]; }
   static size_t Cost(const Buffer& record) { return record.size() + 96; }
+  // Empties `slot`, which belongs to `shard`. Does nothing if it is empty already.
+  static void Remove(Shard& shard, Slot& slot) ABSL_EXCLUSIVE_LOCKS_REQUIRED(shard.mu);
   // Looks up a record in the queue of recent writes, and copies it into the main cache if found.
   Buffer FromRecent(Revision revision);
 

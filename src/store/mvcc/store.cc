@@ -7,14 +7,37 @@
 #include "store/mvcc/store_impl.h"
 
 namespace mainstay::mvcc {
+namespace {
+
+// FillPredecessors() reads at most this many uncached key-values for one batch, with at most this
+// many bytes. That covers the small batches of Kubernetes, and costs a busy applier little.
+constexpr size_t kPredecessorReadsMax = 16;
+constexpr size_t kPredecessorReadBytesMax = 256 << 10;
+
+StatusOr<Buffer> ReadFromBackend(const Shared& shared, backend::RecordRef ref) {
+  Buffer record;
+  MS_RETURN_IF_ERROR(shared.backend.ReadRecords(
+      nullptr, {&ref, 1}, [&](size_t, std::string_view bytes) { record = Buffer::Copy(bytes); }));
+  return record;
+}
+
+}  // namespace
 
 StatusOr<Buffer> FetchRecord(const Shared& shared, const VersionInfo& version) {
   Buffer record = shared.cache.Get(version.revision());
   if (record.empty()) {
-    const backend::RecordRef ref = version.ref();
-    MS_RETURN_IF_ERROR(shared.backend.ReadRecords(
-        nullptr, {&ref, 1}, [&](size_t, std::string_view bytes) { record = Buffer::Copy(bytes); }));
+    MS_ASSIGN_OR_RETURN(record, ReadFromBackend(shared, version.ref()));
     shared.cache.Put(version.revision(), record);
+  }
+  return record;
+}
+
+StatusOr<Buffer> FetchRecordOnce(const Shared& shared, const VersionInfo& version) {
+  const Revision revision = version.revision();
+  Buffer record;
+  shared.cache.GetAll({&revision, 1}, &record, RecordCache::Use::kOnce);
+  if (record.empty()) {
+    return ReadFromBackend(shared, version.ref());
   }
   return record;
 }
@@ -94,18 +117,28 @@ void Store::Impl::RecordEvent(Event::Type type, Buffer kv, const KeyRecord* old)
   event.key = inside.key;
   event.is_create = !replaces;
   event.prev_revision = replaces ? old->newest.mod : 0;
-  predecessors.push_back(replaces ? old->newest.revision() : Revision{});
+  predecessors.push_back(replaces ? Predecessor{old->newest.revision(), old->newest.ref()}
+                                  : Predecessor{});
   events.back().events.push_back(std::move(event));
 }
 
 void Store::Impl::FillPredecessors() {
   std::array<Revision, RecordCache::kBatchMax> wanted;
   std::array<Event*, RecordCache::kBatchMax> events_of;
+  std::array<backend::RecordRef, RecordCache::kBatchMax> refs;
   std::array<Buffer, RecordCache::kBatchMax> records;
   size_t count = 0;
+  size_t reads = 0;
+  size_t read_bytes = 0;
   const auto fill = [&] {
-    shared->cache.GetAll({wanted.data(), count}, records.data(), RecordCache::Recent::kLeave);
+    shared->cache.GetAll({wanted.data(), count}, records.data(), RecordCache::Use::kLast);
     for (size_t i = 0; i < count; ++i) {
+      if (records[i].empty() && reads < kPredecessorReadsMax &&
+          read_bytes + refs[i].bytes <= kPredecessorReadBytesMax) {
+        ++reads;
+        read_bytes += refs[i].bytes;
+        records[i] = shared->backend.ReadCachedRecord(refs[i]);
+      }
       events_of[i]->prev_kv = std::move(records[i]);
     }
     count = 0;
@@ -113,11 +146,12 @@ void Store::Impl::FillPredecessors() {
   size_t next = 0;
   for (EventBatch& batch : events) {
     for (Event& event : batch.events) {
-      const Revision predecessor = predecessors[next++];
-      if (predecessor.main == 0) {
+      const Predecessor& predecessor = predecessors[next++];
+      if (predecessor.revision.main == 0) {
         continue;
       }
-      wanted[count] = predecessor;
+      wanted[count] = predecessor.revision;
+      refs[count] = predecessor.ref;
       events_of[count] = &event;
       if (++count == wanted.size()) {
         fill();

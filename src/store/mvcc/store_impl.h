@@ -117,8 +117,9 @@ struct Store::Impl {
   // Queues a watch event with the encoded key-value `kv`. `old` is the key's state before the
   // change, or null for a new key.
   void RecordEvent(Event::Type type, Buffer kv, const KeyRecord* old);
-  // Sets prev_kv in each queued watch event whose previous key-value is in the cache. It never
-  // reads from the disk.
+  // Sets prev_kv in each queued watch event whose previous key-value is in the cache, and removes
+  // that key-value from the cache. It also tries the kernel's page cache for a few others, which
+  // spares their watchers a read of the history. It never waits for the disk.
   void FillPredecessors();
   // Returns the encoded key-value of `version`. If the read fails, sets `read_failure` and returns
   // an empty buffer. Finish() then marks the batch as invalid.
@@ -155,9 +156,13 @@ struct Store::Impl {
   JournalWriter journal;
   bool keeps_events = true;
   std::vector<EventBatch> events;
-  // For each watch event in `events`, the revision of the key's previous version, or {0, 0} if
-  // there was none. FillPredecessors() uses these revisions to look up the events' prev_kv.
-  std::vector<Revision> predecessors;
+  struct Predecessor {
+    Revision revision{};
+    backend::RecordRef ref{};
+  };
+  // For each watch event in `events`, the key's previous version, with the revision {0, 0} if there
+  // was none. FillPredecessors() uses them to look up the events' prev_kv.
+  std::vector<Predecessor> predecessors;
   Counts counts;
   int64_t entries_removed = 0;
 

@@ -241,7 +241,7 @@ StatusOr<ErrorOr<ReadView::History>> ReadView::ReadHistory(
       const size_t size = encoded.size();
       event.kv = std::move(encoded).Finish(size);
     } else {
-      MS_ASSIGN_OR_RETURN(event.kv, FetchRecord(shared, *v));
+      MS_ASSIGN_OR_RETURN(event.kv, FetchRecordOnce(shared, *v));
     }
     Record inside;
     if (!DecodeRecord(event.kv.view(), &inside)) {
@@ -255,7 +255,7 @@ StatusOr<ErrorOr<ReadView::History>> ReadView::ReadHistory(
       if (prev_kv && before != nullptr && !before->tombstone) {
         // Read the previous key-value. Ignore NotFound if the event is at the compaction revision,
         // because that compaction may already have deleted the previous key-value.
-        StatusOr<Buffer> fetched = FetchRecord(shared, *before);
+        StatusOr<Buffer> fetched = FetchRecordOnce(shared, *before);
         if (!absl::IsNotFound(fetched.status()) || v->mod > published_->compact_revision) {
           MS_ASSIGN_OR_RETURN(event.prev_kv, std::move(fetched));
         }

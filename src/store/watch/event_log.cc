@@ -9,6 +9,8 @@ namespace {
 
 // Estimated memory usage of one event, in addition to its encoded key-values.
 constexpr size_t kEventOverheadBytes = 320;
+// A watcher that keeps up has received an event long before the event reaches this age.
+constexpr auto kStaleAge = std::chrono::milliseconds(500);
 
 }  // namespace
 
@@ -18,7 +20,11 @@ LoggedBatch::LoggedBatch(mvcc::EventBatch batch) : batch_(std::move(batch)) {
   }
 }
 
-void EventLog::Append(std::vector<mvcc::EventBatch> batches, int64_t revision) {
+size_t EventLog::BytesMax(const Entry& oldest, MonoTime now) const {
+  return now - oldest.appended > kStaleAge ? bytes_max_ / 8 : bytes_max_;
+}
+
+void EventLog::Append(std::vector<mvcc::EventBatch> batches, int64_t revision, MonoTime now) {
   BatchList logged;
   logged.reserve(batches.size());
   for (mvcc::EventBatch& batch : batches) {
@@ -32,12 +38,12 @@ void EventLog::Append(std::vector<mvcc::EventBatch> batches, int64_t revision) {
     MS_CHECK_EQ(batch->revision(), revision_ + 1);
     revision_ = batch->revision();
     bytes_ += batch->bytes();
-    batches_.push_back(std::move(batch));
+    batches_.push_back({std::move(batch), now});
   }
   MS_CHECK_EQ(revision_, revision);
-  while (bytes_ > bytes_max_ && batches_.size() > 1) {
-    bytes_ -= batches_.front()->bytes();
-    dropped.push_back(std::move(batches_.front()));
+  while (batches_.size() > 1 && bytes_ > BytesMax(batches_.front(), now)) {
+    bytes_ -= batches_.front().batch->bytes();
+    dropped.push_back(std::move(batches_.front().batch));
     batches_.pop_front();
   }
 }
@@ -45,7 +51,7 @@ void EventLog::Append(std::vector<mvcc::EventBatch> batches, int64_t revision) {
 void EventLog::Reset(int64_t revision) {
   // `dropped` is declared before `lock`, so the old batches are freed after the mutex has been
   // released.
-  std::deque<std::shared_ptr<const LoggedBatch>> dropped;
+  std::deque<Entry> dropped;
   MutexLock lock(mu_);
   if (!batches_.empty()) {
     batches_.swap(dropped);
@@ -72,8 +78,8 @@ bool EventLog::ReadAfter(
     if (out->size() >= count_max || bytes >= bytes_max) {
       break;
     }
-    bytes += batches_[i]->bytes();
-    out->push_back(batches_[i]);
+    bytes += batches_[i].batch->bytes();
+    out->push_back(batches_[i].batch);
   }
   return true;
 }

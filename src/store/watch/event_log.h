@@ -3,8 +3,9 @@
 // MVCC store instead.
 //
 // Threads     Append() and Reset() run on the apply thread. The other methods are thread-safe.
-// Limits      When the log grows beyond `bytes_max`, it evicts its oldest revisions. It always
-//             keeps the newest revision.
+// Limits      When the log grows beyond `bytes_max`, it evicts its oldest revisions. Beyond an
+//             eighth of `bytes_max`, it also evicts revisions that are older than half a second. It
+//             always keeps the newest revision. Decision D132 explains the two limits.
 #pragma once
 
 #include <cstdint>
@@ -13,6 +14,7 @@
 #include <vector>
 
 #include "base/common/mutex.h"
+#include "base/env/clock.h"
 #include "store/mvcc/event.h"
 
 namespace mainstay::watch {
@@ -42,9 +44,9 @@ class EventLog {
   EventLog(size_t bytes_max, int64_t revision) : bytes_max_(bytes_max), revision_(revision) {}
 
   // Appends `batches`, which hold one revision each. Evicts the oldest batches if the log then
-  // exceeds its size limit.
+  // exceeds its limits. `now` is the current time.
   // REQUIRES: the batches have the consecutive revisions from revision() + 1 through `revision`.
-  void Append(std::vector<mvcc::EventBatch> batches, int64_t revision);
+  void Append(std::vector<mvcc::EventBatch> batches, int64_t revision, MonoTime now);
   // Empties the log. The next appended revision must be `revision` + 1.
   void Reset(int64_t revision);
 
@@ -60,11 +62,18 @@ class EventLog {
       int64_t after, size_t count_max, size_t bytes_max, BatchList* out, int64_t* base) const;
 
  private:
+  struct Entry {
+    std::shared_ptr<const LoggedBatch> batch;
+    MonoTime appended;
+  };
+  // Returns the size above which `oldest` is evicted.
+  size_t BytesMax(const Entry& oldest, MonoTime now) const;
+
   const size_t bytes_max_;
   mutable Mutex mu_;
   int64_t revision_ ABSL_GUARDED_BY(mu_);
   size_t bytes_ ABSL_GUARDED_BY(mu_) = 0;
-  std::deque<std::shared_ptr<const LoggedBatch>> batches_ ABSL_GUARDED_BY(mu_);
+  std::deque<Entry> batches_ ABSL_GUARDED_BY(mu_);
 };
 
 }  // namespace mainstay::watch

@@ -12,7 +12,8 @@
 namespace mainstay::watch {
 
 struct Hub::Impl {
-  Impl(const HubOptions& o, int64_t revision) : options(o), log(o.log_bytes_max, revision) {}
+  Impl(const HubOptions& o, Clock& c, int64_t revision)
+      : options(o), clock(c), log(o.log_bytes_max, revision) {}
 
   Inbox& inbox(StreamId stream) {
     MS_CHECK_LT(stream.shard, shards.size());
@@ -32,6 +33,7 @@ struct Hub::Impl {
   }
 
   const HubOptions options;
+  Clock& clock;
   EventLog log;
   const std::shared_ptr<Stats> stats = std::make_shared<Stats>();
   std::vector<std::unique_ptr<Shard>> shards;
@@ -66,7 +68,8 @@ void AddMetrics(MetricRegistry& metrics, const std::shared_ptr<Stats>& stats) {
 
 }  // namespace
 
-Hub::Hub(Params params) : impl_(std::make_unique<Impl>(params.options, params.revision)) {
+Hub::Hub(Params params)
+    : impl_(std::make_unique<Impl>(params.options, params.clock, params.revision)) {
   MS_CHECK_GT(params.options.shards, 0);
   AddMetrics(params.metrics, impl_->stats);
   for (int i = 0; i < params.options.shards; ++i) {
@@ -127,7 +130,7 @@ void Hub::Publish(std::vector<mvcc::EventBatch> batches, int64_t revision) {
     return;
   }
   if (!batches.empty() && impl_->AnyStreamOpen()) {
-    impl_->log.Append(std::move(batches), revision);
+    impl_->log.Append(std::move(batches), revision, impl_->clock.Now());
   } else {
     // Do not keep these events in memory, because no stream is open. (`batches` is empty if no
     // stream was open when the revisions were applied.) Empty the EventLog and advance it to

@@ -13,6 +13,7 @@
 
 #include "base/common/coding.h"
 #include "base/common/crc32c.h"
+#include "base/env/file_system.h"
 #include "base/env/random.h"
 #include "store/mvcc/entries.h"
 #include "store/mvcc/store.h"
@@ -395,6 +396,49 @@ TEST_F(ManyKeysTest, RepeatedRangeIsSoonCached) {
     }
   }
   EXPECT_EQ(pages_cached(), 50);
+}
+
+TEST_F(ManyKeysTest, EventsCarryAFewUncachedPreviousValues) {
+  for (int i = 0; i < 40; ++i) {
+    Put(std::to_string(i), 200);
+  }
+  EndBatch();
+  ASSERT_TRUE(backend_->Flush().ok());
+  Open();  // Empties the store's cache.
+  const std::map<std::string, std::string> previous = values_;
+  for (const auto& [key, value] : previous) {
+    Put(key, 100);
+  }
+  ASSERT_TRUE(backend_->Write(batch_, {Index(++applied_), Term(1)}).ok());
+  std::vector<EventBatch> events;
+  store_->Publish([&](std::vector<EventBatch>&& published) { events = std::move(published); });
+  ASSERT_EQ(events.size(), 40);
+  // Some file systems, such as tmpfs, cannot read without waiting. Watchers then read the history.
+  const std::string probe = dir_ + "/CURRENT";
+  char byte = 0;
+  const auto file = PosixFileSystem().Open(probe, OpenMode::kRead);
+  ASSERT_TRUE(file.ok()) << file.status();
+  const size_t filled = (*file)->ReadCached(0, {&byte, 1}) ? 16 : 0;
+  for (size_t i = 0; i < events.size(); ++i) {
+    const Event& event = events[i].events.at(0);
+    Record record;
+    ASSERT_TRUE(DecodeRecord(event.prev_kv.view(), &record));
+    EXPECT_EQ(record.value, i < filled ? previous.at(std::string(event.key)) : "") << i;
+  }
+}
+
+TEST_F(ManyKeysTest, ReadingTheHistoryCachesNothing) {
+  Put("key", 200);
+  Put("key", 200);
+  EndBatch();
+  ASSERT_TRUE(backend_->Flush().ok());
+  Open();  // Empties the store's cache.
+  const ReadView view = store_->View();
+  const auto history = view.ReadHistory(2, 3, 1 << 20, 10, /*prev_kv=*/true);
+  ASSERT_TRUE(history.ok() && history->ok());
+  ASSERT_EQ((*history)->batches.size(), 2);
+  EXPECT_FALSE(view.CanServeFromMemory({.key = "key", .revision = 2}));
+  EXPECT_FALSE(view.CanServeFromMemory({.key = "key", .revision = 3}));
 }
 
 TEST_F(ManyKeysTest, RangesAreCorrectWithAnyMixOfCachedRecords) {

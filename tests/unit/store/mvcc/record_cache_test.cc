@@ -103,7 +103,7 @@ TEST(RecordCache, ReadPromotesARecentRecord) {
   // record would keep the large buffer of its whole write batch in memory.
   EXPECT_NE(read.data(), written.data());
   std::vector<Buffer> records(2);
-  cache.GetAll(std::vector<Revision>{{1, 0}, {2, 0}}, records.data(), RecordCache::Recent::kLeave);
+  cache.GetAll(std::vector<Revision>{{1, 0}, {2, 0}}, records.data(), RecordCache::Use::kOnce);
   EXPECT_EQ(records[0].data(), read.data());
   EXPECT_EQ(records[1].data(), cache.recent().Get({2, 0}).data());
 
@@ -112,9 +112,23 @@ TEST(RecordCache, ReadPromotesARecentRecord) {
   }
   EXPECT_EQ(cache.Get({1, 0}).view(), TextOf({1, 0}));
   // The later writes have pushed revision 2 out of the cache's area for recent writes. It is not in
-  // the main cache either, because a read with kLeave does not copy records there.
+  // the main cache either, because a read with kOnce does not copy records there.
   EXPECT_TRUE(cache.Get({2, 0}).empty());
   EXPECT_TRUE(cache.Get({3, 0}).empty());
+}
+
+TEST(RecordCache, TheLastUseOfARecordFreesItsSpace) {
+  RecordCache cache(kBytesMax);
+  cache.Put({1, 0}, Buffer::Copy(TextOf({1, 0})));
+  // These records would fill the cache many times over.
+  for (Revision revision{2, 0}; revision.main < 5000; ++revision.main) {
+    cache.Put(revision, Buffer::Copy(TextOf(revision)));
+    std::vector<Buffer> records(2);
+    cache.GetAll(std::vector{revision, revision}, records.data(), RecordCache::Use::kLast);
+    ASSERT_EQ(records[0].view(), TextOf(revision));
+    ASSERT_FALSE(cache.Contains(revision));
+  }
+  EXPECT_EQ(cache.Get({1, 0}).view(), TextOf({1, 0}));
 }
 
 TEST(RecordCache, GetAllReturnsRecordsInTheRequestedOrder) {
@@ -129,7 +143,7 @@ TEST(RecordCache, GetAllReturnsRecordsInTheRequestedOrder) {
   // them into the main cache. The second round finds those copies.
   for (int round = 0; round < 2; ++round) {
     std::vector<Buffer> records(wanted.size());
-    cache.GetAll(wanted, records.data(), RecordCache::Recent::kPromote);
+    cache.GetAll(wanted, records.data(), RecordCache::Use::kRepeated);
     EXPECT_EQ(records[0].view(), "from the backend");
     EXPECT_TRUE(records[1].empty());
     for (size_t i = 2; i < wanted.size(); ++i) {

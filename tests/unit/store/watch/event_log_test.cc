@@ -20,7 +20,7 @@ std::vector<mvcc::EventBatch> Batches(FakeStore* store, int count, size_t value_
 TEST(EventLogTest, ReadsFromAnyRevisionThatItHolds) {
   FakeStore store;
   EventLog log(1 << 20, 1);
-  log.Append(Batches(&store, 10), 11);
+  log.Append(Batches(&store, 10), 11, {});
   EXPECT_EQ(log.revision(), 11);
   BatchList out;
   int64_t base = 0;
@@ -38,7 +38,7 @@ TEST(EventLogTest, ReadsFromAnyRevisionThatItHolds) {
 TEST(EventLogTest, EvictsTheOldestAndReportsTheGap) {
   FakeStore store;
   EventLog log(5000, 1);
-  log.Append(Batches(&store, 100, 1000), 101);
+  log.Append(Batches(&store, 100, 1000), 101, {});
   BatchList out;
   int64_t base = 0;
   EXPECT_FALSE(log.ReadAfter(1, 100, SIZE_MAX, &out, &base));
@@ -53,7 +53,20 @@ TEST(EventLogTest, EvictsTheOldestAndReportsTheGap) {
 TEST(EventLogDeathTest, AppendWithAGapAborts) {
   FakeStore store;
   EventLog log(5000, 7);
-  EXPECT_DEATH(log.Append(Batches(&store, 1), 2), "revision");
+  EXPECT_DEATH(log.Append(Batches(&store, 1), 2, {}), "revision");
+}
+
+TEST(EventLogTest, OldEventsMayUseOnlyAnEighthOfTheLimit) {
+  FakeStore store;
+  EventLog log(160'000, 1);
+  BatchList read;
+  int64_t base = 0;
+  log.Append(Batches(&store, 40, 1000), 41, {});
+  log.Append(Batches(&store, 1, 1000), 42, std::chrono::milliseconds(500));
+  EXPECT_TRUE(log.ReadAfter(1, 100, 1 << 20, &read, &base));
+  log.Append(Batches(&store, 1, 1000), 43, std::chrono::milliseconds(501));
+  EXPECT_FALSE(log.ReadAfter(33, 100, 1 << 20, &read, &base));
+  EXPECT_TRUE(log.ReadAfter(40, 100, 1 << 20, &read, &base));
 }
 
 }  // namespace
