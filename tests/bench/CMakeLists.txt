@@ -1,4 +1,4 @@
-# The benchmark tools: two load generators, a TCP relay that adds latency, and microbenchmarks.
+# The benchmark tools: two load generators, the floor program, and microbenchmarks.
 pkg_check_modules(NGHTTP2 REQUIRED IMPORTED_TARGET libnghttp2)
 find_package(OpenSSL REQUIRED)
 
@@ -18,7 +18,6 @@ foreach(generator load kubeload)
   endif()
 endforeach()
 
-add_executable(relay relay.cc)
 add_subdirectory(floor)
 
 mainstay_script_test(bench_tools tools_test.py)

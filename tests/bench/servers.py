@@ -3,7 +3,6 @@
     with Bench(directory, bin_dir) as bench, bench.start(binary) as server:
         result = server.load(work='put', seconds=5)
 """
-import functools
 import http.client
 import json
 import os
@@ -76,17 +75,6 @@ class Bench:
     def __exit__(self, *_):
         shutil.rmtree(self.dir)
 
-    @functools.cached_property
-    def counts_syscalls(self):
-        """Returns whether perf can count system calls here, which requires tracepoints and permission to use them."""
-        if shutil.which('perf') is None:
-            say('perf is not installed, so system calls are not counted')
-            return False
-        tried = subprocess.run(['perf', 'stat', '-e', SYSCALLS, 'true'], capture_output=True, text=True)
-        if tried.returncode != 0:
-            say('system calls are not counted: ' + tried.stderr.strip())
-        return tried.returncode == 0
-
     def certificates(self):
         """Returns a directory with a CA, a server certificate and a client certificate. Creates them on first use."""
         if self._certificates is None:
@@ -135,20 +123,18 @@ class Bench:
         counters = pathlib.Path(f'/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat')
         return 512 * int(counters.read_text().split()[6]) if counters.exists() else None
 
-    def start(self, binary, members=1, tls=False, delay_us=0, quota=QUOTA):
-        return Server(self, binary, members, tls, delay_us, quota)
+    def start(self, binary, members=1, tls=False, quota=QUOTA):
+        return Server(self, binary, members, tls, quota)
 
 
 class Server:
     """A running cluster of one or more members on this machine. `load` sends its requests to the leader."""
 
-    def __init__(self, bench, binary, members=1, tls=False, delay_us=0, quota=QUOTA):
+    def __init__(self, bench, binary, members=1, tls=False, quota=QUOTA):
         self.create(bench, binary, pathlib.Path(tempfile.mkdtemp(prefix='data.', dir=bench.dir)), members, quota)
         try:
             if tls:
                 self._use_tls()
-            if delay_us:
-                self._delay_peer_traffic(delay_us)
             self._start()
         except BaseException:
             self.__exit__()
@@ -180,16 +166,6 @@ class Server:
             for prefix in '--', '--peer-':
                 member.flags += [f'{prefix}cert-file', pki / 'server.crt', f'{prefix}key-file', pki / 'server.key',
                                  f'{prefix}trusted-ca-file', pki / 'ca.crt', f'{prefix}client-cert-auth']
-
-    def _delay_peer_traffic(self, delay_us):
-        """Makes each member advertise a port of the relay, which delays and forwards the traffic."""
-        routes = []
-        for member in self.members:
-            relay_port = self.cluster.reserve_port()
-            routes.append(f'{relay_port}:{member.peer_url.rsplit(":", 1)[1]}')
-            member.flags += ['--listen-peer-urls', member.peer_url]
-            member.peer_url = f'http://127.0.0.1:{relay_port}'
-        self.cluster.spawn('relay', str(delay_us), *routes)
 
     def _start(self):
         begin = time.monotonic()

@@ -39,18 +39,18 @@ def check_table(directory, binaries):
     page = pathlib.Path(directory) / 'page.md'
     head = '| work | figure | Mainstay | etcd 3.7 | times better (spread) | must be | met |\n|-|-|-|-|-|-|-|\n'
     kept = '| put 256 B, 1 client | per second | 12 | 3 | 4.00 (4.00–4.00) | – | – |\n'
-    old = '| point read, serializable, 10 × 100 | per second | old | – | – | – | – |\n'
+    old = '| point read, linearizable, 10 × 100 | per second | old | – | – | – | – |\n'
     gone = '| no such row | per second | gone | – | – | – | – |\n'
     page.write_text(f'before\n<!-- compare -->\n\n{head}{gone}{old}{kept}\n<!-- end of compare -->\nafter\n'
                     '<!-- compare: loads -->\n<!-- end of compare: loads -->\n')
-    subprocess.run([ROOT / 'tests/bench/compare', f'{binaries}/mainstay', '--rows', 'serializable', '--seconds', '0.2',
+    subprocess.run([ROOT / 'tests/bench/compare', f'{binaries}/mainstay', '--rows', 'linearizable', '--seconds', '0.2',
                     '--binaries', binaries, '--dir', directory, '--docs', page], check=True, stdout=subprocess.DEVNULL)
     text = page.read_text()
     assert text.startswith('before\n<!-- compare -->\n') and '<!-- end of compare -->\nafter\n' in text, text
     assert 'put 256 B, 1 client' in text and 'old' not in text and 'gone' not in text, text
     # The `compare` script must have written three rows for the measured workload to the results
     # page: two in the first table and one in the second.
-    assert text.count('point read, serializable, 10 × 100') == 3, text
+    assert text.count('point read, linearizable, 10 × 100') == 3, text
 
 
 def main():

@@ -179,9 +179,8 @@ class Load {
   }
 
   void Drain() {
-    const int timeout_ms = o_.polls ? 0 : 1000;
     while (in_flight_ > 0) {
-      client_.RunOnce(timeout_ms);
+      client_.RunOnce(1000);
     }
   }
 

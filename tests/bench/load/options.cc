@@ -28,7 +28,6 @@ const char* const kUsage =
     "  seed                      the seed for the key order and the values\n"
     "  watchers watch-streams    the number of watchers and streams of the watch workload;\n"
     "                            each stream has its own connection\n"
-    "  polls                     1 busy-polls for responses instead of sleeping\n"
     "  watch-each                1 makes each watcher watch one key instead of the prefix\n"
     "  pid                       the server process to measure; PID,PID,... for a cluster\n"
     "  count                     perf events to count in the server, as EVENT,EVENT,...\n";
@@ -85,7 +84,6 @@ bool Parse(int argc, char** argv, Options* o) {
       {"watchers", number(&o->watchers)},
       {"watch-streams", number(&o->watch_streams)},
       {"watch-each", number(&o->watch_each)},
-      {"polls", number(&o->polls)},
       {"order", text(&o->order)},
       {"prefix", text(&o->prefix)},
       {"fill", number(&o->fill)},

@@ -28,7 +28,6 @@ struct Options {
   int watchers = 100;
   int watch_streams = 10;
   bool watch_each = false;
-  bool polls = false;
   std::string order;
   std::string prefix = "/registry/bench/";
   bool fill = true;
