@@ -176,7 +176,7 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
     return discard();
   }
   if (head.path == kEntryStreamPath && head.method == "GET") {
-    stream.SendHead(kHttpNoContent, {});
+    stream.SendHead(kHttpNoContent, {{kCompressionHeader, kZstd}});
     stream.End();
     return discard();
   }

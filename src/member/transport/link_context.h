@@ -13,6 +13,7 @@
 #include "base/common/mutex.h"
 #include "base/env/clock.h"
 #include "base/env/executor.h"
+#include "member/transport/compression.h"
 #include "member/transport/identity.h"
 #include "member/transport/peers.h"
 #include "member/transport/probe_table.h"
@@ -95,6 +96,11 @@ class ActiveTable {
   std::map<MemberId, MonoTime> since_ ABSL_GUARDED_BY(mu_);
 };
 
+// Returns true if `headers` offer or confirm compression.
+inline bool AgreesToCompress(const net::Headers& headers) {
+  return headers.Get(kCompressionHeader) == kZstd;
+}
+
 struct LinkContext {
   // Returns the headers for a request to `peer`. They identify this member and its cluster. One
   // header also names the cluster bootstrap or backup restore that this member's data comes from,
@@ -117,6 +123,7 @@ struct LinkContext {
   MetricRegistry& metrics;
   ActiveTable& active;
   ProbeTable& probes;
+  EntryCompressor& compressor;
   const Identity& identity;
   const LinkTimes times;
   const size_t queue_bytes_max;

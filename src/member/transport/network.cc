@@ -55,6 +55,7 @@ class NetworkImpl : public Network {
     Running(NetworkImpl& network, net::Loop& loop, Host& host, Identity who);
     const Identity identity;
     net::Client streams, posts;
+    EntryCompressor compressor;
     const LinkContext context;
     Links links;
     Caller caller;
@@ -119,6 +120,7 @@ NetworkImpl::Running::Running(NetworkImpl& network, net::Loop& loop, Host& host,
             {.tls = network.client_tls_.get(),
              .dial_timeout = std::chrono::seconds(1) + network.options_.election_timeout,
              .unacked_timeout = kTransferSilence}),
+      compressor(loop.clock()),
       context{.loop = loop,
               .streams = streams,
               .posts = posts,
@@ -127,6 +129,7 @@ NetworkImpl::Running::Running(NetworkImpl& network, net::Loop& loop, Host& host,
               .metrics = network.params_.metrics,
               .active = network.active_,
               .probes = network.probes_,
+              .compressor = compressor,
               .identity = identity,
               .times = network.times_,
               .queue_bytes_max = network.options_.queue_bytes_max},

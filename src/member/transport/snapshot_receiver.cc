@@ -24,6 +24,9 @@ SnapshotReceiver::SnapshotReceiver(net::Stream& stream,
       began_(stream.loop().clock().Now()),
       gate_(net::LoopGate::Open(stream.loop())) {
   head_.Want(8);
+  if (AgreesToCompress(stream.head().headers)) {
+    blocks_.emplace();
+  }
 }
 
 SnapshotReceiver::~SnapshotReceiver() {
@@ -46,12 +49,26 @@ void SnapshotReceiver::OnBody(Buffer data) {
   if (state_ != State::kSnapshotData || in.empty()) {
     return;
   }
-  waiting_.push_back(data.Within(in));
-  waiting_bytes_ += in.size();
+  if (const Status status = Enqueue(data.Within(in)); !status.ok()) {
+    return Fail(kHttpBadRequest, fmt::format("failed to decode snapshot ({})", Message(status)));
+  }
   if (waiting_bytes_ >= kSnapshotBufferBytes) {
     stream_.SetInputPaused(true);
   }
   WriteNext();
+}
+
+Status SnapshotReceiver::Enqueue(Buffer data) {
+  const size_t first = waiting_.size();
+  if (blocks_) {
+    MS_RETURN_IF_ERROR(blocks_->Feed(data.view(), &waiting_));
+  } else {
+    waiting_.push_back(std::move(data));
+  }
+  for (size_t i = first; i < waiting_.size(); ++i) {
+    waiting_bytes_ += waiting_[i].size();
+  }
+  return absl::OkStatus();
 }
 
 void SnapshotReceiver::ReadMessage() {
@@ -103,6 +120,9 @@ void SnapshotReceiver::WriteNext() {
 
 void SnapshotReceiver::Written(const Status& status) {
   writing_ = false;
+  if (state_ == State::kOver) {
+    return;  // The transfer failed during the write, and `sink_` is gone.
+  }
   if (!status.ok()) {
     return Fail(kHttpInternalError,
                 fmt::format("failed to save KV snapshot ({})", Message(status)));
@@ -115,7 +135,9 @@ void SnapshotReceiver::Written(const Status& status) {
 
 void SnapshotReceiver::OnEnd() {
   complete_ = true;
-  if (state_ == State::kSnapshotData) {
+  if (blocks_ && !blocks_->at_boundary()) {
+    Fail(kHttpBadRequest, "failed to decode snapshot (unexpected EOF)");
+  } else if (state_ == State::kSnapshotData) {
     WriteNext();
   } else if (state_ != State::kOver) {
     Fail(kHttpBadRequest, "failed to decode raft message (unexpected EOF)");

@@ -1,5 +1,6 @@
 #include "member/transport/snapshot_sender.h"
 
+#include <optional>
 #include <utility>
 
 #include "fmt/format.h"
@@ -19,8 +20,9 @@ namespace mainstay::transport {
 struct SnapshotSender::Source {
   std::unique_ptr<ByteStream> snapshot;
   uint64_t size = 0;
+  std::optional<PayloadCodec> codec;  // Set if the snapshot is compressed.
   std::string read;
-  Buffer chunk;
+  BufferChain chunk;
   Status status;
 };
 
@@ -78,9 +80,23 @@ void SnapshotSender::Begin(SnapshotFormat format) {
   request.path = entry_stream ? kEntryStreamPath : kSnapshotPath;
   request.headers = context_.HeadersFor(message_.to);
   request.headers.emplace_back("Content-Type", "application/octet-stream");
-  AppendFrame(message_, &request.body);
-  request.body_bytes = request.body.size() + source_->size;
+  BufferChain frame;
+  AppendFrame(message_, &frame);
+  request.body_bytes = frame.size() + source_->size;
+  if (entry_stream && peer_decompresses_ && source_->size > 0) {
+    source_->codec.emplace();
+    request.headers.emplace_back(kCompressionHeader, kZstd);
+    request.body_bytes = net::ClientRequest::kChunked;
+  }
   exchange_ = context_.posts.Start(url_, std::move(request), *this);
+  Write(frame);
+}
+
+void SnapshotSender::Write(const BufferChain& bytes) {
+  sent_bytes_ += bytes.size();
+  for (const Buffer& part : bytes) {
+    exchange_->Write(part);
+  }
 }
 
 void SnapshotSender::OnDrained() {
@@ -96,29 +112,36 @@ void SnapshotSender::OnDrained() {
 }
 
 void SnapshotSender::ReadNext() {
+  const auto n = static_cast<size_t>(std::min<uint64_t>(kSnapshotChunk, source_->size - offset_));
   disk_.Run(
-      [source = source_, offset = offset_] {
-        const size_t n =
-            static_cast<size_t>(std::min<uint64_t>(kSnapshotChunk, source->size - offset));
+      [source = source_, n] {
         source->status = source->snapshot->Read(n, &source->read);
         if (source->status.ok() && source->read.size() != n) {
           source->status = Internal("the snapshot is shorter than its announced size");
         }
-        source->chunk = Buffer::Copy(source->read);
+        if (source->status.ok() && source->codec) {
+          AppendSnapshotBlock(*source->codec, Buffer::Copy(source->read), &source->chunk);
+        } else {
+          source->chunk.Append(Buffer::Copy(source->read));
+        }
       },
-      [this] {
+      [this, n] {
         if (!source_->status.ok()) {
           return Finish(std::string(Message(source_->status)));
         }
-        offset_ += source_->chunk.size();
+        offset_ += n;
         // The body must not exceed its announced Content-Length (invariant I1).
         MS_CHECK_LE(offset_, source_->size);
-        exchange_->Write(std::exchange(source_->chunk, {}));
+        Write(std::exchange(source_->chunk, {}));
+        if (source_->codec && offset_ == source_->size) {
+          exchange_->EndChunkedBody();
+        }
       });
 }
 
-void SnapshotSender::OnHead(int status, const net::Headers&) {
+void SnapshotSender::OnHead(int status, const net::Headers& headers) {
   status_ = status;
+  peer_decompresses_ = AgreesToCompress(headers);
 }
 
 void SnapshotSender::OnBody(std::string_view bytes) {
@@ -154,7 +177,8 @@ void SnapshotSender::Finish(std::string failure) {
     metrics_->seconds.Observe(Seconds(context_.loop.clock().Now() - began_));
     MS_LOG(kInfo, "sent database snapshot")
         .Hex("remote-peer-id", message_.to.value())
-        .Unsigned("bytes", source_->size);
+        .Unsigned("bytes", source_->size)
+        .Unsigned("bytes-sent", sent_bytes_);
   } else {
     metrics_->failures.Add();
     MS_LOG(kWarn, "failed to send database snapshot")

@@ -1,9 +1,10 @@
 // SnapshotSender sends one snapshot to a peer. It first asks the peer, with a GET request, whether
 // to use Mainstay's own snapshot format or etcd's bbolt file. It then POSTs the Raft message,
-// followed by the snapshot's data.
+// followed by the snapshot's data. The data is compressed if the peer has offered that.
 //
 // Invariants  I1 The request body never exceeds its announced length.
-// Threads     All methods run on the "peer" event loop. The snapshot is read on the work pool.
+// Threads     All methods run on the "peer" event loop. The snapshot is read and compressed on the
+//             work pool.
 // Errors      A rejection, a broken connection or a disk error is reported once, as text, to the
 //             Done callback.
 // Limits      The sender reads kSnapshotChunk bytes at a time, after the socket has accepted the
@@ -25,7 +26,7 @@ namespace mainstay::transport {
 inline constexpr char kSnapshotPath[] = "/raft/snapshot";
 inline constexpr char kEntryStreamPath[] = "/mainstay/snapshot";
 inline constexpr std::chrono::nanoseconds kFormatQueryTimeout = std::chrono::seconds(10);
-inline constexpr size_t kSnapshotChunk = 256 << 10;
+inline constexpr size_t kSnapshotChunk = kSnapshotBlockBytesMax;
 inline constexpr std::chrono::nanoseconds kSnapshotResponseTimeout = std::chrono::hours(1);
 
 class SnapshotSender : public net::ResponseSink {
@@ -51,6 +52,7 @@ class SnapshotSender : public net::ResponseSink {
   void QueryFormat();
   void Begin(SnapshotFormat format);
   void ReadNext();
+  void Write(const BufferChain& bytes);
   void Finish(std::string failure);
 
   const LinkContext& context_;
@@ -63,7 +65,9 @@ class SnapshotSender : public net::ResponseSink {
   const std::shared_ptr<Source> source_;
   const std::unique_ptr<SnapshotMetrics> metrics_;
   const MonoTime began_;
-  uint64_t offset_ = 0;  // Snapshot bytes written to the request so far.
+  uint64_t offset_ = 0;      // Snapshot bytes written to the request so far, before compression.
+  uint64_t sent_bytes_ = 0;  // The size of the request body so far.
+  bool peer_decompresses_ = false;
   net::Url url_;
   int status_ = 0;
   std::string response_;

@@ -55,6 +55,7 @@ void StreamReader::Dial() {
   request.path = std::string(Path(type_)) + HexId(context_.identity.self.value());
   request.headers = context_.HeadersFor(remote_);
   request.headers.emplace_back("X-Raft-To", HexId(remote_.value()));
+  request.headers.emplace_back(kCompressionHeader, kZstd);
   exchange_ = context_.streams.Start(url_, std::move(request), *this);
   // Give up if the response headers do not arrive within the read timeout. OnHead() then chooses
   // the timeout for the open stream.
@@ -108,6 +109,9 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
                                    context_.times.silence, 4 * std::chrono::milliseconds(beat_ms))
                              : context_.times.read;
   decoder_ = NewStreamDecoder(type_, context_.identity.self, remote_);
+  if (AgreesToCompress(headers)) {
+    decoder_ = context_.compressor.Wrap(std::move(decoder_));
+  }
   up_since_ = last_received_;
   logged_.clear();
   refusals_.Reset();

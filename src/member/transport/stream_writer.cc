@@ -76,14 +76,19 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(MemberId reader, net::Stre
   // the budget and interrupt Raft traffic. Flush() still limits this stream's unsent output to
   // about kWindowBytes.
   stream.Exempt();
-  stream.SendHead(kHttpOk, {{"X-Server-Version", context_.identity.version},
-                            {"X-Etcd-Cluster-ID", cluster},
-                            {kHistoryHeader, claim},
-                            {kHeartbeatHeader, beat}});
+  net::FieldList fields{{"X-Server-Version", context_.identity.version},
+                        {"X-Etcd-Cluster-ID", cluster},
+                        {kHistoryHeader, claim},
+                        {kHeartbeatHeader, beat}};
+  encoder_ = NewStreamEncoder(type_);
+  if (AgreesToCompress(stream.head().headers)) {
+    fields.emplace_back(kCompressionHeader, kZstd);
+    encoder_ = context_.compressor.Wrap(std::move(encoder_));
+  }
+  stream.SendHead(kHttpOk, fields);
   auto sink = std::make_unique<Sink>(*this);
   sink_ = sink.get();
   stream_ = &stream;
-  encoder_ = NewStreamEncoder(type_);
   events_.OnStreamUp(NameOf(type_));
   if (replaced) {
     // Report a possible loss, because messages already written to the old stream may not have

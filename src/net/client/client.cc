@@ -261,7 +261,9 @@ void Exchange::Connection::Serve(Exchange& user) {
     fmt::format_to(std::back_inserter(head), "{}: {}\r\n", name, value);
   }
   const uint64_t length = std::max<uint64_t>(request.body_bytes, request.body.size());
-  if (length > 0 || request.method == "POST") {
+  if (length == ClientRequest::kChunked) {
+    head += "Transfer-Encoding: chunked\r\n";
+  } else if (length > 0 || request.method == "POST") {
     fmt::format_to(std::back_inserter(head), "Content-Length: {}\r\n", length);
   }
   if (!request.reuse) {
@@ -412,6 +414,20 @@ Exchange::~Exchange() {
 }
 
 void Exchange::Write(const Buffer& bytes) {
+  // An empty chunk would end the body.
+  if (request_.body_bytes != ClientRequest::kChunked || bytes.empty()) {
+    return Queue(bytes);
+  }
+  Queue(Buffer::Copy(fmt::format("{:x}\r\n", bytes.size())));
+  Queue(bytes);
+  Queue(Buffer::Static("\r\n"));
+}
+
+void Exchange::EndChunkedBody() {
+  Queue(Buffer::Static("0\r\n\r\n"));
+}
+
+void Exchange::Queue(const Buffer& bytes) {
   if (connection_ == nullptr) {
     request_.body.Append(bytes);
   } else {

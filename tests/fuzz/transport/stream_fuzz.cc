@@ -1,13 +1,15 @@
-// Fuzzes the decoders of peer streams and the HTTP/1 response parser. No input may crash them, and
-// their result must not depend on how the input is split. The first input byte selects the decoder,
-// and the second selects the split point.
+// Fuzzes the decoders of peer streams and compressed snapshots, and the HTTP/1 response parser. No
+// input may crash them, and their result must not depend on how the input is split. The first input
+// byte selects the decoder, and the second selects the split point.
 #include <cstddef>
 #include <cstdint>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "base/common/check.h"
+#include "member/transport/compression.h"
 #include "member/transport/stream_codec.h"
 #include "net/http/http1_parser.h"
 
@@ -47,6 +49,43 @@ void FuzzDecoder(StreamType type, std::string_view bytes, size_t cut) {
   MS_CHECK(Decode(type, again.ToString(), 0, &good) == sent && good);
 }
 
+class StoppedClock : public Clock {
+ public:
+  MonoTime Now() const override { return {}; }
+  WallTime WallNow() const override { return {}; }
+};
+
+// Uses `bytes` first as the payload of an entry, and then as the data of an entry.
+void FuzzEntryCompression(std::string_view bytes) {
+  StoppedClock clock;
+  EntryCompressor compressor(clock);
+  const auto round_trip = [&](StreamEncoder& encoder, const raft::Message& message) {
+    BufferChain frame;
+    encoder.Encode(message, &frame);
+    std::vector<raft::Message> out;
+    const Status status =
+        compressor.Wrap(NewStreamDecoder(StreamType::kMessage, MemberId(1), MemberId(2)))
+            ->Feed(frame.ToString(), &out);
+    MS_CHECK(out.size() == (status.ok() ? 1 : 0));
+    return out;
+  };
+  const raft::Message message{.type = raft::MessageType::kProp,
+                              .entries = {{.data = Buffer::Copy(bytes)}}};
+  for (const raft::Message& got : round_trip(*NewStreamEncoder(StreamType::kMessage), message)) {
+    MS_CHECK(got.entries[0].data.size() <= kExpansionMax * bytes.size());
+  }
+  MS_CHECK(round_trip(*compressor.Wrap(NewStreamEncoder(StreamType::kMessage)), message) ==
+           std::vector{message});
+}
+
+std::pair<std::vector<Buffer>, bool> DecodeBlocks(std::string_view bytes, size_t cut) {
+  SnapshotBlockDecoder decoder;
+  std::vector<Buffer> out;
+  const bool good = decoder.Feed(bytes.substr(0, cut), &out).ok() &&
+                    decoder.Feed(bytes.substr(cut), &out).ok() && decoder.at_boundary();
+  return {out, good};
+}
+
 std::string Parse(std::string_view bytes, size_t cut) {
   net::Http1Parser parser;
   parser.StartResponse("GET");
@@ -81,12 +120,18 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   }
   const std::string_view bytes(reinterpret_cast<const char*>(data) + 2, size - 2);
   const size_t cut = bytes.size() * data[1] / 256;
-  switch (data[0] % 3) {
+  switch (data[0] % 5) {
     case 0:
       FuzzDecoder(StreamType::kMessage, bytes, cut);
       break;
     case 1:
       FuzzDecoder(StreamType::kMsgAppV2, bytes, cut);
+      break;
+    case 2:
+      FuzzEntryCompression(bytes);
+      break;
+    case 3:
+      MS_CHECK(DecodeBlocks(bytes, 0) == DecodeBlocks(bytes, cut));
       break;
     default:
       MS_CHECK(Parse(bytes, 0) == Parse(bytes, cut));

@@ -350,7 +350,8 @@ TEST(NetworkTest, ASnapshotOf50MegabytesTakesLittleMemory) {
     std::ofstream out(spooled->path(), std::ios::binary);
     SeededRandom random(5);
     for (size_t i = 0; i < kBytes / 8; ++i) {
-      const uint64_t number = random.Next64();
+      // The first half compresses extremely well, and the second half not at all.
+      const uint64_t number = i < kBytes / 16 ? i / 10'000 : random.Next64();
       out.write(reinterpret_cast<const char*>(&number), sizeof number);
     }
   }
@@ -387,6 +388,145 @@ TEST(NetworkTest, ASnapshotOf50MegabytesTakesLittleMemory) {
   a.network->SendSnapshot(message, SnapshotSourceOf(*spooled));
   ASSERT_TRUE(a.host->WaitForEvent(MemberId(9), "not sent"));
   EXPECT_EQ(a.host->CountOf(b.id, "sent"), 1u);
+}
+
+// Returns the number of bytes that `from` has sent to member 2 on its streams.
+double SentToSecond(Node& from) {
+  const std::string text = from.metrics.RenderText();
+  const std::string name = "etcd_network_peer_sent_bytes_total{To=\"2\"} ";
+  return std::stod(text.substr(text.find(name) + name.size()));
+}
+
+TEST(NetworkTest, LargeEntriesAreCompressedOnBothStreams) {
+  Node a(1), b(2);
+  StartAll({&a, &b});
+  ASSERT_TRUE(AllConnected({&a, &b}));
+  for (const MessageType type : {MessageType::kApp, MessageType::kProp}) {
+    Message message = Numbered(type, a, b, 1);
+    message.entries = {{.data = Buffer::Copy(std::string(500'000, 'x'))}};
+    a.network->Send({message});
+    ASSERT_TRUE(b.host->WaitForMessages(1));
+    EXPECT_TRUE(b.host->TakeMessages().at(0) == message);
+  }
+  EXPECT_LT(SentToSecond(a), 250'000);
+}
+
+// etcd and older versions of Mainstay do not offer compression.
+TEST(NetworkTest, AReaderThatDoesNotOfferCompressionGetsPlainEntries) {
+  Node a(1), b(2);
+  a.network->Start(*a.host, kCluster, a.id, Of({&a, &b}));
+  auto response = std::async(std::launch::async, [&] {
+    return RawExchange(a.port(),
+                       "GET /raft/stream/message/2 HTTP/1.0\r\nX-Server-Version: 3.7.4\r\n"
+                       "X-Etcd-Cluster-ID: abc\r\nX-Raft-To: 1\r\n\r\n");
+  });
+  ASSERT_TRUE(a.host->WaitForEvent(b.id, "connected"));
+  Message message = Numbered(MessageType::kApp, a, b, 1);
+  message.entries = {{.data = Buffer::Copy(std::string(5000, '\0'))}};
+  a.network->Send({message});
+  a.network->SetMembers(Of({&a}));  // Ends the stream.
+  const std::string got = response.get();
+  EXPECT_EQ(got.find(kCompressionHeader), std::string::npos);
+  BufferChain frame;
+  AppendFrame(message, &frame);
+  EXPECT_NE(got.find(frame.ToString()), std::string::npos);
+}
+
+Message SnapshotMessage(const Node& from, const Node& to) {
+  Message message = Numbered(MessageType::kSnap, from, to, 0);
+  message.snapshot = raft::Snapshot{.meta = {.index = Index(7), .term = Term(1)}};
+  return message;
+}
+
+// Posts a snapshot with the given header lines and data to `to`, and returns the status code.
+std::string PostSnapshot(const Node& from,
+                         const Node& to,
+                         std::string_view headers,
+                         const std::string& data) {
+  BufferChain frame;
+  AppendFrame(SnapshotMessage(from, to), &frame);
+  return RawExchange(to.port(),
+                     fmt::format("POST /mainstay/snapshot HTTP/1.1\r\nHost: x\r\n"
+                                 "X-Server-Version: 3.7.4\r\nX-Etcd-Cluster-ID: abc\r\n"
+                                 "Connection: close\r\n{}Content-Length: {}\r\n\r\n{}{}",
+                                 headers, frame.size() + data.size(), frame.ToString(), data))
+      .substr(9, 3);
+}
+
+std::string ContentOf(const SpooledFile& file) {
+  std::ifstream in(file.path(), std::ios::binary);
+  return {std::istreambuf_iterator<char>(in), std::istreambuf_iterator<char>()};
+}
+
+TEST(NetworkTest, ASnapshotIsDecompressedOnlyIfItsHeaderSaysSo) {
+  Node a(1), b(2);
+  b.network->Start(*b.host, kCluster, b.id, Of({&a, &b}));
+  const std::string plain(5000, 'x');
+  PayloadCodec codec;
+  BufferChain chain;
+  AppendSnapshotBlock(codec, Buffer::Copy(plain), &chain);
+  const std::string block = chain.ToString();
+  constexpr std::string_view kCompressed = "X-Mainstay-Compression: zstd\r\n";
+  EXPECT_EQ(PostSnapshot(a, b, kCompressed, block), "204");
+  EXPECT_EQ(ContentOf(*b.host->TakeSnapshots().at(0).second), plain);
+  EXPECT_EQ(PostSnapshot(a, b, "", block), "204");
+  EXPECT_EQ(ContentOf(*b.host->TakeSnapshots().at(0).second), block);
+  EXPECT_EQ(PostSnapshot(a, b, kCompressed, block + block.substr(0, 20)), "400");
+  EXPECT_EQ(PostSnapshot(a, b, kCompressed, block + std::string(8, 'x')), "400");
+  EXPECT_TRUE(b.host->TakeSnapshots().empty());
+}
+
+// Sends a response without a body on `fd`, and closes it.
+void RespondAndClose(int fd, int status, std::string_view headers = "") {
+  const std::string response = fmt::format(
+      "HTTP/1.1 {} X\r\nConnection: close\r\nContent-Length: 0\r\n{}\r\n", status, headers);
+  ::send(fd, response.data(), response.size(), MSG_NOSIGNAL);
+  ::close(fd);
+}
+
+// Accepts connections on `listener` until one carries a request that begins with `start`. Returns
+// that connection, after reading at least the request's head into `*request`.
+int AcceptRequest(int listener, std::string_view start, std::string* request) {
+  for (;;) {
+    const int fd = ::accept(listener, nullptr, nullptr);
+    request->clear();
+    for (char c = 0; !request->ends_with("\r\n\r\n") && ::recv(fd, &c, 1, 0) == 1;) {
+      request->push_back(c);
+    }
+    if (fd < 0 || request->starts_with(start)) {
+      return fd;
+    }
+    RespondAndClose(fd, 404);  // Without a response, the client would back off from this URL.
+  }
+}
+
+TEST(NetworkTest, ASnapshotIsCompressedOnlyForAPeerThatOffersIt) {
+  Node a(1), b(2);
+  int port = 0;
+  const int listener = ListenOnLoopback(&port);
+  b.peer_urls = {fmt::format("http://127.0.0.1:{}", port)};
+  a.network->Start(*a.host, kCluster, a.id, Of({&a, &b}));
+  const SpooledFile file(PosixFileSystem(), a.dir + "/image");
+  const std::string plain(5000, 'x');
+  std::ofstream(file.path(), std::ios::binary) << plain;
+  for (const bool offers : {false, true}) {
+    a.network->SendSnapshot(SnapshotMessage(a, b), SnapshotSourceOf(file));
+    std::string request;
+    int fd = AcceptRequest(listener, "GET /mainstay/snapshot", &request);
+    RespondAndClose(fd, 204, offers ? "X-Mainstay-Compression: zstd\r\n" : "");
+    fd = AcceptRequest(listener, "POST /mainstay/snapshot", &request);
+    EXPECT_EQ(request.find(kCompressionHeader) != std::string::npos, offers);
+    EXPECT_EQ(request.find("Content-Length") == std::string::npos, offers);
+    const std::string end = offers ? "\r\n0\r\n\r\n" : plain;
+    std::string body;
+    for (char c = 0; !body.ends_with(end) && ::recv(fd, &c, 1, 0) == 1;) {
+      body.push_back(c);
+    }
+    EXPECT_TRUE(body.ends_with(end));
+    EXPECT_EQ(body.size() < plain.size(), offers);
+    RespondAndClose(fd, 204);
+  }
+  ::close(listener);
 }
 
 // A peer opens a stream and never reads from it. The queue for that peer must stay bounded, and

@@ -1,0 +1,229 @@
+#include "member/transport/compression.h"
+
+#include <algorithm>
+#include <string>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "base/common/check.h"
+#include "base/common/coding.h"
+
+namespace mainstay::transport {
+namespace {
+
+// The prefix for uncompressed bytes that begin with a zero byte. A compressed payload cannot begin
+// like this, because a zstd frame begins with the byte 0x28.
+constexpr std::string_view kEscape("\0\1", 2);
+
+// The limits on remembered payloads. They are needed only until all followers have been served.
+constexpr size_t kRecentEntriesMax = 128;
+constexpr auto kRecentAgeMax = std::chrono::milliseconds(100);
+
+bool CarriesLogEntries(const raft::Message& message) {
+  return !message.entries.empty() &&
+         (message.type == raft::MessageType::kApp || message.type == raft::MessageType::kProp);
+}
+
+Status BadPayload(const Status& cause) {
+  return DataLoss(fmt::format("a compressed payload {}", Message(cause)));
+}
+
+}  // namespace
+
+Buffer PayloadCodec::Compress(const Buffer& plain) {
+  std::string payload(1, '\0');
+  if (!backoff_.ShouldTry() || !backoff_.Record(compressor_.Compress(plain.view(), payload))) {
+    return Verbatim(plain);
+  }
+  // Pad the payload with more leading zeros if it would otherwise expand too much (invariant I2).
+  const size_t bytes_min = (plain.size() + kExpansionMax - 1) / kExpansionMax;
+  payload.insert(0, bytes_min - std::min(bytes_min, payload.size()), '\0');
+  return Buffer::Copy(payload);
+}
+
+Buffer PayloadCodec::Verbatim(const Buffer& plain) {
+  return plain.view().starts_with('\0') ? Buffer::Copy(std::string(kEscape).append(plain.view()))
+                                        : plain;
+}
+
+bool PayloadCodec::IsCompressed(std::string_view payload) {
+  return payload.starts_with('\0') && !payload.starts_with(kEscape);
+}
+
+StatusOr<Buffer> PayloadCodec::Decode(const Buffer& payload, size_t plain_bytes_max) {
+  std::string_view bytes = payload.view();
+  if (!IsCompressed(bytes)) {
+    return bytes.starts_with(kEscape) ? payload.Within(bytes.substr(kEscape.size())) : payload;
+  }
+  bytes.remove_prefix(std::min(bytes.find_first_not_of('\0'), bytes.size()));
+  const StatusOr<size_t> size =
+      compress::PlainBytes(bytes, std::min(plain_bytes_max, kExpansionMax * payload.size()));
+  if (!size.ok()) {
+    return BadPayload(size.status());
+  }
+  MutableBuffer plain(*size);
+  if (const Status status = decompressor_.DecompressInto(bytes, {plain.data(), *size});
+      !status.ok()) {
+    return BadPayload(status);
+  }
+  return std::move(plain).Finish(*size);
+}
+
+class EntryCompressor::Encoder : public StreamEncoder {
+ public:
+  Encoder(EntryCompressor& shared, std::unique_ptr<StreamEncoder> inner)
+      : shared_(shared), inner_(std::move(inner)) {}
+
+  void Encode(const raft::Message& message, BufferChain* out) override {
+    const auto changes = [](const raft::Entry& entry) {
+      return entry.data.size() >= kCompressedEntryBytesMin || entry.data.view().starts_with('\0');
+    };
+    if (!CarriesLogEntries(message) ||
+        std::none_of(message.entries.begin(), message.entries.end(), changes)) {
+      return inner_->Encode(message, out);
+    }
+    raft::Message compressed = message;
+    shared_.Compress(compressed.entries);
+    inner_->Encode(compressed, out);
+  }
+  void EncodeHeartbeat(BufferChain* out) override {
+    shared_.Evict();  // Frees the remembered entries once the writes have stopped.
+    inner_->EncodeHeartbeat(out);
+  }
+
+ private:
+  EntryCompressor& shared_;
+  const std::unique_ptr<StreamEncoder> inner_;
+};
+
+class EntryCompressor::Decoder : public StreamDecoder {
+ public:
+  Decoder(EntryCompressor& shared, std::unique_ptr<StreamDecoder> inner)
+      : shared_(shared), inner_(std::move(inner)) {}
+
+  Status Feed(std::string_view bytes, std::vector<raft::Message>* out) override {
+    const size_t first = out->size();
+    Status framing = inner_->Feed(bytes, out);
+    for (size_t i = first; i < out->size(); ++i) {
+      if (Status status = shared_.Decompress((*out)[i]); !status.ok()) {
+        out->resize(i);  // Raft must never see an entry that is still compressed.
+        return status;
+      }
+    }
+    return framing;
+  }
+
+ private:
+  EntryCompressor& shared_;
+  const std::unique_ptr<StreamDecoder> inner_;
+};
+
+std::unique_ptr<StreamEncoder> EntryCompressor::Wrap(std::unique_ptr<StreamEncoder> inner) {
+  return std::make_unique<Encoder>(*this, std::move(inner));
+}
+
+std::unique_ptr<StreamDecoder> EntryCompressor::Wrap(std::unique_ptr<StreamDecoder> inner) {
+  return std::make_unique<Decoder>(*this, std::move(inner));
+}
+
+void EntryCompressor::Compress(std::vector<raft::Entry>& entries) {
+  size_t bytes_left = kCompressedMessageBytesMax;
+  for (raft::Entry& entry : entries) {
+    const size_t size = entry.data.size();
+    const bool fits = size >= kCompressedEntryBytesMin && size <= bytes_left;
+    entry.data = fits ? PayloadOf(entry.data) : PayloadCodec::Verbatim(entry.data);
+    bytes_left -= fits ? size : 0;
+  }
+}
+
+Status EntryCompressor::Decompress(raft::Message& message) {
+  if (!CarriesLogEntries(message)) {
+    return absl::OkStatus();
+  }
+  size_t bytes_left = kCompressedMessageBytesMax;
+  for (raft::Entry& entry : message.entries) {
+    MS_ASSIGN_OR_RETURN(Buffer plain, codec_.Decode(entry.data, bytes_left));
+    if (PayloadCodec::IsCompressed(entry.data.view())) {
+      bytes_left -= plain.size();
+      if (message.type == raft::MessageType::kProp && entry.data.size() < plain.size()) {
+        // The leader is about to replicate this entry, and can reuse the follower's work. The copy
+        // lets the rest of the message be freed.
+        Remember(plain, Buffer::Copy(entry.data.view()));
+      }
+    }
+    entry.data = std::move(plain);
+  }
+  return absl::OkStatus();
+}
+
+Buffer EntryCompressor::PayloadOf(const Buffer& plain) {
+  const auto known = std::find_if(recent_.rbegin(), recent_.rend(), [&](const Recent& recent) {
+    return recent.plain.data() == plain.data() && recent.plain.size() == plain.size();
+  });
+  if (known != recent_.rend()) {
+    return known->payload;
+  }
+  const auto cost = [](size_t bytes) { return static_cast<int64_t>(bytes) * kTimePerByte; };
+  const MonoTime now = clock_.Now();
+  const MonoTime paid_at = std::max(paid_at_, now) + cost(plain.size());
+  if (paid_at > now + cost(kCompressedMessageBytesMax)) {
+    return PayloadCodec::Verbatim(plain);
+  }
+  paid_at_ = paid_at;
+  Buffer payload = codec_.Compress(plain);
+  Remember(plain, payload);
+  return payload;
+}
+
+void EntryCompressor::Remember(const Buffer& plain, Buffer payload) {
+  recent_.push_back({plain, std::move(payload), clock_.Now()});
+  recent_bytes_ += plain.size();
+  Evict();
+}
+
+void EntryCompressor::Evict() {
+  const MonoTime expired = clock_.Now() - kRecentAgeMax;
+  while (!recent_.empty() &&
+         (recent_.size() > kRecentEntriesMax || recent_bytes_ > kCompressedMessageBytesMax ||
+          recent_.front().added < expired)) {
+    recent_bytes_ -= recent_.front().plain.size();
+    recent_.pop_front();
+  }
+}
+
+void AppendSnapshotBlock(PayloadCodec& codec, const Buffer& plain, BufferChain* out) {
+  MS_CHECK_LE(plain.size(), kSnapshotBlockBytesMax);
+  Buffer payload = codec.Compress(plain);
+  std::string length;
+  AppendBE64(&length, payload.size());
+  out->Append(Buffer::Copy(length));
+  out->Append(std::move(payload));
+}
+
+Status SnapshotBlockDecoder::Feed(std::string_view in, std::vector<Buffer>* out) {
+  while (!in.empty()) {
+    at_boundary_ = false;
+    if (!bytes_.Feed(&in)) {
+      break;
+    }
+    if (std::exchange(in_length_, !in_length_)) {
+      const uint64_t length = bytes_.number();
+      if (length == 0 || length > kSnapshotBlockBytesMax + kEscape.size()) {
+        return DataLoss(fmt::format("a snapshot block has the invalid length {}", length));
+      }
+      bytes_.Want(length);
+      continue;
+    }
+    MS_ASSIGN_OR_RETURN(Buffer plain, codec_.Decode(bytes_.Finish(), kSnapshotBlockBytesMax));
+    if (plain.empty()) {
+      return DataLoss("a snapshot block is empty");
+    }
+    out->push_back(std::move(plain));
+    bytes_.Want(8);
+    at_boundary_ = true;
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace mainstay::transport

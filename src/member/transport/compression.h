@@ -1,0 +1,131 @@
+// Compression between Mainstay members, for large Raft entries and for snapshots. Two members use
+// it only after both have sent kCompressionHeader. docs/internals/peer-protocol.md has the formats.
+//
+// Invariants  I1 Each entry is compressed alone. With shared history, the size of an entry that an
+//                attacker chooses would reveal the content of other entries (decision D130).
+//             I2 A payload expands to at most kExpansionMax times its size. A peer therefore cannot
+//                cause much work or use much memory by sending little.
+// Threads     No class here is thread-safe.
+// Errors      Malformed input causes DataLoss, after which the connection must be closed.
+#pragma once
+
+#include <chrono>
+#include <cstddef>
+#include <deque>
+#include <memory>
+#include <string_view>
+#include <vector>
+
+#include "base/common/buffer.h"
+#include "base/common/status.h"
+#include "base/compress/backoff.h"
+#include "base/compress/codec.h"
+#include "base/env/clock.h"
+#include "member/transport/stream_codec.h"
+#include "raft/types.h"
+
+namespace mainstay::transport {
+
+// The header with which a member offers or confirms compression, and its only value.
+inline constexpr std::string_view kCompressionHeader = "x-mainstay-compression";
+inline constexpr std::string_view kZstd = "zstd";
+
+inline constexpr size_t kExpansionMax = 32;
+// Smaller entries are sent as they are. Under Kubernetes, they are most of the writes but only a
+// fifth of the bytes.
+inline constexpr size_t kCompressedEntryBytesMin = 4 << 10;
+// Maximum original size of all compressed entries in one Raft message.
+inline constexpr size_t kCompressedMessageBytesMax = 2 << 20;
+// Maximum original size of one block of a compressed snapshot.
+inline constexpr size_t kSnapshotBlockBytesMax = 256 << 10;
+
+// Converts between bytes and their "payload", which is the form that they have on a connection with
+// compression. A payload that does not begin with a zero byte is the original bytes themselves.
+class PayloadCodec {
+ public:
+  explicit PayloadCodec(int level = compress::kFastLevel) : compressor_(level) {}
+
+  // Returns the payload for `plain`. It is compressed unless that saves too little, or unless
+  // recent inputs did not compress.
+  Buffer Compress(const Buffer& plain);
+  // Returns an uncompressed payload for `plain`.
+  static Buffer Verbatim(const Buffer& plain);
+  static bool IsCompressed(std::string_view payload);
+  // Returns the original bytes of `payload`. Fails, without allocating, if the payload is
+  // compressed and claims more than `plain_bytes_max` bytes.
+  StatusOr<Buffer> Decode(const Buffer& payload, size_t plain_bytes_max);
+
+ private:
+  compress::Compressor compressor_;
+  compress::Decompressor decompressor_;
+  compress::Backoff backoff_;
+};
+
+// Compresses and decompresses the entries of appends and forwarded proposals. All Raft streams of a
+// member share one EntryCompressor, so that a leader compresses an entry once for all followers.
+//
+// The work runs on the "peer" event loop, and must not delay heartbeats. It is therefore limited to
+// one byte per kTimePerByte, in bursts of kCompressedMessageBytesMax. Further entries are sent
+// uncompressed.
+class EntryCompressor {
+ public:
+  static constexpr std::chrono::nanoseconds kTimePerByte{16};
+  // This zstd level skips Huffman coding, which halves the cost of decompression.
+  static constexpr int kLevel = -1;
+
+  explicit EntryCompressor(Clock& clock) : clock_(clock) {}
+
+  // Returns an encoder that replaces the data of entries with payloads, and passes the messages to
+  // `inner`. This object must outlive the encoder.
+  std::unique_ptr<StreamEncoder> Wrap(std::unique_ptr<StreamEncoder> inner);
+  // Returns a decoder that restores the data of the entries that `inner` decodes. This object must
+  // outlive the decoder.
+  std::unique_ptr<StreamDecoder> Wrap(std::unique_ptr<StreamDecoder> inner);
+
+ private:
+  class Encoder;
+  class Decoder;
+  // An entry's data and its payload. The reference keeps the address of the data from being reused,
+  // so that the address identifies the entry.
+  struct Recent {
+    Buffer plain;
+    Buffer payload;
+    MonoTime added;
+  };
+
+  void Compress(std::vector<raft::Entry>& entries);
+  Status Decompress(raft::Message& message);
+  Buffer PayloadOf(const Buffer& plain);
+  void Remember(const Buffer& plain, Buffer payload);
+  // Removes the elements of `recent_` that are too old, or that exceed its limits.
+  void Evict();
+
+  Clock& clock_;
+  PayloadCodec codec_{kLevel};
+  std::deque<Recent> recent_;  // Oldest first.
+  size_t recent_bytes_ = 0;
+  // The time at which the rate limit will have paid for all compression so far.
+  MonoTime paid_at_{};
+};
+
+// Appends one block of a compressed snapshot to `out`.
+// REQUIRES: plain.size() <= kSnapshotBlockBytesMax.
+void AppendSnapshotBlock(PayloadCodec& codec, const Buffer& plain, BufferChain* out);
+
+// Decodes the blocks of a compressed snapshot from input that arrives in arbitrary parts.
+class SnapshotBlockDecoder {
+ public:
+  SnapshotBlockDecoder() { bytes_.Want(8); }
+  // Consumes all of `in`, and appends the original bytes of each complete block to `out`.
+  Status Feed(std::string_view in, std::vector<Buffer>* out);
+  // Returns true if the input so far ends with a complete block.
+  bool at_boundary() const { return at_boundary_; }
+
+ private:
+  PayloadCodec codec_;
+  ByteCollector bytes_;
+  bool in_length_ = true;
+  bool at_boundary_ = true;
+};
+
+}  // namespace mainstay::transport
