@@ -64,7 +64,7 @@ def check_a_wrong_compare_result_is_reported(bench, binary):
 def check_search_brackets_the_limit():
     search = runpy.run_path(str(SCRIPT))['search']
     for limit in 3000, 10_000, 50_000:
-        good, bad = search(lambda size: size <= limit, 10_000)
+        good, bad = search(lambda size: size <= limit, 10_000, trials=6)
         assert good <= limit < bad <= 1.2 * good, (limit, good, bad)
     assert search(lambda size: False, 100)[0] is None and search(lambda size: True, 100)[1] is None
 
