@@ -16,8 +16,9 @@ ClientChecker::ClientChecker(World& world, History& history) : world_(world), hi
 
 std::string ClientChecker::NewValue(size_t size) {
   std::string value = fmt::format("w{}.", next_number_++);
-  if (value.size() < size) {
-    value.append(size - value.size(), '-');
+  // The padding is varied text, so that the value log stores similar values as deltas.
+  for (int field = 0; value.size() < size; ++field) {
+    value.append(fmt::format("field{}-", field), 0, size - value.size());
   }
   return value;
 }

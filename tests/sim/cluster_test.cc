@@ -11,6 +11,7 @@
 #include "base/common/log.h"
 #include "tests/sim/faults.h"
 #include "tests/sim/run.h"
+#include "tests/support/block_counts.h"
 
 namespace mainstay::sim {
 namespace {
@@ -181,7 +182,8 @@ TEST(Cluster, RunsReachEveryPartOfTheStorageEngine) {
   const auto reached_all = [&all] {
     return all.sealed_segments > 0 && all.compacted_segments > 0 && all.failed_collections > 0 &&
            all.collections > all.failed_collections && all.begun_checkpoints > all.checkpoints &&
-           all.starts_from_checkpoint > 0 && all.damaged_stores > 0 && all.comparisons > 0;
+           all.starts_from_checkpoint > 0 && all.damaged_stores > 0 && all.comparisons > 0 &&
+           all.delta_blocks > 0;
   };
   for (uint64_t seed = 1; seed <= 40 && !reached_all(); ++seed) {
     const RunOptions options{.seed = seed, .faults = {"job", "kill", "rot"}};
@@ -201,7 +203,8 @@ TEST(Cluster, ALostValueIsAViolationAlthoughTheMemberCouldRepairIt) {
   cluster.world.RunFor(seconds(1));
   Node& node = *cluster.nodes[0];
   node.Stop();
-  node.disk().FlipBit(node.store_dir() + "/0000000000000000.rec", backend::kRecordHeaderBytes, 0);
+  node.disk().FlipBit(node.store_dir() + "/0000000000000000.z.rec",
+                      backend::kBlockHeaderBytes + backend::kRecordHeaderBytes, 0);
   cluster.StartAll();
   EXPECT_THAT(cluster.world.violations(),
               ::testing::Contains(::testing::HasSubstr("member 0 has lost data")));

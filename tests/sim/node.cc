@@ -6,6 +6,7 @@
 
 #include "base/common/check.h"
 #include "member/datadir/data_dir.h"
+#include "tests/support/block_counts.h"
 
 namespace mainstay::sim {
 
@@ -79,6 +80,11 @@ void Node::CheckStoreAfterStart() {
     ++store_counts_.damaged_stores;
     return;
   }
+  for (const std::string& path : disk_.FilesBelow(store_dir_)) {
+    if (path.ends_with(".rec")) {
+      store_counts_.delta_blocks += backend::CountBlocks(disk_.Content(path)).delta;
+    }
+  }
   // Startup removes a checkpoint that it cannot use.
   if (had_checkpoint_ && disk_.Exists(store_dir_ + server::kIndexCheckpointFile)) {
     ++store_counts_.starts_from_checkpoint;
@@ -97,7 +103,8 @@ void Node::CompareStore() {
 
 void Node::CountNewPath(const std::string& path, bool renamed) {
   const std::string_view name = std::string_view(path).substr(path.rfind('/') + 1);
-  if (const std::optional<backend::Extent> segment = backend::ValueLogSegment::ParseName(name)) {
+  if (const std::optional<backend::SegmentName> segment =
+          backend::ValueLogSegment::ParseName(name)) {
     store_counts_.compacted_segments += renamed ? 1 : 0;
     store_counts_.sealed_segments += !renamed && segment->begin > 0 ? 1 : 0;
   } else if (path.ends_with(server::kIndexCheckpointFile)) {

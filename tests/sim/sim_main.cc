@@ -49,6 +49,7 @@ void PrintStoreCounts(const StoreCounts& counts) {
       "value log: {} segments sealed, {} compacted, {} garbage collections ({} interrupted)\n",
       counts.sealed_segments, counts.compacted_segments, counts.collections,
       counts.failed_collections);
+  fmt::print("compression: {} delta blocks found at startup\n", counts.delta_blocks);
   fmt::print("index checkpoints: {} written, {} interrupted, {} used at startup\n",
              counts.checkpoints, counts.begun_checkpoints - counts.checkpoints,
              counts.starts_from_checkpoint);

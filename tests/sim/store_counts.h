@@ -9,6 +9,7 @@ namespace mainstay::sim {
 struct StoreCounts {
   uint64_t sealed_segments = 0;     // Value log segments after which a new one was created.
   uint64_t compacted_segments = 0;  // Segments that garbage collection has written.
+  uint64_t delta_blocks = 0;        // Compressed delta blocks that startups have found.
   uint64_t collections = 0;         // Garbage collections, including those that failed.
   uint64_t failed_collections = 0;
   uint64_t begun_checkpoints = 0;  // Index checkpoints whose temporary file was complete.
@@ -20,6 +21,7 @@ struct StoreCounts {
   StoreCounts& operator+=(const StoreCounts& other) {
     sealed_segments += other.sealed_segments;
     compacted_segments += other.compacted_segments;
+    delta_blocks += other.delta_blocks;
     collections += other.collections;
     failed_collections += other.failed_collections;
     begun_checkpoints += other.begun_checkpoints;

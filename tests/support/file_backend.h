@@ -63,7 +63,9 @@ class FileBackend : public backend::Backend {
   Buffer ReadCachedRecord(backend::RecordRef ref) const override {
     return value_log_->ReadCached(ref);
   }
-  uint64_t FilesBytes() const override { return entries_->FilesBytes() + ValueLogBytes(); }
+  uint64_t FilesBytes() const override {
+    return entries_->FilesBytes() + value_log_->stored_bytes();
+  }
   uint64_t ValueLogBytes() const override { return value_log_->bytes(); }
   Status CollectGarbage(const backend::GarbageCollectionJob& job) override {
     return value_log_jobs_->CollectGarbage(job);

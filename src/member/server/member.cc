@@ -354,6 +354,7 @@ transport::Members Member::PeerMembers() const {
 MemberMetrics::Sources Member::MetricSources() {
   return {.db_size = [this] { return static_cast<double>(DbSize()); },
           .db_size_in_use = [this] { return static_cast<double>(DbSizeInUse()); },
+          .disk_bytes = [this] { return static_cast<double>(stores_.backend()->FilesBytes()); },
           .revision = [this] { return static_cast<double>(shared_.revision.load()); },
           .compact_revision = [this] { return static_cast<double>(View().compact_revision()); },
           .open_views = [this] { return static_cast<double>(boot_.store->open_views()); },
@@ -531,11 +532,13 @@ StatusOr<std::vector<raft::Entry>> Member::ReadLog(Index from, Index to, size_t 
   return boot_.log->Read(from, to, bytes_max);
 }
 
-// Returns the size of the store's files, but never less than DbSizeInUse(). The files can be
-// smaller than DbSizeInUse(), because they are compressed and do not contain the most recent writes
-// yet.
+// Returns the size of the store with its garbage. As in etcd, it is never less than DbSizeInUse(),
+// and the difference is what a defragmentation removes. So values count with their size before
+// compression.
 int64_t Member::DbSize() const {
-  return std::max(static_cast<int64_t>(stores_.backend()->FilesBytes()), DbSizeInUse());
+  const auto backend = stores_.backend();
+  const uint64_t bytes = std::max(backend->FilesBytes(), backend->ValueLogBytes());
+  return std::max(static_cast<int64_t>(bytes), DbSizeInUse());
 }
 
 // Estimates the size that the data would have in an etcd database file. The estimate includes

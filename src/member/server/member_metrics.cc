@@ -21,6 +21,9 @@ MemberMetrics::MemberMetrics(MetricRegistry& r, MemberId self, int64_t quota_byt
   AddCallbackGauge("etcd_mvcc_db_total_size_in_use_in_bytes",
                    "Total size of the underlying database logically in use in bytes.",
                    std::move(sources.db_size_in_use));
+  AddCallbackGauge("mainstay_store_disk_bytes",
+                   "Disk space of the store after compression, including garbage but not the WAL.",
+                   std::move(sources.disk_bytes));
   AddCallbackGauge("etcd_debugging_mvcc_current_revision", "The current revision of store.",
                    std::move(sources.revision));
   AddCallbackGauge("etcd_debugging_mvcc_compact_revision",

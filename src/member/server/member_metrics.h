@@ -18,6 +18,7 @@ class MemberMetrics {
   struct Sources {
     std::function<double()> db_size;
     std::function<double()> db_size_in_use;
+    std::function<double()> disk_bytes;
     std::function<double()> revision;
     std::function<double()> compact_revision;
     std::function<double()> open_views;

@@ -313,9 +313,9 @@ class Backend {
   // otherwise. Never waits for the disk.
   virtual Buffer ReadCachedRecord(RecordRef /*ref*/) const { return {}; }
 
-  // Returns the total size of the store in bytes, including garbage that has not been collected.
+  // Returns the disk space of the store in bytes, including garbage that has not been collected.
   virtual uint64_t FilesBytes() const = 0;
-  // Returns the part of FilesBytes() that belongs to the value log.
+  // Returns the size of the value log before compression, including garbage.
   virtual uint64_t ValueLogBytes() const { return 0; }
   // Frees the disk space of the value log records that no backend entry points to any more. This
   // can take long, so call it on a background thread. Fails if job.control cancels the work, if the

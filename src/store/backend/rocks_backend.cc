@@ -378,7 +378,9 @@ class Rocks : public Backend, public rocksdb::EventListener {
   uint64_t id() const override { return id_; }
   Status CheckFiles(const CheckJob& job) override {
     scrubber_.SetJob(job);
-    if (!job.synchronous && FilesBytes() > options_.synchronous_check_bytes_max) {
+    // The check takes time in proportion to the uncompressed size of the records.
+    if (!job.synchronous &&
+        std::max(FilesBytes(), ValueLogBytes()) > options_.synchronous_check_bytes_max) {
       CheckInBackground();
       return absl::OkStatus();
     }
@@ -468,7 +470,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     uint64_t memory = 0;
     db_->GetIntProperty("rocksdb.total-sst-files-size", &files);
     db_->GetIntProperty("rocksdb.cur-size-all-mem-tables", &memory);
-    return files + memory + ValueLogBytes();
+    return files + memory + value_log_->stored_bytes();
   }
   uint64_t ValueLogBytes() const override { return value_log_->bytes(); }
   Status CollectGarbage(const GarbageCollectionJob& job) override {

@@ -88,12 +88,12 @@ class BatchRead {
     const Run& run = runs_[i];
     bytes_.resize(run.bytes());
     if (!prefetched_ && i + 1 < runs_.size()) {
-      if (run.segment->file().ReadCached(run.offset, bytes_)) {
+      if (run.segment->ReadCached(run.offset, bytes_)) {
         return absl::OkStatus();
       }
       prefetched_ = true;
       for (const Run& later : std::span(runs_).subspan(i + 1)) {
-        later.segment->file().Prefetch(later.offset, later.bytes());
+        later.segment->Prefetch(later.offset, later.bytes());
       }
     }
     return run.segment->ReadExactly(run.offset, run.bytes(), &bytes_);
@@ -111,6 +111,7 @@ class BatchRead {
 struct SegmentUsage {
   Extent addresses;
   uint64_t bytes = 0;
+  bool compressed = true;
   uint64_t live_bytes = 0;
   std::string first_key{};  // Key of the first entry that refers to a record in this segment.
   // Key of the last entry that refers to an earlier segment, or empty if there is none.
@@ -179,10 +180,13 @@ Status AddLiveExtents(const GarbageCollectionJob& job,
   return absl::OkStatus();
 }
 
-// Returns true if the segment has enough garbage to be rewritten: more than a quarter of its size,
-// or any garbage at all if the job collects everything.
+// Returns true if the segment has enough garbage to be rewritten: more than a quarter of its size.
+// A job that collects everything rewrites it for any garbage, and also in order to compress it.
 bool NeedsRewrite(const GarbageCollectionJob& job, const SegmentUsage& segment) {
-  return segment.live_bytes < (job.everything ? segment.bytes : segment.bytes - segment.bytes / 4);
+  if (job.everything) {
+    return segment.live_bytes < segment.bytes || (segment.bytes > 0 && !segment.compressed);
+  }
+  return segment.live_bytes < segment.bytes - segment.bytes / 4;
 }
 
 // Returns the next group of segments that garbage collection may merge into one file. The group is
@@ -276,32 +280,35 @@ std::vector<SegmentUsage> ListCandidates(const Segments& segments, uint64_t end)
   std::vector<SegmentUsage> out;
   for (size_t i = 0; i + 1 < segments.size() && segments[i + 1]->begin() <= end; ++i) {
     const Extent addresses{segments[i]->begin(), segments[i + 1]->begin()};
-    out.push_back({addresses, segments[i]->BytesUpTo(addresses.end)});
+    out.push_back({addresses, segments[i]->BytesUpTo(addresses.end), segments[i]->compressed()});
   }
   return out;
+}
+
+// Returns the segments among the files `names`, sorted by first address. Ties occur if garbage
+// collection crashed after writing a segment but before deleting the segments that it replaces. The
+// replacement then comes first. It has the highest end address, and it is compressed.
+std::vector<SegmentName> SortedSegmentNames(std::span<const std::string> names) {
+  std::vector<SegmentName> found;
+  for (const std::string& name : names) {
+    if (const std::optional<SegmentName> named = ValueLogSegment::ParseName(name)) {
+      found.push_back(*named);
+    }
+  }
+  std::sort(found.begin(), found.end(), [](const SegmentName& a, const SegmentName& b) {
+    return std::tie(a.begin, b.end, b.compressed) < std::tie(b.begin, a.end, a.compressed);
+  });
+  return found;
 }
 
 }  // namespace
 
 Status ValueLog::Open(uint64_t end, Index applied) {
   MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, dir_.files.List(dir_.path));
-  std::vector<Extent> found;
-  for (const std::string& name : names) {
-    if (const std::optional<Extent> named = ValueLogSegment::ParseName(name)) {
-      found.push_back(*named);
-    }
-  }
-  // Sort the segments by first address, and break ties by putting the highest end address first.
-  // Ties occur if garbage collection crashed after writing a segment but before deleting the
-  // segments that it replaces. The loop below then opens the replacement and skips the old
-  // segments.
-  std::sort(found.begin(), found.end(), [](const Extent& a, const Extent& b) {
-    return std::tie(a.begin, b.end) < std::tie(b.begin, a.end);
-  });
   Segments segments;
   std::vector<std::string> beyond_end;
   uint64_t covered = 0;
-  for (const Extent& named : found) {
+  for (const SegmentName& named : SortedSegmentNames(names)) {
     auto segment = std::make_shared<ValueLogSegment>(dir_, named);
     if (named.end > end) {
       return DataLoss("store: " + segment->path() + " is newer than the store's RocksDB entries");
@@ -324,14 +331,14 @@ Status ValueLog::Open(uint64_t end, Index applied) {
             ? ""
             : ": " + segments.back()->path() + " is truncated, or the next segment is missing"));
   }
-  if (covered > end) {
+  if (!segments.empty() && !segments.back()->compacted()) {
     MS_RETURN_IF_ERROR(segments.back()->CutAt(end));
-  } else if (!segments.empty() && !segments.back()->compacted()) {
-    // An earlier startup may have been killed between the truncation and the sync in CutAt().
-    MS_RETURN_IF_ERROR(segments.back()->Sync());
   }
-  if (segments.empty() || segments.back()->compacted()) {
-    segments.push_back(std::make_shared<ValueLogSegment>(dir_, Extent{end, 0}));
+  if (!segments.empty() && segments.back()->appendable()) {
+    MutexLock lock(write_mu_);
+    unfinished_ = segments.back();
+  } else {
+    segments.push_back(std::make_shared<ValueLogSegment>(dir_, SegmentName{end}));
   }
   {
     MutexLock lock(mu_);
@@ -342,16 +349,17 @@ Status ValueLog::Open(uint64_t end, Index applied) {
   for (const std::string& path : beyond_end) {
     MS_RETURN_IF_ERROR(RemoveObsoleteSegment(path));
   }
-  const bool unfinished =
-      std::binary_search(names.begin(), names.end(), ValueLogSegment::kUnfinishedName);
-  if (unfinished) {
+  if (std::binary_search(names.begin(), names.end(), ValueLogSegment::kUnfinishedName)) {
     MS_RETURN_IF_ERROR(dir_.files.Remove(dir_.path + "/" + ValueLogSegment::kUnfinishedName));
   }
-  return unfinished || !beyond_end.empty() ? dir_.files.SyncDir(dir_.path) : absl::OkStatus();
+  // Sync even if nothing was removed. An earlier startup may have been killed between its removals
+  // and this sync, and a segment that came back after a power cut would overlap its predecessor.
+  return dir_.files.SyncDir(dir_.path);
 }
 
 Status ValueLog::RemoveObsoleteSegment(const std::string& path) {
-  const std::optional<Extent> named = ValueLogSegment::ParseName(path.substr(path.rfind('/') + 1));
+  const std::optional<SegmentName> named =
+      ValueLogSegment::ParseName(path.substr(path.rfind('/') + 1));
   MS_CHECK_MSG(named, path);
   {
     MutexLock lock(mu_);
@@ -381,7 +389,7 @@ Status ValueLog::RemoveCoveredSegments() {
 
 void ValueLog::BeginSegment() {
   auto next = std::make_shared<Segments>(*segments_);
-  next->push_back(std::make_shared<ValueLogSegment>(dir_, Extent{end_, 0}));
+  next->push_back(std::make_shared<ValueLogSegment>(dir_, SegmentName{end_}));
   segments_ = std::move(next);
   segment_bytes_max_ = SegmentBytesFor(BytesLocked(), segment_bytes_min_);
 }
@@ -413,21 +421,24 @@ Status ValueLog::WritePending() {
         chunk.clear();
       }
       wanted = std::min(wanted, end_);
-      if (written_ >= wanted) {
-        break;
-      }
-      // The first buffered record must directly follow the last written record (I2 in value_log.h).
-      MS_CHECK_EQ(pending_.front().address, written_);
       const auto at = SegmentOf(*segments_, written_);
-      segment = *at;
-      const uint64_t end =
-          std::min(written_ + kWriteBytes, at + 1 != segments_->end() ? at[1]->begin() : end_);
-      for (auto next = pending_.begin(); next != pending_.end() && next->address < end; ++next) {
-        chunk.push_back(&*next);
+      if (unfinished_ != nullptr && unfinished_ != *at) {
+        segment = std::exchange(unfinished_, nullptr);  // It is sealed, and has all its records.
+      } else if (written_ >= wanted) {
+        break;
+      } else {
+        // The first buffered record must follow the last written record (I2 in value_log.h).
+        MS_CHECK_EQ(pending_.front().address, written_);
+        segment = unfinished_ = *at;
+        const uint64_t end =
+            std::min(written_ + kWriteBytes, at + 1 != segments_->end() ? at[1]->begin() : end_);
+        for (auto next = pending_.begin(); next != pending_.end() && next->address < end; ++next) {
+          chunk.push_back(&*next);
+        }
+        dir_unsynced_ = dir_unsynced_ || written_ == segment->begin();
       }
-      dir_unsynced_ = dir_unsynced_ || written_ == segment->begin();
     }
-    write_failure_ = segment->Append(chunk, &scratch_);
+    write_failure_ = chunk.empty() ? segment->Finish() : segment->Append(chunk, &scratch_);
     if (unsynced_.empty() || unsynced_.back() != segment) {
       unsynced_.push_back(std::move(segment));
     }
@@ -511,7 +522,7 @@ Buffer ValueLog::ReadCached(RecordRef ref) const {
   const std::optional<uint64_t> offset = segment->OffsetOf({ref.address, ref.end()});
   const size_t size = kRecordHeaderBytes + ref.bytes;
   MutableBuffer stored(size);
-  if (!offset || !segment->file().ReadCached(*offset, {stored.data(), size}) ||
+  if (!offset || !segment->ReadCached(*offset, {stored.data(), size}) ||
       !segment->Verify(ref, stored.data()).ok()) {
     return {};  // The caller falls back to Read(), which reports any error.
   }
@@ -530,6 +541,18 @@ uint64_t ValueLog::BytesLocked() const {
 uint64_t ValueLog::bytes() const {
   MutexLock lock(mu_);
   return BytesLocked();
+}
+
+uint64_t ValueLog::stored_bytes() const {
+  MutexLock lock(mu_);
+  uint64_t bytes = end_ - written_;
+  uint64_t end = written_;
+  for (auto segment = segments_->rbegin(); segment != segments_->rend(); ++segment) {
+    if ((*segment)->begin() < written_) {
+      bytes += (*segment)->StoredBytesUpTo(std::exchange(end, (*segment)->begin()));
+    }
+  }
+  return bytes;
 }
 
 // ---- Garbage collection
@@ -553,7 +576,8 @@ Status ValueLog::Replace(Extent addresses,
   }
   // The new segment must start where an old one starts. Otherwise the old one would lose its start.
   MS_CHECK(!old.empty() && old.front()->begin() == addresses.begin);
-  const auto compacted = std::make_shared<ValueLogSegment>(dir_, addresses);
+  const auto compacted =
+      std::make_shared<ValueLogSegment>(dir_, SegmentName{addresses.begin, addresses.end});
   MS_RETURN_IF_ERROR(compacted->WriteCompacted(old, live, flushed, control));
   {
     MutexLock lock(mu_);

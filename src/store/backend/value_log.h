@@ -1,7 +1,8 @@
 // ValueLog stores records (encoded key-values) in a sequence of files called segments. New records
 // are appended to the last segment, which is called active. The earlier segments are sealed, which
 // means read-only. Garbage collection replaces sealed segments by "compacted" segments that hold
-// only the live records. Reading a record takes one system call.
+// only the live records. Records are compressed when they are written to a segment, but addresses
+// and the limits below count uncompressed bytes. Reading a record takes one or two system calls.
 //
 // Role        The RocksDB backend owns the value log. The backend keeps the entries that refer to
 //             the records, and the value log's end address, in RocksDB. It calls Sync() before
@@ -64,8 +65,10 @@ class ValueLog {
   Status Read(const Segments* pinned, std::span<const RecordRef> refs, RecordVisitor visit) const;
   // Implements Backend::ReadCachedRecord().
   Buffer ReadCached(RecordRef ref) const;
-  // Returns the total size of all stored records, including their headers and garbage.
+  // Returns the uncompressed size of all records, including their headers and garbage.
   uint64_t bytes() const;
+  // Returns the disk space of the same records. Those that are still buffered count in full.
+  uint64_t stored_bytes() const;
   const ValueLogDir& dir() const { return dir_; }
   uint64_t segment_bytes_min() const { return segment_bytes_min_; }
 
@@ -110,6 +113,8 @@ class ValueLog {
   // Serializes writes and syncs. Unlike mu_, it is held during disk I/O.
   Mutex write_mu_ ABSL_ACQUIRED_BEFORE(mu_);
   Status write_failure_ ABSL_GUARDED_BY(write_mu_);
+  // The segment that was written last, until it has been sealed and its file has been completed.
+  std::shared_ptr<ValueLogSegment> unfinished_ ABSL_GUARDED_BY(write_mu_);
   Segments unsynced_ ABSL_GUARDED_BY(write_mu_);
   bool dir_unsynced_ ABSL_GUARDED_BY(write_mu_) = false;
   std::string scratch_ ABSL_GUARDED_BY(write_mu_);

@@ -1,6 +1,7 @@
 #include "store/backend/value_log_segment.h"
 
 #include <algorithm>
+#include <array>
 #include <charconv>
 
 #include "fmt/format.h"
@@ -21,22 +22,41 @@ constexpr size_t kTableEntryBytes = 12;
 // address ranges (8 bytes), the Raft index up to which the store was durable at that time (8
 // bytes), and a checksum (4 bytes).
 constexpr size_t kTableEndBytes = 20;
+// Garbage collection reads across this much garbage to get the next live records in the same call.
+constexpr uint64_t kCopyGapMax = 4 << 10;
+constexpr std::string_view kCompressedSuffix = ".z.rec";
 
-std::string NameOf(Extent named) {
-  return named.end == 0 ? fmt::format("{:016x}.rec", named.begin)
-                        : fmt::format("{:016x}-{:016x}.rec", named.begin, named.end);
+std::string NameOf(SegmentName named) {
+  const std::string_view suffix = named.compressed ? kCompressedSuffix : ".rec";
+  return named.end == 0 ? fmt::format("{:016x}{}", named.begin, suffix)
+                        : fmt::format("{:016x}-{:016x}{}", named.begin, named.end, suffix);
+}
+
+// Returns the address up to which it pays to read ahead from the start of `live`.
+uint64_t ReadAheadEnd(std::span<const Extent> live) {
+  const auto last = std::ranges::adjacent_find(
+      live, [](const Extent& a, const Extent& b) { return b.begin - a.end > kCopyGapMax; });
+  return last != live.end() ? last->end : live.back().end;
 }
 
 // A read-ahead buffer. It serves many small reads at ascending offsets from a few large reads.
 class ReadWindow {
  public:
   explicit ReadWindow(const ValueLogSegment& file) : file_(file) {}
-  // Returns `length` bytes at `offset`. The result is valid until the next call.
-  StatusOr<std::string_view> Read(uint64_t offset, size_t length) {
+  // Returns the record at `offset` with its header, or nothing if the length in that header exceeds
+  // `bytes_max`. Reads ahead by at most `ahead` bytes. The result is valid until the next call.
+  StatusOr<std::string_view> ReadRecord(uint64_t offset, uint64_t bytes_max, uint64_t ahead) {
+    MS_ASSIGN_OR_RETURN(const std::string_view header, Read(offset, kRecordHeaderBytes, ahead));
+    const uint64_t bytes = kRecordHeaderBytes + LoadLE<uint32_t>(header.data());
+    return bytes <= bytes_max ? Read(offset, bytes, ahead) : std::string_view();
+  }
+
+ private:
+  StatusOr<std::string_view> Read(uint64_t offset, size_t length, uint64_t ahead) {
     if (offset + length > offset_ + bytes_.size()) {
       offset_ = offset;
-      if (length >= kWindowBytes || !file_.file().ReadAt(offset, kWindowBytes, &bytes_).ok() ||
-          bytes_.size() < length) {
+      ahead = std::min(ahead, kWindowBytes);
+      if (length >= ahead || !file_.ReadAt(offset, ahead, &bytes_).ok() || bytes_.size() < length) {
         // Read-ahead was not possible or has failed, so read only the requested bytes.
         // ReadExactly() reports the error if even those cannot be read.
         MS_RETURN_IF_ERROR(file_.ReadExactly(offset, length, &bytes_));
@@ -45,7 +65,6 @@ class ReadWindow {
     return std::string_view(bytes_).substr(offset - offset_, length);
   }
 
- private:
   const ValueLogSegment& file_;
   uint64_t offset_ = 0;
   std::string bytes_;
@@ -53,8 +72,8 @@ class ReadWindow {
 
 }  // namespace
 
-std::optional<Extent> ValueLogSegment::ParseName(std::string_view name) {
-  Extent out;
+std::optional<SegmentName> ValueLogSegment::ParseName(std::string_view name) {
+  SegmentName out{.compressed = name.ends_with(kCompressedSuffix)};
   const char* const end = name.data() + name.size();
   const char* const dash = std::from_chars(name.data(), end, out.begin, 16).ptr;
   if (dash != end && *dash == '-') {
@@ -63,7 +82,7 @@ std::optional<Extent> ValueLogSegment::ParseName(std::string_view name) {
   return NameOf(out) == name ? std::optional(out) : std::nullopt;
 }
 
-ValueLogSegment::ValueLogSegment(const ValueLogDir& dir, Extent named)
+ValueLogSegment::ValueLogSegment(const ValueLogDir& dir, SegmentName named)
     : dir_(dir), named_(named), path_(dir.path + "/" + NameOf(named)) {}
 
 // Returns a value that is XORed into the checksum of the record at `address`. An intact record at
@@ -79,16 +98,25 @@ Status ValueLogSegment::Damaged(std::string_view how) const {
   return DataLoss(fmt::format("store: {} {}", path_, how));
 }
 
+Status ValueLogSegment::OpenFile(const std::string& path, OpenMode mode) {
+  MS_ASSIGN_OR_RETURN(file_, dir_.files.Open(path, mode));
+  if (compressed()) {
+    content_.emplace(*file_, Salt(named_.begin + named_.end));
+  }
+  return absl::OkStatus();
+}
+
 StatusOr<uint64_t> ValueLogSegment::Open(Index applied) {
-  StatusOr<std::unique_ptr<File>> opened =
-      dir_.files.Open(path_, compacted() ? OpenMode::kRead : OpenMode::kReadWrite);
+  Status opened = OpenFile(path_, compacted() ? OpenMode::kRead : OpenMode::kReadWrite);
+  if (opened.ok() && compressed()) {
+    opened = content_->Load();
+  }
   if (!opened.ok()) {
     // Return Internal for every failure to open the file, even if the file is missing. Internal is
     // the status code that the backend uses for I/O errors.
-    return Internal("store: " + std::string(Message(opened.status())));
+    return Internal("store: " + std::string(Message(opened)));
   }
-  file_ = *std::move(opened);
-  MS_ASSIGN_OR_RETURN(const uint64_t bytes, file_->Size());
+  MS_ASSIGN_OR_RETURN(const uint64_t bytes, compressed() ? content_->size() : file_->Size());
   if (!compacted()) {
     return begin() + bytes;
   }
@@ -135,38 +163,42 @@ std::string ValueLogSegment::EncodeTable(Index flushed) const {
 }
 
 Status ValueLogSegment::CutAt(uint64_t address) {
-  MS_ASSIGN_OR_RETURN(const uint64_t bytes, file_->Size());
-  MS_CHECK_MSG(!compacted() && begin() < address && address < begin() + bytes, path_);
-  MS_RETURN_IF_ERROR(file_->Truncate(address - begin()));
+  MS_CHECK_MSG(!compacted() && begin() < address, path_);
+  MS_RETURN_IF_ERROR(compressed() ? content_->Truncate(address - begin())
+                                  : file_->Truncate(address - begin()));
   // Sync the truncation. Otherwise a crash could bring back the removed bytes, and this segment
   // would then overlap the next segment's addresses.
   return Sync();
 }
 
 Status ValueLogSegment::Append(std::span<const NewRecord* const> records, std::string* scratch) {
-  MS_CHECK(!compacted() && records.front()->address >= begin());
+  MS_CHECK(appendable());
   if (file_ == nullptr) {
-    MS_ASSIGN_OR_RETURN(file_, dir_.files.Open(path_, OpenMode::kCreate));
+    MS_RETURN_IF_ERROR(OpenFile(path_, OpenMode::kCreate));
   }
+  MS_CHECK_EQ(records.front()->address, begin() + content_->size());
   scratch->clear();
+  std::vector<size_t> sizes;
+  sizes.reserve(records.size());
   for (const NewRecord* record : records) {
     char head[kRecordHeaderBytes];
     StoreLE(head, record->ref().bytes);
     StoreLE(head + 4, record->crc ^ Salt(record->address));
     scratch->append(head, sizeof head).append(record->bytes.view());
+    sizes.push_back(sizeof head + record->bytes.size());
   }
-  return file_->WriteAt(records.front()->address - begin(), *scratch);
+  return content_->Append(*scratch, sizes);
 }
 
-// Copies the address ranges `live` from `sources` to the file `to`, and fills in addresses_ and
+// Copies the address ranges `live` from `sources` to this segment, and fills in addresses_ and
 // offsets_. The record headers are copied unchanged, so that WriteCompacted() can verify the copy
 // against their checksums.
 Status ValueLogSegment::Copy(std::span<const std::shared_ptr<ValueLogSegment>> sources,
                              std::span<const Extent> live,
-                             File& to,
                              const WorkControl& control) {
   std::string chunk;
-  uint64_t written = 0;
+  std::vector<size_t> sizes;  // The sizes of the records in `chunk`.
+  uint64_t ahead_end = 0;
   std::optional<ReadWindow> window(*sources.front());
   for (const Extent& extent : live) {
     while (sources.size() > 1 && sources[1]->begin() <= extent.begin) {
@@ -177,15 +209,23 @@ Status ValueLogSegment::Copy(std::span<const std::shared_ptr<ValueLogSegment>> s
     if (!offset) {
       return sources.front()->Damaged("lacks a record that is in use");
     }
-    for (uint64_t done = 0; done < extent.bytes(); done += kWindowBytes) {
-      MS_ASSIGN_OR_RETURN(
-          const std::string_view bytes,
-          window->Read(*offset + done, std::min(kWindowBytes, extent.bytes() - done)));
-      if (chunk.append(bytes).size() >= kWindowBytes) {
-        MS_RETURN_IF_ERROR(to.WriteAt(written, chunk));
+    if (ahead_end < extent.end) {
+      ahead_end = ReadAheadEnd({&extent, live.data() + live.size()});
+    }
+    for (uint64_t done = 0; done < extent.bytes();) {
+      MS_ASSIGN_OR_RETURN(const std::string_view stored,
+                          window->ReadRecord(*offset + done, extent.bytes() - done,
+                                             ahead_end - extent.begin - done));
+      if (stored.empty()) {
+        return sources.front()->Damaged(
+            fmt::format("has no valid length at offset {}", *offset + done));
+      }
+      done += sizes.emplace_back(stored.size());
+      if (chunk.append(stored).size() >= kWindowBytes) {
+        MS_RETURN_IF_ERROR(content_->Append(chunk, sizes));
         MS_RETURN_IF_ERROR(control.Check(chunk.size()));
-        written += chunk.size();
         chunk.clear();
+        sizes.clear();
       }
     }
     // Add this extent to the table that maps addresses to file offsets. If the extent directly
@@ -195,25 +235,28 @@ Status ValueLogSegment::Copy(std::span<const std::shared_ptr<ValueLogSegment>> s
       addresses_.push_back(extent.begin);
       offsets_.push_back(0);
     }
-    MS_CHECK_LE(written + chunk.size(), uint64_t{UINT32_MAX});
-    offsets_.back() = static_cast<uint32_t>(written + chunk.size());
+    const uint64_t copied = content_->size() + chunk.size();
+    MS_CHECK_LE(copied, uint64_t{UINT32_MAX});
+    offsets_.back() = static_cast<uint32_t>(copied);
   }
-  return chunk.empty() ? absl::OkStatus() : to.WriteAt(written, chunk);
+  return chunk.empty() ? absl::OkStatus() : content_->Append(chunk, sizes);
 }
 
 Status ValueLogSegment::WriteCompacted(std::span<const std::shared_ptr<ValueLogSegment>> sources,
                                        std::span<const Extent> live,
                                        Index flushed,
                                        const WorkControl& control) {
-  MS_CHECK(compacted() && file_ == nullptr);
+  MS_CHECK(compacted() && compressed() && file_ == nullptr);
   addresses_.reserve(live.size());
   offsets_.reserve(live.size() + 1);
   const std::string unfinished = dir_.path + "/" + kUnfinishedName;
-  MS_ASSIGN_OR_RETURN(file_, dir_.files.Open(unfinished, OpenMode::kCreateOrOpen));
+  MS_RETURN_IF_ERROR(OpenFile(unfinished, OpenMode::kCreateOrOpen));
   Status made = [&] {
     MS_RETURN_IF_ERROR(file_->Truncate(0));
-    MS_RETURN_IF_ERROR(Copy(sources, live, *file_, control));
-    MS_RETURN_IF_ERROR(file_->WriteAt(offsets_.back(), EncodeTable(flushed)));
+    MS_RETURN_IF_ERROR(Copy(sources, live, control));
+    const std::string table = EncodeTable(flushed);
+    MS_RETURN_IF_ERROR(content_->Append(table, std::array{table.size()}));
+    MS_RETURN_IF_ERROR(content_->Finish());
     // Verify the copy, because the source segments are deleted next. Without this check, one faulty
     // read during the copy would damage the store permanently.
     MS_RETURN_IF_ERROR(VerifyCompacted(control));
@@ -244,8 +287,24 @@ std::optional<uint64_t> ValueLogSegment::OffsetOf(Extent extent) const {
   return offset + extent.bytes() <= offsets_[after] ? std::optional(offset) : std::nullopt;
 }
 
+Status ValueLogSegment::ReadAt(uint64_t offset, size_t length, std::string* out) const {
+  return compressed() ? content_->ReadAt(offset, length, out) : file_->ReadAt(offset, length, out);
+}
+
+bool ValueLogSegment::ReadCached(uint64_t offset, std::span<char> out) const {
+  return compressed() ? content_->ReadCached(offset, out) : file_->ReadCached(offset, out);
+}
+
+void ValueLogSegment::Prefetch(uint64_t offset, size_t length) const {
+  compressed() ? content_->Prefetch(offset, length) : file_->Prefetch(offset, length);
+}
+
 Status ValueLogSegment::ReadExactly(uint64_t offset, size_t length, std::string* out) const {
-  if (const Status read = file_->ReadAt(offset, length, out); !read.ok()) {
+  const Status read = ReadAt(offset, length, out);
+  if (absl::IsDataLoss(read)) {
+    return Damaged(Message(read));
+  }
+  if (!read.ok()) {
     return Internal(
         fmt::format("store: {} cannot be read at offset {}: {}", path_, offset, Message(read)));
   }
@@ -276,12 +335,12 @@ Status ValueLogSegment::VerifyCompacted(const WorkControl& control) const {
     if (offset == offsets_[extent]) {
       address = addresses_[extent++];
     }
-    MS_ASSIGN_OR_RETURN(std::string_view stored, window.Read(offset, kRecordHeaderBytes));
-    const RecordRef ref{address, LoadLE<uint32_t>(stored.data())};
-    if (ref.end() - address > bytes - offset) {
+    MS_ASSIGN_OR_RETURN(const std::string_view stored,
+                        window.ReadRecord(offset, bytes - offset, bytes - offset));
+    if (stored.empty()) {
       return Damaged(fmt::format("has no valid length at offset {}", offset));
     }
-    MS_ASSIGN_OR_RETURN(stored, window.Read(offset, ref.end() - address));
+    const RecordRef ref{address, LoadLE<uint32_t>(stored.data())};
     MS_RETURN_IF_ERROR(Verify(ref, stored.data()));
     offset += stored.size();
     address = ref.end();

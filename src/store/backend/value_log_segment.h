@@ -1,13 +1,16 @@
 // ValueLogSegment is one file of the value log. It holds the records of one range of addresses.
 // There are two layouts:
 //
-// - A segment that was written by appending holds every record of its range. A record's file offset
-//   is its address minus the segment's first address.
+// - A segment that was written by appending holds every record of its range. A record's offset is
+//   its address minus the segment's first address.
 // - A "compacted" segment is written by garbage collection. It holds only the live records,
-//   followed by a table that maps addresses to file offsets.
+//   followed by a table that maps addresses to offsets.
 //
-// Threads     Calls of Append() and Sync() must not overlap. The const methods are thread-safe for
-//             records that have already been appended.
+// A segment is stored in a CompressedFile, and offsets refer to the uncompressed content. Segments
+// of format 3 are plain files instead. They are read and truncated, but never written.
+//
+// Threads     Calls of Append(), Finish() and Sync() must not overlap. The const methods are
+//             thread-safe for records that have already been appended.
 // Errors      A read returns DataLoss if the data is corrupt, and Internal on an I/O error.
 // Limits      A segment is smaller than 4 GiB. The table of a compacted segment is kept in memory
 //             and takes 12 bytes per extent.
@@ -26,6 +29,7 @@
 #include "base/common/work_control.h"
 #include "base/env/file_system.h"
 #include "store/backend/backend.h"
+#include "store/backend/compressed_file.h"
 
 namespace mainstay::backend {
 
@@ -44,18 +48,22 @@ struct ValueLogDir {
   uint64_t store_id = 0;
 };
 
+// What the file name of a segment says about it.
+struct SegmentName {
+  uint64_t begin = 0;      // The first address.
+  uint64_t end = 0;        // The end address of a compacted segment. 0 for any other segment.
+  bool compressed = true;  // False for a segment of format 3.
+};
+
 class ValueLogSegment {
  public:
-  // Parses a segment's file name and returns the address range in it. Returns nullopt if `name` is
-  // not the name of a segment. Only a segment written by garbage collection has an end address in
-  // its name. For any other segment, the result's `end` is 0.
-  static std::optional<Extent> ParseName(std::string_view name);
+  // Parses a segment's file name. Returns nullopt if `name` is not the name of a segment.
+  static std::optional<SegmentName> ParseName(std::string_view name);
   // The temporary name of a segment file while garbage collection is writing it.
   static constexpr char kUnfinishedName[] = "packing.tmp";
 
-  // Creates the object without accessing the disk. `named` is the address range in the segment's
-  // file name (see ParseName()). `dir` must outlive the segment.
-  ValueLogSegment(const ValueLogDir& dir, Extent named);
+  // Creates the object without accessing the disk. `dir` must outlive the segment.
+  ValueLogSegment(const ValueLogDir& dir, SegmentName named);
   // Opens the existing file and returns the segment's end address. `applied` is the store's applied
   // Raft index.
   //
@@ -63,11 +71,14 @@ class ValueLogSegment {
   // store was durable. Returns DataLoss if that index is greater than `applied`. The store is then
   // older than the segment, and may need records that garbage collection has dropped.
   StatusOr<uint64_t> Open(Index applied);
-  // Truncates the segment at `address` and syncs it. REQUIRES: !compacted().
+  // Truncates the segment at `address` and syncs it. An opened segment needs this call before
+  // Append(), even if it ends at `address`. REQUIRES: !compacted().
   Status CutAt(uint64_t address);
   // Writes consecutive records without syncing them. The first call creates the file. `scratch` is
-  // a reusable buffer. REQUIRES: !compacted().
+  // a reusable buffer. REQUIRES: appendable().
   Status Append(std::span<const NewRecord* const> records, std::string* scratch);
+  // Completes the file after the last Append(), without syncing it. REQUIRES: appendable().
+  Status Finish() { return content_->Finish(); }
   // Makes the appended records durable.
   Status Sync() { return file_->DataSync(); }
   // Creates this segment's file during garbage collection, by copying the address ranges `live`
@@ -83,14 +94,23 @@ class ValueLogSegment {
 
   uint64_t begin() const { return named_.begin; }
   bool compacted() const { return named_.end != 0; }
+  bool compressed() const { return named_.compressed; }
+  bool appendable() const { return compressed() && !compacted(); }
   const std::string& path() const { return path_; }
-  // Returns the total size of the segment's records, including their headers. Pass the segment's
-  // end address as `end`, because only a segment written by garbage collection knows its own end.
+  // Returns the uncompressed size of the segment's records, including their headers. Pass the
+  // segment's end address as `end`, because only a compacted segment knows its own end.
   uint64_t BytesUpTo(uint64_t end) const { return compacted() ? offsets_.back() : end - begin(); }
-  // Returns the file offset at which the address range `extent` starts. Returns nullopt if garbage
+  // Returns the disk space that those records take. REQUIRES: the segment has a file.
+  uint64_t StoredBytesUpTo(uint64_t end) const {
+    return compressed() ? content_->stored_bytes() : BytesUpTo(end);
+  }
+  // Returns the offset at which the address range `extent` starts. Returns nullopt if garbage
   // collection has removed any part of that range.
   std::optional<uint64_t> OffsetOf(Extent extent) const;
-  const File& file() const { return *file_; }
+  // Like the methods of File, for offsets in the uncompressed content.
+  Status ReadAt(uint64_t offset, size_t length, std::string* out) const;
+  bool ReadCached(uint64_t offset, std::span<char> out) const;
+  void Prefetch(uint64_t offset, size_t length) const;
   // Reads `length` bytes at `offset` into `*out`. Returns DataLoss if the file is too short.
   Status ReadExactly(uint64_t offset, size_t length, std::string* out) const;
   // Checks a record's length and checksum, and returns DataLoss on a mismatch. `stored` points to
@@ -101,22 +121,24 @@ class ValueLogSegment {
   // Reads back all records of a segment that garbage collection has just written. Returns DataLoss
   // if any checksum does not match.
   Status VerifyCompacted(const WorkControl& control) const;
+  // Opens the file at `path` as the segment's file.
+  Status OpenFile(const std::string& path, OpenMode mode);
   uint32_t Salt(uint64_t address) const;
   Status Damaged(std::string_view how) const;
   Status LoadTable(uint64_t file_bytes, Index applied);
   std::string EncodeTable(Index flushed) const;
   Status Copy(std::span<const std::shared_ptr<ValueLogSegment>> sources,
               std::span<const Extent> live,
-              File& to,
               const WorkControl& control);
 
   const ValueLogDir& dir_;
-  const Extent named_;
+  const SegmentName named_;
   const std::string path_;
   std::unique_ptr<File> file_;
-  // A table that maps value log addresses to file offsets. Only a segment written by garbage
+  std::optional<CompressedFile> content_;  // Set together with file_, if compressed().
+  // A table that maps value log addresses to offsets. Only a segment written by garbage
   // collection needs it, because such a segment stores only some ranges of addresses. The i-th
-  // range starts at address addresses_[i], and occupies the file offsets [offsets_[i], offsets_[i +
+  // range starts at address addresses_[i], and occupies the offsets [offsets_[i], offsets_[i +
   // 1]).
   std::vector<uint64_t> addresses_;
   std::vector<uint32_t> offsets_{0};

@@ -5,6 +5,7 @@ Tests how real members handle operator mistakes and damaged data directories.
 import base64
 import contextlib
 import http.client
+import os
 import pathlib
 import random
 import re
@@ -134,7 +135,7 @@ class DiskFaultTest(TestCase):
 
     def test_a_faulty_store_cancels_watches_but_keeps_lock_waiters(self):
         leader, follower, other = self.cluster(3).start()
-        leader.put({'large': 'v' * 100000})
+        leader.put({'large': os.urandom(50000).hex()})
         held = leader.call('lock/lock', {'name': encode('lock')})
         follower.contents()
         # Restart the follower to empty its caches, so that the read below goes to the damaged file.
@@ -162,7 +163,7 @@ class DiskFaultTest(TestCase):
         leader, follower, other = self.cluster(3).start()
         # Write more data than the socket buffers hold, so that the snapshot and the range below
         # stall while their clients do not read.
-        leader.put({'first': 'v' * 100000, **pairs('large', 24, 1 << 20)})
+        leader.put({'first': os.urandom(50000).hex(), **pairs('large', 24, 1 << 20)})
         follower.contents()
         # Restart the follower to empty its caches, so that the read below goes to the damaged file.
         follower.stop()
@@ -398,7 +399,7 @@ class DiskFaultTest(TestCase):
             written = member.put({'k' * 1000000: str(i)})
         wait_until((store / 'key-index').exists, member.log)
         member.call('kv/compaction', {'revision': 71, 'physical': True})
-        wait_until(lambda: not (store / f'{0:016x}.rec').exists(), member.log)
+        wait_until(lambda: not (store / f'{0:016x}.z.rec').exists(), member.log)
         written |= member.put(pairs('later', 3))
         member.kill()
         member.start()

@@ -105,7 +105,7 @@ class ReadErrorTest(Fixture):
 
     def test_a_leader_whose_values_stay_unreadable_replaces_its_store(self):
         leader, *_ = self.members_with_values_on_disk(3)
-        fail_reads(leader, 'eio', f'/store/{0:016x}.rec')
+        fail_reads(leader, 'eio', f'/store/{0:016x}.z.rec')
         response = leader.begin_call('kv/range', {'key': encode('a')}).getresponse()
         self.assertEqual(response.status, 503)
         self.assertIn(b'cannot read its store', response.read())
@@ -183,7 +183,7 @@ class ReadErrorTest(Fixture):
         for member in members:
             member.kill()
             (member.dir / 'member' / 'store.faulty').write_text(
-                f'store store: {store(member)}/{0:016x}.rec cannot be read at offset 0: Input/output error')
+                f'store store: {store(member)}/{0:016x}.z.rec cannot be read at offset 0: Input/output error')
         self.assert_no_data_was_discarded(*members[0].cluster.start())
 
     def test_damage_in_a_compacted_value_does_not_matter(self):

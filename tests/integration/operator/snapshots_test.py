@@ -116,9 +116,9 @@ class StoppedMemberTest(SnapshotTest):
 
         def value_log_bytes():
             return sum(path.stat().st_size for path in member.dir.glob('member/store/*.rec'))
-        self.assertGreater(value_log_bytes(), 2000000)
+        self.assertGreater(value_log_bytes(), 1000000)
         utl('defrag', '--data-dir', member.dir)
-        self.assertLess(value_log_bytes(), 600000)
+        self.assertLess(value_log_bytes(), 300000)
         member.start()
         self.assertEqual(member.contents(), written)
 

@@ -31,6 +31,7 @@ std::string_view ValueSource() {
       while (block.size() < 64) {
         AppendBE64(&block, random.Next64());
       }
+      block.front() = 'e';  // The value log samples content at this letter to find similar values.
       for (int copies = out.size() < kValueSourceBytes / 4 ? 1 : 4; copies > 0; --copies) {
         out += block;
       }
@@ -57,7 +58,10 @@ std::string_view Model::AnyValue() {
   const uint64_t dice = random_.Below(200);
   // The largest values exceed the buffers of the value log and of garbage collection.
   const size_t size = random_.Below(dice == 0 ? 600'000 : dice < 20 ? 12'000 : dice < 30 ? 2 : 900);
-  return ValueSource().substr(random_.Below(kValueSourceBytes - size), size);
+  // Half of the values start at almost the same place, so that the value log stores deltas.
+  const size_t start = dice % 2 == 1 ? kValueSourceBytes / 2 + random_.Below(100)
+                                     : random_.Below(kValueSourceBytes - size);
+  return ValueSource().substr(start, size);
 }
 
 int64_t Model::AnyLease() {

@@ -1,2 +1,2 @@
-mainstay_test(backend_test SRCS rocks_backend_test.cc value_log_test.cc
+mainstay_test(backend_test SRCS compressed_file_test.cc rocks_backend_test.cc value_log_test.cc
   DEPS backend env sim_disk sim_rocks)

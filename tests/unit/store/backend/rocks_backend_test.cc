@@ -181,7 +181,7 @@ TEST_F(RocksBackendTest, AFullDiskIsFatalButDoesNotHideLaterDamage) {
   ASSERT_EQ(Delete({.address = 1000}), absl::OkStatus());
   EXPECT_TRUE(absl::IsResourceExhausted(store->Flush()));
   EXPECT_TRUE(Eventually([&] { return absl::IsResourceExhausted(store->failure()); }));
-  disk.FlipBit(Files(".rec").at(0), 20, 0);
+  disk.FlipBit(Files(".rec").at(0), 40, 0);
   EXPECT_TRUE(absl::IsDataLoss(ReadLast()));
   EXPECT_TRUE(absl::IsDataLoss(store->failure()));
 }
@@ -328,14 +328,15 @@ TEST_F(RocksBackendTest, ALargeStoreIsCheckedInTheBackground) {
   ASSERT_EQ(Open(), absl::OkStatus());
   ASSERT_EQ(Put(3 << 20), absl::OkStatus());  // The scrubber reaches the next record in step two.
   ASSERT_EQ(PutAndFlush(), absl::OkStatus());
-  disk.FlipBit(Files(".rec").at(0), last.end() - 1, 0);
+  const std::string segment = Files(".rec").at(0);
+  disk.FlipBit(segment, disk.Content(segment).size() - 1, 0);
   EXPECT_EQ(CheckFiles(), absl::OkStatus());
   EXPECT_TRUE(EventuallyDamaged());
 }
 
 TEST_F(RocksBackendTest, ADamagedValueIsToleratedOnlyWhileACompactionIsPending) {
   ASSERT_EQ(PutAndFlush(), absl::OkStatus());
-  disk.FlipBit(Files(".rec").at(0), 20, 0);
+  disk.FlipBit(Files(".rec").at(0), 40, 0);
   EXPECT_TRUE(absl::IsDataLoss(CheckFiles()));
   compaction_pending = true;
   EXPECT_EQ(CheckFiles(), absl::OkStatus());

@@ -11,6 +11,7 @@
 #include "base/common/coding.h"
 #include "base/common/crc32c.h"
 #include "tests/sim/disk.h"
+#include "tests/support/block_counts.h"
 
 namespace mainstay::backend {
 namespace {
@@ -32,6 +33,11 @@ class ModeledLog {
   }
   void Append(size_t bytes) {
     std::string& record = model.records[model.end];
+    // Two records in three start with text, so that all kinds of blocks are written.
+    const size_t text_bytes = random.Below(3) == 0 ? 0 : bytes - bytes / 8;
+    for (int field = 0; record.size() + 16 < text_bytes; ++field) {
+      record += "field" + std::to_string(field);
+    }
     while (record.size() < bytes) {
       record.push_back(static_cast<char>(random.Next64()));
     }
@@ -66,7 +72,7 @@ class ModeledLog {
   }
   Status Step() {
     for (uint64_t n = random.Below(8); n > 0; --n) {
-      Append(random.Below(400));
+      Append(random.Below(random.Below(10) == 0 ? 4000 : 400));
     }
     std::erase_if(model.records, [&](const auto&) { return random.Below(12) == 0; });
     const uint64_t what = random.Below(6);
@@ -101,6 +107,7 @@ class ModeledLog {
 };
 
 TEST(ValueLogTest, SurvivesPowerCutsAndFailedCalls) {
+  uint64_t delta_blocks = 0;
   for (uint64_t seed = 1; seed <= 300; ++seed) {
     SCOPED_TRACE(seed);
     ModeledLog m(seed);
@@ -126,6 +133,40 @@ TEST(ValueLogTest, SurvivesPowerCutsAndFailedCalls) {
     }
     ASSERT_EQ(opened, absl::OkStatus());
     ASSERT_EQ(m.ReadAll(), absl::OkStatus());
+    for (const std::string& path : m.disk.FilesBelow("/store")) {
+      delta_blocks += CountBlocks(m.disk.Content(path)).delta;
+    }
+  }
+  EXPECT_GT(delta_blocks, 100U);
+}
+
+TEST(ValueLogTest, ASegmentOfFormat3IsReadAsItIsUntilADefragmentationCompressesIt) {
+  constexpr char kOldPath[] = "/store/0000000000000000.rec";
+  for (uint64_t step = 1; step <= 30; ++step) {
+    SCOPED_TRACE(step);
+    ModeledLog m(step);
+    const std::string record(5000, 'v');
+    std::string stored(kRecordHeaderBytes, '\0');
+    StoreLE<uint32_t>(stored.data(), 5000);
+    StoreLE(&stored[4], Crc32c(record) ^ static_cast<uint32_t>(7 * 0x9E3779B97F4A7C15 >> 32));
+    stored += record;
+    m.disk.SetContent(kOldPath, stored + "a record that was never flushed");
+    m.durable = {{{0, record}}, stored.size(), Index(1)};
+    ASSERT_EQ(m.Open(), absl::OkStatus());
+    m.Append(10);
+    ASSERT_EQ(m.Flush(), absl::OkStatus());
+    EXPECT_EQ(m.disk.Content(kOldPath), stored);
+
+    m.disk.PowerOffAt(m.disk.steps() + step);
+    EXPECT_TRUE(m.CollectGarbage(true).ok() || !m.disk.powered());
+    m.disk.PowerOffAt(0);
+    m.disk.PowerOff();
+    m.disk.PowerOn(static_cast<sim::Survival>(step % 5), m.random);
+    ASSERT_EQ(m.Open(), absl::OkStatus());
+    ASSERT_EQ(m.CollectGarbage(true), absl::OkStatus());
+    EXPECT_FALSE(m.disk.Exists(kOldPath));
+    EXPECT_LT(m.log->stored_bytes(), 500U);
+    EXPECT_EQ(m.Open(), absl::OkStatus());
   }
 }
 
@@ -141,6 +182,26 @@ TEST(ValueLogTest, ATruncationAtStartupIsDurableEvenIfThatStartupWasKilled) {
   ASSERT_EQ(m.Open(), absl::OkStatus());
   m.log->Seal();
   m.Append(10);
+  ASSERT_EQ(m.Flush(), absl::OkStatus());
+  m.disk.PowerOff();
+  m.disk.PowerOn(sim::Survival::kNothing, m.random);
+  EXPECT_EQ(m.Open(), absl::OkStatus());
+}
+
+TEST(ValueLogTest, ARemovalAtStartupIsDurableEvenIfThatStartupWasKilled) {
+  ModeledLog m(1);
+  m.Append(10);
+  ASSERT_EQ(m.Flush(), absl::OkStatus());
+  m.log->Seal();
+  m.Append(10);
+  ASSERT_EQ(m.log->Sync(), absl::OkStatus());  // No flushed entry refers to the second segment.
+  m.disk.PowerOffWhen(
+      [](const sim::DiskStep& step) { return step.kind == sim::DiskStep::Kind::kSyncDir; });
+  ASSERT_FALSE(m.Open().ok());
+  m.disk.PowerOffWhen([](const sim::DiskStep&) { return false; });
+  m.disk.PowerOn(sim::Survival::kUnsynced, m.random);
+  ASSERT_EQ(m.Open(), absl::OkStatus());
+  m.Append(10);  // The first segment grows past the start of the removed one.
   ASSERT_EQ(m.Flush(), absl::OkStatus());
   m.disk.PowerOff();
   m.disk.PowerOn(sim::Survival::kNothing, m.random);

@@ -1,0 +1,493 @@
+#include "store/backend/compressed_file.h"
+
+#include <algorithm>
+#include <cstddef>
+#include <cstring>
+#include <map>
+#include <optional>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "base/common/check.h"
+#include "base/common/coding.h"
+#include "base/common/crc32c.h"
+#include "base/common/log.h"
+#include "base/compress/backoff.h"
+#include "base/compress/codec.h"
+#include "store/backend/similarity_index.h"
+
+namespace mainstay::backend {
+namespace {
+
+// The values of Block::base for the blocks that are not delta blocks.
+constexpr uint32_t kRawBlock = UINT32_MAX;
+constexpr uint32_t kBaseBlock = UINT32_MAX - 1;
+
+// A piece of at least this size gets a block of its own, so that it can be matched with a similar
+// piece, and can be read without its neighbors.
+constexpr size_t kLargePieceBytes = 2 << 10;
+// Smaller pieces share a block of up to this size. Reading one of them decompresses all of them.
+constexpr size_t kSharedBlockBytesMax = 8 << 10;
+// The most content that a compressed block holds. A larger piece is split.
+constexpr size_t kBlockBytesMax = 256 << 10;
+// A block of less than this size, such as a single tombstone, is not worth compressing.
+constexpr size_t kCompressedBytesMin = 128;
+// How many of its 16 features a block must share with a base block to become a delta block. A large
+// piece needs more, because as a base block it may serve its own later versions much better.
+constexpr size_t kLargePieceFeaturesMin = 5;
+constexpr size_t kSharedBlockFeaturesMin = 2;
+// A Reader keeps this many bytes of decompressed base blocks.
+constexpr size_t kCachedBaseBytesMax = 2 << 20;
+// Load() searches for block headers with reads of this size.
+constexpr size_t kScanBytes = 64 << 10;
+// The block table is followed by the number of its entries and by a checksum, 4 bytes each.
+constexpr size_t kBlockTableEndBytes = 8;
+
+// Precedes each block in the file, in this layout.
+struct BlockHeader {
+  uint32_t offset = 0;  // As in CompressedFile::Block.
+  uint32_t base = 0;    // As in CompressedFile::Block.
+  uint32_t content_bytes = 0;
+  uint32_t stored_bytes = 0;  // The size of the block after this header.
+  uint32_t stored_crc = 0;    // The CRC-32C of those bytes, or 0 for a raw block.
+  uint32_t header_crc = 0;    // The CRC-32C of the other fields, XORed with the salt.
+};
+static_assert(sizeof(BlockHeader) == 24);
+
+uint32_t HeaderCrc(const BlockHeader& header, uint32_t salt) {
+  return Crc32c({reinterpret_cast<const char*>(&header), offsetof(BlockHeader, header_crc)}) ^ salt;
+}
+
+// Returns the header at the start of `bytes`, or nullopt if there is no valid one.
+std::optional<BlockHeader> ParseBlockHeader(std::string_view bytes, uint32_t salt) {
+  if (bytes.size() < sizeof(BlockHeader)) {
+    return std::nullopt;
+  }
+  const auto header = LoadLE<BlockHeader>(bytes.data());
+  const bool plausible = header.base == kRawBlock ? header.content_bytes == header.stored_bytes
+                                                  : header.content_bytes <= kBlockBytesMax;
+  return plausible && header.content_bytes > 0 && header.header_crc == HeaderCrc(header, salt)
+             ? std::optional(header)
+             : std::nullopt;
+}
+
+uint32_t CheckedOffset(uint64_t offset) {
+  MS_CHECK_LE(offset, uint64_t{UINT32_MAX});
+  return static_cast<uint32_t>(offset);
+}
+
+}  // namespace
+
+// Reads and decompresses blocks, and remembers the base blocks that it has needed.
+class CompressedFile::Reader {
+ public:
+  // If `cached_only` is true, a read fails instead of waiting for the disk.
+  Reader(const CompressedFile& file, bool cached_only) : file_(file), cached_only_(cached_only) {}
+
+  // Fills `out` with the content at `offset`. REQUIRES: as for BlocksOf().
+  Status Read(uint64_t offset, size_t length, std::string* out) {
+    const std::vector<Block> blocks = file_.BlocksOf(offset, length);
+    const uint64_t end = offset + length;
+    const auto [from, to] = StoredRange(blocks, offset, end);
+    if (blocks.size() == 2 && blocks.front().base == kRawBlock) {
+      return ReadStored(from, to, out);
+    }
+    std::string stored, content;
+    MS_RETURN_IF_ERROR(ReadStored(from, to, &stored));
+    out->clear();
+    out->reserve(length);
+    for (size_t i = 0; i + 1 < blocks.size(); ++i) {
+      const Block& block = blocks[i];
+      const uint64_t begin = offset + out->size();
+      const size_t bytes = std::min<uint64_t>(end, blocks[i + 1].offset) - begin;
+      if (block.base == kRawBlock) {
+        out->append(stored, RawPosition(block, begin) - from, bytes);
+      } else {
+        MS_ASSIGN_OR_RETURN(const std::string_view base, Base(block.base));
+        MS_RETURN_IF_ERROR(Decompress({block, blocks[i + 1]},
+                                      std::string_view(stored).substr(block.position - from), base,
+                                      &content));
+        out->append(content, begin - block.offset, bytes);
+      }
+    }
+    return absl::OkStatus();
+  }
+
+  // Returns the content of the base block `number`, or nothing if `number` is kBaseBlock. The
+  // result is valid until the next call.
+  StatusOr<std::string_view> Base(uint32_t number) {
+    if (number == kBaseBlock) {
+      return std::string_view();
+    }
+    if (const auto cached = bases_.find(number); cached != bases_.end()) {
+      return cached->second;
+    }
+    const std::pair<Block, Block> bounds = file_.BlockAt(number);
+    std::string stored, content;
+    MS_RETURN_IF_ERROR(ReadStored(bounds.first.position, bounds.second.position, &stored));
+    MS_RETURN_IF_ERROR(Decompress(bounds, stored, {}, &content));
+    for (base_bytes_ += content.size(); base_bytes_ > kCachedBaseBytesMax;) {
+      base_bytes_ -= bases_.extract(bases_.begin()).mapped().size();
+    }
+    return bases_[number] = std::move(content);
+  }
+
+  // Returns the range of the file that holds the content from `offset` to `end`. `blocks` is as
+  // from BlocksOf(). Of a raw block, the range covers only the requested part.
+  static std::pair<uint64_t, uint64_t> StoredRange(std::span<const Block> blocks,
+                                                   uint64_t offset,
+                                                   uint64_t end) {
+    const Block& first = blocks.front();
+    const Block& last = blocks[blocks.size() - 2];
+    return {first.base == kRawBlock ? RawPosition(first, offset) : first.position,
+            last.base == kRawBlock ? RawPosition(last, end) : blocks.back().position};
+  }
+
+ private:
+  // Returns where the raw block `block` keeps the content at `offset` in the file.
+  static uint64_t RawPosition(const Block& block, uint64_t offset) {
+    return block.position + sizeof(BlockHeader) + (offset - block.offset);
+  }
+
+  Status ReadStored(uint64_t from, uint64_t to, std::string* out) const {
+    if (cached_only_) {
+      out->resize(to - from);
+      return file_.file_.ReadCached(from, *out) ? absl::OkStatus() : Unavailable("not cached");
+    }
+    MS_RETURN_IF_ERROR(file_.file_.ReadAt(from, to - from, out));
+    return out->size() == to - from ? absl::OkStatus()
+                                    : DataLoss(fmt::format("ends before offset {}", to));
+  }
+
+  // Verifies and decompresses the block at the start of `stored`. `bounds` is as from BlockAt().
+  Status Decompress(const std::pair<Block, Block>& bounds,
+                    std::string_view stored,
+                    std::string_view base,
+                    std::string* content) const {
+    const auto& [block, next] = bounds;
+    const std::optional<BlockHeader> header = ParseBlockHeader(stored, file_.salt_);
+    const std::string_view frame =
+        header ? stored.substr(sizeof(BlockHeader), header->stored_bytes) : "";
+    if (!header || header->offset != block.offset || header->base != block.base ||
+        header->content_bytes < next.offset - block.offset || header->stored_crc != Crc32c(frame)) {
+      return DataLoss(fmt::format("does not match its checksum at offset {}", block.position));
+    }
+    thread_local compress::Decompressor decompressor;
+    content->resize(header->content_bytes);
+    const Status status = decompressor.DecompressInto(frame, *content, base);
+    return status.ok() ? status
+                       : DataLoss(fmt::format("has a block at offset {} that {}", block.position,
+                                              Message(status)));
+  }
+
+  const CompressedFile& file_;
+  const bool cached_only_;
+  std::map<uint32_t, std::string> bases_;
+  size_t base_bytes_ = 0;
+};
+
+// Encodes blocks into a buffer, and then writes them to the file and adds them to the block table.
+class CompressedFile::Writer {
+ public:
+  explicit Writer(CompressedFile& file) : file_(file), reader_(file, /*cached_only=*/false) {
+    MutexLock lock(file_.mu_);
+    end_ = file_.blocks_.back();
+    written_blocks_ = file_.blocks_.size() - 1;
+  }
+
+  // Adds `content` as one block. It should become a delta block if it shares `features_min`
+  // features with a base block.
+  Status Add(std::string_view content, std::optional<size_t> features_min) {
+    if (content.size() < kCompressedBytesMin || !backoff_.ShouldTry()) {
+      AddRaw(content);
+      return absl::OkStatus();
+    }
+    const Sketch sketch = SketchOf(content);
+    uint32_t base =
+        features_min ? index_.Find(sketch, *features_min).value_or(kBaseBlock) : kBaseBlock;
+    if (base != kBaseBlock && base >= written_blocks_) {
+      MS_RETURN_IF_ERROR(WriteOut());  // The base block is about to be read from the file.
+    }
+    const StatusOr<std::string_view> dictionary = reader_.Base(base);
+    if (!dictionary.ok()) {
+      // The write can do without the base block. A read that needs it will report the error.
+      MS_LOG(kWarn, "failed to read a block of the value log; compressing without it")
+          .Str("path", file_.file_.path())
+          .Error(Message(dictionary.status()));
+      base = kBaseBlock;
+    }
+    frame_.clear();
+    if (!backoff_.Record(compressor_.Compress(content, dictionary.value_or(""), frame_))) {
+      AddRaw(content);
+      return absl::OkStatus();
+    }
+    if (base == kBaseBlock) {
+      index_.Add(sketch, CheckedOffset(written_blocks_ + headers_.size()));
+    }
+    BeginBlock(base).stored_crc = Crc32c(frame_);
+    ExtendBlock(content.size(), frame_);
+    return absl::OkStatus();
+  }
+
+  // Writes the blocks that were added, and makes them readable.
+  Status WriteOut() {
+    std::vector<Block> added;
+    Block end = end_;
+    for (BlockHeader& header : headers_) {
+      header.offset = end.offset;
+      header.header_crc = HeaderCrc(header, file_.salt_);
+      StoreLE(&buffer_[end.position - end_.position], header);
+      added.push_back({end.offset, end.position, header.base});
+      end.offset = CheckedOffset(uint64_t{end.offset} + header.content_bytes);
+      end.position = CheckedOffset(end.position + sizeof header + header.stored_bytes);
+    }
+    added.push_back(end);
+    MS_RETURN_IF_ERROR(file_.file_.WriteAt(end_.position, buffer_));
+    written_blocks_ += headers_.size();
+    end_ = end;
+    headers_.clear();
+    buffer_.clear();
+    MutexLock lock(file_.mu_);
+    file_.blocks_.pop_back();
+    file_.blocks_.insert(file_.blocks_.end(), added.begin(), added.end());
+    return absl::OkStatus();
+  }
+
+ private:
+  // Neighboring raw blocks are merged, so incompressible content needs few headers and entries.
+  void AddRaw(std::string_view content) {
+    if (headers_.empty() || headers_.back().base != kRawBlock) {
+      BeginBlock(kRawBlock);
+    }
+    ExtendBlock(content.size(), content);
+  }
+  BlockHeader& BeginBlock(uint32_t base) {
+    buffer_.append(sizeof(BlockHeader), '\0');
+    return headers_.emplace_back(BlockHeader{.base = base});
+  }
+  void ExtendBlock(size_t content_bytes, std::string_view stored) {
+    headers_.back().content_bytes += CheckedOffset(content_bytes);
+    headers_.back().stored_bytes += CheckedOffset(stored.size());
+    buffer_.append(stored);
+  }
+
+  CompressedFile& file_;
+  Reader reader_;
+  compress::Compressor compressor_;
+  compress::Backoff backoff_;
+  SimilarityIndex index_;
+  std::string frame_;
+  Block end_;  // The end of the blocks that have been written.
+  size_t written_blocks_ = 0;
+  // The blocks that have yet to be written. WriteOut() copies their headers into the buffer.
+  std::vector<BlockHeader> headers_;
+  std::string buffer_;
+};
+
+CompressedFile::CompressedFile(File& file, uint32_t salt) : file_(file), salt_(salt) {}
+CompressedFile::~CompressedFile() = default;
+
+Status CompressedFile::Load() {
+  MS_ASSIGN_OR_RETURN(const uint64_t file_bytes, file_.Size());
+  MS_ASSIGN_OR_RETURN(std::vector<Block> blocks, ReadTable(file_bytes));
+  if (blocks.empty()) {
+    MS_ASSIGN_OR_RETURN(blocks, ScanBlocks(file_bytes));
+  }
+  MutexLock lock(mu_);
+  blocks_ = std::move(blocks);
+  return absl::OkStatus();
+}
+
+StatusOr<std::vector<CompressedFile::Block>> CompressedFile::ReadTable(uint64_t file_bytes) const {
+  // The table ends with the entry for the end of the file, whose position is that of the table.
+  // Checking that first avoids a large read if the file ends with something else.
+  constexpr size_t kTailBytes = sizeof(Block) + kBlockTableEndBytes;
+  std::vector<Block> blocks;
+  std::string table;
+  MS_RETURN_IF_ERROR(
+      file_.ReadAt(file_bytes - std::min(file_bytes, kTailBytes), kTailBytes, &table));
+  if (table.size() != kTailBytes) {
+    return blocks;
+  }
+  const uint64_t position = LoadLE<Block>(table.data()).position;
+  const uint64_t entries = LoadLE<uint32_t>(table.data() + sizeof(Block));
+  const uint64_t table_bytes = entries * sizeof(Block) + kBlockTableEndBytes;
+  if (entries == 0 || position + table_bytes != file_bytes) {
+    return blocks;
+  }
+  MS_RETURN_IF_ERROR(file_.ReadAt(position, table_bytes, &table));
+  if (table.size() != table_bytes || LoadLE<uint32_t>(&table[table_bytes - 4]) !=
+                                         (Crc32c({table.data(), table_bytes - 4}) ^ salt_)) {
+    return blocks;
+  }
+  blocks.resize(entries);
+  std::memcpy(blocks.data(), table.data(), entries * sizeof(Block));
+  bool valid = blocks.front().offset == 0 && blocks.front().position == 0;
+  for (size_t i = 1; valid && i < entries; ++i) {
+    valid = IsValidBlock(std::span(blocks).first(i - 1), blocks[i - 1], blocks[i]);
+  }
+  return valid ? std::move(blocks) : std::vector<Block>();
+}
+
+bool CompressedFile::IsValidBlock(std::span<const Block> earlier, Block block, Block next) {
+  if (next.offset <= block.offset || next.position <= block.position + sizeof(BlockHeader)) {
+    return false;
+  }
+  const size_t content_bytes = next.offset - block.offset;
+  if (block.base == kRawBlock) {
+    return content_bytes <= next.position - block.position - sizeof(BlockHeader);
+  }
+  return content_bytes <= kBlockBytesMax &&
+         (block.base == kBaseBlock ||
+          (block.base < earlier.size() && earlier[block.base].base == kBaseBlock));
+}
+
+StatusOr<std::vector<CompressedFile::Block>> CompressedFile::ScanBlocks(uint64_t file_bytes) const {
+  std::vector<Block> blocks;
+  Block end;
+  std::string window;
+  for (uint64_t window_position = 0;;) {
+    if (end.position + sizeof(BlockHeader) > window_position + window.size()) {
+      window_position = end.position;
+      MS_RETURN_IF_ERROR(file_.ReadAt(window_position, kScanBytes, &window));
+    }
+    const std::optional<BlockHeader> header =
+        ParseBlockHeader(std::string_view(window).substr(end.position - window_position), salt_);
+    if (!header) {
+      break;
+    }
+    // A block starts inside the previous one if Truncate() has cut that one.
+    const bool follows =
+        header->offset <= end.offset && (blocks.empty() || header->offset > blocks.back().offset);
+    // A sum that overflows is smaller than its start, which IsValidBlock() rejects.
+    const uint64_t next_position = end.position + sizeof(BlockHeader) + header->stored_bytes;
+    const Block block{header->offset, end.position, header->base};
+    const Block next{header->offset + header->content_bytes, static_cast<uint32_t>(next_position)};
+    if (!follows || next_position > file_bytes || !IsValidBlock(blocks, block, next)) {
+      break;
+    }
+    blocks.push_back(block);
+    end = next;
+  }
+  blocks.push_back(end);
+  return blocks;
+}
+
+Status CompressedFile::Truncate(uint64_t size) {
+  MS_CHECK(writer_ == nullptr && size <= this->size());
+  {
+    MutexLock lock(mu_);
+    const auto first_dropped = std::ranges::lower_bound(blocks_, size, {}, &Block::offset);
+    *first_dropped = {CheckedOffset(size), first_dropped->position};
+    blocks_.erase(first_dropped + 1, blocks_.end());
+  }
+  return file_.Truncate(stored_bytes());
+}
+
+Status CompressedFile::Append(std::string_view bytes, std::span<const size_t> pieces) {
+  if (writer_ == nullptr) {
+    writer_ = std::make_unique<Writer>(*this);
+  }
+  const auto take = [&bytes](size_t size) {
+    return std::exchange(bytes, bytes.substr(size)).substr(0, size);
+  };
+  for (auto piece = pieces.begin(); piece != pieces.end();) {
+    size_t size = *piece++;
+    if (size >= kLargePieceBytes) {
+      // The parts of a split piece could have different base blocks, and each would cost a read.
+      const auto features_min =
+          size <= kBlockBytesMax ? std::optional(kLargePieceFeaturesMin) : std::nullopt;
+      for (; size > 0; size -= std::min(size, kBlockBytesMax)) {
+        MS_RETURN_IF_ERROR(writer_->Add(take(std::min(size, kBlockBytesMax)), features_min));
+      }
+      continue;
+    }
+    while (piece != pieces.end() && *piece < kLargePieceBytes &&
+           size + *piece <= kSharedBlockBytesMax) {
+      size += *piece++;
+    }
+    // A block with many pieces compresses well on its own, and is then cheaper to write and read.
+    MS_RETURN_IF_ERROR(writer_->Add(take(size), size < kSharedBlockBytesMax / 2
+                                                    ? std::optional(kSharedBlockFeaturesMin)
+                                                    : std::nullopt));
+  }
+  MS_CHECK(bytes.empty());
+  return writer_->WriteOut();
+}
+
+Status CompressedFile::Finish() {
+  static_assert(sizeof(Block) == 12);
+  writer_.reset();
+  std::string table;
+  {
+    MutexLock lock(mu_);
+    blocks_.shrink_to_fit();
+    table.assign(reinterpret_cast<const char*>(blocks_.data()), blocks_.size() * sizeof(Block));
+  }
+  const size_t entry_bytes = table.size();
+  table.resize(entry_bytes + kBlockTableEndBytes);
+  StoreLE(&table[entry_bytes], CheckedOffset(entry_bytes / sizeof(Block)));
+  StoreLE(&table[entry_bytes + 4], Crc32c({table.data(), entry_bytes + 4}) ^ salt_);
+  return file_.WriteAt(stored_bytes(), table);
+}
+
+std::vector<CompressedFile::Block> CompressedFile::BlocksOf(uint64_t offset, size_t length) const {
+  MutexLock lock(mu_);
+  MS_CHECK(length > 0 && offset + length <= blocks_.back().offset);
+  return {std::ranges::upper_bound(blocks_, offset, {}, &Block::offset) - 1,
+          std::ranges::lower_bound(blocks_, offset + length, {}, &Block::offset) + 1};
+}
+
+std::pair<CompressedFile::Block, CompressedFile::Block> CompressedFile::BlockAt(
+    uint32_t number) const {
+  MutexLock lock(mu_);
+  MS_CHECK_LT(size_t{number} + 1, blocks_.size());
+  return {blocks_[number], blocks_[number + 1]};
+}
+
+Status CompressedFile::ReadAt(uint64_t offset, size_t length, std::string* out) const {
+  const uint64_t end = std::min(offset + length, size());
+  if (end <= offset) {
+    out->clear();
+    return absl::OkStatus();
+  }
+  return Reader(*this, /*cached_only=*/false).Read(offset, end - offset, out);
+}
+
+bool CompressedFile::ReadCached(uint64_t offset, std::span<char> out) const {
+  std::string content;
+  if (out.empty() || offset + out.size() > size() ||
+      !Reader(*this, /*cached_only=*/true).Read(offset, out.size(), &content).ok()) {
+    return false;
+  }
+  std::ranges::copy(content, out.begin());
+  return true;
+}
+
+void CompressedFile::Prefetch(uint64_t offset, size_t length) const {
+  if (length == 0 || offset + length > size()) {
+    return;
+  }
+  const std::vector<Block> blocks = BlocksOf(offset, length);
+  const auto [from, to] = Reader::StoredRange(blocks, offset, offset + length);
+  file_.Prefetch(from, to - from);
+  for (const Block& block : std::span(blocks).first(blocks.size() - 1)) {
+    if (block.base < kBaseBlock) {
+      const auto [base, next] = BlockAt(block.base);
+      file_.Prefetch(base.position, next.position - base.position);
+    }
+  }
+}
+
+uint64_t CompressedFile::size() const {
+  MutexLock lock(mu_);
+  return blocks_.back().offset;
+}
+
+uint64_t CompressedFile::stored_bytes() const {
+  MutexLock lock(mu_);
+  return blocks_.back().position;
+}
+
+}  // namespace mainstay::backend

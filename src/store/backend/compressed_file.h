@@ -1,0 +1,97 @@
+// CompressedFile stores an append-only sequence of bytes, its "content", in compressed blocks. Its
+// callers use offsets in the content, and do not see the blocks. A block has one of three kinds:
+//
+// - A raw block is not compressed.
+// - A base block is one zstd frame.
+// - A delta block is a zstd frame whose dictionary is an earlier base block of the same file.
+//
+// A delta block never serves as a dictionary, so reading one piece takes at most two system calls.
+//
+// Role        A ValueLogSegment keeps its records in a CompressedFile.
+// Threads     The const methods are thread-safe, and may run during Append() and Finish(). Calls of
+//             the other methods must not overlap.
+// Errors      DataLoss means that the file is corrupt. Its message completes a sentence whose
+//             subject is the file. Other errors come from the disk. After a failed write, the file
+//             can only be read.
+// Limits      The content and the file are each smaller than 4 GiB. The block table is kept in
+//             memory and takes 12 bytes per block. Appending takes about 3 MiB until Finish().
+// Sources     docs/internals/on-disk-format.md describes the file format.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <span>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "base/common/mutex.h"
+#include "base/env/file_system.h"
+
+namespace mainstay::backend {
+
+class CompressedFile {
+ public:
+  // Creates an object with empty content, without accessing the disk. `file` must outlive it.
+  // `salt` is mixed into the checksums, so that blocks of another file are not accepted.
+  CompressedFile(File& file, uint32_t salt);
+  CompressedFile(const CompressedFile&) = delete;
+  CompressedFile& operator=(const CompressedFile&) = delete;
+  ~CompressedFile();
+
+  // Finds the blocks of an existing file. If Finish() has not stored their table, this reads the
+  // whole file, and the content ends at the first invalid block header. Call Truncate() before you
+  // append to a loaded file.
+  Status Load();
+  // Cuts the content to `size` bytes, without syncing. If that is in the middle of a block, the cut
+  // is recorded on disk only by the next Append() or Finish(). REQUIRES: size <= this->size().
+  Status Truncate(uint64_t size);
+  // Appends `bytes` without syncing. `pieces` holds the sizes of the consecutive parts of `bytes`
+  // that will be read on their own, and determines where blocks may end.
+  Status Append(std::string_view bytes, std::span<const size_t> pieces);
+  // Writes the block table without syncing, which makes Load() fast. Nothing may be appended later.
+  Status Finish();
+
+  // Like the methods of File, for offsets in the content. Raw blocks are not verified, so the
+  // content needs checksums of its own.
+  Status ReadAt(uint64_t offset, size_t length, std::string* out) const;
+  bool ReadCached(uint64_t offset, std::span<char> out) const;
+  void Prefetch(uint64_t offset, size_t length) const;
+
+  // Returns the size of the content.
+  uint64_t size() const;
+  // Returns the size of the blocks on disk.
+  uint64_t stored_bytes() const;
+
+ private:
+  // An entry of the block table. A block ends where the next one starts.
+  struct Block {
+    uint32_t offset = 0;    // Where the block starts in the content.
+    uint32_t position = 0;  // Where its header starts in the file.
+    uint32_t base = 0;      // For a delta block, the number of its base block. Otherwise its kind.
+  };
+  class Reader;
+  class Writer;
+
+  // Return the block table as Finish() stored it, and as the block headers give it. ReadTable()
+  // returns an empty list if the file has no valid table.
+  StatusOr<std::vector<Block>> ReadTable(uint64_t file_bytes) const;
+  StatusOr<std::vector<Block>> ScanBlocks(uint64_t file_bytes) const;
+  // Returns whether `block`, which ends at `next`, is safe to read after the blocks `earlier`.
+  static bool IsValidBlock(std::span<const Block> earlier, Block block, Block next);
+  // Returns the entries of the blocks that hold a range of the content, and the entry after them.
+  // REQUIRES: the range is not empty and lies within the content.
+  std::vector<Block> BlocksOf(uint64_t offset, size_t length) const;
+  // Returns the entry of block number `number` and the entry after it.
+  std::pair<Block, Block> BlockAt(uint32_t number) const;
+
+  File& file_;
+  const uint32_t salt_;
+  std::unique_ptr<Writer> writer_;  // Exists from the first Append() until Finish().
+  mutable Mutex mu_;
+  // One entry for each block that has been written, and a last one for the end of the file.
+  std::vector<Block> blocks_ ABSL_GUARDED_BY(mu_){Block{}};
+};
+
+}  // namespace mainstay::backend
