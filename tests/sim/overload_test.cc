@@ -177,8 +177,13 @@ TEST_F(OverloadTest, NewLeaderContinuesTheEmergencyCompactions) {
   Add({.node = follower_, .prefix = "/flood/", .value_bytes = 10'000, .streams = 5});
   Pass(seconds(10));
   At(leader_).Kill();
+  // Split votes can make the election take several election timeouts.
+  for (int waited = 0; cluster_->Leader() == -1; ++waited) {
+    ASSERT_LT(waited, 60);
+    Pass(seconds(1));
+  }
   const int64_t compacted = cluster_->history.compacted();
-  Pass(seconds(5));
+  Pass(2 * kSimRetention);
   EXPECT_GT(cluster_->history.compacted(), compacted);
   EXPECT_EQ(Put(follower_, "/registry/pods/a"), Error::kOk);
 }
