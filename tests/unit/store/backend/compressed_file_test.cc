@@ -91,7 +91,7 @@ TEST_F(CompressedFileTest, ANewVersionTakesLittleSpaceEvenAfterOtherPieces) {
 TEST_F(CompressedFileTest, APieceOfAnySizeTakesAtMostTwoReads) {
   int reads = 0;
   disk_.FailReadsWhile([&reads](const std::string&) { return ++reads < 0; });
-  for (const size_t size : {500, 30'000, 900'000}) {
+  for (const size_t size : {500U, 30'000U, 900'000U}) {
     std::string object = Text(size);
     for (int version = 0; version < 3; ++version) {
       Append({object.insert(100, "an update")});
@@ -116,7 +116,7 @@ TEST_F(CompressedFileTest, IncompressiblePiecesShareOneHeader) {
 }
 
 TEST_F(CompressedFileTest, ACutInsideABlockIsRecordedByTheNextAppendOrByFinish) {
-  for (const size_t cut : {1000, 2100, 2102, 3000}) {
+  for (const size_t cut : {1000U, 2100U, 2102U, 3000U}) {
     for (const bool finished : {false, true}) {
       disk_.SetContent(kPath, content_ = "");
       Load();
