@@ -12,6 +12,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 const mixedKeys = 300
@@ -139,6 +141,11 @@ func (l *mixedLoad) work(ctx context.Context, rng *rand.Rand, idlePause time.Dur
 			one, cancel := context.WithTimeout(ctx, 3*time.Second)
 			var kind string
 			kind, err = l.request(one, cl, rng)
+			// A server resets the stream at the request's deadline. If that reset arrives before the
+			// client's own timer fires, the client reports the same deadline with a different text.
+			if deadline, _ := one.Deadline(); status.Code(err) == codes.DeadlineExceeded && !time.Now().Before(deadline) {
+				err = context.DeadlineExceeded
+			}
 			cancel()
 			l.count(kind, err)
 		}
