@@ -161,7 +161,15 @@ Status ArrivingStore::Begin(transport::SnapshotFormat form) {
   }
   MS_ASSIGN_OR_RETURN(import_, snapshot::BeginSpooledImport(params_.files, spool, *made_->backend,
                                                             std::move(options)));
+  spooled_bytes_ = 0;
   return absl::OkStatus();
+}
+
+Status ArrivingStore::Feed(std::string_view bytes) {
+  if (spooled_bytes_) {
+    *spooled_bytes_ += bytes.size();
+  }
+  return import_->Feed(bytes);
 }
 
 StatusOr<std::unique_ptr<PreparedStore>> ArrivingStore::Finish() {

@@ -12,6 +12,7 @@
 
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -88,7 +89,11 @@ class ArrivingStore {
   // Creates the store's directory and prepares to import snapshot data in the given format.
   Status Begin(transport::SnapshotFormat form);
   // Imports the next chunk of snapshot data.
-  Status Feed(std::string_view bytes) { return import_->Feed(bytes); }
+  Status Feed(std::string_view bytes);
+  // Returns the disk space that the data so far takes. That is the compressed size of the new
+  // store, plus the uncompressed temporary file of a snapshot in etcd's database format.
+  // REQUIRES: Begin() has succeeded, and Finish() has not been called.
+  uint64_t DiskBytes() const { return made_->backend->FilesBytes() + spooled_bytes_.value_or(0); }
   // Completes the import and loads the store. The store is durable when this returns.
   StatusOr<std::unique_ptr<PreparedStore>> Finish();
 
@@ -97,6 +102,7 @@ class ArrivingStore {
   const Buffer v2_store_;
   std::unique_ptr<PreparedStore> made_;
   std::unique_ptr<snapshot::StreamingImport> import_;
+  std::optional<uint64_t> spooled_bytes_;  // The size of the temporary file, if there is one.
 };
 
 }  // namespace mainstay::server

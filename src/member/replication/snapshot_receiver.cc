@@ -120,13 +120,14 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
         .Hex("from", arrival.message.from.value())
         .Unsigned("snapshot-index", sent.meta.index.value())
         .Unsigned("snapshot-term", sent.meta.term.value());
-    stored_bytes_ = faulty_bytes_ = 0;
+    store_.reset();  // The partial store of a superseded snapshot must not count as the new one.
+    received_bytes_ = faulty_bytes_ = 0;
     MS_RETURN_IF_ERROR(EnsureFreeSpace(0));
     MS_RETURN_IF_ERROR(store_.emplace(p_.prepare, sent).Begin(arrival.form));
   }
   for (size_t i = 0; store_ && i < chunks.size(); ++i) {
-    const uint64_t before = std::exchange(stored_bytes_, stored_bytes_ + chunks[i].size());
-    if (before / kSpaceCheckBytes != stored_bytes_ / kSpaceCheckBytes) {
+    const uint64_t before = std::exchange(received_bytes_, received_bytes_ + chunks[i].size());
+    if (before / kSpaceCheckBytes != received_bytes_ / kSpaceCheckBytes) {
       MS_RETURN_IF_ERROR(EnsureFreeSpace(0));
     }
     MS_RETURN_IF_ERROR(store_->Feed(chunks[i].view()));
@@ -145,13 +146,15 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
 //   - The free space is at least `bytes` plus a quarter of the new store's size, to allow growth.
 //   - Both stores together take at most 1.5 times the old store's original size. However, the old
 //     store is not cut below kFaultyBytesKept just to meet this second condition.
+// All of these sizes are sizes on disk, after compression.
 Status SnapshotReceiver::EnsureFreeSpace(uint64_t bytes) {
   const std::string& member_dir = p_.prepare.member_dir;
   const std::string in_use = p_.shared.repair.apply_stopped() ? "" : p_.stores.dir();
-  ShrinkGoal goal{.free_bytes = bytes + stored_bytes_ / 4};
+  const uint64_t new_store_bytes = store_ ? store_->DiskBytes() : 0;
+  ShrinkGoal goal{.free_bytes = bytes + new_store_bytes / 4};
   if (faulty_bytes_ > kFaultyBytesKept) {
     const uint64_t both = faulty_bytes_ + faulty_bytes_ / 2;
-    goal.kept_bytes_max = std::max(kFaultyBytesKept, both - std::min(both, stored_bytes_));
+    goal.kept_bytes_max = std::max(kFaultyBytesKept, both - std::min(both, new_store_bytes));
   }
   const StatusOr<uint64_t> kept = ShrinkFaultyStore(p_.prepare.files, member_dir, in_use, goal);
   if (!kept.ok()) {
@@ -161,8 +164,8 @@ Status SnapshotReceiver::EnsureFreeSpace(uint64_t bytes) {
   // Skip the free-space check while the new store is still small. The check keeps the new store
   // from taking disk space that the WAL needs, and a small store takes very little. Also, replacing
   // a large store with a small one may be the only way to recover from a full disk.
-  return stored_bytes_ < kSpaceCheckBytes ? absl::OkStatus()
-                                          : CheckFreeSpace(p_.prepare.files, member_dir, bytes);
+  return received_bytes_ < kSpaceCheckBytes ? absl::OkStatus()
+                                            : CheckFreeSpace(p_.prepare.files, member_dir, bytes);
 }
 
 // Completes and returns the new store, or returns null if the snapshot is not needed.
@@ -173,10 +176,10 @@ StatusOr<std::unique_ptr<PreparedStore>> SnapshotReceiver::FinishStore(const Arr
     out = InvalidArgument("the snapshot has no data");
   } else if (store_) {
     // Check that there is space for Finish(). A snapshot in etcd's database format is still in a
-    // temporary file, and importing that file takes the same amount of space again. A snapshot in
+    // temporary file, and importing that file takes up to as much space again. A snapshot in
     // Mainstay's own format (kEntryStream) was imported as it arrived, and needs no more space.
     const Status space = EnsureFreeSpace(
-        arrival.form == transport::SnapshotFormat::kEntryStream ? 0 : stored_bytes_);
+        arrival.form == transport::SnapshotFormat::kEntryStream ? 0 : received_bytes_);
     out = space.ok() ? store_->Finish() : space;
   }
   store_.reset();

@@ -377,6 +377,32 @@ TEST_F(StoreRepairTest, DamagedStoreIsReplacedAtStartup) {
   EXPECT_EQ(Leader(), bad);
 }
 
+// The snapshot has 17 MiB, but the store that is built from it takes far less than 1 MiB.
+TEST_F(StoreRepairTest, FaultyStoreIsKeptIfTheCompressedReplacementFits) {
+  StartAllWithPeerCalls();
+  const size_t bad = Follower();
+  for (int i = 0; i < 17; ++i) {
+    Put(*Leader(), "large" + std::to_string(i), std::string(1 << 20, 'v'));
+  }
+  Pass(seconds(3));
+  net_.pause_snapshots = true;
+  Damage(bad);
+  Pass(seconds(3));
+  ASSERT_TRUE(Faulty(bad));
+  sim::Disk& disk = nodes_[bad]->disk;
+  const std::string segment = StoreDir(bad) + "/0000000000000000.z.rec";
+  const size_t segment_bytes = disk.Content(segment).size();
+  ASSERT_GT(segment_bytes, 0u);
+  // Leave 2 MiB free on top of the 96 MiB that CheckFreeSpace() always demands.
+  constexpr uint64_t kLargeDiskBytes = 1 << 30;
+  disk.SetCapacity(kLargeDiskBytes);
+  disk.SetCapacity(kLargeDiskBytes - *disk.FreeBytes("/") + (98 << 20));
+  net_.pause_snapshots = false;
+  Pass(seconds(10));
+  ExpectHealthy();
+  EXPECT_EQ(disk.Content(segment).size(), segment_bytes);
+}
+
 // A member with a damaged store requests a snapshot from its peers to replace that store. Here two
 // snapshots arrive while its apply thread is stalled. The member must install only one of them, and
 // must end up healthy.
