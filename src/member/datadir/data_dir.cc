@@ -261,8 +261,10 @@ void WarnOfUnknownFiles(FileSystem& files, const std::string& data_dir) {
 // Returns true if the WAL is intact and empty. This happens if the member's first startup was
 // interrupted right after it created the WAL.
 bool LogIsBlank(FileSystem& files, const std::string& wal_dir) {
-  const StatusOr<wal::Salvaged> log = wal::Salvage(files, wal_dir, Index(0), {});
-  return log.ok() && log->damage.empty() && log->entries.empty() && log->hard_state.term == Term(0);
+  // With the highest index, Salvage() loads no entries, and `before` is the end of the Raft log.
+  const StatusOr<wal::Salvaged> log = wal::Salvage(files, wal_dir, Index(UINT64_MAX), {});
+  return log.ok() && log->damage.empty() && log->before.index == Index(0) &&
+         log->hard_state.term == Term(0);
 }
 
 // Determines the current store, the member's identity, and whether the store may be opened.

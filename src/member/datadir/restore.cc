@@ -57,7 +57,8 @@ bool IsFree(FileSystem& files, const std::string& dir, const std::vector<std::st
 // data directory. A new restore may safely delete such files.
 bool HoldsOwnLog(FileSystem& files, const RestorePaths& paths) {
   const auto own = ReadMemberId(files, paths.part);
-  const StatusOr<wal::Salvaged> log = wal::Salvage(files, paths.wal, Index(0), {});
+  // Only the metadata is needed. With the highest index, Salvage() loads no entries.
+  const StatusOr<wal::Salvaged> log = wal::Salvage(files, paths.wal, Index(UINT64_MAX), {});
   return own.ok() && own->has_value() && log.ok() &&
          (log->metadata == **own || IsFree(files, paths.wal, {paths.wal + "/0.tmp"}));
 }

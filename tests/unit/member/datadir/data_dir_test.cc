@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 
 #include "member/datadir/log_salvage.h"
+#include "tests/support/large_wal.h"
 
 namespace mainstay::server {
 namespace {
@@ -63,6 +64,13 @@ TEST_F(DataDirTest, EtcdDirectoryIsRejected) {
 TEST_F(DataDirTest, WalWithoutAStoreIsRejected) {
   Touch(options_.data_dir + "/member/wal/0000000000000000-0000000000000000.wal");
   EXPECT_NE(OpenError().find("of the backend is missing"), std::string::npos) << OpenError();
+}
+
+TEST_F(DataDirTest, LargeWalWithoutAStoreIsRejectedWithoutLoadingItsEntries) {
+  ASSERT_EQ(testing::WriteLargeWal(files_, options_.data_dir + "/member/wal"), Status());
+  const uint64_t before = testing::PeakMemoryBytes();
+  EXPECT_NE(OpenError().find("of the backend is missing"), std::string::npos) << OpenError();
+  EXPECT_LT(testing::PeakMemoryBytes() - before, testing::kLargeWalBytes / 4);
 }
 
 TEST_F(DataDirTest, FindsASeparateWalDirectory) {

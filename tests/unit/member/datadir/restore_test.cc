@@ -15,6 +15,7 @@
 #include "tests/sim/disk.h"
 #include "tests/support/disk_fault.h"
 #include "tests/support/file_backend.h"
+#include "tests/support/large_wal.h"
 #include "tests/support/manual_executor.h"
 #include "tests/support/silent_peers.h"
 
@@ -122,6 +123,14 @@ TEST_F(RestoreTest, AFailedRestoreKeepsTheWalOfAMemberThatAppearedMeanwhile) {
   };
   EXPECT_EQ(RestoreError(), "the download failed");
   EXPECT_TRUE(files_.Exists(segment));
+}
+
+TEST_F(RestoreTest, AnotherMembersWalIsRejectedWithoutLoadingItsEntries) {
+  options_.member.wal_dir = root_ + "/wal";
+  ASSERT_EQ(testing::WriteLargeWal(files_, options_.member.wal_dir), Status());
+  const uint64_t before = testing::PeakMemoryBytes();
+  EXPECT_EQ(RestoreError(), "wal-dir \"" + root_ + "/wal\" exists");
+  EXPECT_LT(testing::PeakMemoryBytes() - before, testing::kLargeWalBytes / 4);
 }
 
 TEST_F(RestoreTest, AFailedRestoreRemovesADirectoryThatWasGivenWithATrailingSlash) {
