@@ -42,6 +42,15 @@ Responder AsHashResponder(CorruptionMonitor::HashThen then) {
   });
 }
 
+constexpr uint64_t kFilesBytesStep = 1 << 20;
+
+// Returns the store's disk space, rounded down to a multiple of kFilesBytesStep. Clients must not
+// see the exact size, because it tells how well a value that they wrote has compressed against the
+// values of other clients (docs/concepts/compression.md).
+uint64_t CoarseFilesBytes(const backend::Backend& backend) {
+  return backend.FilesBytes() / kFilesBytesStep * kFilesBytesStep;
+}
+
 }  // namespace
 
 Member::Member(Options options, Environment env, BootResult boot)
@@ -354,7 +363,10 @@ transport::Members Member::PeerMembers() const {
 MemberMetrics::Sources Member::MetricSources() {
   return {.db_size = [this] { return static_cast<double>(DbSize()); },
           .db_size_in_use = [this] { return static_cast<double>(DbSizeInUse()); },
-          .disk_bytes = [this] { return static_cast<double>(stores_.backend()->FilesBytes()); },
+          .disk_bytes =
+              [this] {
+                return static_cast<double>(CoarseFilesBytes(*stores_.backend()) + kFilesBytesStep);
+              },
           .revision = [this] { return static_cast<double>(shared_.revision.load()); },
           .compact_revision = [this] { return static_cast<double>(View().compact_revision()); },
           .open_views = [this] { return static_cast<double>(boot_.store->open_views()); },
@@ -537,7 +549,7 @@ StatusOr<std::vector<raft::Entry>> Member::ReadLog(Index from, Index to, size_t 
 // compression.
 int64_t Member::DbSize() const {
   const auto backend = stores_.backend();
-  const uint64_t bytes = std::max(backend->FilesBytes(), backend->ValueLogBytes());
+  const uint64_t bytes = std::max(CoarseFilesBytes(*backend), backend->ValueLogBytes());
   return std::max(static_cast<int64_t>(bytes), DbSizeInUse());
 }
 

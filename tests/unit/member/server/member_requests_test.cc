@@ -513,5 +513,22 @@ TEST_F(MemberTest, EmptyStoreHasBytesInUse) {
   EXPECT_GT(server_->GetStatus().db_size_in_use_bytes, empty.db_size_in_use_bytes);
 }
 
+// The exact size of the store's files would tell a client how well its value compressed against
+// the values of other clients.
+TEST_F(MemberTest, ReportedSizesDoNotRevealTheExactSizeOfTheFiles) {
+  Start();
+  const auto grow_files = [&](const std::string& key, size_t bytes) {
+    backend::WriteBatch batch;
+    batch.Put(key, std::string(bytes, 'v'));
+    EXPECT_EQ(backend_->Write(batch, backend_->applied()), Status());
+    return server_->GetStatus().db_size_bytes;
+  };
+  EXPECT_EQ(grow_files("padding1", 2 << 20), 2 << 20);
+  EXPECT_EQ(grow_files("padding2", 1000), 2 << 20);
+  const std::string page = metrics_->RenderText();
+  const std::string name = "\nmainstay_store_disk_bytes ";
+  EXPECT_EQ(std::stod(page.substr(page.find(name) + name.size())), 3 << 20);
+}
+
 }  // namespace
 }  // namespace mainstay::server
