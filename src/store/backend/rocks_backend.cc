@@ -177,7 +177,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
     }
     work_.notify_one();
     scrubber_.Stop();
-    if (writer_.joinable()) {
+    const bool opened = writer_.joinable();
+    if (opened) {
       writer_.join();
     }
     if (db_ != nullptr) {
@@ -185,6 +186,9 @@ class Rocks : public Backend, public rocksdb::EventListener {
       // simulate a crash.
       rocksdb::CancelAllBackgroundWork(db_.get(), /*wait=*/true);
       db_.reset();
+    }
+    if (opened && IsFlushedAndHealthy()) {
+      SealValueLog();
     }
   }
 
@@ -547,6 +551,21 @@ class Rocks : public Backend, public rocksdb::EventListener {
     flushed_ = applied_.index;
     writer_ = std::thread([this] { WriteRecords(); });
     return absl::OkStatus();
+  }
+  bool IsFlushedAndHealthy() const {
+    const bool healthy = write_failure_.ok() && faults_.first().ok();
+    MutexLock lock(mu_);
+    return healthy && unflushed_batches_.empty();
+  }
+  // Ends the active segment with its block table, as the last step of a clean stop. The next
+  // startup then need not scan the block headers, where one damaged header would hide all later
+  // blocks. That startup removes the table and continues the segment. The table follows the synced
+  // records and has a checksum, so a power cut or a failure here only brings back the scan.
+  void SealValueLog() {
+    value_log_->Seal();
+    if (const Status synced = value_log_->Sync(); !synced.ok()) {
+      MS_LOG(kWarn, "failed to seal the value log's active segment").Error(Message(synced));
+    }
   }
   Status SyncValueLog() {
     const Status synced = value_log_ ? value_log_->Sync() : absl::OkStatus();

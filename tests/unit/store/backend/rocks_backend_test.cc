@@ -347,6 +347,36 @@ TEST_F(RocksBackendTest, ADamagedValueIsToleratedOnlyWhileACompactionIsPending) 
   EXPECT_TRUE(EventuallyDamaged());
 }
 
+TEST_F(RocksBackendTest, AfterACleanStopADamagedBlockHeaderHidesNoLaterValues) {
+  ASSERT_EQ(PutAndFlush(5000), absl::OkStatus());
+  ASSERT_EQ(Delete(last), absl::OkStatus());
+  ASSERT_EQ(PutAndFlush(), absl::OkStatus());  // Too small to be compressed against the first.
+  store.reset();
+  LoseUnsyncedData();
+  const std::string path = Files(".rec").at(0);
+  std::string content = disk.Content(path);
+  content[0] ^= 1;
+  disk.SetContent(path, content);
+  ASSERT_EQ(Open(), absl::OkStatus());
+  EXPECT_EQ(CheckFiles(), absl::OkStatus());
+  EXPECT_EQ(ReadLast(), absl::OkStatus());
+}
+
+TEST_F(RocksBackendTest, APowerCutDuringACleanStopLosesNothing) {
+  for (uint64_t round = 0; round < 60; ++round) {
+    SCOPED_TRACE(round);
+    ASSERT_EQ(PutAndFlush(5000), absl::OkStatus());
+    disk.PowerOffAt(disk.steps() + 1 + round % 4);
+    store.reset();
+    disk.PowerOff();
+    disk.PowerOn(sim::Survival::kRandom, random);
+    ASSERT_EQ(Open(), absl::OkStatus());
+    ASSERT_EQ(store->records_end(), last.end());
+    ASSERT_EQ(CheckFiles(), absl::OkStatus());
+  }
+  EXPECT_EQ(Files(".rec").size(), 1u) << "a restart continues the active segment";
+}
+
 TEST_F(RocksBackendTest, GarbageCollectionDeletesNothingIfAnEntryIsMalformed) {
   ASSERT_EQ(Put(), absl::OkStatus());
   ASSERT_EQ(Delete(last), absl::OkStatus());
