@@ -185,10 +185,11 @@ class Rocks : public Backend, public rocksdb::EventListener {
       // Close the database without flushing, so unflushed writes are lost. Tests rely on that to
       // simulate a crash.
       rocksdb::CancelAllBackgroundWork(db_.get(), /*wait=*/true);
+      // RocksDB's lock is still held here, so no other process can be writing to the value log.
+      if (opened && IsFlushedAndHealthy()) {
+        SealValueLog();
+      }
       db_.reset();
-    }
-    if (opened && IsFlushedAndHealthy()) {
-      SealValueLog();
     }
   }
 
