@@ -68,7 +68,10 @@ class Process:
         return self.process is not None and self.process.poll() is None
 
     def pause(self):
+        """Freezes the process, and returns once all of its threads have stopped or it has exited."""
         self.process.send_signal(signal.SIGSTOP)
+        if self.process.returncode is None:
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def resume(self):
         self.process.send_signal(signal.SIGCONT)
