@@ -145,31 +145,35 @@ class OverloadTest : public ::testing::Test {
   int leader_ = 0, follower_ = 0;
 };
 
+// Several seeds are needed, because the members finish each compaction at different times.
 TEST_F(OverloadTest, FloodOfHistoryIsPacedAndCompactedWithoutAnAlarm) {
-  Start();
-  Writer& flood = Add({.node = follower_,
-                       .prefix = "/registry/configmaps/",
-                       .keys = 4,
-                       .value_bytes = 10'000,
-                       .streams = 20});
-  Writer& quiet = AddQuiet(follower_, "/registry/pods/");
-  Writer& lease = AddQuiet(leader_, kLeaderLease);
-  std::deque<int64_t> revisions(kSimRetention / seconds(1), 1);
-  for (int second = 0; second < 40; ++second) {
-    Pass(seconds(1));
-    ASSERT_LE(cluster_->history.compacted(), revisions.front()) << "recent history was compacted";
-    revisions.pop_front();
-    revisions.push_back(cluster_->history.revision());
-    ASSERT_THAT(Alarms(leader_), ElementsAre());
+  for (uint64_t seed = 1; seed <= SeedCount(10); ++seed) {
+    SCOPED_TRACE(seed);
+    Start(SmallStore(), seed);
+    Writer& flood = Add({.node = follower_,
+                         .prefix = "/registry/configmaps/",
+                         .keys = 4,
+                         .value_bytes = 10'000,
+                         .streams = 20});
+    Writer& quiet = AddQuiet(follower_, "/registry/pods/");
+    Writer& lease = AddQuiet(leader_, kLeaderLease);
+    std::deque<int64_t> revisions(kSimRetention / seconds(1), 1);
+    for (int second = 0; second < 40; ++second) {
+      Pass(seconds(1));
+      ASSERT_LE(cluster_->history.compacted(), revisions.front()) << "recent history was compacted";
+      revisions.pop_front();
+      revisions.push_back(cluster_->history.revision());
+      ASSERT_THAT(Alarms(leader_), ElementsAre());
+    }
+    EXPECT_GT(flood.results[Error::kOk] * 10'000, 3 * kSimQuota);
+    EXPECT_EQ(flood.results[Error::kNoSpace], 0);
+    for (const Writer* writer : {&quiet, &lease}) {
+      EXPECT_THAT(writer->results, ElementsAre(Key(Error::kOk)));
+      EXPECT_LT(writer->slowest, milliseconds(20));
+    }
+    EXPECT_THAT(At(leader_).metrics().RenderText(),
+                ::testing::ContainsRegex("\nmainstay_emergency_compactions_total [1-9]"));
   }
-  EXPECT_GT(flood.results[Error::kOk] * 10'000, 3 * kSimQuota);
-  EXPECT_EQ(flood.results[Error::kNoSpace], 0);
-  for (const Writer* writer : {&quiet, &lease}) {
-    EXPECT_THAT(writer->results, ElementsAre(Key(Error::kOk)));
-    EXPECT_LT(writer->slowest, milliseconds(20));
-  }
-  EXPECT_THAT(At(leader_).metrics().RenderText(),
-              ::testing::ContainsRegex("\nmainstay_emergency_compactions_total [1-9]"));
 }
 
 TEST_F(OverloadTest, NewLeaderContinuesTheEmergencyCompactions) {
@@ -183,7 +187,7 @@ TEST_F(OverloadTest, NewLeaderContinuesTheEmergencyCompactions) {
     Pass(seconds(1));
   }
   const int64_t compacted = cluster_->history.compacted();
-  Pass(2 * kSimRetention);
+  Pass(seconds(5));
   EXPECT_GT(cluster_->history.compacted(), compacted);
   EXPECT_EQ(Put(follower_, "/registry/pods/a"), Error::kOk);
 }

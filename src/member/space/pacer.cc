@@ -49,18 +49,25 @@ std::string Pacer::GroupFor(std::string_view key) const {
 std::optional<std::string> Pacer::Charge(
     std::string_view key, bool alone, int64_t bytes, const mvcc::Usage& total, MonoTime now) {
   const int64_t quota = options_.quota_bytes();
-  if (!HistoryFillsStore(quota, total) ||
-      total.history_bytes < PercentOf(quota, kPacingHistoryPercentMin)) {
+  const bool fills = HistoryFillsStore(quota, total) &&
+                     total.history_bytes >= PercentOf(quota, kPacingHistoryPercentMin);
+  if (!fills && (!busy() || total.bytes() >= PercentOf(quota, kAlmostFullPercent))) {
+    return std::nullopt;
+  }
+  const std::string name = alone ? PrintablePrefix(key) : GroupFor(key);
+  Allowances& allowances = alone ? keys_ : groups_;
+  // A flood stays paced after a compaction has made space, until it is below the rate. Otherwise it
+  // could fill the store of a member that has not finished the same compaction yet.
+  if (const auto found = allowances.find(name);
+      !fills && (found == allowances.end() || found->second.exhausted <= now - kBusyFor)) {
     return std::nullopt;
   }
   const double rate = Rate(total);
   const auto cost = static_cast<double>(bytes);
-  const std::string name = alone ? PrintablePrefix(key) : GroupFor(key);
   // The initial allowances of all groups together take at most half of the space below the ceiling.
   const double initial =
       rate * Seconds(options_.emergency_retention) / kDecaysPerRetention / (2 * kPacedGroupsMax);
-  Allowance& allowance =
-      (alone ? keys_ : groups_).try_emplace(name, Allowance{initial, now}).first->second;
+  Allowance& allowance = allowances.try_emplace(name, Allowance{initial, now}).first->second;
   // The bucket holds one second's worth of bytes, or enough for this write if that is more.
   const double refill = rate * Seconds(now - std::exchange(allowance.updated, now));
   allowance.bytes = std::min(allowance.bytes + refill, std::max(rate, cost));

@@ -32,6 +32,9 @@ class Pacer {
       std::string_view key, bool alone, int64_t bytes, const mvcc::Usage& total, MonoTime now);
   // Forgets idle key groups, and counts the busy ones. Call this method regularly.
   void Tick(MonoTime now);
+  // Returns true if a write had to wait during the last second. Charge() must then see all writes,
+  // even if the store is no longer almost full.
+  bool busy() const { return busy_ > 0; }
 
  private:
   // A token bucket that holds the bytes which may be written. It is negative after a large write.

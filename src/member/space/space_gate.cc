@@ -123,7 +123,8 @@ std::vector<SpaceGate::Put> SpaceGate::EffectsOf(const Write& write,
 }
 
 bool SpaceGate::NeedsCheck(const Write& write) const {
-  if (p_.alarms.on_reserve() || p_.space.enforces_quotas() || !growth_in_flight_.empty()) {
+  if (p_.alarms.on_reserve() || p_.space.enforces_quotas() || !growth_in_flight_.empty() ||
+      pacer_.busy()) {
     return true;
   }
   return p_.space.reserve_bytes() > 0 &&
