@@ -485,9 +485,12 @@ CoreStatus Core::GetStatus() const {
                     .disk_stalled = DiskStalled(),
                     .conf_state = ToConfState(config_)};
   for (const auto& [id, progress] : progress_) {
+    // A quorum check clears `recent_active`. Give the follower time to respond again.
+    const bool active = id == options_.id || progress.recent_active ||
+                        (progress.was_active && election_elapsed_ < options_.election_ticks / 2);
     status.peers.push_back({.id = id,
                             .is_learner = HasMember(config_.learners, id),
-                            .recent_active = id == options_.id || progress.recent_active,
+                            .recent_active = active,
                             .state = ProgressStateName(progress.state()),
                             .match = progress.match(),
                             .next = progress.next(),

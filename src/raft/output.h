@@ -188,7 +188,7 @@ struct CoreOptions {
 struct PeerStatus {
   MemberId id{};
   bool is_learner = false;
-  bool recent_active = false;
+  bool recent_active = false;   // The member has responded within 1.5 election timeouts or less.
   const char* state = "probe";  // One of "probe", "replicate" and "snapshot".
   Index match{};
   Index next{};

@@ -105,6 +105,7 @@ class Progress {
 
   // Flags that Core reads and writes directly.
   bool recent_active = false;  // The follower has responded since the last quorum check.
+  bool was_active = false;     // The value of `recent_active` at the last quorum check.
   bool log_requested = false;  // True while entries for this follower are being read from the WAL.
   // True while a snapshot for this follower has been requested but not yet passed to
   // Core::SendSnapshot().

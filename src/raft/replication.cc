@@ -54,7 +54,7 @@ void Core::TickLeader() {
       return;
     }
     for (auto& [id, progress] : progress_) {
-      progress.recent_active = false;
+      progress.was_active = std::exchange(progress.recent_active, false);
     }
     transferee_ = kNoMember;
   }

@@ -254,6 +254,18 @@ TEST(CoreEtcdPeerTest, LocalMessageTypesFromOutsideDoNothing) {
   EXPECT_EQ(leader.core().role(), Role::kLeader);
 }
 
+// A leader that hands over chooses among the active followers, and may do so at any moment.
+TEST(CoreStatusTest, AFollowerStaysActiveForAWhileAfterAQuorumCheck) {
+  const CoreSetup setup = Leading();
+  Harness leader(setup);
+  leader.Lead();
+  leader.Step(Harness::Reply(MessageType::kHeartbeatResp, 2, Term(1)));
+  leader.Tick(setup.options.election_ticks);
+  EXPECT_TRUE(leader.core().GetStatus().peers.at(1).recent_active);
+  leader.Tick(setup.options.election_ticks / 2);
+  EXPECT_FALSE(leader.core().GetStatus().peers.at(1).recent_active);
+}
+
 TEST(CoreReadTest, RoundIdsAreNeverReusedNotEvenOverARestart) {
   const auto first_id = [](uint64_t seed) {
     CoreSetup setup = Leading();
