@@ -305,6 +305,8 @@ class Core {
   MemberId leader_;
   // True if the connection to the leader broke and the leader has sent no message since.
   bool leader_lost_ = false;
+  // The term in which this follower last accepted an append, and the index that it acknowledged.
+  EntryId acknowledged_;
   bool may_lead_ = true;
   Recovery recovery_ = Recovery::kNone;
   Buffer recovery_nonce_;

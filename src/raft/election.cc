@@ -190,6 +190,7 @@ void Core::ReportDisconnected(MemberId peer) {
     return;
   }
   leader_lost_ = true;
+  acknowledged_ = {};
   Voters others = config_.voters.All();
   EraseMember(&others, peer);
   CampaignWithin(1, others);

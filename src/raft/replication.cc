@@ -494,9 +494,17 @@ void Core::HandleAppend(Message&& message) {
   if (log_.MaybeAppend({message.log_term, message.index}, std::move(message.entries))) {
     // Commit only up to the last entry of this message. Later entries in this log have not been
     // checked against the leader's log (Raft paper, figure 2).
+    const Index committed_before = log_.committed();
     log_.CommitTo(std::min(message.commit, last_new));
-    response.index = last_new;
-    SendAfterPersist(std::move(response));
+    // A message that only advances the commit index needs no response, because the response would
+    // repeat the previous one. A leader's probe looks the same, but must get a response. Probes
+    // follow a heartbeat or a broken connection, so both of those clear `acknowledged_`.
+    const EntryId acknowledged{term_, last_new};
+    if (std::exchange(acknowledged_, acknowledged) != acknowledged ||
+        log_.committed() == committed_before || last_new != message.index) {
+      response.index = last_new;
+      SendAfterPersist(std::move(response));
+    }
     return;
   }
   const EntryId hint = log_.LastNotAbove(message.index, message.log_term);
@@ -508,6 +516,7 @@ void Core::HandleAppend(Message&& message) {
 }
 
 void Core::HandleHeartbeat(const Message& message) {
+  acknowledged_ = {};
   // Detect whether this member has lost entries. The leader caps a heartbeat's commit index at the
   // last index that this member has acknowledged. A log that ends before the commit index has
   // therefore lost acknowledged entries.

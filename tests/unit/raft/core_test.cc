@@ -94,6 +94,43 @@ TEST(CorePersistTest, ACommitIndexAloneNeedsNoSync) {
   EXPECT_EQ(out.messages[0].type, MessageType::kAppResp);
 }
 
+TEST(CorePersistTest, ACommitIndexAloneIsNotAcknowledgedButARepeatedAppendIs) {
+  Harness member(Leading());
+  member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
+  EXPECT_EQ(member.Sent(MessageType::kAppResp).size(), 1u);
+  member.Step(Harness::Append(2, 1, Id(1, 1), {}, 1));
+  EXPECT_EQ(member.core().commit_index(), Index(1));
+  EXPECT_TRUE(member.Sent(MessageType::kAppResp).empty());
+  // A leader repeats the append if the first acknowledgment was lost.
+  member.Step(Harness::Append(2, 1, Id(1, 1), {}, 1));
+  EXPECT_EQ(member.Sent(MessageType::kAppResp).at(0).index, Index(1));
+}
+
+TEST(CorePersistTest, AProbeAfterAHeartbeatOrABrokenConnectionIsAcknowledged) {
+  for (const bool disconnected : {false, true}) {
+    Harness member(Leading());
+    member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
+    EXPECT_EQ(member.Sent(MessageType::kAppResp).size(), 1u);
+    if (disconnected) {
+      member.core().ReportDisconnected(MemberId(2));
+    } else {
+      Message heartbeat = Harness::Append(2, 1, Id(0, 0), {}, 0);
+      heartbeat.type = MessageType::kHeartbeat;
+      member.Step(std::move(heartbeat));
+    }
+    member.Step(Harness::Append(2, 1, Id(1, 1), {}, 1));
+    EXPECT_EQ(member.Sent(MessageType::kAppResp).size(), 1u) << disconnected;
+  }
+}
+
+TEST(CorePersistTest, TheFirstAppendOfALeaderIsAcknowledgedEvenIfItOnlyCommits) {
+  Harness member({.log = {1, 1}, .term = 1});
+  member.Step(Harness::Append(2, 1, Id(1, 2), {}, 1));
+  EXPECT_EQ(member.Sent(MessageType::kAppResp).at(0).index, Index(2));
+  member.Step(Harness::Append(3, 2, Id(1, 2), {}, 2));
+  EXPECT_EQ(member.Sent(MessageType::kAppResp).at(0).to, MemberId(3));
+}
+
 TEST(CorePersistTest, ManyProposalsShareOneAppendPerPeer) {
   Harness leader(Leading());
   leader.Lead();
