@@ -34,14 +34,20 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
   };
 
   void Offer(Item item) {
+    const size_t bytes = item.body.size();
+    size_t waiting;
     {
       MutexLock lock(mu_);
       items_.push_back(std::move(item));
-      if (std::exchange(posted_, true)) {
-        return;
-      }
+      waiting = items_.size();
     }
-    loop_.Post([sink = shared_from_this()] { sink->Drain(); });
+    // The first item schedules Drain(). PostResponse() has counted only that item, so a second one
+    // moves the work to the event loop's own thread.
+    if (waiting == 1) {
+      loop_.PostResponse([sink = shared_from_this()] { sink->Drain(); }, bytes);
+    } else if (waiting == 2) {
+      loop_.Post([sink = shared_from_this()] { sink->Drain(); });
+    }
   }
 
   void Drain() {
@@ -49,7 +55,6 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
     {
       MutexLock lock(mu_);
       items.swap(items_);
-      posted_ = false;
     }
     Clock& clock = loop_.services().clock();
     const MonoTime began = clock.Now();
@@ -107,7 +112,6 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
 
   Mutex mu_;
   std::vector<Item> items_ ABSL_GUARDED_BY(mu_);
-  bool posted_ ABSL_GUARDED_BY(mu_) = false;
 };
 
 HubStream::HubStream(Call& call, HubListener& listener)

@@ -25,6 +25,8 @@ constexpr size_t kClientVersionBytesMax = 128;
 // itself instead of waking the event loop (see LoopHost::PostShort()). A larger batch of replies
 // always runs on the event loop's own thread.
 constexpr size_t kInlineRepliesMax = 8;
+// The same holds for watch responses, which must also have at most this many bytes in total.
+constexpr size_t kInlineBytesMax = 128 << 10;
 constexpr int kReplyRoundsMax = 64;
 // One connection runs at most this many reply callbacks in one iteration of the event loop. Its other
 // replies wait, so that thousands of them do not delay the other connections.
@@ -204,18 +206,28 @@ void Loop::SubmitCosts() {
 }
 
 void Loop::Post(WorkFn work) {
+  PostResponse(std::move(work), kInlineBytesMax + 1);
+}
+
+void Loop::PostResponse(WorkFn work, size_t bytes) {
+  bool is_short;
   {
     MutexLock lock(mu_);
+    const bool was_short = posted_bytes_ <= kInlineBytesMax;
     posted_.push_back(std::move(work));
-    if (posted_.size() > 1) {
+    posted_bytes_ += std::max(bytes, kInlineBytesMax / kInlineRepliesMax);
+    is_short = posted_bytes_ <= kInlineBytesMax;
+    // Post again when the work stops being short, which moves it to the event loop's own thread.
+    if (posted_.size() > 1 && is_short == was_short) {
       return;
     }
   }
-  host_.Post([this, alive = std::weak_ptr<bool>(alive_)] {
+  auto drain = [this, is_short, alive = std::weak_ptr<bool>(alive_)] {
     if (!alive.expired()) {
-      DrainWork();
+      DrainWork(is_short);
     }
-  });
+  };
+  is_short ? host_.PostShort(std::move(drain)) : host_.Post(std::move(drain));
 }
 
 void Loop::Deliver(uint64_t slot, server::Reply&& reply) {
@@ -300,11 +312,17 @@ void Loop::EndTurns() {
   }
 }
 
-void Loop::DrainWork() {
+// Runs the posted work. With `only_short`, leaves work that has become too long for an inline run,
+// because PostResponse() has then scheduled another call on the event loop's own thread.
+void Loop::DrainWork(bool only_short) {
   std::vector<WorkFn> posted;
   {
     MutexLock lock(mu_);
+    if (only_short && posted_bytes_ > kInlineBytesMax) {
+      return;
+    }
     posted.swap(posted_);
+    posted_bytes_ = 0;
   }
   for (WorkFn& work : posted) {
     work();

@@ -5,7 +5,7 @@
 //             server delivers its replies to the Loop through the ReplySink interface.
 // Invariants  I1 A reply callback runs at most once, and always on the event loop's thread.
 //             I2 All proposals from one iteration of the event loop reach the server as one batch.
-// Threads     Deliver(), Flush() and Post() are thread-safe. All other methods run on the event
+// Threads     Deliver(), Flush() and the Post methods are thread-safe. The others run on the event
 //             loop.
 // Ownership   Services and the LoopHost must outlive the Loop. The Loop must outlive Server::Stop()
 //             and the worker pools.
@@ -144,6 +144,9 @@ class Loop : public server::ReplySink {
   // Schedules `work` on the event loop. Several Post() calls in quick succession wake the event
   // loop only once.
   void Post(WorkFn work);
+  // Like Post(), for `work` that only sends a response of `bytes` bytes. If little work is waiting,
+  // the calling thread may run it itself (see LoopHost::PostShort()).
+  void PostResponse(WorkFn work, size_t bytes);
 
   // ---- Implementation of server::ReplySink.
   void Deliver(uint64_t slot, server::Reply&& reply) override;
@@ -186,7 +189,7 @@ class Loop : public server::ReplySink {
   void RunOrDefer(Awaited awaited, server::Reply&& reply);
   void RunDeferred();
   void EndTurns();
-  void DrainWork();
+  void DrainWork(bool only_short);
   void CheckLeader();
 
   Services& services_;
@@ -207,6 +210,7 @@ class Loop : public server::ReplySink {
   Mutex mu_;
   std::vector<Delivered> delivered_ ABSL_GUARDED_BY(mu_);
   std::vector<WorkFn> posted_ ABSL_GUARDED_BY(mu_);
+  size_t posted_bytes_ ABSL_GUARDED_BY(mu_) = 0;  // The bytes that `posted_` is estimated to send.
   // True if DrainReplies() has been scheduled on the event loop and has not run yet.
   bool drain_scheduled_ ABSL_GUARDED_BY(mu_) = false;
   std::shared_ptr<bool> alive_;

@@ -18,7 +18,7 @@
 namespace mainstay {
 
 // The work of one long-lived thread, split into calls to RunOnce(). A task's methods are never
-// called concurrently, except for cost(). If the task's thread is asleep, the caller of
+// called concurrently, except for MayRunInline(). If the task's thread is asleep, the caller of
 // TaskHandle::Wake() may call RunOnce() itself, which is faster than waking that thread (see
 // inline_runner.h).
 class Task {
@@ -34,10 +34,10 @@ class Task {
   // Returns the time of the task's next timer, or kNever if it has none. The executor calls
   // RunOnce() at that time, even if nobody has called TaskHandle::Wake().
   virtual MonoTime NextWake() const { return kNever; }
-  // Returns how expensive the task's pending work is. If the work is cheap, the caller of
-  // TaskHandle::Wake() may do it directly, which is faster than waking the task's thread. With
-  // kUnbounded, the work always runs on the task's own thread. Implementations must be thread-safe.
-  virtual Cost cost() const { return Cost::kUnbounded; }
+  // Returns true if the pending work takes only microseconds, does no disk I/O and takes no lock
+  // that is held during I/O. The caller of TaskHandle::Wake() may then do that work itself, which is
+  // faster than waking the task's thread. Implementations must be thread-safe.
+  virtual bool MayRunInline() const { return false; }
 };
 
 // The handle of a started task. Destroying the handle waits for the current RunOnce() to return,

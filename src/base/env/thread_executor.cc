@@ -70,14 +70,18 @@ class Runner : public InlineTask, public std::enable_shared_from_this<Runner> {
   void RunOnOwnThread() override;
 
  private:
+  // Queues the task to run inline on the calling thread. Returns false if that is not possible.
+  bool Offer() { return task_->MayRunInline() && InlineRunner::Offer(shared_from_this()); }
   void Sleep(MonoTime until);
 
-  std::mutex running_;  // Held while any method of `task_` runs, except for Task::cost().
+  std::mutex running_;  // Held while any method of `task_` runs, except MayRunInline().
   Task* task_;          // Only changed while `running_` is held.
   const Clock& clock_;
   std::atomic<bool> stop_{false};
   std::atomic<bool> sleeps_{false};
   std::atomic<MonoTime> sleeps_until_{kNever};
+  // The number of RunInline() calls since the current inline run began, including that run's own.
+  std::atomic<int> inline_calls_{0};
   Flag work_;  // Raised when RunOnce() needs to be called.
 };
 
@@ -88,7 +92,7 @@ void Runner::Wake() {
   //
   // Reading `task_` needs no lock. Wake() is called through the TaskHandle, and only that handle's
   // destructor clears `task_`.
-  if (!sleeps_.load() || !InlineRunner::Offer(shared_from_this(), task_->cost())) {
+  if (!sleeps_.load() || !Offer()) {
     RunOnOwnThread();
   }
 }
@@ -100,19 +104,20 @@ void Runner::RunOnOwnThread() {
 }
 
 void Runner::RunInline() {
-  {
-    const std::unique_lock running(running_, std::try_to_lock);
-    if (running.owns_lock() && task_ == nullptr) {
-      return;
-    }
-    if (running.owns_lock() && sleeps_.load() && task_->cost() != Cost::kUnbounded) {
-      const bool again = task_->RunOnce() && task_->HasMore();
-      if (again ? InlineRunner::Offer(shared_from_this(), task_->cost())
-                : task_->NextWake() >= sleeps_until_.load()) {
-        return;
-      }
-    }
+  if (inline_calls_.fetch_add(1) > 0) {
+    return;  // Another thread is running the task inline. It sees this call, and runs it again.
   }
+  std::unique_lock running(running_, std::try_to_lock);
+  if (running.owns_lock() && task_ == nullptr) {
+    return;
+  }
+  const bool runs = running.owns_lock() && sleeps_.load() && task_->MayRunInline();
+  const bool has_more = runs && task_->RunOnce() && task_->HasMore();
+  const bool called_again = inline_calls_.exchange(0) > 1;
+  if (runs && (has_more || called_again ? Offer() : task_->NextWake() >= sleeps_until_.load())) {
+    return;
+  }
+  running = {};
   RunOnOwnThread();
 }
 

@@ -55,19 +55,7 @@ MonoTime Applier::NextWake() const {
   return compacting_ && p_.shared.repair.may_lead_and_apply() ? next_compaction_step_ : kNever;
 }
 
-// Tells the executor which thread may call RunOnce(). If only one request is in flight, returns
-// kMayBlock: the work is small, but a RocksDB write may block. The thread that queued the request
-// may then apply it directly, which is faster than waking the apply thread. Under higher load,
-// returns kUnbounded, so that only the apply thread does the work.
-Cost Applier::cost() const {
-  return p_.shared.apply_queue.size() <= 1 && p_.shared.proposals_waiting.load() == 0
-             ? Cost::kMayBlock
-             : Cost::kUnbounded;
-}
-
-// Applies at most one batch of entries per call, so that replies go out promptly. Under light load,
-// a network thread calls this method itself (see cost()). That thread cannot send any replies to
-// its clients until the call returns.
+// Applies at most one batch of entries per call, so that replies go out promptly.
 bool Applier::RunOnce() {
   if (p_.shared.fatal.raised()) {
     return false;

@@ -76,7 +76,6 @@ class Applier : public Task {
   bool RunOnce() override;
   MonoTime NextWake() const override;
   bool HasMore() const override { return !pending_.empty() && !conf_wait_; }
-  Cost cost() const override;
 
   // Returns a consistent view of the member's whole state, as readers currently see it. The view
   // stays valid and unchanged while later entries are applied.

@@ -15,9 +15,8 @@ namespace {
 // when the whole process is paused. Running the missed ticks at once would expire Raft's election
 // timer before any heartbeat could arrive.
 constexpr int kRaftTicksLateMax = 1;
-// cost() reports RunOnce() as cheap if at most this many requests and messages are waiting.
-// RunOnce() then takes only a few microseconds. So the thread that queued the work may call
-// RunOnce() itself instead of waking the raft thread.
+// RunOnce() takes only a few microseconds if at most this many requests and messages are waiting.
+// The thread that queued them may then call RunOnce() itself instead of waking the raft thread.
 constexpr size_t kShortMax = 8;
 
 size_t EntryBytesOf(const raft::Message& message) {
@@ -102,9 +101,9 @@ void RaftDriver::Report(PeerReport report) {
   }
 }
 
-Cost RaftDriver::cost() const {
+bool RaftDriver::MayRunInline() const {
   const size_t waiting = proposals_.inbox_size() + reads_.inbox_size() + messages_.size();
-  return waiting <= kShortMax ? Cost::kCpuOnly : Cost::kUnbounded;
+  return waiting <= kShortMax;
 }
 
 // ---- Input to the Raft core
@@ -464,8 +463,7 @@ void RaftDriver::HandlePersist(raft::Output& output) {
   if (output.snapshot) {
     item.install = snapshots_.OnAccepted(output.snapshot->meta, item.seq);
   }
-  const size_t entries = item.entries.size();
-  if (entries > 0 && c_.core.role() == raft::Role::kLeader && !SoleVoter()) {
+  if (!item.entries.empty() && c_.core.role() == raft::Role::kLeader && !SoleVoter()) {
     slow_disk_.OnWrite(item.seq, item.entries.back().index, c_.clock.Now());
   }
   c_.shared.wal_queue.Push(std::move(item));
@@ -473,10 +471,6 @@ void RaftDriver::HandlePersist(raft::Output& output) {
   // the next write that needs a sync, or until the next tick.
   wal_is_behind_ = !output.must_sync;
   if (output.must_sync) {
-    // Publish the number of writes in flight. If there is only one, WalTask::cost() lets this
-    // thread sync the WAL itself instead of waking the wal thread. `proposals_` omits writes that
-    // other members proposed, so use the number of new entries if that is larger.
-    c_.shared.proposals_waiting.store(std::max(proposals_.size(), entries));
     c_.shared.wal.Wake();
   }
 }
@@ -511,7 +505,6 @@ void RaftDriver::ReadLog(const raft::LogRequest& request) {
 
 void RaftDriver::FlushToApply() {
   if (!c_.to_apply.empty()) {
-    c_.shared.proposals_waiting.store(proposals_.size());
     c_.shared.apply_queue.PushAll(&c_.to_apply);
     c_.shared.apply.Wake();
   }

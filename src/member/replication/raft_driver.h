@@ -70,7 +70,7 @@ class RaftDriver : public Task {
 
   bool RunOnce() override;
   MonoTime NextWake() const override { return next_tick_; }
-  Cost cost() const override;
+  bool MayRunInline() const override;
 
   PendingProposals& proposals() { return proposals_; }
   PendingReads& reads() { return reads_; }

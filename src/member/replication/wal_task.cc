@@ -7,14 +7,6 @@
 #include "member/datadir/data_dir.h"
 
 namespace mainstay::server {
-namespace {
-
-// The number of WAL writes that are queued when just one client write is in flight. One holds the
-// client's entry. The other usually holds the commit index of the previous entry, which needs no
-// sync and was therefore left in the queue. cost() uses this number to detect light load.
-constexpr size_t kFewItems = 2;
-
-}  // namespace
 
 Status WalTask::Write(const WalItem& item, bool* must_sync) {
   *must_sync = *must_sync || item.must_sync;
@@ -58,16 +50,6 @@ Status WalTask::Install(const WalItem::Install& install, const raft::HardState& 
   MS_RETURN_IF_ERROR(p_.log.Restart(install.meta, state));
   MS_FAILPOINT(raftAfterWALRelease);
   return absl::OkStatus();
-}
-
-// Tells the executor which thread may call RunOnce(). If only one write is in flight, returns
-// kMayBlock: the work is small, but waits for the disk. The thread that queued the write may then
-// sync the WAL itself, which is faster than waking the wal thread. Under higher load, returns
-// kUnbounded, so that only the wal thread does the work.
-Cost WalTask::cost() const {
-  return p_.shared.wal_queue.size() <= kFewItems && p_.shared.proposals_waiting.load() <= 1
-             ? Cost::kMayBlock
-             : Cost::kUnbounded;
 }
 
 bool WalTask::RunOnce() {

@@ -44,7 +44,6 @@ class WalTask : public Task {
   explicit WalTask(Params params) : p_(std::move(params)) {}
   bool RunOnce() override;
   bool HasMore() const override { return false; }
-  Cost cost() const override;
   // Returns the total size in bytes of the entries written since startup. Thread-safe.
   uint64_t log_bytes() const { return log_bytes_.load(); }
   // Returns the index of the last entry written, or 0 if none was written since startup.

@@ -108,9 +108,6 @@ struct SharedState {
   // ---- Written by the raft thread
   Leadership leadership;
   std::atomic<uint64_t> commit_index{0};
-  // Number of proposals that wait to be committed. WalTask::cost() and Applier::cost() use it as a
-  // measure of load.
-  std::atomic<uint64_t> proposals_waiting{0};
   // ---- Written by the wal thread
   std::atomic<uint64_t> persisted_seq{0};
   // ---- Written by the apply thread

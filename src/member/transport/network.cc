@@ -13,6 +13,7 @@
 #include "member/transport/acceptor.h"
 #include "member/transport/caller.h"
 #include "member/transport/links.h"
+#include "member/transport/stream_writer.h"
 #include "net/server/server.h"
 
 namespace mainstay::transport {
@@ -21,6 +22,9 @@ namespace {
 // Maximum number of Raft messages that wait in outbox_ for the "peer" event loop. The loop empties
 // the queue each time it runs, so this limit is reached only on an overloaded machine.
 constexpr size_t kOutboxMax = 16384;
+// The caller of Send() may write up to this many bytes to the peers' sockets itself, instead of
+// waking the "peer" event loop. The limit covers a large pod for each of four followers.
+constexpr size_t kShortSendBytesMax = 128 << 10;
 // A POST request, including a snapshot transfer, is aborted if the data that was sent gets no TCP
 // acknowledgment for this long.
 constexpr std::chrono::nanoseconds kTransferSilence = std::chrono::seconds(30);
@@ -82,6 +86,7 @@ class NetworkImpl : public Network {
   // Stop().
   std::shared_ptr<net::LoopGate> gate_ ABSL_GUARDED_BY(mu_);
   std::vector<raft::Message> outbox_ ABSL_GUARDED_BY(mu_);
+  size_t outbox_bytes_ ABSL_GUARDED_BY(mu_) = 0;  // The bytes that were added since Drain().
   // The recipients of messages that were dropped because outbox_ was full. Drain() reports them as
   // unreachable.
   std::set<MemberId> undelivered_ ABSL_GUARDED_BY(mu_);
@@ -239,9 +244,16 @@ void NetworkImpl::Send(std::vector<raft::Message> messages) {
     }
     outbox_.erase(outbox_.begin(), outbox_.begin() + static_cast<std::ptrdiff_t>(surplus));
   }
-  std::move(messages.begin(), messages.end(), std::back_inserter(outbox_));
-  if (first) {
+  const bool was_short = outbox_bytes_ <= kShortSendBytesMax;
+  for (raft::Message& message : messages) {
+    outbox_bytes_ += CostOf(message);
+    outbox_.push_back(std::move(message));
+  }
+  if (was_short && outbox_bytes_ > kShortSendBytesMax) {
+    // This also moves an earlier, short Drain() to the event loop's own thread.
     gate_->Post([this] { Drain(); });
+  } else if (first) {
+    gate_->PostShort([this] { Drain(); });
   }
 }
 
@@ -251,6 +263,7 @@ void NetworkImpl::Drain() {
   {
     MutexLock lock(mu_);
     messages.swap(outbox_);
+    outbox_bytes_ = 0;
     undelivered.swap(undelivered_);
   }
   for (const MemberId peer : undelivered) {

@@ -5,10 +5,12 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <cerrno>
 
 #include "base/common/check.h"
 #include "base/common/log.h"
+#include "base/env/this_thread.h"
 
 namespace mainstay::net {
 
@@ -59,21 +61,36 @@ Status Loop::Start() {
   }
   now_ = clock_.Now();
   next_tick_ = now_ + kTick;
-  MS_ASSIGN_OR_RETURN(threads_, LoopThreads::Start(name_, epoll_, clock_, *this));
+  thread_ = std::thread([this] { Run(); });
   return absl::OkStatus();
 }
 
 void Loop::Stop() {
-  if (threads_ != nullptr) {
-    std::exchange(threads_, nullptr)->Stop();
+  if (thread_.joinable()) {
+    stop_.store(true);
+    turn_->RunOnOwnThread();
+    thread_.join();
   }
+}
+
+// The main loop of the dedicated thread.
+void Loop::Run() {
+  NameThisThread(name_);
+  UseShortTimeSlice();
+  std::array<epoll_event, 256> events;
+  for (int wait_ms = 0; !stop_.load();) {
+    const int n = ::epoll_wait(epoll_, events.data(), static_cast<int>(events.size()), wait_ms);
+    const InlineRunner inline_runner;
+    wait_ms = RunTurn({events.data(), static_cast<size_t>(std::max(n, 0))});
+  }
+  Finish();
 }
 
 void Loop::Post(absl::AnyInvocable<void()> work) {
   bool first;
   {
     MutexLock lock(mu_);
-    first = posted_.empty();
+    first = !std::exchange(long_work_posted_, true);
     posted_.push_back(std::move(work));
   }
   if (first) {
@@ -85,10 +102,10 @@ void Loop::PostShort(absl::AnyInvocable<void()> work) {
   bool first;
   {
     MutexLock lock(mu_);
-    first = short_.empty();
-    short_.push_back(std::move(work));
+    first = posted_.empty();
+    posted_.push_back(std::move(work));
   }
-  if (first && !InlineRunner::Offer(turn_, Cost::kCpuOnly)) {
+  if (first && !InlineRunner::Offer(turn_)) {
     turn_->RunOnOwnThread();
   }
 }
@@ -124,8 +141,11 @@ void Loop::RunInline() {
     // pending output of connections. Wake the loop's own thread to do both instead.
     return turn_->RunOnOwnThread();
   }
+  if (!TakePosted(/*only_short=*/true)) {
+    return;  // Post() wakes the loop's own thread, which runs all of the work in order.
+  }
   now_ = clock_.Now();
-  RunPosted(&short_);
+  RunTaken();
   FinishTurn();
   if (!dirty_.empty() || (!timers_.empty() && timers_.begin()->first < sleeps_until_)) {
     turn_->RunOnOwnThread();
@@ -176,11 +196,19 @@ int Loop::PlanSleep() {
   return static_cast<int>(std::clamp<int64_t>(left.count(), 0, 1000));
 }
 
-void Loop::RunPosted(Work* posted) {
-  {
-    MutexLock lock(mu_);
-    running_.swap(*posted);
+// Moves the posted work to `running_` and returns true. With `only_short`, takes nothing and returns
+// false if any of the work came from Post().
+bool Loop::TakePosted(bool only_short) {
+  MutexLock lock(mu_);
+  if (only_short && long_work_posted_) {
+    return false;
   }
+  long_work_posted_ = false;
+  running_.swap(posted_);
+  return true;
+}
+
+void Loop::RunTaken() {
   for (absl::AnyInvocable<void()>& work : running_) {
     work();
   }
@@ -251,21 +279,17 @@ void Loop::FinishTurn() {
   }
 }
 
+// Runs one iteration, which handles `events`. Returns how many milliseconds the loop may sleep.
 int Loop::RunTurn(std::span<const epoll_event> events) {
   const std::unique_lock running = LockLoop();
   now_ = clock_.Now();
   for (const epoll_event& event : events) {
     Handle(event);
   }
-  RunPosted(&short_);
-  RunPosted(&posted_);
+  TakePosted(/*only_short=*/false);
+  RunTaken();
   RunTimers();
   FinishTurn();
-  return PlanSleep();
-}
-
-int Loop::ReplanSleep() {
-  const std::unique_lock running = LockLoop();
   return PlanSleep();
 }
 
@@ -291,10 +315,9 @@ void Loop::Finish() {
   items_.clear();
   removed_.clear();
   timers_.clear();
-  Work dropped, dropped_short;
+  Work dropped;
   MutexLock lock(mu_);
   dropped.swap(posted_);
-  dropped_short.swap(short_);
 }
 
 }  // namespace mainstay::net

@@ -4,10 +4,8 @@
 // Invariants  I1 Each iteration handles ready input, then posted work and timers, then the hook
 //                from set_batch_end(), and finally flushes the output of each connection.
 //             I2 Only one thread at a time runs the loop. Comments call that thread "the loop's
-//                thread". Normally it is the thread dedicated to this loop. While the dedicated
-//                thread waits for the disk, a standby thread takes over. Work from PostShort() may
-//                also run on the thread that posted it (see base/env/inline_runner.h).
-//             I3 A timer fires late only while a thread is blocked on the disk, and by at most 1 s.
+//                thread". Normally it is the thread dedicated to this loop. Work from PostShort()
+//                may also run on the thread that posted it (see base/env/inline_runner.h).
 // Threads     Post() and PostShort() are thread-safe. The owner calls Start() and Stop(). All other
 //             methods must run on the loop's thread.
 // Limits      The queue of posted work is unbounded, so callers must limit what they post. Most
@@ -54,25 +52,24 @@ class Pollable {
   virtual void OnTick(MonoTime now) { (void)now; }
 };
 
-class Loop : LoopThreads::Body {
+class Loop {
  public:
   Loop(std::string name, Clock& clock);
   Loop(const Loop&) = delete;
   Loop& operator=(const Loop&) = delete;
-  ~Loop() override;
+  ~Loop();
 
-  // Creates the epoll instance and starts two threads. One runs the loop. The other is a standby
-  // that takes over while the first waits for the disk.
+  // Creates the epoll instance and starts the thread that runs the loop.
   Status Start();
-  // Stops the loop's threads, and destroys all monitored objects (Pollables), timers and posted
+  // Stops the loop's thread, and destroys all monitored objects (Pollables), timers and posted
   // work. Must not be called from code that runs on this loop.
   void Stop();
 
-  // Queues `work` to run on the loop's thread.
+  // Queues `work` to run on the loop's thread. Work from Post() and PostShort() runs in the order in
+  // which it was posted.
   void Post(absl::AnyInvocable<void()> work);
   // Like Post(), but for work that takes only microseconds. The calling thread may run `work`
-  // itself, to avoid the cost of waking the loop's thread (see base/env/inline_runner.h). `work`
-  // must not call PostShort().
+  // itself, to avoid the cost of waking the loop's thread (see base/env/inline_runner.h).
   void PostShort(absl::AnyInvocable<void()> work);
   using Timers = std::multimap<MonoTime, absl::AnyInvocable<void()>>;
   using Timer = Timers::iterator;
@@ -127,16 +124,15 @@ class Loop : LoopThreads::Body {
     uint64_t tag;  // The value that identifies this item in epoll events.
   };
 
-  int RunTurn(std::span<const epoll_event> events) override;
-  int ReplanSleep() override;
-  void Wake() override { turn_->RunOnOwnThread(); }
-  void Finish() override;
-
+  void Run();
+  int RunTurn(std::span<const epoll_event> events);
+  void Finish();
   std::unique_lock<std::mutex> LockLoop();
   void Handle(const epoll_event& event);
   void RunInline();
   void FinishTurn();
-  void RunPosted(Work* posted);
+  bool TakePosted(bool only_short);
+  void RunTaken();
   void RunTimers();
   int PlanSleep();
 
@@ -158,8 +154,9 @@ class Loop : LoopThreads::Body {
 
   Mutex mu_;
   Work posted_ ABSL_GUARDED_BY(mu_);
-  Work short_ ABSL_GUARDED_BY(mu_);
-  std::unique_ptr<LoopThreads> threads_;
+  bool long_work_posted_ ABSL_GUARDED_BY(mu_) = false;  // Whether Post() has added to `posted_`.
+  std::atomic<bool> stop_{false};
+  std::thread thread_;
 };
 
 }  // namespace mainstay::net

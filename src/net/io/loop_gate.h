@@ -2,8 +2,8 @@
 // object may be gone by then. The object closes the gate in its destructor, and a closed gate
 // discards all posted work.
 //
-// Threads     Post() is thread-safe. Call Close() on the loop's thread, or on any thread after the
-//             loop has stopped.
+// Threads     Post() and PostShort() are thread-safe. Call Close() on the loop's thread, or on any
+//             thread after the loop has stopped.
 #pragma once
 
 #include <memory>
@@ -23,16 +23,9 @@ class LoopGate : public std::enable_shared_from_this<LoopGate> {
     return std::shared_ptr<LoopGate>(new LoopGate(loop));
   }
   // Posts `work` to the event loop. If Close() is called before `work` starts, `work` is discarded.
-  void Post(absl::AnyInvocable<void()> work) {
-    MutexLock lock(mu_);
-    if (loop_ != nullptr) {
-      loop_->Post([self = shared_from_this(), work = std::move(work)]() mutable {
-        if (self->is_open()) {
-          work();
-        }
-      });
-    }
-  }
+  void Post(absl::AnyInvocable<void()> work) { PostWith(&Loop::Post, std::move(work)); }
+  // Like Post(), for work that takes only microseconds. See Loop::PostShort().
+  void PostShort(absl::AnyInvocable<void()> work) { PostWith(&Loop::PostShort, std::move(work)); }
   // Closes the gate. No work runs after this call, even if it has already been posted.
   void Close() {
     MutexLock lock(mu_);
@@ -41,6 +34,16 @@ class LoopGate : public std::enable_shared_from_this<LoopGate> {
 
  private:
   explicit LoopGate(Loop& loop) : loop_(&loop) {}
+  void PostWith(void (Loop::*post)(absl::AnyInvocable<void()>), absl::AnyInvocable<void()> work) {
+    MutexLock lock(mu_);
+    if (loop_ != nullptr) {
+      (loop_->*post)([self = shared_from_this(), work = std::move(work)]() mutable {
+        if (self->is_open()) {
+          work();
+        }
+      });
+    }
+  }
   bool is_open() {
     MutexLock lock(mu_);
     return loop_ != nullptr;

@@ -19,10 +19,10 @@ struct Hub::Impl {
     MS_CHECK_LT(stream.shard, shards.size());
     return *shards[stream.shard]->inbox();
   }
-  void WakeBusyShards() {
+  void WakeBusyShards(size_t events) {
     for (const auto& shard : shards) {
       if (shard->open_streams() > 0) {
-        shard->inbox()->Wake();
+        shard->OnPublished(events);
       }
     }
   }
@@ -129,6 +129,10 @@ void Hub::Publish(std::vector<mvcc::EventBatch> batches, int64_t revision) {
   if (revision == impl_->log.revision()) {
     return;
   }
+  size_t events = 0;
+  for (const mvcc::EventBatch& batch : batches) {
+    events += batch.events.size();
+  }
   if (!batches.empty() && impl_->AnyStreamOpen()) {
     impl_->log.Append(std::move(batches), revision, impl_->clock.Now());
   } else {
@@ -137,12 +141,12 @@ void Hub::Publish(std::vector<mvcc::EventBatch> batches, int64_t revision) {
     // `revision`. A watcher that later needs the events reads them from the MVCC store.
     impl_->log.Reset(revision);
   }
-  impl_->WakeBusyShards();
+  impl_->WakeBusyShards(events);
 }
 
 void Hub::Reset(int64_t revision) {
   impl_->log.Reset(revision);
-  impl_->WakeBusyShards();
+  impl_->WakeBusyShards(0);
 }
 
 void Hub::CancelAllAsCompacted(int64_t revision) {

@@ -19,6 +19,10 @@ constexpr size_t kDrainBytesMax = 4 << 20;
 // Target size of a response. Once this many bytes of events have accumulated for a watcher, they
 // are sent, and the next revision starts a new response.
 constexpr size_t kMessageBytesMax = 1 << 20;
+// Up to these limits, the thread that publishes events may also match them to the watchers, instead
+// of waking this thread. An API server has fewer than 100 watchers, plus one per custom resource.
+constexpr size_t kInlineEventsMax = 4;
+constexpr size_t kInlineWatchersMax = 1024;
 constexpr size_t kStreamBytesMin = 64 << 10;
 constexpr auto kStalledCheckInterval = std::chrono::seconds(1);
 constexpr auto kIdleDelay = std::chrono::milliseconds(100);
@@ -119,6 +123,7 @@ Shard::~Shard() {
 
 bool Shard::RunOnce() {
   now_ = p_.clock.Now();
+  new_events_.store(0);
   bool did = CollectDrained();
   did |= inbox_->PopAll(&messages_);
   // Process new events after popping the requests, but before handling them. A client may have read
@@ -134,7 +139,17 @@ bool Shard::RunOnce() {
   did |= CatchUp();
   did |= RespondToProgressRequests();
   did |= SendFollowUps();
+  light_.store(index_.size() <= kInlineWatchersMax && catch_up_.empty() && blocked_streams_ == 0);
   return did || WantsDrained() != drained_wakes_;
+}
+
+bool Shard::MayRunInline() const {
+  return light_.load() && new_events_.load() <= kInlineEventsMax && inbox_->empty();
+}
+
+void Shard::OnPublished(size_t events) {
+  new_events_ += events;
+  inbox_->Wake();
 }
 
 MonoTime Shard::NextWake() const {

@@ -113,6 +113,7 @@ class Inbox {
   void Push(ShardMessage message);
   // Moves all queued messages to `*out`. Returns false if there were none.
   bool PopAll(std::vector<ShardMessage>* out) { return queue_.PopAll(out); }
+  bool empty() const { return queue_.size() == 0; }
   // Queues a report that some of a stream's buffered bytes have been written to the client. These
   // reports are frequent, so the thread that reads this inbox is woken only if it asked for that in
   // CollectDrained().
@@ -191,6 +192,11 @@ class Shard : public Task {
   // watchers that have fallen behind. Returns true if any work was done.
   bool RunOnce() override;
   MonoTime NextWake() const override;
+  // Returns true if there is nothing to do except to send a few new events to a moderate number
+  // of watchers. Thread-safe.
+  bool MayRunInline() const override;
+  // Reports that `events` more events are in the EventLog, and wakes this thread. Thread-safe.
+  void OnPublished(size_t events);
   // Aborts the process if the state of any stream or watcher is inconsistent.
   // REQUIRES: RunOnce() is not running.
   void CheckInvariants() const;
@@ -310,6 +316,9 @@ class Shard : public Task {
   const Params p_;
   const std::shared_ptr<Inbox> inbox_;
   std::atomic<int64_t> open_streams_{0};
+  std::atomic<size_t> new_events_{0};  // The events published since RunOnce() last began.
+  // True if the last RunOnce() left a moderate number of watchers, none of which is behind.
+  std::atomic<bool> light_{true};
 
   SeededRandom random_;
   EventEncoder encoder_;

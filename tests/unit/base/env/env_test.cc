@@ -143,7 +143,7 @@ TEST(ThreadExecutorTest, NoWakeIsLost) {
 // A task that records which thread last ran it, and checks that two threads never run it at once.
 class ThreadRecordingTask : public Task {
  public:
-  explicit ThreadRecordingTask(Cost cost) : cost_(cost) {}
+  explicit ThreadRecordingTask(bool is_short) : is_short_(is_short) {}
   bool RunOnce() override {
     EXPECT_EQ(inside_.exchange(true), false);
     const int requested = requested_.load();
@@ -156,7 +156,7 @@ class ThreadRecordingTask : public Task {
     inside_.store(false);
     return any;
   }
-  Cost cost() const override { return cost_; }
+  bool MayRunInline() const override { return is_short_; }
   void Request(TaskHandle& handle) {
     ++requested_;
     handle.Wake();
@@ -169,14 +169,14 @@ class ThreadRecordingTask : public Task {
   bool ran_here() const { return thread_.load() == std::this_thread::get_id(); }
 
  private:
-  const Cost cost_;
+  const bool is_short_;
   std::atomic<bool> inside_{false};
   std::atomic<int> requested_{0}, done_{0};
   std::atomic<std::thread::id> thread_;
 };
 
-TEST(InlineExecutionTest, UnboundedTaskRunsOnItsOwnThread) {
-  ThreadRecordingTask task(Cost::kUnbounded);
+TEST(InlineExecutionTest, LongTaskRunsOnItsOwnThread) {
+  ThreadRecordingTask task(/*is_short=*/false);
   auto executor = NewThreadExecutor(SystemClock());
   auto handle = executor->Start("long", task);
   for (int i = 1; i <= 100; ++i) {
@@ -192,8 +192,8 @@ TEST(InlineExecutionTest, UnboundedTaskRunsOnItsOwnThread) {
 // A task can run inline, which means on the thread that wakes it. That happens only while the
 // task's own thread is asleep, which the test cannot control. So the test makes 2,000 requests and
 // requires at least one inline run.
-TEST(InlineExecutionTest, CpuOnlyTaskRunsInlineWhileItsThreadSleeps) {
-  ThreadRecordingTask task(Cost::kCpuOnly);
+TEST(InlineExecutionTest, ShortTaskRunsInlineWhileItsThreadSleeps) {
+  ThreadRecordingTask task(/*is_short=*/true);
   auto executor = NewThreadExecutor(SystemClock());
   auto handle = executor->Start("short", task);
   int here = 0;
@@ -221,7 +221,7 @@ TEST(BackgroundTaskTest, HasLowPriorityAndCanWaitForATaskThatItWakes) {
       nice.notify_all();
       return false;
     }
-    ThreadRecordingTask other{Cost::kCpuOnly};
+    ThreadRecordingTask other{/*is_short=*/true};
     std::unique_ptr<TaskHandle> other_handle;
     int requests = 0;
     std::atomic<int> nice{-100};
@@ -232,50 +232,46 @@ TEST(BackgroundTaskTest, HasLowPriorityAndCanWaitForATaskThatItWakes) {
   EXPECT_EQ(task.nice.load(), 19);
 }
 
-TEST(InlineExecutionTest, BlockingTaskRunsInlineOnlyIfAStandbyTakesOver) {
-  struct Ready : InlineRunner::Standby {
-    bool TakeOver() override {
-      took_over = available;
-      return available;
+// The second thread must neither wait for the inline run nor wake the task's own thread, which would
+// only block on the task's lock.
+TEST(InlineExecutionTest, WakeUpDuringAnInlineRunIsHandledByTheSameThread) {
+  struct Pausing : Task {
+    bool RunOnce() override {
+      if (std::this_thread::get_id() == test_thread && runs_here++ == 0) {
+        std::thread([this] {
+          const InlineRunner inline_runner;
+          handle->Wake();
+        }).join();
+      }
+      return false;
     }
-    void GiveBack() override { took_over = false; }
-    bool available = false, took_over = false;
-  } standby;
-  ThreadRecordingTask task(Cost::kMayBlock);
-  auto executor = NewThreadExecutor(SystemClock());
-  auto handle = executor->Start("may wait", task);
-  int done = 0, here = 0;
-  const auto request = [&] {
-    {
-      const InlineRunner inline_runner;
-      task.Request(*handle);
-    }
-    task.Await(++done);
-    here += task.ran_here() ? 1 : 0;
+    bool MayRunInline() const override { return true; }
+    const std::thread::id test_thread = std::this_thread::get_id();
+    int runs_here = 0;
+    TaskHandle* handle = nullptr;
   };
-  for (int i = 0; i < 100; ++i) {
-    request();
+  auto executor = NewThreadExecutor(SystemClock());
+  // The task runs inline only while its own thread is asleep, which the test cannot control.
+  int runs_here = 0;
+  for (int round = 0; round < 100 && runs_here < 2; ++round) {
+    Pausing task;
+    const auto handle = executor->Start("short", task);
+    task.handle = handle.get();
+    while (task.runs_here == 0) {
+      std::this_thread::yield();
+      const InlineRunner inline_runner;
+      handle->Wake();
+    }
+    runs_here = task.runs_here;
   }
-  EXPECT_EQ(here, 0);
-  std::thread([&] {
-    InlineRunner::SetStandby(&standby);
-    for (int i = 0; i < 100; ++i) {
-      request();
-    }
-    EXPECT_EQ(here, 0);
-    standby.available = true;
-    while (here == 0) {
-      request();
-      EXPECT_FALSE(standby.took_over);
-    }
-  }).join();
+  EXPECT_EQ(runs_here, 2);
 }
 
 TEST(InlineExecutionTest, TaskMovesToItsOwnThreadAfterTheRunLimit) {
   struct Greedy : InlineTask, std::enable_shared_from_this<Greedy> {
     void RunInline() override {
       ++runs;
-      EXPECT_TRUE(InlineRunner::Offer(shared_from_this(), Cost::kCpuOnly));
+      EXPECT_TRUE(InlineRunner::Offer(shared_from_this()));
     }
     void RunOnOwnThread() override { ++own_thread_runs; }
     int runs = 0, own_thread_runs = 0;
@@ -283,19 +279,19 @@ TEST(InlineExecutionTest, TaskMovesToItsOwnThreadAfterTheRunLimit) {
   const auto greedy = std::make_shared<Greedy>();
   {
     const InlineRunner inline_runner;
-    EXPECT_TRUE(InlineRunner::Offer(greedy, Cost::kCpuOnly));
+    EXPECT_TRUE(InlineRunner::Offer(greedy));
     // Offer() queues a task to run on this thread when `inline_runner` is destroyed. Offering the
     // same task again succeeds, but does not queue it twice.
-    EXPECT_TRUE(InlineRunner::Offer(greedy, Cost::kCpuOnly));
+    EXPECT_TRUE(InlineRunner::Offer(greedy));
     EXPECT_EQ(greedy->runs, 0);
   }
   EXPECT_EQ(greedy->runs, InlineRunner::kRunsMax);
   EXPECT_EQ(greedy->own_thread_runs, 1);
-  EXPECT_FALSE(InlineRunner::Offer(greedy, Cost::kCpuOnly)) << "this thread has no InlineRunner";
+  EXPECT_FALSE(InlineRunner::Offer(greedy)) << "this thread has no InlineRunner";
 }
 
 TEST(InlineExecutionTest, StalledInlineRunnerDoesNotBlockOtherWakeUps) {
-  ThreadRecordingTask task(Cost::kCpuOnly);
+  ThreadRecordingTask task(/*is_short=*/true);
   auto executor = NewThreadExecutor(SystemClock());
   auto handle = executor->Start("short", task);
   for (int i = 0; i < 100; ++i) {
@@ -320,7 +316,7 @@ TEST(InlineExecutionTest, StalledInlineRunnerDoesNotBlockOtherWakeUps) {
 TEST(InlineExecutionTest, ConcurrentWakeUpsAreNotLost) {
   auto executor = NewThreadExecutor(SystemClock());
   for (int round = 0; round < 20; ++round) {
-    ThreadRecordingTask first(Cost::kCpuOnly), second(Cost::kCpuOnly);
+    ThreadRecordingTask first(/*is_short=*/true), second(/*is_short=*/true);
     auto first_handle = executor->Start("first", first);
     auto second_handle = executor->Start("second", second);
     std::vector<std::thread> callers;

@@ -36,6 +36,24 @@ TEST_F(HubDeliveryTest, LiveEventsGoToMatchingWatchersOnly) {
   EXPECT_TRUE(Quiet(s));
 }
 
+TEST_F(HubDeliveryTest, OnlyAFewEventsMayBeDeliveredInline) {
+  const Task& task = hub_->shard_task(0);
+  TestStream& s = Open();
+  EXPECT_FALSE(task.MayRunInline()) << "a request is waiting";
+  CreateOk(s, {.key = "", .range_end = ToEnd()});
+  Put("a");
+  EXPECT_TRUE(task.MayRunInline());
+  Write({{"b", "1"}, {"c", "1"}, {"d", "1"}, {"e", "1"}});
+  EXPECT_FALSE(task.MayRunInline());
+  Run();
+  EXPECT_TRUE(task.MayRunInline());
+  TestStream& many = Open();
+  for (int i = 0; i < 1024; ++i) {
+    CreateOk(many, {.key = "a"});
+  }
+  EXPECT_FALSE(task.MayRunInline()) << "one event could match too many watchers";
+}
+
 TEST_F(HubDeliveryTest, ARevisionIsOneMessageInOpOrder) {
   TestStream& s = Open();
   CreateOk(s, {.key = "", .range_end = ToEnd()});
