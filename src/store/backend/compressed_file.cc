@@ -37,6 +37,9 @@ constexpr size_t kCompressedBytesMin = 128;
 // piece needs more, because as a base block it may serve its own later versions much better.
 constexpr size_t kLargePieceFeaturesMin = 5;
 constexpr size_t kSharedBlockFeaturesMin = 2;
+// The zstd level for a block of many small pieces. Such a block gains most from what its pieces have
+// in common, so it does without Huffman coding, which would take most of the time.
+constexpr int kManyPiecesLevel = -1;
 // A Reader keeps this many bytes of decompressed base blocks.
 constexpr size_t kCachedBaseBytesMax = 2 << 20;
 // Load() searches for block headers with reads of this size.
@@ -197,8 +200,10 @@ class CompressedFile::Writer {
   }
 
   // Adds `content` as one block. It should become a delta block if it shares `features_min`
-  // features with a base block.
-  Status Add(std::string_view content, std::optional<size_t> features_min) {
+  // features with a base block. `many_pieces` selects kManyPiecesLevel.
+  Status Add(std::string_view content,
+             std::optional<size_t> features_min,
+             bool many_pieces = false) {
     if (content.size() < kCompressedBytesMin || !backoff_.ShouldTry()) {
       AddRaw(content);
       return absl::OkStatus();
@@ -218,7 +223,8 @@ class CompressedFile::Writer {
       base = kBaseBlock;
     }
     frame_.clear();
-    if (!backoff_.Record(compressor_.Compress(content, dictionary.value_or(""), frame_))) {
+    compress::Compressor& compressor = many_pieces ? many_pieces_compressor_ : compressor_;
+    if (!backoff_.Record(compressor.Compress(content, dictionary.value_or(""), frame_))) {
       AddRaw(content);
       return absl::OkStatus();
     }
@@ -275,6 +281,7 @@ class CompressedFile::Writer {
   CompressedFile& file_;
   Reader reader_;
   compress::Compressor compressor_;
+  compress::Compressor many_pieces_compressor_{kManyPiecesLevel};
   compress::Backoff backoff_;
   SimilarityIndex index_;
   std::string frame_;
@@ -408,9 +415,9 @@ Status CompressedFile::Append(std::string_view bytes, std::span<const size_t> pi
       size += *piece++;
     }
     // A block with many pieces compresses well on its own, and is then cheaper to write and read.
-    MS_RETURN_IF_ERROR(writer_->Add(take(size), size < kSharedBlockBytesMax / 2
-                                                    ? std::optional(kSharedBlockFeaturesMin)
-                                                    : std::nullopt));
+    MS_RETURN_IF_ERROR(size < kSharedBlockBytesMax / 2
+                           ? writer_->Add(take(size), kSharedBlockFeaturesMin)
+                           : writer_->Add(take(size), std::nullopt, /*many_pieces=*/true));
   }
   MS_CHECK(bytes.empty());
   return writer_->WriteOut();

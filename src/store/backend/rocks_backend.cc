@@ -9,6 +9,7 @@
 #include <rocksdb/filter_policy.h>
 #include <rocksdb/listener.h>
 #include <rocksdb/options.h>
+#include <rocksdb/slice_transform.h>
 #include <rocksdb/table.h>
 #include <rocksdb/write_batch.h>
 
@@ -215,6 +216,10 @@ class Rocks : public Backend, public rocksdb::EventListener {
     o.avoid_flush_during_shutdown = true;
     o.write_buffer_size = options_.memtable_bytes;
     o.max_write_buffer_number = 4;
+    // A key's first byte gives the kind of entry, and most keys sort next to the previous one of
+    // their kind. Let the memtable start its search there. Hints need a single writer.
+    o.memtable_insert_with_hint_prefix_extractor.reset(rocksdb::NewCappedPrefixTransform(1));
+    o.allow_concurrent_memtable_write = false;
     o.max_background_jobs = 2;
     // Run one flush at a time, because flushed_applied_index() assumes that flushes finish in
     // order.
