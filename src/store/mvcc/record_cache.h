@@ -59,7 +59,7 @@ class RecentRecords {
 class RecordCache {
  public:
   explicit RecordCache(size_t bytes_max)
-      : shard_bytes_max_(bytes_max / 8 * 7 / kShards), recent_(bytes_max / 8) {}
+      : shard_bytes_max_(bytes_max / 16 * 15 / kShards), recent_(bytes_max / 16) {}
   RecentRecords& recent() { return recent_; }
   // Returns the record written at `revision`, or an empty buffer if it is not cached.
   Buffer Get(Revision revision);

@@ -73,10 +73,10 @@ TEST(RecentRecords, EvictsTheOldestFirst) {
     --oldest;
   }
   const auto kept = static_cast<size_t>(kWritten + 1 - oldest);
-  // The cache reserves an eighth of its capacity for recently written records. After this many
+  // The cache reserves a sixteenth of its capacity for recently written records. After this many
   // writes, that area must be nearly full but not over its limit.
-  EXPECT_GE(kept * (100 + sizeof(WrittenRecord)), kBytesMax / 8 - 200);
-  EXPECT_LE(kept * 100, kBytesMax / 8);
+  EXPECT_GE(kept * (100 + sizeof(WrittenRecord)), kBytesMax / 16 - 200);
+  EXPECT_LE(kept * 100, kBytesMax / 16);
   for (int64_t revision = 1; revision <= kWritten; ++revision) {
     ASSERT_EQ(cache.Contains({revision, 0}), revision >= oldest) << revision;
   }
@@ -132,7 +132,7 @@ TEST(RecordCache, TheLastUseOfARecordFreesItsSpace) {
 }
 
 TEST(RecordCache, GetAllReturnsRecordsInTheRequestedOrder) {
-  RecordCache cache(kBytesMax);
+  RecordCache cache(2 * kBytesMax);  // The area for recent writes must hold all 50 records.
   Write(cache, 1, std::vector<int>(50, 1));
   cache.Put({500, 7}, Buffer::Copy("from the backend"));
   std::vector<Revision> wanted = {{500, 7}, {51, 0}};
