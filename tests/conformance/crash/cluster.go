@@ -234,6 +234,19 @@ func (c *cluster) replace(m *member) error {
 	if err := os.RemoveAll(m.DataDir); err != nil {
 		return err
 	}
+	// The removed member may have been the leader. etcd would forward the addition to it, and then wait
+	// for a response until the deadline. A linearizable read shows that a member knows a live leader.
+	for _, other := range c.others(m) {
+		one, err := c.client(other)
+		if err != nil {
+			return err
+		}
+		err = again("read before member add", func() error { _, err := one.Get(ctx, "leader"); return err })
+		one.Close()
+		if err != nil {
+			return err
+		}
+	}
 	var id uint64
 	err = again("member add", func() error {
 		r, err := cl.MemberAddAsLearner(ctx, []string{m.PeerURL()})

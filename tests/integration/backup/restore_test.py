@@ -37,7 +37,8 @@ class RestoreTestCase(TestCase):
 
     def attempt(self, *arguments, **variables):
         """Runs mainstayutl with the backup settings in its environment instead of its flags."""
-        environment = {'PATH': os.environ['PATH'], 'TMPDIR': str(self.c.scratch), **self.variables, **variables}
+        kept = {name: value for name, value in os.environ.items() if name == 'PATH' or name.endswith('SAN_OPTIONS')}
+        environment = {**kept, 'TMPDIR': str(self.c.scratch), **self.variables, **variables}
         return run('mainstayutl', *arguments, env=environment, cwd=self.c.work)
 
     def utl(self, *arguments, **variables):
