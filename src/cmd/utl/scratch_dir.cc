@@ -1,5 +1,6 @@
 #include "cmd/utl/scratch_dir.h"
 
+#include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -16,14 +17,22 @@
 namespace mainstay::cli {
 namespace {
 
-// The body of the cleaner process. It waits for end-of-file on `pipe`, removes `path`, and exits.
-[[noreturn]] void CleanUpAfter(int pipe, const std::string& path) {
+// The body of the cleaner process. It creates a directory from the mkdtemp() pattern `path`, and
+// sends the name on `socket`. It then waits for end-of-file, removes the directory, and exits. If
+// it cannot create the directory, its exit status is the errno. The cleaner creates the directory
+// itself, so that there is no moment at which the directory exists without a cleaner.
+[[noreturn]] void RunCleaner(int socket, std::string path) {
   ::setsid();
   for (const int signal : {SIGINT, SIGTERM, SIGHUP, SIGQUIT}) {
     std::signal(signal, SIG_IGN);
   }
-  char byte = 0;
-  while (::read(pipe, &byte, 1) < 0 && errno == EINTR) {
+  if (::mkdtemp(path.data()) == nullptr) {
+    std::_Exit(errno);
+  }
+  if (::send(socket, path.data(), path.size(), MSG_NOSIGNAL) > 0) {
+    char byte = 0;
+    while (::read(socket, &byte, 1) < 0 && errno == EINTR) {
+    }
   }
   const Status status = PosixFileSystem().RemoveTree(path);
   std::_Exit(status.ok() ? kExitOk : Fail(kExitError, Message(status)));
@@ -40,27 +49,29 @@ StatusOr<std::unique_ptr<ScratchDir>> ScratchDir::Make(std::string parent) {
                                                   : "/tmp";
   }
   std::string path = parent + "/mainstay-scratch-XXXXXX";
-  if (::mkdtemp(path.data()) == nullptr) {
-    return ErrnoStatus("make a scratch directory in " + parent, errno);
-  }
   int ends[2] = {-1, -1};
-  const pid_t cleaner = ::pipe(ends) == 0 ? ::fork() : -1;
+  const pid_t cleaner = ::socketpair(AF_UNIX, SOCK_SEQPACKET, 0, ends) == 0 ? ::fork() : -1;
   const int error = errno;
   if (cleaner == 0) {
     ::close(ends[1]);
-    CleanUpAfter(ends[0], path);
+    RunCleaner(ends[0], path);
   }
   ::close(ends[0]);
   if (cleaner < 0) {
     ::close(ends[1]);
-    ::rmdir(path.c_str());
     return ErrnoStatus("fork", error);
+  }
+  if (TEMP_FAILURE_RETRY(::read(ends[1], path.data(), path.size())) != std::ssize(path)) {
+    ::close(ends[1]);
+    int status = 0;
+    const bool exited = TEMP_FAILURE_RETRY(::waitpid(cleaner, &status, 0)) > 0 && WIFEXITED(status);
+    return ErrnoStatus("make a scratch directory in " + parent, exited ? WEXITSTATUS(status) : EIO);
   }
   return std::unique_ptr<ScratchDir>(new ScratchDir(std::move(path), cleaner, ends[1]));
 }
 
 ScratchDir::~ScratchDir() {
-  ::close(pipe_);
+  ::close(socket_);
   while (::waitpid(cleaner_, nullptr, 0) < 0 && errno == EINTR) {
   }
 }

@@ -31,14 +31,14 @@ class ScratchDir {
   const std::string& path() const { return path_; }
 
  private:
-  ScratchDir(std::string path, pid_t cleaner, int pipe)
-      : path_(std::move(path)), cleaner_(cleaner), pipe_(pipe) {}
+  ScratchDir(std::string path, pid_t cleaner, int socket)
+      : path_(std::move(path)), cleaner_(cleaner), socket_(socket) {}
 
   const std::string path_;
   const pid_t cleaner_;
-  // Write end of a pipe. The cleaner process removes the directory when all copies of this
+  // A connection to the cleaner process, which removes the directory when all copies of this
   // descriptor are closed.
-  const int pipe_;
+  const int socket_;
 };
 
 }  // namespace mainstay::cli
