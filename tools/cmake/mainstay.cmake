@@ -11,6 +11,8 @@ if(MAINSTAY_FAILPOINTS)
   add_compile_definitions(MAINSTAY_FAILPOINTS)
 endif()
 
+include(${CMAKE_CURRENT_LIST_DIR}/hardening.cmake)
+
 find_package(Threads REQUIRED)
 find_package(absl REQUIRED)
 find_package(fmt REQUIRED)
