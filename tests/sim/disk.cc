@@ -324,7 +324,7 @@ StatusOr<std::unique_ptr<File>> Disk::Open(const std::string& path, OpenMode mod
       return Internal("open " + path + ": input/output error");
     }
     if (mode == OpenMode::kCreate) {
-      return FailedPrecondition(path + ": file exists");
+      return absl::AlreadyExistsError(path + ": file exists");
     }
     return std::unique_ptr<File>(new SimFile(*this, path, it->second, epoch_));
   }

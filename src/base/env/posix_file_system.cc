@@ -269,13 +269,17 @@ class PosixLock : public FileLock {
 class Posix : public FileSystem {
  public:
   StatusOr<std::unique_ptr<File>> Open(const std::string& path, OpenMode mode) override {
-    int flags = O_CLOEXEC | (mode == OpenMode::kRead ? O_RDONLY : O_RDWR);
+    int flags = O_CLOEXEC | (mode == OpenMode::kRead ? O_RDONLY : O_RDWR | O_NOFOLLOW);
     if (mode == OpenMode::kCreate) {
       flags |= O_CREAT | O_EXCL;
     } else if (mode == OpenMode::kCreateOrOpen) {
       flags |= O_CREAT;
     }
     const int fd = ::open(path.c_str(), flags, 0600);
+    if (fd < 0 && errno == ELOOP && mode != OpenMode::kRead) {
+      return FailedPrecondition("open " + path +
+                                ": will not write through a symbolic link; replace it with a file");
+    }
     if (fd < 0) {
       return ErrnoStatus("open " + path, errno);
     }
@@ -365,8 +369,8 @@ class Posix : public FileSystem {
     return error == 0 ? absl::OkStatus() : ErrnoStatus("sync " + dir, error);
   }
   StatusOr<std::unique_ptr<FileLock>> Lock(const std::string& path) override {
-    int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-    if (fd < 0 && errno == EISDIR) {
+    int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (fd < 0 && (errno == EISDIR || errno == ELOOP)) {
       fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
     }
     if (fd < 0) {
@@ -418,8 +422,13 @@ StatusOr<std::string> ReadWholeFile(FileSystem& fs, const std::string& path, uin
 Status WriteFileAtomically(FileSystem& fs, const std::string& path, std::string_view bytes) {
   const std::string part = path + ".tmp";
   {
-    MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, fs.Open(part, OpenMode::kCreateOrOpen));
-    MS_RETURN_IF_ERROR(file->Truncate(0));
+    // Never reuse what has the temporary name. It may be a link, or a file that someone else can read.
+    StatusOr<std::unique_ptr<File>> created = fs.Open(part, OpenMode::kCreate);
+    if (absl::IsAlreadyExists(created.status())) {
+      MS_RETURN_IF_ERROR(fs.Remove(part));
+      created = fs.Open(part, OpenMode::kCreate);
+    }
+    MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, std::move(created));
     MS_RETURN_IF_ERROR(file->WriteAt(0, bytes));
     MS_RETURN_IF_ERROR(file->DataSync());
   }

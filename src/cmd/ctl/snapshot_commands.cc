@@ -26,15 +26,21 @@ class AtomicFile {
   explicit AtomicFile(std::string path) : path_(std::move(path)), part_(path_ + ".part") {}
   ~AtomicFile() {
     if (fd_ >= 0) {
+      if (OwnsPart()) {
+        ::unlink(part_.c_str());
+      }
       ::close(fd_);
-      ::unlink(part_.c_str());
     }
   }
   AtomicFile(const AtomicFile&) = delete;
   AtomicFile& operator=(const AtomicFile&) = delete;
 
   absl::Status Open() {
-    fd_ = ::open(part_.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    // Never reuse what has the temporary name. It may be a link, or a file that someone else can read.
+    if (::unlink(part_.c_str()) != 0 && errno != ENOENT) {
+      return Failed("remove", part_);
+    }
+    fd_ = ::open(part_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     return fd_ >= 0 ? absl::OkStatus() : Failed("open", part_);
   }
 
@@ -55,8 +61,8 @@ class AtomicFile {
       return Failed("fsync", part_);
     }
     // The rename may replace an older snapshot. Check that PATH.part holds exactly the bytes that
-    // were appended, because a second command that saves to the same path truncates that file.
-    if (struct stat info{}; ::stat(part_.c_str(), &info) != 0 || info.st_size != size_) {
+    // were appended, because a second command that saves to the same path replaces that file.
+    if (!OwnsPart() || ::lseek(fd_, 0, SEEK_END) != size_) {
       return absl::AbortedError(part_ + " was changed by another process");
     }
     if (::rename(part_.c_str(), path_.c_str()) != 0) {
@@ -77,6 +83,14 @@ class AtomicFile {
   const std::string& part() const { return part_; }
 
  private:
+  // Returns true if PATH.part is still the file that Open() created.
+  bool OwnsPart() const {
+    struct stat own{};
+    struct stat named{};
+    return ::fstat(fd_, &own) == 0 && ::lstat(part_.c_str(), &named) == 0 &&
+           own.st_ino == named.st_ino;
+  }
+
   static constexpr off_t kWriteBackBytes = 4 << 20;
 
   // Starts writing the next kWriteBackBytes to disk without waiting, so that disk writes overlap

@@ -1,6 +1,8 @@
 #include "cmd/main/rotating_log.h"
 
+#include <fcntl.h>
 #include <sys/stat.h>
+#include <unistd.h>
 #include <zlib.h>
 
 #include <algorithm>
@@ -45,8 +47,14 @@ Status GzipIfPresent(const std::string& path) {
   if (!in) {
     return errno == ENOENT ? absl::OkStatus() : ErrnoStatus("open " + path, errno);
   }
-  const gzFile out = gzopen((path + ".gz").c_str(), "wbe");
-  bool ok = out != nullptr && MakePrivate(path + ".gz").ok();
+  // Create a new file, so that a link with this name is not followed.
+  MS_RETURN_IF_ERROR(RemoveIfPresent(path + ".gz"));
+  const int fd = ::open((path + ".gz").c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+  const gzFile out = gzdopen(fd, "wb");
+  bool ok = out != nullptr;
+  if (!ok && fd >= 0) {
+    ::close(fd);
+  }
   std::array<char, 64 << 10> part;
   while (ok && in.read(part.data(), part.size()).gcount() > 0) {
     ok = gzwrite(out, part.data(), static_cast<unsigned>(in.gcount())) > 0;

@@ -278,7 +278,7 @@ TEST_F(ClusterMembersTest, FailedWriteOfMembersCopyIsRetried) {
   StartThreeHealthy();
   const std::string copy_path = nodes_.at(1)->options.data_dir + "/member/members.copy";
   const std::string in_the_way = copy_path + ".tmp";
-  ASSERT_TRUE(PosixFileSystem().MakeDirs(in_the_way).ok());
+  ASSERT_TRUE(PosixFileSystem().MakeDirs(in_the_way + "/not-empty").ok());
   ASSERT_EQ(Add(1, 9, /*is_learner=*/true).error, Error::kOk);
   const auto copy_is_current = [&] {
     const StatusOr<std::string> text = ReadWholeFile(PosixFileSystem(), copy_path, 1 << 20);
