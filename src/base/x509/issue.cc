@@ -123,7 +123,10 @@ StatusOr<KeyPair> Renew(const KeyPair& old, Validity validity, const KeyPair& is
   MS_ASSIGN_OR_RETURN(out.chain.emplace_back(), BlankCertificate(old.key.get(), validity));
   X509* const from = old.chain[0].get();
   X509* const to = out.chain[0].get();
-  bool copied = X509_set_subject_name(to, X509_get_subject_name(from)) == 1;
+  // The old certificate stays valid for the same key. A revocation list names only serial numbers, so both
+  // must have the same one for a revocation to lock the key out.
+  bool copied = X509_set_serialNumber(to, X509_get_serialNumber(from)) == 1 &&
+                X509_set_subject_name(to, X509_get_subject_name(from)) == 1;
   for (const int nid :
        {NID_basic_constraints, NID_key_usage, NID_ext_key_usage, NID_subject_alt_name}) {
     const int at = X509_get_ext_by_NID(from, nid, -1);

@@ -144,6 +144,25 @@ Status CheckTrusts(const std::string& dir, const SigningAuthority& authority) {
                                      "docs/operations/ca-rotation.md");
 }
 
+// Saves a copy of `stem`.crt before it is replaced, because the operator needs it to revoke the old key.
+// Does nothing if there is no such file, or if it holds no certificate.
+Status KeepReplacedCertificate(const std::string& stem) {
+  if (!PosixFileSystem().Exists(stem + ".crt")) {
+    return absl::OkStatus();
+  }
+  MS_ASSIGN_OR_RETURN(const x509::File file, x509::ReadFile(stem + ".crt"));
+  const StatusOr<std::vector<x509::Certificate>> chain = x509::ParseCertificates(file);
+  if (!chain.ok()) {
+    return absl::OkStatus();
+  }
+  const std::string copy = fmt::format(
+      "{}.replaced-{}.pem", stem, x509::SerialText(*X509_get0_serialNumber(chain->front().get())));
+  MS_ASSIGN_OR_RETURN(const std::string pem, x509::CertificatePem({*chain, nullptr}));
+  MS_RETURN_IF_ERROR(WriteFileAtomically(PosixFileSystem(), copy, pem));
+  Out(fmt::format("The old key works until {} expires or is revoked.\n", copy));
+  return absl::OkStatus();
+}
+
 // Issues the certificates for the name in the first argument, and writes them with a copy of the
 // CA's certificate.
 Status IssueCertificates(const Invocation& in, const CertificateRequests& requests) {
@@ -174,6 +193,7 @@ Status IssueCertificates(const Invocation& in, const CertificateRequests& reques
   const x509::Validity validity = ValidityUnder(authority, days);
   for (const auto& [stem, request] : requests) {
     MS_ASSIGN_OR_RETURN(const x509::KeyPair pair, x509::Issue(request, validity, &authority.pair));
+    MS_RETURN_IF_ERROR(KeepReplacedCertificate(dir + "/" + stem));
     MS_RETURN_IF_ERROR(WriteKeyPair(dir + "/" + stem, pair));
     Out(fmt::format("Created {0}/{1}.crt and {1}.key, valid until {2}.\n", dir, stem,
                     DateOf(validity.end)));
