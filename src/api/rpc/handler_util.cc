@@ -79,6 +79,14 @@ std::optional<std::string_view> TokenOf(const Call& call) {
   return token.has_value() ? token : call.Metadata("authorization");
 }
 
+std::optional<std::string_view> CertificateUser(const Call& call) {
+  // A certificate identifies the client only if --client-cert-auth is set. If a grpc-gateway has
+  // forwarded the request, the certificate belongs to the gateway and not to the client.
+  const bool identifies = const_cast<Call&>(call).loop().services().options().client_certificates &&
+                          !call.Metadata("grpcgateway-accept").has_value();
+  return identifies ? call.certificate_name() : std::nullopt;
+}
+
 ErrorOr<server::RequestInfo> IdentifyCaller(const Call& call) {
   call.trace().identified = true;
   server::RequestInfo who;
@@ -89,14 +97,7 @@ ErrorOr<server::RequestInfo> IdentifyCaller(const Call& call) {
   who.client_address = address.empty() ? subject.address.view() : address;
   server::Server& server = ServerOf(call);
   if (server.authorizer().enabled()) {
-    server::Credentials credentials{.token = TokenOf(call), .certificate = std::nullopt};
-    // Identify the client by its certificate only if --client-cert-auth is set. Skip this for a
-    // request that a grpc-gateway has forwarded, because the certificate then belongs to the
-    // gateway and not to the client.
-    if (const_cast<Call&>(call).loop().services().options().client_certificates &&
-        !call.Metadata("grpcgateway-accept").has_value()) {
-      credentials.certificate = call.certificate_name();
-    }
+    const server::Credentials credentials{TokenOf(call), CertificateUser(call)};
     if (const Error error = server.logins().Identify(credentials, &who); error != Error::kOk) {
       return error;
     }

@@ -60,6 +60,8 @@ void FinishFailedRead(const CallPtr& call, const Status& status, Error if_revoke
 // Returns the auth token from the "token" or "authorization" metadata, or nullopt if the client
 // sent none.
 std::optional<std::string_view> TokenOf(const Call& call);
+// Returns the user name in the client's certificate, or nullopt if no certificate identifies the client.
+std::optional<std::string_view> CertificateUser(const Call& call);
 // Identifies the client by its token or its certificate. Returns kInvalidAuthToken if the client
 // sent a token that is not valid.
 ErrorOr<server::RequestInfo> IdentifyCaller(const Call& call);

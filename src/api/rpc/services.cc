@@ -3,6 +3,7 @@
 #include <string>
 #include <utility>
 
+#include "api/rpc/auth_state.h"
 #include "api/rpc/handler_util.h"
 #include "base/common/check.h"
 #include "base/common/utf8.h"
@@ -43,6 +44,9 @@ Services::Services(Params params)
   MakeMetrics();
   p_.server.SetAdminPartHandler(
       [this](std::string_view name, std::string_view request, server::AdminPartDone done) {
+        if (name == kAuthStatePart) {
+          return done(ReportAuthState(p_.server));
+        }
         const Method* const method = Find("/mainstay.Admin/" + std::string(name));
         if (method == nullptr || method->part == nullptr) {
           return done(absl::UnimplementedError("does not know the method"));
@@ -193,6 +197,9 @@ void Services::Begin(const CallPtr& call) {
       call->observers_.push_back(std::move(observer));
     }
   }
+  // gRPC's own services, health and reflection, need no permission.
+  const bool must_confirm =
+      (starting() || !p_.server.store_ok()) && !method.service.starts_with("grpc.");
   if (RefusesWhileStarting(method)) {
     return FinishAsNotReady(*call);
   }
@@ -201,23 +208,23 @@ void Services::Begin(const CallPtr& call) {
     call->Finish(ToStatus(error));
     return;
   }
-  if (MustCatchUp(*call)) {
-    call->SetInputPaused(true);
-    return AfterBarrier(call, [this, call] {
-      Start(call);
-      call->SetInputPaused(false);
-    });
+  if (!must_confirm && !MustCatchUp(*call)) {
+    return Start(call);
   }
-  Start(call);
+  call->SetInputPaused(true);
+  const auto resume = [this, call] {
+    Start(call);
+    call->SetInputPaused(false);
+  };
+  must_confirm ? ConfirmAuthState(call, resume) : AfterBarrier(call, resume);
 }
 
 bool Services::MustCatchUp(const Call& call) {
   // Logins go through the Raft log, so a call with an unknown auth token normally waits for this
-  // member to catch up. Skip that wait in three cases:
+  // member to catch up. Skip that wait in two cases:
   //   - Authentication is disabled, so there are no logins.
   //   - This member is known to be up to date, for example because it is the only voter.
-  //   - This member is still starting, and has no quorum to catch up with.
-  if (!p_.server.authorizer().enabled() || p_.server.ReadBarrierInline() || starting()) {
+  if (!p_.server.authorizer().enabled() || p_.server.ReadBarrierInline()) {
     return false;
   }
   const std::optional<std::string_view> token = TokenOf(call);

@@ -1,4 +1,6 @@
 """Builds and reads raw HTTP/2 frames, for tests that need a gRPC client that misbehaves or stops reading."""
+import ctypes
+
 PREFACE = b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'
 DATA, HEADERS, RST_STREAM, SETTINGS, WINDOW_UPDATE = 0, 1, 3, 4, 8  # Frame types.
 END_STREAM, END_HEADERS = 1, 4  # Frame flags.
@@ -16,6 +18,34 @@ def read_frame(file):
     head = file.read(9)
     assert len(head) == 9, 'the server closed the connection'
     return head[3], head[4], int.from_bytes(head[5:], 'big'), file.read(int.from_bytes(head[:3], 'big'))
+
+
+class HeaderDecoder:
+    """Decodes the HEADERS frames of one connection with libnghttp2. Call close() afterwards."""
+
+    class _Field(ctypes.Structure):
+        _fields_ = [('name', ctypes.c_char_p), ('value', ctypes.c_char_p), ('sizes_and_flags', ctypes.c_size_t * 3)]
+
+    def __init__(self):
+        self._library, self._state = ctypes.CDLL('libnghttp2.so.14'), ctypes.c_void_p()
+        assert self._library.nghttp2_hd_inflate_new(ctypes.byref(self._state)) == 0
+
+    def close(self):
+        self._library.nghttp2_hd_inflate_del(self._state)
+
+    def decode(self, block):
+        """Returns the fields in a frame's payload as a dict."""
+        final, emitted = 1, 2
+        fields, field, flags = {}, self._Field(), ctypes.c_int()
+        while not flags.value & final:
+            used = self._library.nghttp2_hd_inflate_hd2(
+                self._state, ctypes.byref(field), ctypes.byref(flags), block, ctypes.c_size_t(len(block)), 1)
+            assert used >= 0, 'malformed header block'
+            block = block[used:]
+            if flags.value & emitted:
+                fields[field.name.decode()] = field.value.decode()
+        self._library.nghttp2_hd_inflate_end_headers(self._state)
+        return fields
 
 
 def _hpack_string(text):
