@@ -6,6 +6,11 @@
 #include "api/rpc/handler_util.h"
 
 namespace mainstay::rpc {
+namespace {
+
+constexpr size_t kTurnsPerOldestCall = 4;
+
+}  // namespace
 
 void CallQueue::Enter(const CallPtr& call, Fn start) {
   Job job{call, std::move(start)};
@@ -29,6 +34,7 @@ void CallQueue::Start(Job job) {
   if (job.call->ended()) {
     return Leave();
   }
+  ++started_;
   job.start();
 }
 
@@ -40,8 +46,13 @@ void CallQueue::Leave() {
       --running_;
       return;
     }
-    next = std::move(waiting_.front());
-    waiting_.pop_front();
+    if (started_ % kTurnsPerOldestCall == 0) {
+      next = std::move(waiting_.front());
+      waiting_.pop_front();
+    } else {
+      next = std::move(waiting_.back());
+      waiting_.pop_back();
+    }
   }
   Loop& loop = next->call->loop();
   loop.Post([this, job = std::move(*next)]() mutable { Start(std::move(job)); });

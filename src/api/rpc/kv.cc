@@ -75,7 +75,9 @@ void ServeReadTxn(const CallPtr& call, const std::shared_ptr<ReadTxn>& txn) {
 }
 
 void StartReadTxn(const CallPtr& call, std::shared_ptr<ReadTxn> txn) {
-  if (mvcc::IsSerializable(txn->request)) {
+  // Only a range can ask for a stale read, so a transaction without operations is linearizable.
+  const bool has_ranges = !txn->request.success.empty() || !txn->request.failure.empty();
+  if (has_ranges && mvcc::IsSerializable(txn->request)) {
     ServeReadTxn(call, txn);
   } else {
     AfterBarrier(call, [call, txn = std::move(txn)] { ServeReadTxn(call, txn); });
