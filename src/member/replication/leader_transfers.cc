@@ -80,6 +80,22 @@ bool LeaderTransfers::Settle(MonoTime now) {
   return settled > 0;
 }
 
+std::optional<Term> LeaderTransfers::PollHandedOver() {
+  if (c_.core.role() == raft::Role::kLeader) {
+    if (c_.core.transferee() != raft::kNoMember) {
+      handover_ = Handover{c_.core.transferee(), c_.shared.leadership.term(), c_.clock.Now()};
+    }
+    return std::nullopt;
+  }
+  if (!handover_ || c_.core.leader() == raft::kNoMember) {
+    return std::nullopt;
+  }
+  const Handover last = *handover_;
+  handover_.reset();
+  const bool in_time = c_.clock.Now() - last.seen_at <= c_.options.election_timeout;
+  return in_time && c_.core.leader() == last.to ? std::optional(last.term) : std::nullopt;
+}
+
 // Returns the connected voter whose Raft log is most up to date, or kNoMember if no voter is
 // connected. Ties go to the voter that has been connected longest.
 MemberId LeaderTransfers::BestTransferee() const {

@@ -13,6 +13,7 @@
 #pragma once
 
 #include <chrono>
+#include <optional>
 #include <vector>
 
 #include "member/replication/driver_context.h"
@@ -31,6 +32,9 @@ class LeaderTransfers {
   // Replies to each leadership transfer request that has succeeded or failed by `now`. Returns true
   // if there were any.
   bool Settle(MonoTime now);
+  // Returns the term in which this member led, once, if its transferee has just taken over in time. Covers
+  // every transfer, whoever started it. Call this method after each round of the Raft core.
+  std::optional<Term> PollHandedOver();
   // Fails all pending transfers with `error` and rejects all later transfers.
   void FailAll(Error error);
 
@@ -47,6 +51,13 @@ class LeaderTransfers {
   DriverContext& c_;
   Inbox<Transfer> inbox_{c_, 64};
   std::vector<Transfer> running_;
+  // The Raft core's latest transfer from this member, until another member leads.
+  struct Handover {
+    MemberId to;
+    Term term;
+    MonoTime seen_at;
+  };
+  std::optional<Handover> handover_;
 };
 
 }  // namespace mainstay::server

@@ -32,6 +32,7 @@ size_t EntryBytesOf(const raft::Message& message) {
 RaftDriver::RaftDriver(Params params)
     : need_snapshot_(std::move(params.need_snapshot)),
       on_conflict_(std::move(params.on_conflict)),
+      handed_over_(std::move(params.handed_over)),
       log_(params.log),
       pool_(params.pool),
       metrics_{
@@ -136,6 +137,10 @@ bool RaftDriver::RunOnce() {
   any |= HandleAllOutput();
   FlushToApply();
   snapshots_.EndRound();
+  if (const std::optional<Term> term = transfers_.PollHandedOver(); term && handed_over_) {
+    handed_over_(*term);
+    any = true;
+  }
   if (any) {
     c_.replies.Flush();
     disk_stalled_.store(c_.core.disk_stalled());

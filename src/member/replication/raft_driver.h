@@ -65,6 +65,8 @@ class RaftDriver : public Task {
     // callback returns the fatal error with which this member stops.
     std::function<Status(raft::Conflict)> on_conflict = nullptr;
     SpaceGate* space_gate = nullptr;  // If null, the space for clients' writes is not checked.
+    // Called after this member has transferred the leadership that it had in the given term. Must not block.
+    std::function<void(Term)> handed_over = nullptr;
   };
   explicit RaftDriver(Params params);
 
@@ -139,6 +141,7 @@ class RaftDriver : public Task {
   // ---- Constant after construction
   const std::function<void(MemberId)> need_snapshot_;
   const std::function<Status(raft::Conflict)> on_conflict_;
+  const std::function<void(Term)> handed_over_;
   const DurableLog& log_;
   WorkPool& pool_;
   const Instruments metrics_;

@@ -17,7 +17,6 @@ namespace {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-constexpr std::chrono::nanoseconds kLeaseRound = milliseconds(500);
 constexpr std::chrono::nanoseconds kCheckpointRound = seconds(1);
 constexpr size_t kCheckpointsMax = 1000;
 constexpr std::chrono::nanoseconds kSpaceCheck = seconds(1);
@@ -212,7 +211,7 @@ bool Housekeeper::RunOnce() {
   if (p_.shared.leadership.has_leader()) {
     DecideVersion(now);
   }
-  if (Due(&next_lease_round_, kLeaseRound, now)) {
+  if (Due(&next_lease_round_, lease::kExpiryRound, now)) {
     RevokeExpiredLeases(now);
     any = true;
   }

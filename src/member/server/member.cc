@@ -167,7 +167,8 @@ RaftDriver::Params Member::DriverParams() {
           .initial = boot_.initial,
           .need_snapshot = [this](MemberId peer) { snapshot_sender_.Request(peer); },
           .on_conflict = [this](raft::Conflict found) { return repairs_.log.OnConflict(found); },
-          .space_gate = &space_gate_};
+          .space_gate = &space_gate_,
+          .handed_over = [this](Term term) { lease_handover_.Send(term, [] {}); }};
 }
 
 Housekeeper::Params Member::HousekeeperParams() {
@@ -410,6 +411,19 @@ void Member::Start() {
   shared_.wal.Wake();
   shared_.raft.Wake();
   shared_.timer.Wake();
+}
+
+void Member::HandOver(absl::AnyInvocable<void(bool handed_over)> done) {
+  status_.OnShutdown();
+  lease_handover_.OnShutdown();
+  membership_.HandOver(
+      [this, led = boot_.lessor->primary_term(), done = std::move(done)](bool handed_over) mutable {
+        if (!handed_over || !led || shared_.leadership.leads()) {
+          return done(handed_over);
+        }
+        // Every transfer sends the deadlines in the background, but the shutdown would cut that short.
+        lease_handover_.Send(*led, [done = std::move(done)]() mutable { done(true); });
+      });
 }
 
 void Member::Stop() {

@@ -25,6 +25,7 @@
 #include "member/server/flush_scheduler.h"
 #include "member/server/housekeeper.h"
 #include "member/server/leader_calls.h"
+#include "member/server/lease_handover.h"
 #include "member/server/lease_router.h"
 #include "member/server/member_metrics.h"
 #include "member/server/membership_changes.h"
@@ -118,10 +119,7 @@ class Member : public Server, private watch::HeaderSource {
   void MoveLeader(MemberId target, Responder responder) override {
     membership_.MoveLeader(target, std::move(responder));
   }
-  void HandOver(absl::AnyInvocable<void(bool handed_over)> done) override {
-    status_.OnShutdown();
-    membership_.HandOver(std::move(done));
-  }
+  void HandOver(absl::AnyInvocable<void(bool handed_over)> done) override;
   void Downgrade(DowngradeAction action, std::string_view version, Responder responder) override {
     RunDowngrade(*boot_.cluster, proposer_, action, std::string(version), std::move(responder));
   }
@@ -131,6 +129,7 @@ class Member : public Server, private watch::HeaderSource {
   const StatusCollector& status() const { return status_; }
   AdminParts& admin_parts() { return admin_parts_; }
   LeaseRouter& lease_router() { return leases_; }
+  LeaseHandover& lease_handover() { return lease_handover_; }
   // Returns recent hashes of this member's state, including those computed at compactions. Peers
   // compare them with their own to detect divergence.
   HashSummary Facts() { return {applier_.hash_samples(), jobs_.compaction_hashes().All()}; }
@@ -216,6 +215,8 @@ class Member : public Server, private watch::HeaderSource {
   StatusCollector status_;
   AdminParts admin_parts_{*this, env_.peers};
   LeaseRouter leases_;
+  LeaseHandover lease_handover_{
+      {options_, env_.clock, shared_, *boot_.lessor, proposer_, env_.peers}};
   MembershipChanges membership_;
   SnapshotSender snapshot_sender_;
   SnapshotReceiver snapshot_receiver_;

@@ -131,17 +131,12 @@ struct Path {
   std::string_view method;
 };
 constexpr Path kPaths[] = {
-    {"/members", "GET"},
-    {transport::kHashKvPath, "GET"},
-    {"/leases", "POST"},
-    {"/leases/internal", "POST"},
-    {kDowngradeEnabledPath, "GET"},
-    {"/version", "GET"},
-    {kStateHashPath, "GET"},
-    {kStorePath, "POST"},
-    {kFeaturesPath, "GET"},
-    {kReportPath, "GET"},
-    {transport::kHistoryPath, "GET"},
+    {"/members", "GET"},           {transport::kHashKvPath, "GET"},
+    {"/leases", "POST"},           {"/leases/internal", "POST"},
+    {kLeaseDeadlinesPath, "POST"}, {kDowngradeEnabledPath, "GET"},
+    {"/version", "GET"},           {kStateHashPath, "GET"},
+    {kStorePath, "POST"},          {kFeaturesPath, "GET"},
+    {kReportPath, "GET"},          {transport::kHistoryPath, "GET"},
 };
 
 }  // namespace
@@ -206,6 +201,8 @@ void PeerCalls::Handle(MemberId from, const transport::Call& call, Done done) {
     done(GiveStore(call.body));
   } else if (call.body.size() > kLeaseBodyMax) {
     done(TextResponse(kHttpTooLarge, "request body too large"));
+  } else if (path == kLeaseDeadlinesPath) {
+    member_.lease_handover().Receive(call.body, std::move(done));
   } else if (path == "/leases") {
     Renew(call.body, std::move(done));
   } else {

@@ -10,7 +10,7 @@
 //   GET  /version                 Returns the server, cluster and storage versions.
 //   GET  /downgrade/enabled       Returns whether a downgrade is in progress.
 //
-// Six more paths exist only in Mainstay (see admin_parts.h, cluster_status.h, space_monitor.h, and
+// More paths exist only in Mainstay (see admin_parts.h, cluster_status.h, space_monitor.h, and
 // history_guard.h and store_repair.h in member/repair):
 //
 //   POST /mainstay/admin/<method> Returns this member's part of an Admin method.
@@ -19,6 +19,7 @@
 //   GET  /mainstay/history        Returns which cluster history this member belongs to.
 //   GET  /mainstay/state-hash     Returns this member's recent state hashes.
 //   POST /mainstay/store          Requests a snapshot to replace the caller's faulty store.
+//   POST /mainstay/lease-deadlines Takes the former leader's deadlines (see lease_handover.h).
 //
 // Threads     The class may be used on any thread and never blocks.
 // Sources     docs/internals/peer-protocol.md. The bodies were captured from etcd 3.7.1.

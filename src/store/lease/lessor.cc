@@ -122,6 +122,7 @@ ErrorOr<int64_t> Lessor::Grant(LeaseId id,
     return Error::kLeaseTtlTooLarge;
   }
   MutexLock lock(state_->mu);
+  state_->DiscountPause(now);
   const auto [at, is_new] = state_->leases.try_emplace(id.value());
   if (!is_new) {
     return Error::kLeaseExist;
@@ -216,6 +217,7 @@ std::optional<TimeToLive> Lessor::GetTimeToLive(LeaseId id,
                                                 Time now,
                                                 bool* primary) const {
   MutexLock lock(state_->mu);
+  state_->DiscountPause(now);
   *primary = state_->term.has_value();
   const Lease* lease = state_->Find(id);
   if (lease == nullptr) {

@@ -52,6 +52,9 @@ inline constexpr int64_t kTtlMaxSeconds = 9'000'000'000;
 // rounded down to whole heartbeat intervals and then rounded up to whole seconds.
 int64_t MinTtlSeconds(int election_ticks, std::chrono::milliseconds heartbeat);
 
+// The interval at which the leader calls Lessor::ExpiredLeases().
+inline constexpr Time kExpiryRound = std::chrono::milliseconds(500);
+
 struct LessorOptions {
   int64_t min_ttl_seconds = 2;
   int revokes_per_second_max = 1000;  // Limits the rate at which expired leases are revoked.
@@ -60,6 +63,15 @@ struct LessorOptions {
   bool checkpoints = false;  // True if the LeaseCheckpoint feature gate is enabled.
   Time checkpoint_interval = std::chrono::minutes(5);
   size_t renew_waiters_max = 100'000;
+  // If true, the primary assumes that the member was paused when it is not called for more than two
+  // kExpiryRounds. Clients cannot renew during a pause, so all deadlines are postponed.
+  bool discount_pauses = false;
+};
+
+// The time until a lease expires, as a leader passes it to its successor.
+struct TimeLeft {
+  LeaseId id;
+  Time left{0};
 };
 
 // A checkpoint records a lease's remaining TTL. Checkpoints are replicated through Raft, so that a
@@ -158,6 +170,13 @@ class Lessor {
   // Stops expiring leases, because the member is no longer the leader. Clears all deadlines and
   // runs the WaitSettled() callbacks.
   void Demote();
+  // Returns the time that is left of each deadline that Demote() cleared at the end of `term`. Returns
+  // nothing unless `term` is the last term in which this lessor was the primary.
+  std::vector<TimeLeft> FormerDeadlines(Term term, Time now) const;
+  // Shortens the deadlines that Promote() has set, to the FormerDeadlines() of the leader of `previous`.
+  // Skips the leases that were granted or renewed since. Does nothing unless this lessor is the primary of
+  // the very next term, because a leader in between may have renewed any lease.
+  void InheritDeadlines(Term previous, const std::vector<TimeLeft>& leases, Time now);
   // Returns the term that was passed to Promote(), or nullopt if this lessor is not the primary.
   std::optional<Term> primary_term() const;
   // Returns up to `max` expired leases, earliest first. A lease that has not been revoked after

@@ -61,9 +61,28 @@ Lease* Lessor::State::Expired(const Deadlines::Entry& entry, Time now) {
   return lease;
 }
 
+void Lessor::State::DiscountPause(Time now) {
+  if (!term.has_value() || now <= ran_at) {
+    return;
+  }
+  const Time before = std::exchange(ran_at, now);
+  // One round always counts, so that leases still expire on a member that is always late.
+  const Time pause = now - before - kExpiryRound;
+  if (!options.discount_pauses || pause <= kExpiryRound) {
+    return;
+  }
+  for (auto& [id, lease] : leases) {
+    // A lease that had expired stays so, because its revocation may have been proposed.
+    if (lease.deadline > before) {
+      lease.deadline += std::min(pause, kForever - Time(1) - lease.deadline);
+    }
+  }
+}
+
 void Lessor::Promote(Term term, Time extend, Time now) {
   MutexLock lock(state_->mu);
   state_->term = term;
+  state_->ran_at = now;
   state_->expiries.Clear();
   state_->checkpoints.Clear();
   std::vector<std::pair<Time, LeaseId>> deadlines;
@@ -73,6 +92,7 @@ void Lessor::Promote(Term term, Time extend, Time now) {
                             ? std::min(lease.remaining_seconds, lease.ttl_seconds)
                             : lease.ttl_seconds;
     lease.checkpoint_queued = false;
+    lease.restarted = true;
     deadlines.emplace_back(
         MS_FAULT(kNoExtension) ? now + std::chrono::seconds(1) : After(now + extend, ttl),
         LeaseId(id));
@@ -94,11 +114,16 @@ void Lessor::Demote() {
   std::map<LeaseId, std::vector<Waiter>> waiters;
   {
     MutexLock lock(state_->mu);
-    state_->term.reset();
+    const bool was_primary = state_->term.has_value();
+    if (was_primary) {
+      state_->former_term = std::exchange(state_->term, std::nullopt);
+    }
     state_->expiries.Clear();
     state_->checkpoints.Clear();
     for (auto& [id, lease] : state_->leases) {
-      lease.deadline = kForever;
+      if (was_primary) {
+        lease.former_deadline = std::exchange(lease.deadline, kForever);
+      }
       lease.checkpoint_at = kForever;
       lease.checkpoint_queued = false;
     }
@@ -112,6 +137,45 @@ void Lessor::Demote() {
     for (Waiter& waiter : list) {
       waiter();
     }
+  }
+}
+
+std::vector<TimeLeft> Lessor::FormerDeadlines(Term term, Time now) const {
+  std::vector<TimeLeft> out;
+  {
+    MutexLock lock(state_->mu);
+    if (state_->term.has_value() || state_->former_term != term) {
+      return out;
+    }
+    // A slow handover counts as a pause.
+    const Time until = std::min(now, state_->ran_at + kExpiryRound);
+    for (const auto& [id, lease] : state_->leases) {
+      if (lease.former_deadline != kForever) {
+        out.push_back({LeaseId(id), std::max(lease.former_deadline - until, Time(0))});
+      }
+    }
+  }
+  // The hash map's order differs between runs, which a simulation could not repeat.
+  std::ranges::sort(out, {}, [](const TimeLeft& lease) { return lease.id.value(); });
+  return out;
+}
+
+void Lessor::InheritDeadlines(Term previous, const std::vector<TimeLeft>& leases, Time now) {
+  MutexLock lock(state_->mu);
+  if (state_->term != Term(previous.value() + 1)) {
+    return;
+  }
+  state_->DiscountPause(now);
+  for (const auto& [id, left] : leases) {
+    Lease* const lease = state_->Find(id);
+    if (lease == nullptr || !lease->restarted || left < Time(0) || left >= lease->deadline - now) {
+      continue;
+    }
+    lease->restarted = false;
+    lease->serial = state_->next_serial++;  // This invalidates the lease's timers.
+    lease->checkpoint_queued = false;
+    state_->Arm(id, *lease, now + left);
+    state_->ScheduleCheckpoint(id, *lease, now);
   }
 }
 
@@ -132,6 +196,7 @@ std::vector<LeaseId> Lessor::ExpiredLeases(Time now, size_t max) {
     if (!state_->term.has_value()) {
       return {};
     }
+    state_->DiscountPause(now);
     for (int i = 0; i < kEntriesPerLock && out.size() < max; ++i) {
       const std::optional<Deadlines::Entry> entry = state_->expiries.PopDue(now);
       if (!entry.has_value()) {
@@ -152,6 +217,7 @@ std::vector<LeaseId> Lessor::ExpiredLeases(Time now, size_t max) {
 std::vector<Checkpoint> Lessor::DueCheckpoints(Time now, size_t max) {
   std::vector<Checkpoint> out;
   MutexLock lock(state_->mu);
+  state_->DiscountPause(now);
   while (out.size() < max) {
     const std::optional<Deadlines::Entry> entry = state_->checkpoints.PopDue(now);
     if (!entry.has_value()) {
@@ -195,12 +261,14 @@ RenewResult Lessor::Renew(LeaseId id, Time now, uint64_t cleared_round) {
   if (lease == nullptr) {
     return {Outcome::kNotFound, 0};
   }
+  state_->DiscountPause(now);
   if (lease->deadline <= now && !MS_FAULT(kRenewExpired)) {
     return {Outcome::kExpiredWaiting, 0};
   }
   // A renewal never moves the deadline earlier. The deadline can be more than one TTL away, because
   // a new leader adds a grace period in Promote().
   lease->deadline = std::max(lease->deadline, After(now, lease->ttl_seconds));
+  lease->restarted = false;
   state_->ScheduleCheckpoint(id, *lease, now);
   // If a checkpoint (a remaining TTL replicated through Raft) was proposed or applied for this
   // lease, ask the caller to clear it. Otherwise the next leader would use that outdated TTL and

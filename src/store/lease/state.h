@@ -32,12 +32,15 @@ struct Lease {
   uint64_t serial = 0;  // Distinguishes this lease from revoked leases that had the same ID.
   // The time at which the lease expires. Only the leader tracks it. Other members keep kForever.
   Time deadline = kForever;
+  Time former_deadline =
+      kForever;  // The deadline at the end of State::former_term, if there was one.
   Time checkpoint_at = kForever;  // When the next checkpoint is due, or kForever if none is needed.
   // The number of the DueCheckpoints() call that last returned a checkpoint for this lease,
   // counting from 1. It is 0 if there was no checkpoint since the last renewal. Renew() uses it to
   // detect a checkpoint that may be in the Raft log but is not applied yet.
   uint64_t checkpoint_round = 0;
   bool checkpoint_queued = false;  // True if State::checkpoints has a timer for this lease.
+  bool restarted = false;  // True if `deadline` comes from Promote(), and not from a client.
   KeySet keys;
 };
 
@@ -60,6 +63,10 @@ struct Lessor::State {
   // renewed lease.
   Lease* Expired(const Deadlines::Entry& entry, Time now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu);
 
+  // Records that the member runs at `now`. If it was paused before, postpones the deadlines. Call this
+  // method before using a deadline.
+  void DiscountPause(Time now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu);
+
   const LessorOptions options;
   Counter& granted_total;
   Counter& revoked_total;
@@ -70,6 +77,8 @@ struct Lessor::State {
   absl::flat_hash_map<int64_t, Lease> leases ABSL_GUARDED_BY(mu);
   // The Raft term in which this member became leader. Unset while it is not the leader.
   std::optional<Term> term ABSL_GUARDED_BY(mu);
+  std::optional<Term> former_term ABSL_GUARDED_BY(mu);  // The last term that Demote() has ended.
+  Time ran_at ABSL_GUARDED_BY(mu){0};  // The last time at which the primary is known to have run.
   uint64_t next_serial ABSL_GUARDED_BY(mu) = 1;
   // The timers that expire leases. On the leader, every lease has one.
   Deadlines expiries ABSL_GUARDED_BY(mu);

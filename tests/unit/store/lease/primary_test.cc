@@ -34,6 +34,48 @@ TEST(DeadlinesTest, FiresAtTheNextSlotBoundary) {
   EXPECT_TRUE(wheel.empty());
 }
 
+TEST_F(PrimaryTest, APausePostponesOnlyLeasesThatWereAlive) {
+  Restart({.discount_pauses = true});
+  Lead();
+  MustGrant(1, 2);
+  MustGrant(2, 10);
+  for (int left = 9; left >= 7; --left) {
+    now_ += seconds(1);
+    EXPECT_EQ(Remaining(2), left);
+  }
+  now_ += seconds(100);
+  EXPECT_THAT(Expired(), ElementsAre(LeaseId(1)));
+  EXPECT_EQ(Remaining(2), 6);
+}
+
+TEST_F(PrimaryTest, InheritsDeadlinesOnlyFromThePreviousTermAndForUntouchedLeases) {
+  MustGrant(1, 60);
+  MustGrant(2, 60);
+  Lead();
+  MustGrant(3, 60);
+  ASSERT_EQ(lessor_->Renew(LeaseId(2), now_).outcome, Outcome::kRenewed);
+  const std::vector<TimeLeft> former{
+      {LeaseId(1), seconds(5)}, {LeaseId(2), seconds(5)}, {LeaseId(3), seconds(5)}};
+  lessor_->InheritDeadlines(Term(3), former, now_);
+  EXPECT_EQ(Remaining(1), 60);
+  lessor_->InheritDeadlines(Term(4), former, now_);
+  now_ += seconds(6);
+  EXPECT_THAT(Expired(), ElementsAre(LeaseId(1)));
+}
+
+TEST_F(PrimaryTest, PassesOnNoDeadlineOfAReusedIdOrAnotherTerm) {
+  Lead();
+  MustGrant(1, 60);
+  MustGrant(2, 60);
+  EXPECT_TRUE(lessor_->FormerDeadlines(Term(5), now_).empty());
+  lessor_->Demote();
+  MustRevoke(2);
+  MustGrant(2, 600);
+  EXPECT_TRUE(lessor_->FormerDeadlines(Term(4), now_).empty());
+  EXPECT_THAT(lessor_->FormerDeadlines(Term(5), now_),
+              ElementsAre(testing::FieldsAre(LeaseId(1), seconds(60))));
+}
+
 TEST_F(PrimaryTest, FollowersExpireNothingAndRejectRenewals) {
   MustGrant(1, 10);
   now_ += seconds(100'000);

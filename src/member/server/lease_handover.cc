@@ -1,0 +1,78 @@
+#include "member/server/lease_handover.h"
+
+#include <algorithm>
+#include <span>
+#include <utility>
+#include <vector>
+
+#include "base/common/coding.h"
+#include "base/common/log.h"
+
+namespace mainstay::server {
+namespace {
+
+constexpr size_t kDeadlinesPerCall = 4000;
+constexpr size_t kDeadlineWordBytes = 8;
+
+// Builds the request for the first kDeadlinesPerCall of `leases`. Each gets at least the time `least`.
+transport::Call DeadlinesCall(Term term,
+                              std::span<const lease::TimeLeft> leases,
+                              lease::Time least) {
+  transport::Call call{"POST", kLeaseDeadlinesPath, "application/octet-stream"};
+  AppendBE64(&call.body, term.value());
+  for (const auto& [id, left] : leases.first(std::min(leases.size(), kDeadlinesPerCall))) {
+    AppendBE64(&call.body, static_cast<uint64_t>(id.value()));
+    AppendBE64(&call.body, static_cast<uint64_t>(std::max(left, least).count()));
+  }
+  return call;
+}
+
+}  // namespace
+
+Sequence LeaseHandover::Send(Term term, absl::AnyInvocable<void()> done) {
+  if (p_.peers == nullptr || p_.lessor.size() == 0) {
+    co_return done();
+  }
+  // Apply all entries of `term` first. They may have revoked a lease and granted its ID again.
+  Step step;
+  p_.consensus.ReadBarrier(step.responder());
+  Error error = (co_await step).error;
+  const std::vector<lease::TimeLeft> leases = p_.lessor.FormerDeadlines(term, p_.clock.Now());
+  const lease::Time least = stopping_.load() ? 2 * p_.options.election_timeout : lease::Time(0);
+  for (size_t at = 0; at < leases.size() && error == Error::kOk; at += kDeadlinesPerCall) {
+    p_.peers->SendCall(
+        p_.shared.leadership.leader(), DeadlinesCall(term, std::span(leases).subspan(at), least),
+        p_.options.election_timeout, [&step](const StatusOr<transport::CallResponse>& response) {
+          const bool taken = response.ok() && response->status == kHttpOk;
+          step.Complete({.error = taken ? Error::kOk : Error::kNotPrimaryLessor});
+        });
+    error = (co_await step).error;
+  }
+  if (error != Error::kOk) {
+    MS_LOG(kInfo, "the new leader did not take the lease deadlines, so the TTLs start again");
+  }
+  done();
+}
+
+Sequence LeaseHandover::Receive(std::string body,
+                                absl::AnyInvocable<void(transport::CallResponse)> done) {
+  if (body.size() % (2 * kDeadlineWordBytes) != kDeadlineWordBytes) {
+    co_return done({kHttpBadRequest});
+  }
+  // The lessor becomes the primary only when this member has applied an entry of its own term.
+  Step step;
+  p_.consensus.ReadBarrier(step.responder());
+  const Error error = (co_await step).error;
+  if (error != Error::kOk) {
+    co_return done({kHttpUnavailable});
+  }
+  const auto word = [&body](size_t at) { return static_cast<int64_t>(LoadBE64(body.data() + at)); };
+  std::vector<lease::TimeLeft> leases;
+  for (size_t at = kDeadlineWordBytes; at < body.size(); at += 2 * kDeadlineWordBytes) {
+    leases.push_back({LeaseId(word(at)), lease::Time(word(at + kDeadlineWordBytes))});
+  }
+  p_.lessor.InheritDeadlines(Term(LoadBE64(body.data())), leases, p_.clock.Now());
+  done({kHttpOk});
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,52 @@
+// LeaseHandover passes the deadlines of all leases to the next leader after a leadership transfer. A
+// new leader restarts every TTL, so frequent transfers would otherwise keep abandoned leases alive.
+//
+// Role        The former leader sends the deadlines when it can no longer renew a lease. If they do
+//             not arrive, or the new leader is etcd, the restarted TTLs stay in force.
+// Threads     All methods may be called on any thread (see sequence.h).
+// Limits      One request carries 4,000 leases and times out after an election timeout.
+// Sources     docs/internals/peer-protocol.md, decision D138.
+#pragma once
+
+#include <atomic>
+#include <string>
+
+#include "absl/functional/any_invocable.h"
+
+#include "member/replication/consensus.h"
+#include "member/server/sequence.h"
+#include "member/state/options.h"
+#include "member/transport/peers.h"
+#include "store/lease/lessor.h"
+
+namespace mainstay::server {
+
+inline constexpr char kLeaseDeadlinesPath[] = "/mainstay/lease-deadlines";
+
+class LeaseHandover {
+ public:
+  struct Params {
+    const Options& options;
+    Clock& clock;
+    const SharedState& shared;
+    lease::Lessor& lessor;
+    Consensus& consensus;
+    transport::Peers* peers;
+  };
+  explicit LeaseHandover(Params params) : p_(params) {}
+
+  // Reports that this member is shutting down. Send() then leaves every lease enough time for its client
+  // to connect to another member.
+  void OnShutdown() { stopping_.store(true); }
+  // Sends the deadlines that this member had as the leader of `term` to the current leader. Calls `done`
+  // when that has succeeded or failed.
+  Sequence Send(Term term, absl::AnyInvocable<void()> done);
+  // Handles one request of Send(), and passes the response to `done`.
+  Sequence Receive(std::string body, absl::AnyInvocable<void(transport::CallResponse)> done);
+
+ private:
+  const Params p_;
+  std::atomic<bool> stopping_{false};
+};
+
+}  // namespace mainstay::server
