@@ -15,12 +15,14 @@ namespace {
 using server::Access;
 using server::RequestKind;
 
+void ReplyWithHeader(const CallPtr& call, server::Reply&& reply) {
+  call->Reply(EncodeHeaderOnly(MakeHeader(*call, reply), &call->loop().arena()));
+}
+
 // Proposes an auth change and, once it is applied, sends a response that contains only a header.
 template <class Request>
 void ProposeChange(const CallPtr& call, RequestKind kind, Request request) {
-  ProposeFor(call, kind, wire::Serialize(request), [](const CallPtr& c, server::Reply&& r) {
-    c->Reply(EncodeHeaderOnly(MakeHeader(*c, r), &c->loop().arena()));
-  });
+  ProposeFor(call, kind, wire::Serialize(request), ReplyWithHeader);
 }
 
 template <class Request>
@@ -183,6 +185,42 @@ etcdserverpb::AuthRoleGetResponse PermissionsOf(const auth::Role& role) {
   return response;
 }
 
+// Returns true if the role allows more than `grant` does, in a permission for exactly the same range.
+bool RoleExceeds(const auth::View& view,
+                 const etcdserverpb::AuthRoleGrantPermissionRequest& grant) {
+  const authpb::Permission& wanted = grant.perm();
+  const auto role = view.roles.find(grant.name());
+  return role != view.roles.end() && wanted.permtype() != authpb::Permission::READWRITE &&
+         std::ranges::any_of(role->second.permissions, [&](const auth::Permission& has) {
+           return has.key == wanted.key() && has.range_end == wanted.range_end() &&
+                  static_cast<authpb::Permission::Type>(has.type) != wanted.permtype();
+         });
+}
+
+// Revokes all of the role's permissions for the range of `grant`, and repeats the grant. Both entries are
+// proposed in one batch, so that the role lacks the permission for as short a time as possible.
+void ReplacePermission(const CallPtr& call,
+                       const etcdserverpb::AuthRoleGrantPermissionRequest& grant) {
+  etcdserverpb::AuthRoleRevokePermissionRequest revoke;
+  revoke.set_role(grant.name());
+  revoke.set_key(grant.perm().key());
+  revoke.set_range_end(grant.perm().range_end());
+  const auto revoked = std::make_shared<bool>(false);
+  ProposeFor(call, RequestKind::kAuthRoleRevokePermission, wire::Serialize(revoke),
+             [revoked](const CallPtr&, server::Reply&&) { *revoked = true; });
+  if (call->ended()) {
+    return;
+  }
+  ProposeFor(call, RequestKind::kAuthRoleGrantPermission, wire::Serialize(grant),
+             [revoked](const CallPtr& c, server::Reply&& r) {
+               if (!*revoked) {
+                 // The revocation was lost or overtaken, so the outcome is unknown.
+                 return FinishError(c, Error::kTimeout);
+               }
+               ReplyWithHeader(c, std::move(r));
+             });
+}
+
 }  // namespace
 
 void Enable(const CallPtr& call, Buffer request) {
@@ -327,9 +365,21 @@ void RoleDelete(const CallPtr& call, Buffer request) {
   Change<etcdserverpb::AuthRoleDeleteRequest>(call, request, RequestKind::kAuthRoleDelete);
 }
 
+// Applying a grant can leave an older permission for the same range in place (see
+// auth::Store::GrantPermission()). That must stay so, because etcd members apply the same entry. Further
+// entries therefore remove the older permission, on every kind of member.
 void RoleGrantPermission(const CallPtr& call, Buffer request) {
-  Change<etcdserverpb::AuthRoleGrantPermissionRequest>(call, request,
-                                                       RequestKind::kAuthRoleGrantPermission);
+  etcdserverpb::AuthRoleGrantPermissionRequest grant;
+  if (!ParseRequest(call, request, &grant)) {
+    return;
+  }
+  ProposeFor(call, RequestKind::kAuthRoleGrantPermission, wire::Serialize(grant),
+             [grant](const CallPtr& c, server::Reply&& r) {
+               if (RoleExceeds(*ServerOf(*c).Users(), grant)) {
+                 return ReplacePermission(c, grant);
+               }
+               ReplyWithHeader(c, std::move(r));
+             });
 }
 
 void RoleRevokePermission(const CallPtr& call, Buffer request) {

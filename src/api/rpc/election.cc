@@ -76,7 +76,7 @@ void FindLeader(const CallPtr& call, const std::string& prefix, int64_t revision
 
 class ObserveHandler : public StreamHandler, public HubListener {
  public:
-  explicit ObserveHandler(Call& call) : call_(call) {}
+  explicit ObserveHandler(Call& call) : call_(call), caller_(call) {}
 
   void OnMessage(Buffer message) override {
     v3electionpb::LeaderRequest request;
@@ -118,7 +118,7 @@ class ObserveHandler : public StreamHandler, public HubListener {
     if (call_.ended()) {
       return;
     }
-    stream_.emplace(call_, *this);
+    stream_.emplace(call_, caller_, *this);
     if (!stream_->open() || !stream_->Create(std::move(create))) {
       FinishInner(call_.shared_from_this(), Error::kTooManyRequests);
     }
@@ -166,6 +166,7 @@ class ObserveHandler : public StreamHandler, public HubListener {
   }
 
   Call& call_;
+  const Caller caller_;
   std::string prefix_;
   std::optional<HubStream> stream_;
   // True if the election has a leader, whose key this handler then watches. Without a leader, the

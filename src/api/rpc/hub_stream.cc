@@ -14,12 +14,20 @@ namespace mainstay::rpc {
 // call's event loop. One wake-up of the event loop delivers all queued responses.
 class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from_this<Sink> {
  public:
-  Sink(Call& call, HubListener& listener, HubStream& stream)
-      : loop_(call.loop()), hub_(stream.hub_), call_(call), listener_(listener), stream_(&stream) {}
+  Sink(Call& call, Caller caller, HubListener& listener, HubStream& stream)
+      : loop_(call.loop()),
+        hub_(stream.hub_),
+        caller_(std::move(caller)),
+        call_(call),
+        listener_(listener),
+        stream_(&stream) {}
 
   void Send(BufferChain body) override { Offer({.body = std::move(body)}); }
   void Fail(Error error) override { Offer({.error = error}); }
   void OnRequestHandled() override { Offer({.took = true}); }
+  Error CheckAccess(std::string_view key, std::string_view range_end) const override {
+    return caller_.Check({server::Access::kRead, key, range_end});
+  }
 
   // Stops forwarding watch responses to the HubStream. Later responses are dropped, but are still
   // acknowledged to watch::Hub, which limits the unacknowledged bytes. This method must run on the
@@ -103,6 +111,7 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
   friend class HubStream;
   Loop& loop_;
   watch::Hub& hub_;
+  const Caller caller_;
   // Only the event loop uses these fields. `call_` and `listener_` are valid only while `stream_`
   // is not null.
   Call& call_;
@@ -114,8 +123,9 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
   std::vector<Item> items_ ABSL_GUARDED_BY(mu_);
 };
 
-HubStream::HubStream(Call& call, HubListener& listener)
-    : hub_(ServerOf(call).hub()), sink_(std::make_shared<Sink>(call, listener, *this)) {
+HubStream::HubStream(Call& call, Caller caller, HubListener& listener)
+    : hub_(ServerOf(call).hub()),
+      sink_(std::make_shared<Sink>(call, std::move(caller), listener, *this)) {
   const size_t request_max = call.loop().services().options().request_bytes_max;
   id_ = hub_.OpenStream(
       sink_, {.fragment_bytes = request_max + kGrpcOverheadBytes, .owner = call.client().id()});

@@ -12,6 +12,7 @@
 #include <optional>
 
 #include "api/rpc/call.h"
+#include "api/rpc/caller.h"
 #include "base/common/buffer.h"
 #include "base/common/error.h"
 #include "store/watch/hub.h"
@@ -35,8 +36,8 @@ class HubListener {
 class HubStream {
  public:
   // Opens a watch stream in watch::Hub. `call` and `listener` must outlive this object. The
-  // listener is not invoked after `call` has ended.
-  HubStream(Call& call, HubListener& listener);
+  // listener is not invoked after `call` has ended. A watcher ends when `caller` may no longer read its keys.
+  HubStream(Call& call, Caller caller, HubListener& listener);
   HubStream(const HubStream&) = delete;
   HubStream& operator=(const HubStream&) = delete;
   ~HubStream();

@@ -17,18 +17,53 @@ namespace {
 constexpr uint64_t kOwnLeaseTtlSeconds = 60;
 constexpr std::chrono::milliseconds kStorePollInterval(200);
 
+// Returns the end of the range of keys under `prefix`, which must end with a slash.
+std::string QueueEnd(std::string prefix) {
+  ++prefix.back();
+  return prefix;
+}
+
+// Builds the transaction that deletes a call's key, unless invariant I3 forbids that.
+etcdserverpb::TxnRequest Exit(const QueueEntry& position) {
+  etcdserverpb::TxnRequest txn;
+  etcdserverpb::Compare* const owned = txn.add_compare();
+  owned->set_target(etcdserverpb::Compare::MOD);
+  owned->set_result(etcdserverpb::Compare::EQUAL);
+  owned->set_key(position.key);
+  owned->set_mod_revision(position.entered.revision);
+  etcdserverpb::RequestOp* erase = txn.add_success();
+  if (position.created != position.entered.revision) {
+    // An earlier call created the key. It may hold the lock if the queue has no older key.
+    etcdserverpb::TxnRequest* const inner = erase->mutable_request_txn();
+    etcdserverpb::Compare* const none_older = inner->add_compare();
+    none_older->set_target(etcdserverpb::Compare::CREATE);
+    none_older->set_result(etcdserverpb::Compare::GREATER);
+    none_older->set_key(position.key.substr(0, position.key.rfind('/') + 1));
+    none_older->set_range_end(QueueEnd(none_older->key()));
+    none_older->set_create_revision(position.created - 1);
+    erase = inner->add_failure();
+  }
+  erase->mutable_request_delete_range()->set_key(position.key);
+  return txn;
+}
+
+// Returns kOk if `caller` may still read the queue under `prefix` and write its own `key` there.
+Error MayQueue(const Caller& caller, const std::string& prefix, const std::string& key) {
+  const Error error = caller.Check({server::Access::kRead, prefix, QueueEnd(prefix)});
+  return error != Error::kOk ? error : caller.Check({server::Access::kWrite, key});
+}
+
 // Deletes the key with which a call was queuing for a lock or election. It is used when the call
 // ends early, because the abandoned key would block later waiters until its lease expires.
 void Leave(Loop& loop, server::RequestInfo who, const QueueEntry& position) {
-  // Users or roles may have changed while the client waited for the lock. A write with the client's
-  // old auth revision would then be rejected, so use the current auth revision for the deletion.
-  if (who.auth_revision != 0) {
-    who.auth_revision = loop.services().server().authorizer().revision();
+  // The client may have lost its permissions while it waited, so delete the key as root, as the
+  // expiry of its lease would.
+  if (const server::Authorizer& authorizer = loop.services().server().authorizer();
+      authorizer.enabled()) {
+    who.username = auth::kRoot;
+    who.auth_revision = authorizer.revision();
   }
-  etcdserverpb::TxnRequest txn;
-  RequireCreatedAt(position.key, position.created, &txn);
-  txn.add_success()->mutable_request_delete_range()->set_key(position.key);
-  ProposeTxn(loop, who, txn, [key = position.key](server::Reply&& reply) {
+  ProposeTxn(loop, who, Exit(position), [key = position.key](server::Reply&& reply) {
     if (reply.error != Error::kOk) {
       MS_LOG(kWarn, "failed to delete the key of an ended call; it stays until its lease expires")
           .Str("key", key)
@@ -47,6 +82,7 @@ class TurnHandler : public StreamHandler, public HubListener {
               server::RequestInfo who,
               AcquiredFn first)
       : call_(call),
+        caller_(call),
         prefix_(candidate.queue + "/"),
         lost_(candidate.lost),
         position_(std::move(position)),
@@ -116,6 +152,9 @@ class TurnHandler : public StreamHandler, public HubListener {
       settled_ = true;
       return FinishInner(call, lost_);
     }
+    if (const Error error = MayQueue(caller_, prefix_, position_.key); error != Error::kOk) {
+      return FinishInner(call, error);
+    }
     if (job.key_before.empty()) {
       settled_ = true;
       return first_(call, position_, MakeHeader(*call, job.revision));
@@ -124,7 +163,7 @@ class TurnHandler : public StreamHandler, public HubListener {
   }
 
   void Wait(const CallPtr& call, const Job& job) {
-    stream_.emplace(call_, *this);
+    stream_.emplace(call_, caller_, *this);
     bool taken = stream_->open();
     for (const std::string& key : {job.key_before, position_.key}) {
       watch::CreateRequest deletion;
@@ -147,7 +186,7 @@ class TurnHandler : public StreamHandler, public HubListener {
       return;
     }
     // A key in the lock's queue was deleted, so check whether this call is now first. Also check if
-    // a compaction canceled the watch, because a deletion may have been missed.
+    // the watch was canceled, because a deletion may have been missed or a permission has ended.
     const int64_t revision =
         response.events().empty() ? 0 : response.events().rbegin()->kv().mod_revision();
     Recheck(revision);
@@ -172,6 +211,7 @@ class TurnHandler : public StreamHandler, public HubListener {
   }
 
   Call& call_;
+  const Caller caller_;
   const std::string prefix_;
   const Error lost_;
   const QueueEntry position_;
@@ -183,43 +223,75 @@ class TurnHandler : public StreamHandler, public HubListener {
   bool settled_ = false;
 };
 
-// Builds the transaction with which a client joins the queue for a lock or election. The
-// transaction creates the client's `key`. If an earlier request with the same lease has created the
-// key, the transaction reads it instead, and updates its value if `candidate.renew_value` is set.
-etcdserverpb::TxnRequest Entry(const LockRequest& candidate, const std::string& key) {
+// Builds the transaction with which a client joins the queue for a lock or election. The transaction
+// writes the client's key if it has the create revision `expected.created`, which is 0 for a missing key.
+// Otherwise it reads the key.
+etcdserverpb::TxnRequest Entry(const LockRequest& candidate, const QueueEntry& expected) {
   etcdserverpb::TxnRequest txn;
-  RequireCreatedAt(key, 0, &txn);
-  etcdserverpb::PutRequest put;
-  put.set_key(key);
-  put.set_value(candidate.value);
-  put.set_lease(candidate.lease.value());
-  *txn.add_success()->mutable_request_put() = put;
-  etcdserverpb::RangeRequest* own = txn.add_failure()->mutable_request_range();
-  own->set_key(key);
-  own->set_keys_only(true);
-  if (candidate.renew_value) {
-    etcdserverpb::TxnRequest* renew = txn.add_failure()->mutable_request_txn();
-    etcdserverpb::Compare* compare = renew->add_compare();
-    compare->set_target(etcdserverpb::Compare::VALUE);
-    compare->set_result(etcdserverpb::Compare::NOT_EQUAL);
-    compare->set_key(key);
-    compare->set_value(candidate.value);
-    *renew->add_success()->mutable_request_put() = std::move(put);
+  RequireCreatedAt(expected.key, expected.created, &txn);
+  etcdserverpb::PutRequest* const put = txn.add_success()->mutable_request_put();
+  put->set_key(expected.key);
+  put->set_lease(candidate.lease.value());
+  if (expected.created == 0 || candidate.renew_value) {
+    put->set_value(candidate.value);
+  } else {
+    put->set_ignore_value(true);
   }
+  etcdserverpb::RangeRequest* const own = txn.add_failure()->mutable_request_range();
+  own->set_key(expected.key);
+  own->set_keys_only(true);
   return txn;
 }
 
-// Returns the create revision of the client's lock key, which determines its place in the queue.
-// `result` comes from an Entry() transaction that found the key already present. Returns nullopt if
-// the result cannot be decoded.
+// Returns the create revision of the key that an Entry() transaction has read, or 0 if the key is missing.
+// Returns nullopt if the result cannot be decoded.
 std::optional<int64_t> FoundCreated(const mvcc::TxnResult& result) {
   const auto* range = std::get_if<mvcc::RangeResult>(&result.responses.at(0).result);
   mvcc::Record record;
-  if (range == nullptr || range->kvs.empty() ||
-      !mvcc::DecodeRecord(range->kvs.front().view(), &record)) {
+  if (range == nullptr ||
+      (!range->kvs.empty() && !mvcc::DecodeRecord(range->kvs.front().view(), &record))) {
     return std::nullopt;
   }
   return record.create_revision;
+}
+
+// Writes the call's key and then waits for the call's turn. Taking over the key of an earlier call needs a
+// second transaction, so that a delayed call whose client has gone does not take the key from its own retry.
+void JoinQueue(const CallPtr& call, LockRequest candidate, QueueEntry position, AcquiredFn first) {
+  const std::optional<server::RequestInfo> client = InnerClient(call);
+  if (!client.has_value()) {
+    return;
+  }
+  const etcdserverpb::TxnRequest entry = Entry(candidate, position);
+  auto then = [call, who = *client, position = std::move(position),
+               candidate = std::move(candidate),
+               first = std::move(first)](server::Reply&& reply) mutable {
+    if (reply.error != Error::kOk) {
+      return FinishInner(call, reply.error);
+    }
+    if (const auto& result = std::get<mvcc::TxnResult>(reply.body); !result.succeeded) {
+      const std::optional<int64_t> created = FoundCreated(result);
+      if (!created.has_value()) {
+        FinishInternalError(call, DataLoss("a record does not decode"));
+      } else if (!call->ended()) {
+        position.created = *created;
+        JoinQueue(call, std::move(candidate), std::move(position), std::move(first));
+      }
+      return;
+    }
+    position.created = position.created != 0 ? position.created : reply.revision;
+    position.entered = MakeHeader(*call, reply);
+    if (call->ended()) {
+      return Leave(call->loop(), who, position);
+    }
+    auto handler = std::make_unique<TurnHandler>(*call, std::move(candidate), std::move(position),
+                                                 who, std::move(first));
+    TurnHandler& waiting = *handler;
+    call->set_handler(std::move(handler));
+    // This member has applied the transaction, so a local read without ReadIndex sees the key.
+    waiting.CheckPosition(ServerOf(*call).View());
+  };
+  ProposeTxn(call->loop(), *client, entry, std::move(then));
 }
 
 }  // namespace
@@ -253,49 +325,12 @@ void WithLease(const CallPtr& call, LeaseId lease, LeaseFn then) {
 void AcquireInOrder(const CallPtr& call, LockRequest candidate, AcquiredFn first) {
   QueueEntry position;
   position.key = fmt::format("{}/{:x}", candidate.queue, candidate.lease.value());
-  const etcdserverpb::TxnRequest entry = Entry(candidate, position.key);
-  const std::optional<server::RequestInfo> client = InnerClient(call);
-  if (!client.has_value()) {
-    return;
-  }
   // Require read permission for all keys of the lock's queue, not only for the client's own key.
   // The reason is that acquiring the lock reveals whether an older key exists in the queue.
   if (const Error error = CheckQueuePermission(*call, candidate.queue + "/"); error != Error::kOk) {
     return FinishInner(call, error);
   }
-  const server::RequestInfo& who = *client;
-  ProposeTxn(call->loop(), who, entry,
-             [call, who, position, candidate = std::move(candidate),
-              first = std::move(first)](server::Reply&& reply) mutable {
-               if (reply.error != Error::kOk) {
-                 return FinishInner(call, reply.error);
-               }
-               const auto& result = std::get<mvcc::TxnResult>(reply.body);
-               const std::optional<int64_t> created =
-                   result.succeeded ? reply.revision : FoundCreated(result);
-               if (!created.has_value()) {
-                 return FinishInternalError(call, DataLoss("a record does not decode"));
-               }
-               position.created = *created;
-               position.entered = MakeHeader(*call, reply);
-               if (call->ended()) {
-                 // The client has gone, so remove its key from the queue, but only if this call
-                 // created the key. A key that already existed may belong to another call with the
-                 // same lease.
-                 if (result.succeeded) {
-                   Leave(call->loop(), who, position);
-                 }
-                 return;
-               }
-               auto handler = std::make_unique<TurnHandler>(
-                   *call, std::move(candidate), std::move(position), who, std::move(first));
-               TurnHandler& waiting = *handler;
-               call->set_handler(std::move(handler));
-               // Check whether the lock is free, using a local read without ReadIndex. The
-               // transaction that wrote the client's key has already been applied on this member,
-               // so the read sees that key.
-               waiting.CheckPosition(ServerOf(*call).View());
-             });
+  JoinQueue(call, std::move(candidate), std::move(position), std::move(first));
 }
 
 }  // namespace mainstay::rpc

@@ -6,6 +6,9 @@
 //                that the call's key exists and that no older key does. A watch event only
 //                triggers that read.
 //             I2 If a call ends before it acquires the lock, its key is deleted.
+//             I3 Calls with the same lease share a key. Each call writes the key, and the last one
+//                to do so owns it. An ended call never deletes a key that another call owns, or
+//                with which an earlier call may hold the lock. This overrides I2.
 // Threads     All functions run on the call's event loop and never block. A waiting call watches
 //             only its own key and the preceding key, so releasing a lock wakes only the next
 //             waiter.
@@ -48,7 +51,7 @@ struct LockRequest {
 struct QueueEntry {
   std::string key;
   int64_t created = 0;  // The key's create revision.
-  // The response header of the transaction that created the key, or found that it already existed.
+  // The response header of the transaction with which this call wrote the key.
   Header entered;
 };
 

@@ -3,6 +3,7 @@
 #include <optional>
 #include <utility>
 
+#include "api/rpc/caller.h"
 #include "api/rpc/handler_util.h"
 #include "api/rpc/kv.h"
 #include "api/rpc/response_streamer.h"
@@ -231,6 +232,10 @@ class RangeStreamHandler : public StreamHandler {
     if (!MayDo(call, job_->request)) {
       return;
     }
+    may_read_ = [caller = Caller(*call), key = std::string(job_->request.key),
+                 end = std::string(job_->request.range_end)] {
+      return caller.Check({server::Access::kRead, key, end});
+    };
     InPool(
         call, [job = job_] { job->Open(); },
         [this, call] {
@@ -245,7 +250,11 @@ class RangeStreamHandler : public StreamHandler {
     const Buffer tail =
         EncodeRangeTail(job_->cursor->more(), job_->cursor->count(), &call->loop().arena());
     streamer_.emplace(call_, ResponseStreamer::Mode::kMessages,
-                      [job = job_, head, tail, &server = ServerOf(*call), first = true]() mutable {
+                      [job = job_, head, tail, &server = ServerOf(*call), first = true,
+                       may_read = std::move(may_read_)]() mutable -> ResponseStreamer::Step {
+                        if (const Error error = may_read(); error != Error::kOk) {
+                          return {.parts = {}, .done = true, .status = ToStatus(error)};
+                        }
                         const size_t bytes =
                             std::exchange(first, false) ? kFirstChunkBytes : kChunkBytes;
                         return NextChunk(*job, server, head, tail, bytes);
@@ -289,6 +298,7 @@ class RangeStreamHandler : public StreamHandler {
 
   Call& call_;
   JobPtr job_;
+  absl::AnyInvocable<Error()> may_read_;  // Repeats the permission check, on any thread.
   std::optional<ResponseStreamer> streamer_;
 };
 

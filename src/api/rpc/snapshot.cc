@@ -7,6 +7,7 @@
 #include <optional>
 #include <utility>
 
+#include "api/rpc/caller.h"
 #include "api/rpc/handler_util.h"
 #include "api/rpc/maintenance.h"
 #include "api/rpc/response_streamer.h"
@@ -46,8 +47,9 @@ EncodedChunk EncodeChunk(uint64_t remaining, std::string_view blob, std::string_
 // messages.
 class Sending {
  public:
-  Sending(Services& services, std::string version)
+  Sending(Services& services, Caller caller, std::string version)
       : services_(services),
+        caller_(std::move(caller)),
         version_(std::move(version)),
         began_(services.clock().Now()),
         revision_(services.server().View().revision()),
@@ -69,6 +71,10 @@ class Sending {
     // the data is wrong.
     if (!services_.server().store_ok()) {
       return {.parts = {}, .done = true, .status = ToStatus(Error::kStoreFault)};
+    }
+    if (const Error error = caller_.Check({.access = server::Access::kAdmin});
+        error != Error::kOk) {
+      return {.parts = {}, .done = true, .status = ToStatus(error)};
     }
     if (KeepsReplacedStoreTooLong()) {
       step.read_error =
@@ -142,6 +148,7 @@ class Sending {
   }
 
   Services& services_;
+  const Caller caller_;
   const std::string version_;
   const MonoTime began_;
   std::unique_ptr<ByteStream> snapshot_;
@@ -180,7 +187,7 @@ class SnapshotHandler : public StreamHandler {
     }
     server::Server& server = ServerOf(call_);
     sending_ =
-        std::make_shared<Sending>(call_.loop().services(), server.GetStatus().storage_version);
+        std::make_shared<Sending>(services, Caller(call_), server.GetStatus().storage_version);
     // Move `slot`, this download's share of the `snapshots_max` limit, into the lambda. The
     // download then counts toward the limit until its last job on the worker pool has finished,
     // even if the call ends earlier.

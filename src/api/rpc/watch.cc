@@ -49,7 +49,7 @@ std::string RefusalReason(Error error) {
 // streams, so the unread events of closed streams could otherwise pile up without limit.
 class WatchHandler : public StreamHandler, public HubListener {
  public:
-  explicit WatchHandler(Call& call) : call_(call), stream_(call, *this) {
+  explicit WatchHandler(Call& call) : call_(call), stream_(call, Caller(call), *this) {
     // Exempt this stream's output from the connection's memory budget. Event buffers are shared by
     // many streams, so watch::Hub limits their memory centrally instead.
     call_.memory().Exempt();
@@ -124,7 +124,15 @@ class WatchHandler : public StreamHandler, public HubListener {
     call_.FinishUnread(ToStatus(Error::kOverloaded));
     return false;
   }
-  void OnHubFailed(Error error) override { call_.FinishUnread(ToStatus(error)); }
+  void OnHubFailed(Error error) override {
+    GrpcStatus status = ToStatus(error);
+    if (error == Error::kInvalidAuthToken) {
+      // This code makes clients log in again and resume their watches, if their credentials allow it.
+      status = {Code::kUnavailable,
+                "mainstay: the credentials of this watch are no longer valid; log in again"};
+    }
+    call_.FinishUnread(std::move(status));
+  }
   // Removes the request that was just processed from `pending_`. If few enough requests are left,
   // resumes reading from the client. Resuming may call OnMessage() before this method returns.
   void OnHubRequestHandled() override {

@@ -397,6 +397,7 @@ void Member::Start() {
       .Hex("local-member-id", boot_.self.value())
       .Str("local-server-version", kServerVersion)
       .Hex("cluster-id", cluster_id_.value());
+  boot_.users->OnChange([this] { hub_.OnAccessChanged(); });
   shared_.accepting.store(true, std::memory_order_release);
   hub_.Start(env_.executor);
   if (env_.peers != nullptr) {

@@ -63,7 +63,12 @@ Error Logins::Identify(const Credentials& credentials, RequestInfo* who) {
     if (claims.has_value()) {
       who->username = ResolveProvisionalName(std::move(claims->user), users_);
       who->auth_revision = claims->revision;
-      return Error::kOk;
+      // Only the checks for keys look at the auth revision. Without this check, the token of a deleted user or
+      // of an old password would still work for all other requests.
+      const std::shared_ptr<const auth::View> view = users_.view();
+      const auth::Account* const account = view->Find(who->username);
+      const uint64_t valid_since = account != nullptr ? account->password_since : view->revision;
+      return claims->revision < valid_since ? Error::kAuthOldRevision : Error::kOk;
     }
   } else if (const auto simple = auth::ParseToken(token); simple.has_value()) {
     if (std::optional<std::string> user = tokens_.Use(simple->letters, clock_.Now())) {

@@ -39,6 +39,9 @@ void SetUser(User user, View* view) {
   }
   account->read.Build();
   account->write.Build();
+  const Account* const old = view->Find(user.name);
+  account->password_since =
+      old != nullptr && old->user.password == user.password ? old->password_since : view->revision;
   account->user = std::move(user);
   std::string name = account->user.name;
   view->users[std::move(name)] = std::move(account);
@@ -96,6 +99,9 @@ void Store::Publish(View next) {
     view_ = std::make_shared<View>(std::move(next));
   }
   enabled_.store(enabled, std::memory_order_release);
+  if (changed_) {
+    changed_();
+  }
 }
 
 View Store::Next(backend::WriteBatch& batch) const {

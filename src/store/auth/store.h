@@ -15,6 +15,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -48,6 +49,9 @@ class Store {
   explicit Store(View loaded = {});
   Store(const Store&) = delete;
   Store& operator=(const Store&) = delete;
+
+  // Makes the apply thread call `changed` after each change. Call this method before that thread starts.
+  void OnChange(std::function<void()> changed) { changed_ = std::move(changed); }
 
   // ---- Changing the state (apply thread)
   // Replaces the in-memory auth state with `loaded`. Called after a Raft snapshot has been
@@ -113,6 +117,7 @@ class Store {
   View Next(backend::WriteBatch& batch) const;
   void Publish(View next);
 
+  std::function<void()> changed_;
   std::atomic<bool> enabled_{false};
   mutable Mutex mu_;
   std::shared_ptr<const View> view_ ABSL_GUARDED_BY(mu_);

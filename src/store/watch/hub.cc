@@ -161,6 +161,12 @@ void Hub::EndAllStreams(Error error) {
   }
 }
 
+void Hub::OnAccessChanged() {
+  for (const std::unique_ptr<Shard>& shard : impl_->shards) {
+    shard->OnAccessChanged();
+  }
+}
+
 std::optional<StreamId> Hub::OpenStream(std::shared_ptr<StreamSink> sink, StreamOptions options) {
   const uint64_t number = impl_->next_stream.fetch_add(1);
   const StreamId id{static_cast<uint32_t>(number % impl_->shards.size()), number};

@@ -83,6 +83,11 @@ class StreamSink {
   // Called each time the hub has handled a create, cancel or progress request of this stream. The
   // implementation can use this call to limit the number of requests in flight.
   virtual void OnRequestHandled() {}
+  // Returns kOk if the client may still read the keys, which are given as in CreateRequest.
+  // kPermissionDenied cancels the watcher of these keys, and any other error fails the stream.
+  virtual Error CheckAccess(std::string_view /*key*/, std::string_view /*range_end*/) const {
+    return Error::kOk;
+  }
   // Reports that the stream has failed. No more messages follow. The implementation must end the
   // gRPC call with `error` and call Hub::CloseStream().
   virtual void Fail(Error error) = 0;
@@ -230,6 +235,9 @@ class Hub {
   // stream queues no further responses, and fails with `error` once its buffered responses have
   // been written.
   void EndAllStreams(Error error);
+  // Reports that users or roles have changed. The hub calls StreamSink::CheckAccess() for each
+  // watcher before it sends an event that is published later, and in any case within 250 ms.
+  void OnAccessChanged();
   // Tells the hub that a Raft snapshot has replaced the store, which is now at `revision`. Watchers
   // stay open, and read the revisions that they missed from the new store.
   // REQUIRES: Params::history already reads from the new store.

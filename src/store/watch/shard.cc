@@ -134,6 +134,7 @@ bool Shard::RunOnce() {
     Handle(std::move(message));
   }
   messages_.clear();
+  did |= RecheckAccess(now_);
   did |= RunTimers();
   did |= EndStalled();
   did |= CatchUp();
@@ -163,7 +164,7 @@ MonoTime Shard::NextWake() const {
   if (FollowUpsPending()) {
     out = std::min(out, next_follow_up_);
   }
-  return std::min(out, stalled_check_at_);
+  return std::min({out, stalled_check_at_, recheck_at_.load()});
 }
 
 void Shard::CheckInvariants() const {
@@ -306,6 +307,9 @@ void Shard::HandleCreate(Stream& stream, CreateRequest request) {
   KeyRange range;
   if (!ToRange(&request, &range)) {
     RefuseCreate(stream, kEmptyRangeText);
+    return;
+  }
+  if (!AdmitRange(stream, range)) {
     return;
   }
   const size_t bytes = WatcherBytes(range);
@@ -493,14 +497,18 @@ void Shard::FailStream(Stream& stream, Error error) {
 void Shard::EndAllStreams(Error error) {
   for (const auto& [number, stream] : streams_) {
     if (!stream->stopped) {
-      StopStream(*stream);
-      stream->ending = error;
-      FailIfDrained(*stream);
+      EndStream(*stream, error);
     }
   }
 }
 
-// Fails a stream that EndAllStreams() has marked for shutdown, but only once its send buffer is
+void Shard::EndStream(Stream& stream, Error error) {
+  StopStream(stream);
+  stream.ending = error;
+  FailIfDrained(stream);
+}
+
+// Fails a stream that EndStream() has marked for shutdown, but only once its send buffer is
 // empty. Failing the stream earlier would discard buffered messages, such as a watcher's cancel
 // response.
 void Shard::FailIfDrained(Stream& stream) {
@@ -621,7 +629,10 @@ bool Shard::DrainLog() {
   flush_revision_.reset();
   while (seen_ < target) {
     int64_t base = 0;
-    if (!p_.log.ReadAfter(seen_, kDrainBatchesMax, kDrainBytesMax, &batches_, &base)) {
+    const bool in_log = p_.log.ReadAfter(seen_, kDrainBatchesMax, kDrainBytesMax, &batches_, &base);
+    // These events may follow a change of permissions, so a pending check cannot wait.
+    RecheckAccess(kNever);
+    if (!in_log) {
       MarkAllUnsynced(base);
       continue;
     }

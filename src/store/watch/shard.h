@@ -197,6 +197,8 @@ class Shard : public Task {
   bool MayRunInline() const override;
   // Reports that `events` more events are in the EventLog, and wakes this thread. Thread-safe.
   void OnPublished(size_t events);
+  // Implements Hub::OnAccessChanged(). Thread-safe.
+  void OnAccessChanged();
   // Aborts the process if the state of any stream or watcher is inconsistent.
   // REQUIRES: RunOnce() is not running.
   void CheckInvariants() const;
@@ -229,7 +231,15 @@ class Shard : public Task {
   void StopStream(Stream& stream);
   void FailStream(Stream& stream, Error error);
   void EndAllStreams(Error error);
+  void EndStream(Stream& stream, Error error);
   void FailIfDrained(Stream& stream);
+
+  // ---- Checking permissions (shard_access.cc)
+  // Returns true if the stream's client may watch `range`. Otherwise refuses the create request or ends the stream.
+  bool AdmitRange(Stream& stream, const KeyRange& range);
+  // Cancels the watchers that have lost their permission, if a check is due at `now`. Returns true if one was due.
+  bool RecheckAccess(MonoTime now);
+  void RecheckStream(Stream& stream);
 
   // ---- Sending responses (shard.cc)
   Header MakeHeader(int64_t revision) const;
@@ -389,6 +399,8 @@ class Shard : public Task {
   // The timers for periodic progress notifications, earliest first. Each stream has one entry,
   // which holds its due time and its Stream::number.
   absl::btree_set<std::pair<MonoTime, uint64_t>> ticks_;
+  // When the watchers' permissions must be checked again, or kNever if they have not changed.
+  std::atomic<MonoTime> recheck_at_{kNever};
 };
 
 }  // namespace mainstay::watch

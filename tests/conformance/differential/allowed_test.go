@@ -140,6 +140,31 @@ func mayChangeKeyTwice(txn *pb.TxnRequest) bool {
 	return openEnded && puts
 }
 
+// mayEndWatches reports whether the request can withdraw a right. Only Mainstay then ends the watches
+// that need it, so the generator finishes all watches first.
+func mayEndWatches(request proto.Message) bool {
+	switch request.(type) {
+	case *pb.AuthUserDeleteRequest, *pb.AuthUserChangePasswordRequest, *pb.AuthUserRevokeRoleRequest,
+		*pb.AuthRoleDeleteRequest, *pb.AuthRoleGrantPermissionRequest, *pb.AuthRoleRevokePermissionRequest:
+		return true
+	}
+	return false
+}
+
+// grantedRanges holds the range ends of all grants so far, by role and key.
+type grantedRanges map[[2]string][]string
+
+// mayDuplicate records the grant, and reports whether etcd may add it beside an older permission for the
+// same range. Mainstay removes an older permission that allows more, so the generator revokes it first.
+func (r grantedRanges) mayDuplicate(grant *pb.AuthRoleGrantPermissionRequest) bool {
+	at, end := [2]string{grant.Name, string(grant.Perm.Key)}, string(grant.Perm.RangeEnd)
+	if slices.Contains(r[at], end) {
+		return len(r[at]) > 1
+	}
+	r[at] = append(r[at], end)
+	return false
+}
+
 // isEmptyRange reports whether the range ends at or before its key. The servers check the permission
 // for such a range differently, so the generator avoids it while authentication is enabled.
 func isEmptyRange(key, end []byte) bool {

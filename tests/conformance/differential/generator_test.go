@@ -28,10 +28,11 @@ type generator struct {
 	rounds      int
 	authEnabled bool
 	grants      map[string]int // For each role, an upper bound on the number of its permissions.
+	ranges      grantedRanges
 }
 
 func newGenerator(seed int64, p *pair) *generator {
-	return &generator{Rand: rand.New(rand.NewSource(seed)), p: p, grants: map[string]int{}}
+	return &generator{Rand: rand.New(rand.NewSource(seed)), p: p, grants: map[string]int{}, ranges: grantedRanges{}}
 }
 
 func pick[T any](g *generator, choices ...T) T { return choices[g.Intn(len(choices))] }
@@ -121,6 +122,17 @@ func (g *generator) step() error {
 				delete(g.grants, grant.Name)
 				method, user, request = "Auth/RoleDelete", "root", &pb.AuthRoleDeleteRequest{Role: grant.Name}
 			}
+		}
+	}
+	if g.authEnabled && mayEndWatches(request) {
+		if err := g.p.finishWatches(); err != nil {
+			return err
+		}
+	}
+	if grant, ok := request.(*pb.AuthRoleGrantPermissionRequest); ok && g.ranges.mayDuplicate(grant) {
+		revoke := &pb.AuthRoleRevokePermissionRequest{Role: grant.Name, Key: grant.Perm.Key, RangeEnd: grant.Perm.RangeEnd}
+		if err := g.p.send(call{"Auth/RoleRevokePermission", "root", revoke}); err != nil {
+			return err
 		}
 	}
 	return g.p.send(call{method, user, request})

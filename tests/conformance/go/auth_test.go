@@ -676,8 +676,8 @@ func TestJwt(t *testing.T) {
 	want(t, "read with a new token", read(), "")
 }
 
-// A watch keeps delivering events after its token becomes invalid, because etcd checks permissions only at creation.
-func TestWatchOutlivesItsToken(t *testing.T) {
+// etcd checks the permissions of a watch only at its creation. Mainstay ends the stream of a deleted user.
+func TestWatchOfADeletedUser(t *testing.T) {
 	t.Parallel()
 	s := startAuthServer(t, []*authpb.Permission{readwrite("own", "")})
 	w, err := pb.NewWatchClient(s.conn).Watch(as(t, s.user))
@@ -691,6 +691,10 @@ func TestWatchOutlivesItsToken(t *testing.T) {
 	_, err = s.kv.Put(as(t, s.root), &pb.PutRequest{Key: []byte("own"), Value: []byte("v")})
 	must(t, err)
 	r, err := w.Recv()
+	if isMainstay(t) {
+		wantStatus(t, err, codes.Unavailable, "mainstay: the credentials of this watch are no longer valid; log in again")
+		return
+	}
 	must(t, err)
 	want(t, "event", r.Events[0].Type, mvccpb.PUT)
 }

@@ -95,7 +95,9 @@ func TestLockIsHeldByTheOldestKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	want(t, "key when asked again", string(again.Key), keyA)
-	want(t, "and it was not written", mustGet(t, c, keyA).Kvs[0].ModRevision, kv.ModRevision)
+	repeated := mustGet(t, c, keyA).Kvs[0]
+	want(t, "place in the queue", repeated.CreateRevision, kv.CreateRevision)
+	want(t, "written again", repeated.ModRevision != kv.ModRevision, isMainstay(t))
 
 	waiting := c.Watch(ctx(t), keyB)
 	done := lockLater(ctx(t), locks, p+"l", b)

@@ -1,0 +1,3 @@
+foreach(name anonymous files guarantees withdrawn)
+  mainstay_script_test(access_${name} ${name}_test.py)
+endforeach()
