@@ -53,6 +53,13 @@ def check_every_event_arrives(bench, binary):
     assert 100 < result['writes'] < result['events'] <= 2 * result['writes'], result
 
 
+def check_a_refused_certificate_is_reported(bench, binary):
+    with bench.start(binary, tls=True) as server:
+        server.leader.tls = harness.tls_context(harness.self_signed_certificate(bench.dir, 'other'))
+        with harness.TestCase().assertRaisesRegex(AssertionError, 'CERTIFICATE_VERIFY_FAILED'):
+            server.restart()
+
+
 def check_a_wrong_compare_result_is_reported(bench, binary):
     with bench.start(binary) as server:
         run_generator(server, nodes=100, pods=2, seconds=0)
@@ -87,6 +94,7 @@ def main():
         check_values_are_repeatable_and_have_the_stated_sizes(bench.dir)
         check_every_event_arrives(bench, binaries / 'mainstay')
         check_a_wrong_compare_result_is_reported(bench, binaries / 'mainstay')
+        check_a_refused_certificate_is_reported(bench, binaries / 'mainstay')
         check_search_brackets_the_limit()
         check_report_has_tables_and_a_chart(bench.dir, binaries)
 

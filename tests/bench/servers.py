@@ -19,7 +19,7 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
 import harness  # noqa: E402
-from harness import ROOT, Cluster, http_get, wait_until  # noqa: E402
+from harness import ROOT, Cluster, http_get, tls_context, wait_until  # noqa: E402
 
 QUOTA = 16 << 30
 SYSCALLS = 'raw_syscalls:sys_enter'  # The perf event that counts system calls.
@@ -76,21 +76,11 @@ class Bench:
         shutil.rmtree(self.dir)
 
     def certificates(self):
-        """Returns a directory with a CA, a server certificate and a client certificate. Creates them on first use."""
+        """Returns a directory with a CA and the certificates "server", "peer" and "client". Creates them on first use."""
         if self._certificates is None:
-            directory = self.dir / 'certificates'
-            directory.mkdir()
-            new_key = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes']
-
-            def openssl(*arguments):
-                subprocess.run(['openssl', *arguments], cwd=directory, check=True, capture_output=True)
-            openssl('req', '-x509', *new_key, '-subj', '/CN=bench', '-days', '2', '-keyout', 'ca.key', '-out', 'ca.crt')
-            (directory / 'names').write_text('subjectAltName=IP:127.0.0.1,DNS:localhost\n')
-            for name in 'server', 'client':
-                openssl('req', *new_key, '-subj', f'/CN={name}', '-keyout', f'{name}.key', '-out', f'{name}.csr')
-                openssl('x509', '-req', '-in', f'{name}.csr', '-CA', 'ca.crt', '-CAkey', 'ca.key', '-CAcreateserial',
-                        '-days', '2', '-extfile', 'names', '-out', f'{name}.crt')
-            self._certificates = directory
+            harness.check_output('mainstayutl', 'cert', 'member', 'bench', '127.0.0.1', cwd=self.dir)
+            harness.check_output('mainstayutl', 'cert', 'client', 'load', cwd=self.dir)
+            self._certificates = shutil.copytree(self.dir / 'certs/load', self.dir / 'certs/bench', dirs_exist_ok=True)
         return self._certificates
 
     def disk_sync_ms(self, seconds=0.5):
@@ -158,13 +148,13 @@ class Server:
     def _use_tls(self):
         """Requires mutual TLS from clients and from peers."""
         pki = self.bench.certificates()
-        context = ssl.create_default_context(cafile=pki / 'ca.crt')
+        context = tls_context(pki / 'ca.crt')
         context.load_cert_chain(pki / 'client.crt', pki / 'client.key')
         for member in self.members:
             member.tls = context
             member.peer_url = member.peer_url.replace('http:', 'https:')
-            for prefix in '--', '--peer-':
-                member.flags += [f'{prefix}cert-file', pki / 'server.crt', f'{prefix}key-file', pki / 'server.key',
+            for prefix, stem in ('--', 'server'), ('--peer-', 'peer'):
+                member.flags += [f'{prefix}cert-file', pki / f'{stem}.crt', f'{prefix}key-file', pki / f'{stem}.key',
                                  f'{prefix}trusted-ca-file', pki / 'ca.crt', f'{prefix}client-cert-auth']
 
     def _start(self):
@@ -187,10 +177,12 @@ class Server:
 
     @staticmethod
     def get(member, path):
-        """Returns the body of an HTTP page, or an empty string if the member does not respond."""
+        """Returns the body of an HTTP page, or an empty string if the member does not respond. Raises if TLS is refused."""
         try:
             return http_get(member.port, path, member.tls, timeout=5)[1]
-        except (OSError, http.client.HTTPException):
+        except (OSError, http.client.HTTPException) as error:
+            if isinstance(error, ssl.SSLError) and error.errno == ssl.SSL_ERROR_SSL:  # Waiting would not help.
+                raise AssertionError(f'TLS with {member.name} failed: {error}\n{member.log_tail()}') from error
             return ''
 
     @property

@@ -3,11 +3,10 @@ import base64
 import json
 import pathlib
 import socket
-import ssl
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import FastTestCase, encode, http2, main, self_signed_certificate, wait_until  # noqa: E402
+from harness import FastTestCase, encode, http2, main, self_signed_certificate, tls_context, wait_until  # noqa: E402
 
 DENIED = 'etcdserver: permission denied'
 
@@ -99,7 +98,7 @@ class AuditTest(FastTestCase):
 
     def test_an_excluded_user_appears_only_with_refusals_and_administration(self):
         certificate = self_signed_certificate(self.m.cluster.work, 'apiserver')
-        self.m.tls = ssl.create_default_context(cafile=certificate)
+        self.m.tls = tls_context(certificate)
         self.m.tls.load_cert_chain(certificate)
         self.m.start('--audit-log-exclude-users=apiserver', '--client-cert-auth', f'--trusted-ca-file={certificate}',
                      f'--cert-file={certificate}', f'--key-file={certificate}')

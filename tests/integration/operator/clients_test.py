@@ -8,7 +8,8 @@ import ssl
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, FastTestCase, encode, http2, http_get, main, run, self_signed_certificate, wait_until  # noqa: E402
+from harness import (TIMEOUT_S, FastTestCase, encode, http2, http_get, main, run, self_signed_certificate,  # noqa: E402
+                     tls_context, wait_until)
 
 COMMANDS = 'clients', 'watchers', 'leases', 'locks', 'slow'
 
@@ -121,7 +122,7 @@ class ClientsTest(FastTestCase):
         cluster = self.cluster(1)
         member, = cluster.members
         pem = self_signed_certificate(cluster.work, 'api-server')
-        member.tls = ssl.create_default_context(cafile=pem)
+        member.tls = tls_context(pem)
         member.tls.load_cert_chain(pem)
         metrics_port = cluster.reserve_port()
         member.start('--cert-file', pem, '--key-file', pem, '--trusted-ca-file', pem, '--client-cert-auth',

@@ -4,12 +4,11 @@ import base64
 import json
 import pathlib
 import re
-import ssl
 import sys
 import tarfile
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, TestCase, encode, main, run, self_signed_certificate, wait_until  # noqa: E402
+from harness import TIMEOUT_S, TestCase, encode, main, run, self_signed_certificate, tls_context, wait_until  # noqa: E402
 
 EXIT_CODES = {'ok': 0, 'unknown': 0, 'warning': 8, 'failure': 9}
 
@@ -88,7 +87,7 @@ class DoctorTest(TestCase):
         stale = self_signed_certificate(cluster.work, 'stale', days=2)
         trusted = cluster.work / 'trusted.pem'
         trusted.write_text(admin.read_text() + stale.read_text())
-        member.tls = ssl.create_default_context(cafile=server)
+        member.tls = tls_context(server)
         (cluster.work / 'backups').mkdir()
         member.start('--cert-file', server, '--key-file', server, '--trusted-ca-file', trusted, '--unsafe-no-fsync',
                      f'--backup-to=file://{cluster.work}/backups', '--auto-compaction-retention=1h')

@@ -7,12 +7,11 @@ cluster runs etcd. tools/interop sets that variable.
 import os
 import pathlib
 import shutil
-import ssl
 import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import FastTestCase, check_output, main, run, wait_until  # noqa: E402
+from harness import FastTestCase, check_output, main, run, tls_context, wait_until  # noqa: E402
 
 VOTER = 'this member is now a voter'
 
@@ -32,7 +31,7 @@ class JoinTest(FastTestCase):
             cert(cluster.work, 'member', member.name, '127.0.0.1')
             certs = cluster.work / 'certs' / member.name
             member.peer_url = member.peer_url.replace('http:', 'https:')
-            member.tls = ssl.create_default_context(cafile=certs / 'ca.crt')
+            member.tls = tls_context(certs / 'ca.crt')
             member.tls.load_cert_chain(certs / 'server.crt', certs / 'server.key')
             if member is not first:
                 member.flags += ['--certs-dir', certs, '--join', f'https://{first.address}']

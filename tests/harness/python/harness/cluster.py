@@ -6,6 +6,7 @@ import json
 import os
 import pathlib
 import socket
+import ssl
 import subprocess
 import tempfile
 
@@ -43,6 +44,13 @@ def http_get(port, path, tls=None, timeout=TIMEOUT_S):
 def http_request(port, method, path, body=None):
     """Sends a plain HTTP request to a loopback port. Returns the HTTP status and the body."""
     return _exchange(_connection(port), method, path, body)
+
+
+def tls_context(ca_file):
+    """Returns a client's SSLContext that trusts `ca_file`. With every Python, it verifies as strictly as Python 3.13 does."""
+    context = ssl.create_default_context(cafile=ca_file)
+    context.verify_flags |= ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
+    return context
 
 
 def self_signed_certificate(directory, name, subject=None, days=30, dns_names=()):
