@@ -14,6 +14,7 @@
 #include "base/common/check.h"
 #include "base/common/coding.h"
 #include "base/common/go_text.h"
+#include "base/common/log_limit.h"
 #include "base/common/log_peers.h"
 #include "base/common/mutex.h"
 
@@ -88,7 +89,84 @@ std::string Caller(const char* file, int line) {
   return fmt::format("{}:{}", cut == std::string_view::npos ? path : path.substr(cut + 1), line);
 }
 
+constexpr std::chrono::seconds kRepeatWindow{10};
+constexpr uint64_t kRepeatsMax = 50;
+constexpr std::string_view kSuppressedMessage = "suppressed repeated log lines";
+// These warnings have limits of their own. See member/request/slow_line_limit.h.
+constexpr std::string_view kUnlimitedWarnings[] = {kSuppressedMessage,
+                                                   "apply request took too long", "request stats"};
+// Other lines of the level "info" record changes, and must be complete. These need no login.
+constexpr std::string_view kLimitedInfos[] = {
+    "invalid password", "added new remote peer", "peer became active",
+    "established TCP streaming connection with remote peer", "receiving database snapshot"};
+
+std::atomic<bool> g_limit_repeats{false};
+
+// Counts the lines of each message, in a window that begins with the message's first line.
+class RepeatLimit {
+ public:
+  using TimePoint = std::chrono::steady_clock::time_point;
+
+  static RepeatLimit& Instance() {
+    // Never freed, because threads may still log while the process exits.
+    static RepeatLimit* const limit = new RepeatLimit;
+    return *limit;
+  }
+
+  // Returns true if the line may be written.
+  bool Admit(LogLevel level, const std::string& message) {
+    const bool limited =
+        level == LogLevel::kInfo
+            ? std::ranges::count(kLimitedInfos, message) > 0
+            : level <= LogLevel::kError && std::ranges::count(kUnlimitedWarnings, message) == 0;
+    if (!limited || !g_limit_repeats.load() || LogEnabled(LogLevel::kDebug)) {
+      return true;
+    }
+    const TimePoint now = std::chrono::steady_clock::now();
+    CloseWindows(now);
+    MutexLock lock(mu_);
+    return ++windows_.try_emplace(message, Window{level, now + kRepeatWindow})
+                 .first->second.lines <= kRepeatsMax;
+  }
+
+  // Forgets the windows that have ended at `now`, and logs how many lines they suppressed.
+  void CloseWindows(TimePoint now) {
+    std::map<std::string, Window> closed;
+    {
+      MutexLock lock(mu_);
+      for (auto next = windows_.begin(); next != windows_.end();) {
+        if (const auto window = next++; window->second.end <= now) {
+          closed.insert(windows_.extract(window));
+        }
+      }
+    }
+    for (const auto& [message, window] : closed) {
+      if (window.lines > kRepeatsMax) {
+        LogLine(window.level, __FILE__, __LINE__, kSuppressedMessage)
+            .Str("message", message)
+            .Unsigned("suppressed-lines", window.lines - kRepeatsMax);
+      }
+    }
+  }
+
+ private:
+  struct Window {
+    LogLevel level;
+    TimePoint end;
+    uint64_t lines = 0;
+  };
+  Mutex mu_;
+  std::map<std::string, Window> windows_ ABSL_GUARDED_BY(mu_);
+};
+
 }  // namespace
+
+void LimitRepeatedLogLines() {
+  g_limit_repeats.store(true);
+}
+void ReportSuppressedLogLines() {
+  RepeatLimit::Instance().CloseWindows(std::chrono::steady_clock::now());
+}
 
 void NamePeerInLog(uint64_t id, std::string name, std::string urls) {
   NamedPeers& peers = PeersInLog();
@@ -109,6 +187,7 @@ bool LogEnabled(LogLevel level) {
   return level >= g_level.load(std::memory_order_relaxed);
 }
 void FlushLog() {
+  RepeatLimit::Instance().CloseWindows(RepeatLimit::TimePoint::max());
   Sink().Flush();
 }
 
@@ -154,6 +233,9 @@ LogLine::LogLine(LogLevel level, const char* file, int line, std::string_view me
     : level_(level), message_(message), file_(file), line_(line) {}
 
 LogLine::~LogLine() {
+  if (!RepeatLimit::Instance().Admit(level_, message_)) {
+    return;
+  }
   const std::string_view level = kLevelNames[static_cast<size_t>(level_)];
   std::string out;
   if (g_format.load(std::memory_order_relaxed) == LogFormat::kConsole) {

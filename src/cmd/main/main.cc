@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "base/common/log.h"
+#include "base/common/log_limit.h"
 #include "cmd/main/config.h"
 #include "cmd/main/failpoint_server.h"
 #include "cmd/main/log_output.h"
@@ -89,6 +90,7 @@ int Main(int argc, char** argv) {
   }
   SetLogSink(sink->get());
   LogNotes(outcome);
+  LimitRepeatedLogLines();
   std::vector<std::string> command_line(argv, argv + argc);
   // Hide the discovery credentials, because /debug/vars shows the command line.
   for (int i = 1; i < argc; ++i) {

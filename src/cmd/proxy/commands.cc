@@ -15,6 +15,7 @@
 #include "fmt/format.h"
 
 #include "base/common/log.h"
+#include "base/common/log_limit.h"
 #include "base/common/text.h"
 #include "base/env/name_service.h"
 #include "base/env/systemd.h"
@@ -270,6 +271,7 @@ Status StartProxy(ProxyMain run, const cli::FlagSet& flags) {
     std::signal(number, [](int) { std::_Exit(0); });
   }
   std::signal(SIGPIPE, SIG_IGN);
+  LimitRepeatedLogLines();
   rlimit files{};
   MS_CHECK(::getrlimit(RLIMIT_NOFILE, &files) == 0);
   files.rlim_cur = std::min<rlim_t>(files.rlim_max, 1 << 17);

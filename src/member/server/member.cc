@@ -6,6 +6,7 @@
 #include "base/common/coding.h"
 #include "base/common/limits.h"
 #include "base/common/log.h"
+#include "base/common/log_limit.h"
 #include "base/env/disk_errors.h"
 #include "member/state/version.h"
 
@@ -492,6 +493,7 @@ void Member::Maintain() {
     space_monitor_.SampleUsage(now);
   }
   status_.UpdateMetrics();
+  ReportSuppressedLogLines();
   if (store_ok()) {
     repairs_.corruption.Tick(now);
   }
