@@ -1,5 +1,6 @@
 #include "cmd/proxy/key_space.h"
 
+#include <algorithm>
 #include <string_view>
 #include <utility>
 
@@ -14,7 +15,27 @@ bool EndsAfter(const KeyInterval& interval, const std::string& key) {
   return interval.end.empty() ? key <= interval.key : interval.end == kNoEnd || key < interval.end;
 }
 
+// Returns the field of `message` with that name, if the message belongs to the Lock or Election service.
+// Otherwise returns null. In these services, a "name" is the prefix of the contenders' keys.
+const google::protobuf::FieldDescriptor* LockField(const google::protobuf::Message& message,
+                                                   const char* field) {
+  const google::protobuf::Descriptor& type = *message.GetDescriptor();
+  const std::string& package = type.file()->package();
+  return package == "v3lockpb" || package == "v3electionpb" ? type.FindFieldByName(field) : nullptr;
+}
+
 }  // namespace
+
+bool StaysInNamespace(const google::protobuf::MethodDescriptor& method,
+                      const google::protobuf::Message& request) {
+  if (const auto* const alarm = dynamic_cast<const etcdserverpb::AlarmRequest*>(&request)) {
+    return alarm->action() == etcdserverpb::AlarmRequest::GET;
+  }
+  constexpr std::string_view kServices[] = {"KV", "Watch", "Lease", "Lock", "Election"};
+  constexpr std::string_view kMethods[] = {"Authenticate", "AuthStatus", "MemberList", "Status"};
+  return std::ranges::count(kServices, method.service()->name()) > 0 ||
+         std::ranges::count(kMethods, method.name()) > 0;
+}
 
 bool KeyInterval::Overlaps(const KeyInterval& other) const {
   return EndsAfter(*this, other.key) && EndsAfter(other, key);
@@ -46,6 +67,9 @@ std::vector<KeyInterval> EnterNamespace(const std::string& prefix,
     const google::protobuf::Reflection& access = *part.GetReflection();
     const auto* const key = part.GetDescriptor()->FindFieldByName("key");
     const auto* const end = part.GetDescriptor()->FindFieldByName("range_end");
+    if (const auto* const name = LockField(part, "name")) {
+      access.SetString(&part, name, prefix + access.GetString(part, name));
+    }
     if (key == nullptr) {
       return;
     }
@@ -72,6 +96,12 @@ void LeaveNamespace(const std::string& prefix, google::protobuf::Message& respon
     return;
   }
   ForEachMessage(response, [&](google::protobuf::Message& part) {
+    for (const char* const name : {"name", "key"}) {
+      if (const auto* const field = LockField(part, name)) {
+        const google::protobuf::Reflection& access = *part.GetReflection();
+        access.SetString(&part, field, access.GetString(part, field).erase(0, prefix.size()));
+      }
+    }
     if (auto* const record = dynamic_cast<mvccpb::KeyValue*>(&part)) {
       record->mutable_key()->erase(0, prefix.size());
     } else if (auto* const lease = dynamic_cast<etcdserverpb::LeaseTimeToLiveResponse*>(&part)) {

@@ -11,7 +11,8 @@
 
 namespace google::protobuf {
 class Message;
-}
+class MethodDescriptor;
+}  // namespace google::protobuf
 
 namespace mainstay::proxy {
 
@@ -26,11 +27,18 @@ struct KeyInterval {
 void ForEachMessage(google::protobuf::Message& message,
                     const std::function<void(google::protobuf::Message&)>& visit);
 
-// Adds the --namespace `prefix` to every key and range end in `request`. Returns the key ranges
+// Returns true if the clients of a proxy with --namespace may call `method` with `request`. They may not
+// if the call exposes other keys or administers the cluster. An unknown method is refused.
+bool StaysInNamespace(const google::protobuf::MethodDescriptor& method,
+                      const google::protobuf::Message& request);
+
+// Adds the --namespace `prefix` to every key, range end, lock name and election name in `request`.
+// Returns the key ranges
 // that the modified request accesses.
 std::vector<KeyInterval> EnterNamespace(const std::string& prefix,
                                         google::protobuf::Message& request);
-// Removes the --namespace `prefix` from every key in `response`. A LeaseTimeToLive response can
+// Removes the --namespace `prefix` from every key and election name in `response`.
+// A LeaseTimeToLive response can
 // also list keys outside the namespace, and those keys are dropped.
 void LeaveNamespace(const std::string& prefix, google::protobuf::Message& response);
 

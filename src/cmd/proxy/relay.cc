@@ -14,6 +14,7 @@
 #include "cmd/proxy/key_space.h"
 #include "cmd/proxy/range_cache.h"
 #include "cmd/proxy/served_call.h"
+#include "net/io/loop_timer.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
 namespace mainstay::proxy {
@@ -22,17 +23,28 @@ namespace {
 // The estimated size of a response that has not arrived yet. The proxy charges this amount to the
 // memory budget of the client's connection until the real size is known.
 constexpr size_t kExpectedResponseBytes = 512 << 10;
-// Maximum number of RangeStream calls that one client connection may have open. Further calls wait.
+// Maximum number of RangeStream and Snapshot calls that one client connection may have open.
 //
 // A member delays all reads on a connection once 32 MiB of responses are unread. All clients share
 // the proxy's connection to a member, so without this limit one slow client could stall the others.
 constexpr size_t kStreamsOfConnectionMax = 16;
+// A unary call that can return more values than this is a "large read". gRPC receives a whole response
+// before it reveals the size. So a connection begins with one large read at a time. It then gets as many
+// as fit into kLargeReadBytesMax, judging by its largest response, but at most kLargeReadsMax.
+constexpr int64_t kSmallReadValuesMax = 2;
+constexpr size_t kLargeReadBytesMax = 16 << 20;
+constexpr size_t kLargeReadsMax = 4;
 // A write invalidates the cached reads that overlap its key ranges. A transaction with more ranges
 // than this clears the whole cache instead, which is cheaper than comparing every range.
 constexpr size_t kChangedIntervalsMax = 32;
 
 std::vector<KeyInterval> EveryKey() {
   return {{"", std::string(1, '\0')}};
+}
+
+Status OutsideNamespace() {
+  return absl::PermissionDeniedError(
+      "grpc-proxy: the request reaches outside the proxy's --namespace; send it to a member");
 }
 
 // Parses `bytes` as a message of the given type. Returns null if they are malformed.
@@ -44,21 +56,47 @@ std::unique_ptr<google::protobuf::Message> ParseAs(const google::protobuf::Descr
                                                                           : nullptr;
 }
 
+// Returns how many stored values the response to `request` can contain. If the request sets no small
+// bound, the result is above kSmallReadValuesMax.
+int64_t ValuesInResponse(google::protobuf::Message& request) {
+  namespace pb = etcdserverpb;
+  static constexpr int64_t kMany = kSmallReadValuesMax + 1;
+  int64_t values = 0;
+  ForEachMessage(request, [&values](google::protobuf::Message& part) {
+    if (const auto* const range = dynamic_cast<pb::RangeRequest*>(&part)) {
+      const int64_t limit = range->limit() > 0 ? std::min(range->limit(), kMany) : kMany;
+      values += range->count_only() ? 0 : range->range_end().empty() ? 1 : limit;
+    } else if (const auto* const erase = dynamic_cast<pb::DeleteRangeRequest*>(&part)) {
+      values += !erase->prev_kv() ? 0 : erase->range_end().empty() ? 1 : kMany;
+    } else if (const auto* const put = dynamic_cast<pb::PutRequest*>(&part)) {
+      values += put->prev_kv() ? 1 : 0;
+    } else if (const auto* const lease = dynamic_cast<pb::LeaseTimeToLiveRequest*>(&part)) {
+      values += lease->keys() ? kMany : 0;
+    } else if (dynamic_cast<pb::LeaseLeasesRequest*>(&part) != nullptr) {
+      values += kMany;
+    }
+  });
+  return values;
+}
+
 class RelayedCall;
 
-// Limits how many RangeStream calls one client connection has open at a time. Calls beyond
-// kStreamsOfConnectionMax wait in this queue.
-struct StreamQueue {
+// Limits how many calls of one kind a client connection has open at the members. Further calls wait for
+// their turn. The queue exists only while it has calls.
+struct TurnQueue {
+  size_t open_max;
   size_t open = 0;
-  std::list<RelayedCall*> waiting;
+  size_t largest_response_bytes = 1;
+  std::list<RelayedCall*> waiting{};
 };
+// The queue of each client connection, keyed by the client's address.
+using TurnQueues = std::map<std::string, TurnQueue>;
 
 struct ReadState {
   RangeCache cache;
   bool ordered;
   int64_t revision_seen = 0;  // The highest revision in any response so far.
-  // The RangeStream calls of each client connection, keyed by the client's address.
-  std::map<std::string, StreamQueue> streams{};
+  TurnQueues streams{}, large_reads{};
 };
 
 class RelayedCall : public SingleRequestCall {
@@ -69,9 +107,7 @@ class RelayedCall : public SingleRequestCall {
   // anyway. The destructor therefore invalidates the cached Range responses for the written keys.
   ~RelayedCall() override {
     reads_.cache.Invalidate(changed_);
-    if (waiting_ || holds_turn_) {
-      LeaveStreamQueue();
-    }
+    LeaveQueue();
   }
 
   void OnWritten(size_t) override {
@@ -81,18 +117,15 @@ class RelayedCall : public SingleRequestCall {
   }
 
  private:
-  bool is_kv() const { return in().method.service()->name() == "KV"; }
+  // Returns true if the request or the response of this method can contain keys.
+  bool has_keys() const {
+    const std::string& service = in().method.service()->name();
+    return service == "KV" || service == "Lock" || service == "Election" ||
+           in().method.name() == "LeaseTimeToLive";
+  }
 
   void OnRequest(Buffer bytes) override {
     const std::string& name = in().method.name();
-    if (name == "Compact" || name == "LeaseRevoke" ||
-        (in().method.service()->name() == "Auth" && name != "Authenticate")) {
-      changed_ = EveryKey();
-      return Forward(std::move(bytes));
-    }
-    if (!is_kv()) {
-      return Forward(std::move(bytes));
-    }
     if (wire::Schema::Of(*in().method.input_type())
             .Inspect(bytes.view(), wire::kRequestFieldsMax) == wire::Form::kTooComplex) {
       return Finish(InvalidArgument("etcdserver: too many operations in txn request"));
@@ -101,7 +134,23 @@ class RelayedCall : public SingleRequestCall {
     if (request == nullptr) {
       return Finish(MalformedRequest());
     }
-    std::vector<KeyInterval> keys = EnterNamespace(in().context.key_prefix, *request);
+    const std::string& prefix = in().context.key_prefix;
+    if (!prefix.empty() && !StaysInNamespace(in().method, *request)) {
+      return Finish(OutsideNamespace());
+    }
+    values_ = ValuesInResponse(*request);
+    if (name == "Compact" || name == "LeaseRevoke" ||
+        (in().method.service()->name() == "Auth" && name != "Authenticate")) {
+      changed_ = EveryKey();
+      return name == "LeaseRevoke" && !prefix.empty()
+                 ? RevokeInNamespace(static_cast<etcdserverpb::LeaseRevokeRequest&>(*request).id(),
+                                     bytes)
+                 : Forward(std::move(bytes));
+    }
+    if (!has_keys()) {
+      return Forward(std::move(bytes));
+    }
+    std::vector<KeyInterval> keys = EnterNamespace(prefix, *request);
     if (name == "Range") {
       return Range(static_cast<etcdserverpb::RangeRequest&>(*request), std::move(keys.front()));
     }
@@ -145,16 +194,48 @@ class RelayedCall : public SingleRequestCall {
     Forward(wire::Serialize(request));
   }
 
-  // Sends the request to a member. KV requests other than Put can have large responses, so they
-  // first wait for free space in the memory budget of the client's connection.
+  // Forwards a LeaseRevoke request, unless it would delete a key outside the namespace.
+  void RevokeInNamespace(int64_t lease, const Buffer& request) {
+    etcdserverpb::LeaseTimeToLiveRequest query;
+    query.set_id(lease);
+    query.set_keys(true);
+    const auto on_keys = [this, request](const StatusOr<Buffer>& bytes) {
+      etcdserverpb::LeaseTimeToLiveResponse attached;
+      const auto is_inside = [this](const std::string& key) {
+        return key.starts_with(in().context.key_prefix);
+      };
+      if (!bytes.ok() || !wire::Parse(bytes->view(), &attached)) {
+        Finish(bytes.ok() ? MalformedResponse() : bytes.status());
+      } else if (!std::ranges::all_of(attached.keys(), is_inside)) {
+        Finish(OutsideNamespace());
+      } else {
+        CallMember(request);
+      }
+    };
+    upstream_ = in().context.upstream.Unary({"/etcdserverpb.Lease/LeaseTimeToLive", in().caller},
+                                            wire::Serialize(query), on_keys);
+  }
+
+  // Sends the request to a member. A call that can have a large response first waits for its turn, and for
+  // free space in the memory budget of the client's connection.
   void Forward(Buffer request) {
+    const std::string& name = in().method.name();
+    if (name == "RangeStream" || name == "Snapshot") {
+      WaitForTurn(reads_.streams, kStreamsOfConnectionMax, std::move(request));
+    } else if (values_ > kSmallReadValuesMax) {
+      WaitForTurn(reads_.large_reads, 1, std::move(request));
+    } else if (values_ > 0 || name == "Leader") {
+      WaitForMemory(request);
+    } else {
+      CallMember(std::move(request));
+    }
+  }
+
+  void WaitForMemory(const Buffer& request) {
     if (ended()) {
       return;
     }
     net::ResponseMemory& memory = in().call.memory();
-    if (!is_kv() || in().method.name() == "Put") {
-      return CallMember(std::move(request));
-    }
     const auto read = [this, &memory, request] {
       if (!ended()) {
         memory.Expect(kExpectedResponseBytes);
@@ -166,28 +247,42 @@ class RelayedCall : public SingleRequestCall {
   }
 
   void CallMember(Buffer request) {
-    if (!in().method.server_streaming()) {
-      Upstream& upstream = in().context.upstream;
-      upstream_ = upstream.Unary(head(), std::move(request), [this](StatusOr<Buffer> response) {
-        reads_.cache.Invalidate(std::exchange(changed_, {}));
-        response.ok() ? OnUnaryResponse(ForClient(*response)) : Finish(response.status());
-      });
-      return;
-    }
-    if (!is_kv()) {
+    if (in().method.server_streaming()) {
       return OpenStream(std::move(request));
     }
-    StreamQueue& queue = reads_.streams[address()];
-    waiting_.emplace(queue.waiting.insert(queue.waiting.end(), this), std::move(request));
-    OpenWaitingStreams(queue);
+    upstream_ =
+        in().context.upstream.Unary(head(), std::move(request), [this](StatusOr<Buffer> response) {
+          reads_.cache.Invalidate(std::exchange(changed_, {}));
+          if (queues_ != nullptr && response.ok()) {
+            TurnQueue& queue = queues_->at(address());
+            queue.largest_response_bytes = std::max(queue.largest_response_bytes, response->size());
+            queue.open_max = std::clamp<size_t>(kLargeReadBytesMax / queue.largest_response_bytes,
+                                                1, kLargeReadsMax);
+          }
+          response.ok() ? OnUnaryResponse(ForClient(*response)) : Finish(response.status());
+          if (ended()) {
+            LeaveQueue();
+          }
+        });
   }
 
-  static void OpenWaitingStreams(StreamQueue& queue) {
-    for (; queue.open < kStreamsOfConnectionMax && !queue.waiting.empty(); ++queue.open) {
+  // Joins the connection's queue in `queues`. If that queue is new, it admits `open_max` calls.
+  void WaitForTurn(TurnQueues& queues, size_t open_max, Buffer request) {
+    queues_ = &queues;
+    TurnQueue& queue = queues.try_emplace(address(), TurnQueue{open_max}).first->second;
+    waiting_.emplace(queue.waiting.insert(queue.waiting.end(), this), std::move(request));
+    GiveTurns(queue);
+  }
+
+  // Starts each call from a timer, because the caller may be a destructor that runs while the client's
+  // connection is being destroyed.
+  static void GiveTurns(TurnQueue& queue) {
+    for (; queue.open < queue.open_max && !queue.waiting.empty(); ++queue.open) {
       RelayedCall* const next = queue.waiting.front();
       queue.waiting.pop_front();
-      next->holds_turn_ = true;
-      next->OpenStream(std::exchange(next->waiting_, std::nullopt)->second);
+      next->turn_.Set({}, [next, request = std::exchange(next->waiting_, std::nullopt)->second] {
+        next->WaitForMemory(request);
+      });
     }
   }
 
@@ -205,21 +300,25 @@ class RelayedCall : public SingleRequestCall {
     upstream_->Write(std::move(request), true);
   }
 
-  void LeaveStreamQueue() {
-    StreamQueue& queue = reads_.streams.at(address());
+  void LeaveQueue() {
+    TurnQueues* const queues = std::exchange(queues_, nullptr);
+    if (queues == nullptr) {
+      return;
+    }
+    TurnQueue& queue = queues->at(address());
     if (waiting_) {
       queue.waiting.erase(waiting_->first);
     } else {
       --queue.open;
-      OpenWaitingStreams(queue);
+      GiveTurns(queue);
     }
     if (queue.open == 0) {
-      reads_.streams.erase(address());
+      queues->erase(address());
     }
   }
 
   StatusOr<Buffer> ForClient(const Buffer& bytes) const {
-    if (in().context.key_prefix.empty() || !(is_kv() || in().method.name() == "LeaseTimeToLive")) {
+    if (in().context.key_prefix.empty() || !has_keys()) {
       return bytes;
     }
     const auto response = ParseAs(*in().method.output_type(), bytes);
@@ -262,10 +361,11 @@ class RelayedCall : public SingleRequestCall {
   ReadState& reads_;
   std::unique_ptr<UpstreamCall> upstream_;
   std::vector<KeyInterval> changed_;
-  // Set while this RangeStream call waits because its client connection has too many open streams.
-  // Holds the call's position in StreamQueue::waiting and the request to send later.
+  int64_t values_ = 0;            // The result of ValuesInResponse().
+  TurnQueues* queues_ = nullptr;  // Set while this call waits for its turn or has it.
+  // Set while this call waits. Holds its position in TurnQueue::waiting and the request to send later.
   std::optional<std::pair<std::list<RelayedCall*>::iterator, Buffer>> waiting_;
-  bool holds_turn_ = false;
+  net::LoopTimer turn_{in().context.loop};
   // The remaining fields are used only for Range calls.
   Buffer linearizable_request_;
   bool serializable_ = false;

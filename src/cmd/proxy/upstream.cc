@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "base/common/log.h"
+#include "base/common/mutex.h"
 #include "base/common/semver.h"
 #include "client/transport.h"
 #include "net/io/loop_timer.h"
@@ -24,6 +25,9 @@ constexpr size_t kUpstreamCallsMax = 65536;
 constexpr int kStreamWindowBytes = 256 << 10;
 constexpr std::chrono::milliseconds kEndpointPoll{50};
 constexpr int kEndpointPollsMax = 100;
+// Each completed operation can hold a response. While this many wait for the event loop, the proxy stops
+// polling gRPC, and thereby stops reading from the members.
+constexpr int kPostedEventsMax = 32;
 
 // The tag that identifies an asynchronous operation in gRPC's completion queue. It is a callback.
 // When the operation completes, the event loop runs the callback and then deletes it.
@@ -105,8 +109,16 @@ class ChannelPool : public Upstream {
   void Poll() {
     void* tag = nullptr;
     for (bool ok = false; queue_.Next(&tag, &ok);) {
-      loop_.Post(
-          [work = std::unique_ptr<QueueTag>(static_cast<QueueTag*>(tag)), ok] { (*work)(ok); });
+      loop_.Post([this, work = std::unique_ptr<QueueTag>(static_cast<QueueTag*>(tag)), ok] {
+        (*work)(ok);
+        MutexLock lock(mu_);
+        --posted_;
+        handled_.notify_one();
+      });
+      MutexLock lock(mu_);
+      for (++posted_; posted_ >= kPostedEventsMax;) {
+        handled_.wait(mu_);
+      }
     }
   }
 
@@ -153,6 +165,9 @@ class ChannelPool : public Upstream {
   size_t calls_ = 0;
   std::set<CallState*> streams_;  // The streaming calls that have been started.
   grpc::CompletionQueue queue_;
+  Mutex mu_;
+  CondVar handled_;
+  int posted_ ABSL_GUARDED_BY(mu_) = 0;
   std::thread poller_{[this] { Poll(); }};
 };
 
@@ -268,7 +283,10 @@ class ChannelPool::CallState : public std::enable_shared_from_this<CallState> {
     if (interrupted_) {
       return on_end_(Unavailable("the proxy reconnects because its trusted CAs have changed"));
     }
-    status_.ok() ? on_end_(FromGrpcBytes(received_)) : on_end_(client::FromGrpc(status_));
+    Buffer response = FromGrpcBytes(received_);
+    // This object lives until the client has read the response, and no budget covers gRPC's copy.
+    received_.Clear();
+    status_.ok() ? on_end_(std::move(response)) : on_end_(client::FromGrpc(status_));
   }
 
   ChannelPool& pool_;

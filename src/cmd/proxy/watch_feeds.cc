@@ -33,6 +33,8 @@ constexpr size_t kWatcherBytesMax = 256 << 20;
 // concurrent gRPC calls in total. This lower limit keeps watches from using all of them.
 constexpr size_t kFeedsMax = 48000;
 constexpr std::chrono::milliseconds kFeedReopenPause{100};
+// An estimate of what a feed that starts in the past receives before the proxy can pause it.
+constexpr size_t kExpectedCatchUpBytes = 8 << 20;
 
 class WatchFeed;
 class ProxiedWatchCall;
@@ -169,6 +171,7 @@ class ProxiedWatchCall : public ServedCall {
   }
 
   void OnCreated(ProxiedWatcher& watcher, WatchResponse response) {
+    EndOpening(watcher);
     if (std::exchange(watcher.created, true)) {
       // The client already has a create response for this watcher, so do not send a second one. The
       // proxy has only reopened its own watch on the member, for example after a lost connection.
@@ -266,6 +269,7 @@ class ProxiedWatchCall : public ServedCall {
 
   void Cancel(ProxiedWatcher& watcher, WatchResponse response) {
     response.set_watch_id(watcher.id);
+    EndOpening(watcher);
     Erase(watcher);
     Reply(response);
   }
@@ -315,7 +319,38 @@ class ProxiedWatchCall : public ServedCall {
     // create responses could be reordered, and clients expect them in request order.
     creating_ = true;
     SetInputPaused(true);
-    OpenFeed(watcher);
+    if (watcher.next <= 0) {
+      return OpenFeed(watcher);
+    }
+    waiting_.insert(id);
+    ResumeSoon();
+  }
+
+  // Opens the feed of one waiting watcher, if the client's connection has room for its old events. gRPC
+  // buffers those outside the memory budget, so the feeds must not all start at once.
+  void OpenNextFeed() {
+    if (ended() || opening_) {
+      return;
+    }
+    net::ResponseMemory& memory = in().call.memory();
+    memory.Expect(0);
+    if (waiting_.empty() || congested()) {
+      return;
+    }
+    if (!memory.HasCapacity(net::ResponseMemory::Source::kMemory)) {
+      return ResumeSoon(kFeedReopenPause);
+    }
+    memory.Expect(kExpectedCatchUpBytes);
+    const auto next = waiting_.upper_bound(last_opened_);
+    last_opened_ = waiting_.extract(next != waiting_.end() ? next : waiting_.begin()).value();
+    opening_ = true;
+    OpenFeed(watchers_.at(last_opened_));
+  }
+
+  void EndOpening(const ProxiedWatcher& watcher) {
+    if (watcher.id == last_opened_ && std::exchange(opening_, false)) {
+      ResumeSoon();
+    }
   }
 
   void OpenFeed(ProxiedWatcher& watcher) {
@@ -332,18 +367,14 @@ class ProxiedWatchCall : public ServedCall {
     }
   }
 
-  // After `pause`, restarts the watchers that were paused for a slow client (`waiting_`), and
+  // After `pause`, starts the next watcher in `waiting_`, and
   // resumes reading the client's requests.
   //
   // This work always runs from a timer, even if `pause` is zero. The caller may be iterating over
   // the watchers, and a client request could remove one of them.
   void ResumeSoon(std::chrono::nanoseconds pause = {}) {
     resume_.Set(pause, [this] {
-      if (!congested()) {
-        for (const int64_t id : std::exchange(waiting_, {})) {
-          OpenFeed(watchers_.at(id));
-        }
-      }
+      OpenNextFeed();
       SetInputPaused(creating_);
     });
   }
@@ -359,9 +390,11 @@ class ProxiedWatchCall : public ServedCall {
 
   FeedRegistry& registry_;
   std::map<int64_t, ProxiedWatcher> watchers_;
-  // IDs of the watchers that are paused because the client could not take more events. They have no
+  // IDs of the watchers that must catch up, or whose client could not take more events. They have no
   // stream to a member until ResumeSoon() opens one.
   std::set<int64_t> waiting_;
+  int64_t last_opened_ = kNoWatchId;  // The watchers in `waiting_` take turns, by their IDs.
+  bool opening_ = false;  // True until the member has confirmed the feed of `last_opened_`.
   // After the client has sent a progress request, the IDs of the watchers that still await a
   // member's response to it. The client gets its progress notification when this set becomes empty.
   std::set<int64_t> unconfirmed_;

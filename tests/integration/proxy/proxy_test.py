@@ -32,6 +32,20 @@ def set_window(size):
     return http2.frame(http2.SETTINGS, 0, 0, struct.pack('>HI', 4, size))
 
 
+def field(number, data):
+    """Encodes a protobuf field of fewer than 128 bytes."""
+    return bytes([number << 3 | 2, len(data)]) + data
+
+
+def first_response(port, path, request):
+    """Makes a gRPC call, and returns its first response message."""
+    with socket.create_connection(('127.0.0.1', port), TIMEOUT_S) as client, client.makefile('rb') as frames:
+        client.sendall(http2.HANDSHAKE + http2.grpc_call(1, path, request))
+        while (frame := http2.read_frame(frames))[0] != http2.DATA:
+            assert not (frame[0] == http2.HEADERS and frame[1] & http2.END_STREAM), f'{path} failed'
+        return frame[3][5:]
+
+
 def watched_keys(watcher, last):
     """Waits until `mainstayctl watch` has printed a put of the key `last`. Returns the keys of all printed puts."""
     return re.findall(r'PUT\n(.*)', watcher.expect_log(f'PUT\n{last}\n'))
@@ -97,6 +111,68 @@ class ProxyTest(TestCase):
         self.assertIn('key is not provided', self.ctl(port, 'put', '', 'x', fails=True))
         self.assertEqual(self.ctl(port, 'del', 'a', '--from-key', '--prev-kv'), ['2', 'a', '1', 'b', '2'])
         self.assertEqual(member.contents(), outside)
+
+    def test_namespace_applies_to_locks_and_elections(self):
+        member = self.start()
+        outside = member.put({'secret/1': 'outside'})
+        member.call('lease/grant', {'ID': 7, 'TTL': 600})
+        lease = b'\x10\x07'
+        port = self.proxy('--namespace=ns/')
+        first_response(port, '/v3lockpb.Lock/Unlock', field(1, b'secret/1'))
+        self.assertEqual(member.contents(), outside)
+        self.assertIn(field(2, b'/7'), first_response(port, '/v3lockpb.Lock/Lock', lease))
+        won = first_response(port, '/v3electionpb.Election/Campaign', field(1, b'secret') + lease)
+        leader = field(1, won[won.index(field(1, b'secret') + field(2, b'secret/7')):])
+        first_response(port, '/v3electionpb.Election/Proclaim', leader + field(2, b'inside'))
+        self.assertEqual(member.contents(), outside | {'ns//7': '', 'ns/secret/7': 'inside'})
+        for method in 'Leader', 'Observe':
+            self.assertIn(field(1, b'secret/7'), first_response(port, f'/v3electionpb.Election/{method}', field(1, b'secret')))
+        first_response(port, '/v3electionpb.Election/Resign', leader)
+        first_response(port, '/v3lockpb.Lock/Unlock', field(1, b'/7'))
+        self.assertEqual(member.contents(), outside)
+
+    def test_namespace_refuses_calls_that_reach_other_keys(self):
+        member = self.start()
+        port = self.proxy('--namespace=ns/')
+        own, foreign = (self.ctl(port, 'lease', 'grant', '600')[1] for _ in range(2))
+        self.ctl(port, 'put', 'a', 'v', '--lease', own)
+        self.ctl(member.port, 'put', 'b', 'v', '--lease', foreign)
+        for command in (f'lease revoke {foreign}', f'snapshot save {self.backend.work}/saved', 'user add root:r',
+                        'member add spy --learner --peer-urls=http://127.0.0.1:1'):
+            self.assertIn('--namespace', self.ctl(port, *command.split(), fails=True))
+        self.ctl(port, 'lease', 'revoke', own)
+        self.ctl(port, 'endpoint', 'health')
+        self.assertEqual(member.contents(), {'b': 'v'})
+
+    def test_the_proxy_stops_fetching_ranges_for_a_stalled_connection(self):
+        member = self.start()
+        for i in range(9):
+            member.ctl('put', f'k{i}', input='v' * 1_000_000)
+        port = self.proxy()
+        started = r'grpc_server_started_total{grpc_method="Range"\S*'
+        with socket.create_connection(('127.0.0.1', port), TIMEOUT_S) as client, client.makefile('rb') as responses:
+            client.sendall(http2.PREFACE + set_window(0) + b''.join(
+                http2.grpc_call(2 * i + 1, '/etcdserverpb.KV/Range', field(1, b'k') + field(2, b'l')) for i in range(12)))
+            wait_until(lambda: re.search(r'handled_total.*"Range".* ([4-9]|1\d)\n', http_get(port, '/proxy/metrics')[1]))
+            self.assertEqual(self.ctl(port, 'get', 'other', '--prefix'), [])
+            # Four responses fill the connection's 32 MiB. The fifth call is the other client's.
+            self.assertEqual(metric(member.port, started), 5)
+            client.sendall(set_window(1 << 30) + http2.frame(http2.WINDOW_UPDATE, 0, 0, struct.pack('>I', 1 << 30)))
+            received = 0
+            while received < 12 * 9_000_000:
+                received += len(http2.read_frame(responses)[3])
+
+    def test_the_proxy_stops_fetching_old_events_for_a_stalled_connection(self):
+        member = self.start()
+        member.ctl('put', 'k', input='v' * 1_400_000)
+        port = self.proxy()
+        started = r'grpc_server_started_total{grpc_method="Watch"\S*'
+        with socket.create_connection(('127.0.0.1', port), TIMEOUT_S) as client:
+            client.sendall(http2.PREFACE + set_window(0) + b''.join(
+                http2.grpc_call(2 * i + 1, '/etcdserverpb.Watch/Watch', field(1, field(1, b'k') + b'\x18\x01')) for i in range(900)))
+            wait_until(lambda: re.search(started + ' 900', http_get(port, '/proxy/metrics')[1]), self.running.log)
+            self.assertEqual(watched_keys(self.follow(port, 'watch', 'k', '--rev=1'), 'k'), ['k'])
+            self.assertLess(metric(member.port, started), 450)
 
     def test_the_cache_serves_only_serializable_ranges_and_writes_invalidate_it(self):
         member = self.start()
