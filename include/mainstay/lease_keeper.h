@@ -2,8 +2,9 @@
 //
 // Role        The keeper renews the lease immediately, and then each time a third of the TTL has
 //             passed. It uses one LeaseKeepAlive stream, which it reopens if the stream breaks.
+//             If a member is silent for half of the remaining TTL, the keeper tries another endpoint.
 // Threads     Only one thread at a time may call Next(). The other methods are thread-safe.
-// Errors      The keeper stops when the lease is gone, when it cannot reconnect before the lease's
+// Errors      The keeper stops when the lease is gone, when no member responds before the lease's
 //             TTL runs out, or when the server returns a permanent error (see status()). Until the
 //             first renewal succeeds, the keeper assumes a TTL of 5 seconds.
 // Limits      The keeper buffers the 16 newest responses and drops older ones, so the application

@@ -42,7 +42,8 @@ struct WatchOptions {
   bool no_delete = false;  // Filters out DELETE events.
   bool fragment = false;  // Allows the server to split a large response into several gRPC messages.
   // If true, a member that has no leader closes the stream. The watch then reopens the stream at
-  // the next endpoint.
+  // the next endpoint. After as many refusals in a row as there are endpoints, the watch fails with
+  // Unavailable "etcdserver: no leader".
   bool require_leader = false;
   // Maximum number of responses that may be queued for Next(). A large response counts more than
   // once: one extra for every 256 KiB of events. When the queue is full, the watch stops reading

@@ -1,5 +1,6 @@
 #include "mainstay/lease_keeper.h"
 
+#include <algorithm>
 #include <thread>
 #include <utility>
 
@@ -12,9 +13,26 @@ namespace {
 
 constexpr size_t kResponsesMax = 16;
 constexpr std::chrono::milliseconds kReopenPause{500};
-// How long a LeaseKeeper tries to connect before the first response has told it the lease's TTL.
+// How long a LeaseKeeper keeps trying before the first response has told it the lease's TTL.
 // Once the TTL is known, the LeaseKeeper tries until the lease would expire.
 constexpr std::chrono::seconds kFirstResponseTimeout{5};
+// A longer TTL is treated as this one, so that the deadlines do not overflow.
+constexpr std::chrono::seconds kKeptTtlMax = std::chrono::days(365);
+
+// Waits for the one operation that is pending on `queue`, and returns whether it succeeded. Cancels the
+// call at `deadline`. gRPC's blocking streams have no deadline for a single operation.
+bool AwaitOperation(grpc::CompletionQueue& queue,
+                    grpc::ClientContext& call,
+                    Transport::TimePoint deadline) {
+  void* tag = nullptr;
+  bool ok = false;
+  if (queue.AsyncNext(&tag, &ok, deadline) == grpc::CompletionQueue::TIMEOUT) {
+    call.TryCancel();
+    queue.Next(&tag, &ok);
+    return false;
+  }
+  return ok;
+}
 
 }  // namespace
 
@@ -48,7 +66,8 @@ class LeaseKeeper::Impl {
       if (finished_ || responses_.stopped()) {
         break;
       }
-      if (absl::Status reopen = transport_->PrepareReopen(FromGrpc(status), refusals_);
+      if (absl::Status reopen =
+              transport_->PrepareReopen(FromGrpc(status), refusals_, alive_until_);
           !reopen.ok()) {
         MutexLock lock(mu_);
         status_ = std::move(reopen);
@@ -61,29 +80,48 @@ class LeaseKeeper::Impl {
     responses_.Stop();
   }
 
+  // Returns when to give up on a request that is sent now. This leaves time for another endpoint.
+  Transport::TimePoint ResponseDeadline() const {
+    const Transport::Clock::duration spare = (alive_until_ - Transport::Clock::now()) / 2;
+    return transport_->options().endpoints.size() > 1 && spare > kReopenPause ? alive_until_ - spare
+                                                                              : alive_until_;
+  }
+
   grpc::Status RunStream(const std::shared_ptr<grpc::Channel>& channel) {
+    grpc::CompletionQueue queue;
     grpc::ClientContext context;
     transport_->Prepare(context, Transport::TimePoint::max(), true);
     if (!responses_.SetCall(&context)) {
       return grpc::Status::CANCELLED;
     }
     auto stub = etcdserverpb::Lease::NewStub(channel);
-    auto stream = stub->LeaseKeepAlive(&context);
+    auto stream = stub->AsyncLeaseKeepAlive(&context, &queue, this);
+    Transport::TimePoint deadline = ResponseDeadline();
+    const auto succeeds = [&] { return AwaitOperation(queue, context, deadline); };
     etcdserverpb::LeaseKeepAliveRequest request;
     request.set_id(lease_);
     etcdserverpb::LeaseKeepAliveResponse response;
-    while (stream->Write(request) && stream->Read(&response)) {
+    for (bool open = succeeds(); open;) {
+      const Transport::TimePoint sent = Transport::Clock::now();
+      deadline = ResponseDeadline();
+      stream->Write(request, this);
+      if (!succeeds()) {
+        break;
+      }
+      stream->Read(&response, this);
+      if (!succeeds()) {
+        break;
+      }
       if (response.ttl() <= 0) {
         finished_ = true;
         break;
       }
-      const std::chrono::seconds ttl(response.ttl());
-      alive_until_ = Transport::Clock::now() + ttl;
+      const std::chrono::seconds ttl = std::min(std::chrono::seconds(response.ttl()), kKeptTtlMax);
+      // The member may have renewed the lease long before its response arrived.
+      alive_until_ = sent + ttl;
       refusals_ = 0;
       responses_.Push(response);
-      if (!responses_.Pause(std::chrono::nanoseconds(ttl) / 3)) {
-        break;
-      }
+      open = responses_.Pause(sent + std::chrono::nanoseconds(ttl) / 3 - Transport::Clock::now());
     }
     // If the server has reported that the lease is gone (`finished_`), cancel the stream. The
     // server leaves the stream open, so Finish() would otherwise block. A broken stream is not
@@ -91,9 +129,13 @@ class LeaseKeeper::Impl {
     if (finished_) {
       context.TryCancel();
     }
-    const grpc::Status status = stream->Finish();
+    grpc::Status status;
+    stream->Finish(&status, this);
+    succeeds();
     responses_.SetCall(nullptr);
-    return status;
+    return status.error_code() == grpc::StatusCode::CANCELLED
+               ? grpc::Status(grpc::StatusCode::UNAVAILABLE, "the member did not respond")
+               : status;
   }
 
   const std::shared_ptr<Transport> transport_;

@@ -1,13 +1,10 @@
 #include "client/transport.h"
 
-#include <dlfcn.h>
 #include <grpc/grpc.h>
 #include <grpcpp/security/credentials.h>
 #include <grpcpp/security/tls_certificate_provider.h>
 #include <grpcpp/security/tls_certificate_verifier.h>
 #include <grpcpp/security/tls_credentials_options.h>
-#include <openssl/err.h>
-#include <openssl/ssl.h>
 
 #include <algorithm>
 #include <climits>
@@ -90,34 +87,6 @@ std::string DialTarget(const Target& target, grpc::ChannelArguments& args) {
                    "Proxy-Authorization:Basic " + ToBase64(target.proxy->credentials));
   }
   return "dns:///" + target.proxy->address;
-}
-
-bool IsInGrpcLibrary(const void* code) {
-  Dl_info found{}, grpc{};
-  return ::dladdr(code, &found) != 0 &&
-         ::dladdr(reinterpret_cast<const void*>(&grpc_init), &grpc) != 0 &&
-         found.dli_fbase == grpc.dli_fbase;
-}
-
-// Makes gRPC connections offer the same curves and cipher suites as Go's TLS client.
-//
-// By default, gRPC offers only the curve P-256 and AES-GCM, and it has no setting for the curves.
-// With TLS 1.2, gRPC therefore cannot connect to a server with a P-384 or P-521 key, such as an
-// --auto-tls key. Some --cipher-suites settings fail too.
-//
-// SSL_new() at the end of this file calls this function for every new connection in the process.
-// The function recognizes gRPC's connections by their verify callback and ignores all others.
-void OfferWhatGoOffers(SSL* ssl) {
-  if (!IsInGrpcLibrary(reinterpret_cast<const void*>(SSL_get_verify_callback(ssl)))) {
-    return;
-  }
-  // Set the curves and cipher suites, ignoring errors. If OpenSSL rejects a list, gRPC's default
-  // stays in effect. ERR_set_mark() and ERR_pop_to_mark() discard such an error, so that a later
-  // TLS call does not report it as its own.
-  ERR_set_mark();
-  SSL_set1_groups_list(ssl, "P-256:X25519:P-384:P-521");
-  SSL_set_cipher_list(ssl, "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES+SHA1");
-  ERR_pop_to_mark();
 }
 
 // Verifies the server's certificate by the same rules as Go's TLS client. This class replaces
@@ -423,7 +392,9 @@ bool Transport::NeedsOtherEndpoint(std::string_view text) const {
          (text == "etcdserver: rpc not supported for learner" && channels_.size() > 1);
 }
 
-absl::Status Transport::PrepareReopen(const absl::Status& ended, int& refusals) {
+absl::Status Transport::PrepareReopen(const absl::Status& ended,
+                                      int& refusals,
+                                      TimePoint deadline) {
   if (Message(ended) == kMemberNotReady && channels_.size() == 1) {
     ReportNoResponse(/*still_waits=*/true);
   }
@@ -434,7 +405,8 @@ absl::Status Transport::PrepareReopen(const absl::Status& ended, int& refusals) 
   if ((!login && !NeedsOtherEndpoint(Message(ended))) || ++refusals >= kAttemptsMax) {
     return ended;
   }
-  const absl::Status status = login ? Login(Clock::now() + kStreamLoginMax) : absl::OkStatus();
+  const absl::Status status =
+      login ? Login(std::min(deadline, Clock::now() + kStreamLoginMax)) : absl::OkStatus();
   // If the login timed out or the cluster was unavailable, reopen the stream anyway. The server
   // will reject the old token, which triggers another login.
   return absl::IsDeadlineExceeded(status) || absl::IsUnavailable(status) ? absl::OkStatus()
@@ -499,15 +471,3 @@ absl::Status Transport::RetryWithoutReport(const Attempts& how, const Send& send
 }
 
 }  // namespace mainstay::client
-
-// Wraps OpenSSL's function of the same name, which gRPC calls to create each TLS connection. gRPC
-// has no hook for new connections, and OpenSSL 3.5 calls its own hook before it initializes them.
-// The definition is weak, so that a program can still link OpenSSL statically.
-extern "C" [[gnu::weak, gnu::visibility("default")]] SSL* SSL_new(SSL_CTX* ctx) {
-  static const auto create = reinterpret_cast<decltype(&SSL_new)>(::dlsym(RTLD_NEXT, "SSL_new"));
-  SSL* const ssl = create(ctx);
-  if (ssl != nullptr) {
-    mainstay::client::OfferWhatGoOffers(ssl);
-  }
-  return ssl;
-}

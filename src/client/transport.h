@@ -67,8 +67,10 @@ class Transport {
   // Decides whether to reopen a stream that has ended with the status `ended`, and logs in again if
   // necessary. Returns OK if the caller should reopen the stream, and otherwise the error to
   // report. `refusals` counts how often in a row the server has rejected the stream. This method
-  // increments the count and gives up at kAttemptsMax.
-  absl::Status PrepareReopen(const absl::Status& ended, int& refusals);
+  // increments the count and gives up at kAttemptsMax. A login ends at `deadline` at the latest.
+  absl::Status PrepareReopen(const absl::Status& ended,
+                             int& refusals,
+                             TimePoint deadline = TimePoint::max());
   // Returns true if the server's error `text` means that the request had no effect and may succeed
   // after a new login.
   bool NeedsLogin(std::string_view text) const;

@@ -63,8 +63,7 @@ class Watch::Impl {
       if (finished_ || responses_.stopped()) {
         break;
       }
-      if (absl::Status reopen = transport_->PrepareReopen(FromGrpc(status), refusals_);
-          !reopen.ok()) {
+      if (absl::Status reopen = PrepareReopen(FromGrpc(status)); !reopen.ok()) {
         WatchResult last;
         last.canceled = true;
         last.status = std::move(reopen);
@@ -74,6 +73,15 @@ class Watch::Impl {
       responses_.Pause(kResumePause);
     }
     responses_.Stop();
+  }
+
+  // Like Transport::PrepareReopen(), but gives up after one "no leader" for each endpoint.
+  absl::Status PrepareReopen(const absl::Status& ended) {
+    if (options_.require_leader && ended.message() == "etcdserver: no leader" &&
+        std::cmp_greater_equal(++refusals_, transport_->options().endpoints.size())) {
+      return ended;
+    }
+    return transport_->PrepareReopen(ended, refusals_);
   }
 
   grpc::Status RunStream(const std::shared_ptr<grpc::Channel>& channel) {

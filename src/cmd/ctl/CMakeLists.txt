@@ -46,4 +46,4 @@ target_sources(ms_ctl PRIVATE ${embedded})
 set_source_files_properties(${embedded} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
 add_executable(mainstayctl main.cc)
-target_link_libraries(mainstayctl PRIVATE ms_ctl)
+target_link_libraries(mainstayctl PRIVATE ms_ctl ms_tls_offer)

@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include "base/common/status.h"
+
 namespace mainstay::cli {
 namespace {
 
@@ -9,6 +11,7 @@ namespace pb = ::etcdserverpb;
 
 // How often a waiting method checks whether Interrupt() was called.
 constexpr std::chrono::milliseconds kInterruptPollInterval{100};
+constexpr char kSessionExpired[] = "mutex: session is expired";
 
 }  // namespace
 
@@ -43,7 +46,10 @@ absl::Status DistributedLock::Acquire(const std::string& name, const std::string
   create_revision_ = response->succeeded()
                          ? header_revision_
                          : response->responses(0).response_range().kvs(0).create_revision();
-  return WaitForOlder(prefix);
+  MS_RETURN_IF_ERROR(WaitForOlder(prefix));
+  // The lease may have ended during the wait, and another client may hold the lock by now.
+  MS_ASSIGN_OR_RETURN(const std::optional<std::string> own, client_.Get(key_));
+  return own ? absl::OkStatus() : absl::AbortedError(kSessionExpired);
 }
 
 absl::Status DistributedLock::WaitForOlder(const std::string& prefix) {
@@ -74,6 +80,10 @@ absl::Status DistributedLock::WaitForOlder(const std::string& prefix) {
       if (interrupted()) {
         static_cast<void>(Release());
         return absl::CancelledError("context canceled");
+      }
+      // done() becomes true only when the keeper's responses have been taken.
+      if (!keeper_->Next(std::chrono::nanoseconds(1)) && keeper_->done()) {
+        return absl::AbortedError(kSessionExpired);
       }
       if (result.has_value() && result->canceled) {
         return result->status;

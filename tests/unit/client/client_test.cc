@@ -429,6 +429,22 @@ TEST_F(ClientTest, KeeperRenewsUntilTheLeaseIsGone) {
   EXPECT_EQ(keeper->status(), absl::OkStatus());
 }
 
+TEST_F(ClientTest, KeeperLeavesASilentMemberForAnotherEndpoint) {
+  lease_.keep_alive = [streams = std::make_shared<std::atomic<int>>(0)](LeaseStream& stream) {
+    const bool silent = ++*streams == 1;
+    pb::LeaseKeepAliveResponse response;
+    response.set_ttl(60);
+    for (pb::LeaseKeepAliveRequest request; stream.Read(&request);) {
+      if (!silent) {
+        stream.Write(response);
+      }
+    }
+    return grpc::Status::OK;
+  };
+  extra_endpoints_ = 1;
+  EXPECT_TRUE(Start().KeepAlive(7)->Next(60s).has_value());
+}
+
 TEST_F(ClientTest, KeepAliveOnceReportsAMissingLease) {
   lease_.keep_alive = [](LeaseStream& stream) {
     pb::LeaseKeepAliveRequest request;

@@ -1,0 +1,53 @@
+// Widens the TLS offer of gRPC's connections in mainstayctl and mainstay-proxy. This file replaces a
+// function of OpenSSL for the whole process, so it must never be part of the client library. It has no
+// part in verifying certificates.
+#include <dlfcn.h>
+#include <grpc/grpc.h>
+#include <openssl/err.h>
+#include <openssl/ssl.h>
+
+namespace mainstay::client {
+namespace {
+
+bool IsInGrpcLibrary(const void* code) {
+  Dl_info found{}, grpc{};
+  return ::dladdr(code, &found) != 0 &&
+         ::dladdr(reinterpret_cast<const void*>(&grpc_init), &grpc) != 0 &&
+         found.dli_fbase == grpc.dli_fbase;
+}
+
+// Makes gRPC connections offer the same curves and cipher suites as Go's TLS client.
+//
+// By default, gRPC offers only the curve P-256 and AES-GCM, and it has no setting for the curves.
+// With TLS 1.2, gRPC therefore cannot connect to a server with a P-384 or P-521 key, such as an
+// --auto-tls key. Some --cipher-suites settings fail too.
+//
+// SSL_new() at the end of this file calls this function for every new connection in the process.
+// The function recognizes gRPC's connections by their verify callback and ignores all others.
+void OfferWhatGoOffers(SSL* ssl) {
+  if (!IsInGrpcLibrary(reinterpret_cast<const void*>(SSL_get_verify_callback(ssl)))) {
+    return;
+  }
+  // Set the curves and cipher suites, ignoring errors. If OpenSSL rejects a list, gRPC's default
+  // stays in effect. ERR_set_mark() and ERR_pop_to_mark() discard such an error, so that a later
+  // TLS call does not report it as its own.
+  ERR_set_mark();
+  SSL_set1_groups_list(ssl, "P-256:X25519:P-384:P-521");
+  SSL_set_cipher_list(ssl, "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES+SHA1");
+  ERR_pop_to_mark();
+}
+
+}  // namespace
+}  // namespace mainstay::client
+
+// Wraps OpenSSL's function of the same name, which gRPC calls to create each TLS connection. gRPC
+// has no hook for new connections, and OpenSSL 3.5 calls its own hook before it initializes them.
+// The definition is weak, so that a program can still link OpenSSL statically.
+extern "C" [[gnu::weak, gnu::visibility("default")]] SSL* SSL_new(SSL_CTX* ctx) {
+  static const auto create = reinterpret_cast<decltype(&SSL_new)>(::dlsym(RTLD_NEXT, "SSL_new"));
+  SSL* const ssl = create(ctx);
+  if (ssl != nullptr) {
+    mainstay::client::OfferWhatGoOffers(ssl);
+  }
+  return ssl;
+}
