@@ -1,5 +1,6 @@
 # ./run is not a CTest test, because it needs root and external tools.
 mainstay_script_test(recipes recipes_test.py)
+mainstay_script_test(hardening hardening_test.py)
 
 add_test(NAME reference_pages COMMAND ${CMAKE_SOURCE_DIR}/tools/write_reference --check ${CMAKE_BINARY_DIR}/bin)
 mainstay_timeout(reference_pages 600)
