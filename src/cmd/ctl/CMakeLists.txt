@@ -6,7 +6,8 @@ mainstay_library(ctl
        client_commands.cc
        history_command.cc value_diff.cc value_lines.cc
        console_command.cc console/access.cc console/handler.cc
-       status_command.cc
+       endpoint_identity.cc status_command.cc
+       recover_command.cc survivors.cc
        undelete_command.cc
        doctor_checks.cc doctor_commands.cc tar_archive.cc
        usage_commands.cc screen.cc

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <map>
 #include <ranges>
 #include <thread>
 
@@ -11,6 +12,7 @@
 #include "base/common/log.h"
 #include "base/common/status.h"
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/endpoint_identity.h"
 #include "cmd/ctl/member_argument.h"
 #include "cmd/session/session.h"
 
@@ -21,11 +23,56 @@ constexpr std::string_view kClusterGroup = "Cluster maintenance commands";
 constexpr int kHashRoundsMax = 5;
 constexpr std::chrono::milliseconds kHashRetryPause(100);
 
+// An endpoint that a command addresses.
+struct EndpointTarget {
+  std::string endpoint;
+  pb::Member advertiser{};  // With --cluster, the member that has this client URL.
+  uint64_t responder = 0;   // The ID of the member that has responded, or 0.
+
+  bool misdirected() const {
+    return advertiser.id() != 0 && responder != 0 && responder != advertiser.id();
+  }
+};
+using EndpointTargets = std::vector<EndpointTarget>;
+
+// Returns an error text if another member has responded in place of the advertiser of `target`, and the
+// advertiser was not reached at any other URL either. Otherwise returns an empty string.
+std::string WrongResponder(const EndpointTargets& all, const EndpointTarget& target) {
+  if (!target.misdirected() ||
+      std::ranges::count(all, target.advertiser.id(), &EndpointTarget::responder) > 0) {
+    return "";
+  }
+  return fmt::format("{} ({:x}) was not reached, because member {:x} responds at its client URL {}",
+                     target.advertiser.name(), target.advertiser.id(), target.responder,
+                     target.endpoint);
+}
+
+// Fails if the responses have not come from the intended members of one cluster.
+int CheckResponders(const Session& session, const EndpointTargets& targets) {
+  std::set<std::string> responsive;
+  std::string errors;
+  for (const EndpointTarget& target : targets) {
+    if (target.responder != 0) {
+      responsive.insert(target.endpoint);
+    }
+    if (const std::string wrong = WrongResponder(targets, target); !wrong.empty()) {
+      errors += wrong + "; ";
+    }
+  }
+  MS_RETURN_IF_FAILED(FailIfSplit(CheckOneCluster(session, responsive)));
+  return errors.empty() ? kExitOk
+                        : Fail(kExitError, errors +
+                                               "give each member's own address in --endpoints, or "
+                                               "use `mainstayctl status`");
+}
+
 // Sets `into` to the endpoints that the command addresses. With --cluster these are the client URLs
 // of all members, and otherwise they are the --endpoints.
-int TargetEndpoints(const Invocation& in, const Session& session, std::vector<std::string>& into) {
+int TargetEndpoints(const Invocation& in, const Session& session, EndpointTargets& into) {
   if (!in.flags.Bool("cluster")) {
-    into = session.endpoints();
+    for (const std::string& endpoint : session.endpoints()) {
+      into.push_back({endpoint});
+    }
     return kExitOk;
   }
   std::unique_ptr<client::Client> client;
@@ -37,7 +84,9 @@ int TargetEndpoints(const Invocation& in, const Session& session, std::vector<st
                             ErrorText(members.status())));
   }
   for (const pb::Member& member : members->members()) {
-    into.insert(into.end(), member.clienturls().begin(), member.clienturls().end());
+    for (const std::string& url : member.clienturls()) {
+      into.push_back({url, member});
+    }
   }
   return kExitOk;
 }
@@ -52,7 +101,8 @@ std::string AlarmNote(const pb::AlarmResponse& alarms) {
   return note;
 }
 
-EndpointHealth CheckHealth(const Session& session, const std::string& endpoint) {
+EndpointHealth CheckHealth(const Session& session, EndpointTarget& target) {
+  const std::string& endpoint = target.endpoint;
   EndpointHealth health{.endpoint = endpoint, .healthy = false, .took = {}, .error = {}};
   client::Options options = session.options();
   options.endpoints = {endpoint};
@@ -73,6 +123,9 @@ EndpointHealth CheckHealth(const Session& session, const std::string& endpoint) 
     return health;
   }
   const auto alarms = (*client)->Alarm(pb::AlarmRequest(), session.Timed());
+  target.responder = read.ok()     ? read->header().member_id()
+                     : alarms.ok() ? alarms->header().member_id()
+                                   : 0;
   if (!alarms.ok()) {
     health.error = "Unable to fetch the alarm list";
   } else if (alarms->alarms_size() > 0) {
@@ -84,36 +137,40 @@ EndpointHealth CheckHealth(const Session& session, const std::string& endpoint) 
 
 int RunHealth(Invocation& in) {
   Session session;
-  std::vector<std::string> endpoints;
+  EndpointTargets targets;
   MS_RETURN_IF_FAILED(session.Open(in));
-  MS_RETURN_IF_FAILED(TargetEndpoints(in, session, endpoints));
-  std::vector<EndpointHealth> all(endpoints.size());
+  MS_RETURN_IF_FAILED(TargetEndpoints(in, session, targets));
+  std::vector<EndpointHealth> all(targets.size());
   {
     std::vector<std::jthread> checks;
-    for (size_t i = 0; i < endpoints.size(); ++i) {
-      checks.emplace_back([&, i] { all[i] = CheckHealth(session, endpoints[i]); });
+    for (size_t i = 0; i < targets.size(); ++i) {
+      checks.emplace_back([&, i] { all[i] = CheckHealth(session, targets[i]); });
     }
   }
   bool unhealthy = false;
-  for (const EndpointHealth& health : all) {
-    unhealthy |= !health.error.empty();
+  for (size_t i = 0; i < targets.size(); ++i) {
+    if (const std::string wrong = WrongResponder(targets, targets[i]); !wrong.empty()) {
+      all[i].healthy = false;
+      all[i].error = wrong;
+    }
+    unhealthy |= !all[i].error.empty();
   }
   MS_RETURN_IF_FAILED(Print(session.printer().Health(all)));
+  MS_RETURN_IF_FAILED(CheckResponders(session, targets));
   return unhealthy ? Fail(kExitError, "unhealthy cluster") : kExitOk;
 }
 
-// Opens `session`, and calls `visit` for each target endpoint in turn, with a client for that
-// endpoint.
+// Opens `session`, fills `targets`, and calls `visit` for each target in turn, with a client for it.
 int ForEachEndpoint(Invocation& in,
                     Session& session,
-                    const std::function<void(const std::string&, client::Client&)>& visit) {
-  std::vector<std::string> endpoints;
+                    EndpointTargets& targets,
+                    const std::function<void(EndpointTarget&, client::Client&)>& visit) {
   MS_RETURN_IF_FAILED(session.Open(in));
-  MS_RETURN_IF_FAILED(TargetEndpoints(in, session, endpoints));
-  for (const std::string& endpoint : endpoints) {
+  MS_RETURN_IF_FAILED(TargetEndpoints(in, session, targets));
+  for (EndpointTarget& target : targets) {
     std::unique_ptr<client::Client> client;
-    MS_RETURN_IF_FAILED(session.Connect(endpoint, client));
-    visit(endpoint, *client);
+    MS_RETURN_IF_FAILED(session.Connect(target.endpoint, client));
+    visit(target, *client);
   }
   return kExitOk;
 }
@@ -122,8 +179,10 @@ int RunEndpointStatus(Invocation& in) {
   Session session;
   std::vector<EndpointStatus> all;
   bool failed = false;
+  EndpointTargets targets;
   const int code =
-      ForEachEndpoint(in, session, [&](const std::string& endpoint, client::Client& client) {
+      ForEachEndpoint(in, session, targets, [&](EndpointTarget& target, client::Client& client) {
+        const std::string& endpoint = target.endpoint;
         auto status = client.Status(session.Timed());
         if (!status.ok()) {
           failed = true;
@@ -131,13 +190,15 @@ int RunEndpointStatus(Invocation& in) {
                           ErrorText(status.status())));
           return;
         }
+        target.responder = status->header().member_id();
         all.push_back({endpoint, std::move(*status)});
       });
   if (code != kExitOk) {
     return code;
   }
-  const int printed = Print(session.printer().Statuses(all));
-  return printed == kExitOk && failed ? kExitError : printed;
+  MS_RETURN_IF_FAILED(Print(session.printer().Statuses(all)));
+  MS_RETURN_IF_FAILED(CheckResponders(session, targets));
+  return failed ? kExitError : kExitOk;
 }
 
 // The state of `endpoint hashkv` for one endpoint.
@@ -225,13 +286,26 @@ Status CompareHashes(const std::vector<HashedMember>& members) {
   return verdict;
 }
 
-int ReportComparison(const std::vector<HashedMember>& members) {
-  if (members.size() < 2) {
-    Err("There is only one endpoint, so nothing was compared.\n");
-    return kExitOk;
+int ReportComparison(const Session& session,
+                     const EndpointTargets& targets,
+                     const std::vector<HashedMember>& members) {
+  const Status verdict = CompareHashes(members);
+  const int compared = verdict.ok() ? kExitOk : Fail(kExitError, Message(verdict));
+  MS_RETURN_IF_FAILED(CheckResponders(session, targets));
+  MS_RETURN_IF_FAILED(compared);
+  std::map<uint64_t, std::string> reached;
+  for (const EndpointTarget& target : targets) {
+    const auto [first, is_new] = reached.emplace(target.responder, target.endpoint);
+    if (!is_new && target.advertiser.id() == 0) {
+      return Fail(
+          kExitError,
+          fmt::format("{} and {} are the same member, {:x}; give each member once in --endpoints",
+                      first->second, target.endpoint, target.responder));
+    }
   }
-  if (const Status verdict = CompareHashes(members); !verdict.ok()) {
-    return Fail(kExitError, Message(verdict));
+  if (reached.size() < 2) {
+    Err("There is only one member, so nothing was compared.\n");
+    return kExitOk;
   }
   Err(fmt::format("All {} endpoints have the same hash at revision {}.\n", members.size(),
                   members[0].revision));
@@ -240,13 +314,13 @@ int ReportComparison(const std::vector<HashedMember>& members) {
 
 int RunHashKv(Invocation& in) {
   Session session;
-  std::vector<std::string> endpoints;
+  EndpointTargets targets;
   MS_RETURN_IF_FAILED(session.Open(in));
-  MS_RETURN_IF_FAILED(TargetEndpoints(in, session, endpoints));
+  MS_RETURN_IF_FAILED(TargetEndpoints(in, session, targets));
   std::vector<HashedMember> members;
-  for (const std::string& endpoint : endpoints) {
-    members.push_back({endpoint});
-    MS_RETURN_IF_FAILED(session.Connect(endpoint, members.back().client));
+  for (const EndpointTarget& target : targets) {
+    members.push_back({target.endpoint});
+    MS_RETURN_IF_FAILED(session.Connect(target.endpoint, members.back().client));
   }
   const int64_t revision = in.flags.Int("rev");
   const bool compare = in.flags.Bool("compare");
@@ -267,8 +341,9 @@ int RunHashKv(Invocation& in) {
   }
   std::vector<EndpointHash> all;
   std::string error;
-  for (const HashedMember& member : members) {
-    if (member.hash.ok()) {
+  for (size_t i = 0; i < members.size(); ++i) {
+    if (const HashedMember& member = members[i]; member.hash.ok()) {
+      targets[i].responder = member.hash->header().member_id();
       all.push_back({member.endpoint, *member.hash});
     } else {
       error = ErrorText(member.hash.status());
@@ -279,14 +354,26 @@ int RunHashKv(Invocation& in) {
   if (!error.empty()) {
     return Fail(kExitError, error);
   }
-  return compare ? ReportComparison(members) : kExitOk;
+  return compare       ? ReportComparison(session, targets, members)
+         : one_cluster ? CheckResponders(session, targets)
+                       : kExitOk;
 }
 
 int RunDefrag(Invocation& in) {
   Session session;
   bool failed = false;
+  EndpointTargets targets;
   const int code =
-      ForEachEndpoint(in, session, [&](const std::string& endpoint, client::Client& client) {
+      ForEachEndpoint(in, session, targets, [&](EndpointTarget& target, client::Client& client) {
+        const std::string& endpoint = target.endpoint;
+        if (target.advertiser.id() != 0) {
+          // The response of Defragment has no header. If this call fails, Defragment reports why.
+          const auto status = client.Status(session.Timed());
+          target.responder = status.ok() ? status->header().member_id() : 0;
+        }
+        if (target.misdirected()) {
+          return;
+        }
         const auto start = std::chrono::steady_clock::now();
         const auto response = client.Defragment(session.Timed());
         const std::string took = GoDuration(std::chrono::steady_clock::now() - start);
@@ -298,7 +385,11 @@ int RunDefrag(Invocation& in) {
         Err(fmt::format("Failed to defragment etcd member[{}]. took {}. ({})\n", endpoint, took,
                         ErrorText(response.status())));
       });
-  return code != kExitOk ? code : failed ? kExitError : kExitOk;
+  if (code != kExitOk) {
+    return code;
+  }
+  MS_RETURN_IF_FAILED(in.flags.Bool("cluster") ? CheckResponders(session, targets) : kExitOk);
+  return failed ? kExitError : kExitOk;
 }
 
 int RunAlarm(Invocation& in, bool disarm) {
@@ -338,6 +429,7 @@ int RunMoveLeader(Invocation& in) {
   }
   Session session;
   MS_RETURN_IF_FAILED(session.Open(in));
+  MS_RETURN_IF_FAILED(FailIfSplit(CheckOneCluster(session)));
   for (const std::string& endpoint : session.endpoints()) {
     std::unique_ptr<client::Client> client;
     MS_RETURN_IF_FAILED(session.Connect(endpoint, client));

@@ -19,6 +19,7 @@ Command AlarmCommand();
 Command QuotaCommand();
 Command BackupCommand();
 Command ClusterStatusCommand();
+Command RecoverQuorumCommand();
 Command DoctorCommand();
 Command SupportBundleCommand();
 Command HistoryCommand();

@@ -15,6 +15,7 @@
 #include "base/common/text.h"
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/backup_output.h"
+#include "cmd/ctl/endpoint_identity.h"
 #include "cmd/ctl/status_command.h"
 
 namespace mainstay::cli {
@@ -121,8 +122,14 @@ void CheckFailureTolerance(const ClusterFacts& facts, Findings& out) {
 void CheckMembers(const ClusterFacts& facts, Findings& out) {
   const int earlier_findings = out.report().findings_size();
   std::set<std::string> silent;
+  if (!facts.split.ok()) {
+    out.Add(Verdict::kFailure, std::string(Message(facts.split)), kSplitAdvice);
+  }
   for (const MemberReport& member : facts.status.members()) {
-    if (member.version().empty()) {
+    if (IsForeign(member)) {
+      silent.insert(member.name());
+      out.Add(Verdict::kFailure, member.name() + " " + member.problem(), kSplitAdvice);
+    } else if (member.version().empty()) {
       silent.insert(member.name());
       out.Add(
           Verdict::kWarning,

@@ -22,6 +22,7 @@ struct ClusterFacts {
   StatusOr<ClientsResponse>
       clients;                    // The connections, ordered by the expiry of their certificates.
   StatusOr<UsageResponse> usage;  // It includes the samples of the store's size.
+  Status split{};                 // The result of CheckOneCluster() for --endpoints.
 };
 
 // Runs all checks, and returns their findings in the order in which they are shown.

@@ -16,6 +16,7 @@
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/doctor_checks.h"
+#include "cmd/ctl/endpoint_identity.h"
 #include "cmd/ctl/tar_archive.h"
 #include "cmd/session/json.h"
 #include "net/http/http_text.h"
@@ -39,6 +40,7 @@ constexpr char kBundleNotice[] =
 StatusOr<ClusterFacts> CollectFacts(const ConnectedSession& to, bool metrics_and_log) {
   client::AdminClient admin(*to.client);
   ClusterFacts facts;
+  facts.split = CheckOneCluster(to.session);
   MS_ASSIGN_OR_RETURN(
       facts.status, admin.Call<ClusterStatusResponse>(ClusterStatusRequest(), to.session.Timed()));
   DiagnosticsRequest diagnostics;

@@ -25,6 +25,7 @@ Command MainstayctlRoot() {
   add_extension(QuotaCommand());
   add_extension(BackupCommand());
   add_extension(ClusterStatusCommand());
+  add_extension(RecoverQuorumCommand());
   add_extension(DoctorCommand());
   add_extension(SupportBundleCommand());
   add_extension(HistoryCommand());

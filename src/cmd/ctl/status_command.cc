@@ -10,6 +10,7 @@
 #include "client/admin_client.h"
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/endpoint_identity.h"
 #include "proto/mainstay/status.pb.h"
 
 namespace mainstay::cli {
@@ -60,7 +61,8 @@ std::vector<std::string> MemberRow(const MemberReport& member) {
       detail(member.quota_bytes() > 0 ? fmt::format("{}% of {}", used * 100 / member.quota_bytes(),
                                                     SizeText(member.quota_bytes()))
                                       : "none"),
-      member.problem().empty() ? "healthy" : member.problem()};
+      member.problem().empty() ? "healthy"
+                               : member.problem().substr(0, member.problem().find(':'))};
 }
 
 std::string StatusText(const Session& session, const ClusterStatusResponse& status) {
@@ -116,7 +118,9 @@ int RunClusterStatus(Invocation& in) {
                 "status accepts no arguments; use --can-stop NAME to ask about one member");
   }
   ConnectedSession to;
-  MS_RETURN_IF_FAILED(to.Open(in));
+  MS_RETURN_IF_FAILED(to.session.Open(in));
+  MS_RETURN_IF_FAILED(FailIfSplit(CheckOneCluster(to.session)));
+  MS_RETURN_IF_FAILED(to.session.Connect(to.client));
   const auto status = client::AdminClient(*to.client)
                           .Call<ClusterStatusResponse>(ClusterStatusRequest(), to.session.Timed());
   if (!status.ok()) {
@@ -126,6 +130,10 @@ int RunClusterStatus(Invocation& in) {
     return PrintCanStop(to.session, *status, in.flags.String("can-stop"));
   }
   MS_RETURN_IF_FAILED(PrintAdminResponse(to.session, *status, StatusText(to.session, *status)));
+  if (const auto foreign = std::ranges::find_if(status->members(), IsForeign);
+      foreign != status->members().end()) {
+    return FailIfSplit(FailedPrecondition(foreign->name() + " " + foreign->problem()));
+  }
   return status->failure_tolerance() >= 0 ? kExitOk : kExitError;
 }
 
@@ -147,7 +155,7 @@ Command ClusterStatusCommand() {
               "Shows every member's role, version, lag and space, how many more failures the\n"
               "cluster can survive, the last backup, the certificates' expiry, and why the\n"
               "leader changed. One endpoint is enough, and no quorum is needed. The exit code is\n"
-              "1 if the cluster has no quorum.",
+              "1 if the cluster has no quorum, or if members belong to different histories.",
           .group = kInspectionGroup,
           .flags = {{"can-stop", 0, FlagType::kString, "",
                      "Exit with 0 only if the cluster keeps its quorum without this member"}},

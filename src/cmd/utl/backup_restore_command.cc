@@ -205,17 +205,6 @@ Status WriteRestoredMember(const FlagSet& flags,
 
 // ---- Printing the result
 
-std::string ShellWord(const std::string& word) {
-  const auto is_plain = [](char c) {
-    return std::isalnum(static_cast<unsigned char>(c)) != 0 ||
-           std::string_view("%+,-./:=@_").find(c) != std::string::npos;
-  };
-  if (!word.empty() && std::ranges::all_of(word, is_plain)) {
-    return word;
-  }
-  return "'" + Join(Split(word, '\''), R"('\'')") + "'";
-}
-
 // Returns true if `word` occurs in `text` with no letter or digit next to it.
 bool HasWord(const std::string& text, const std::string& word) {
   const auto is_inner = [&text](size_t at) {

@@ -301,6 +301,17 @@ StatusOr<std::string> FindSnapshot(const FlagSet& flags,
   return temp_path;
 }
 
+std::string ShellWord(const std::string& word) {
+  const auto is_plain = [](char c) {
+    return std::isalnum(static_cast<unsigned char>(c)) != 0 ||
+           std::string_view("%+,-./:=@_").find(c) != std::string::npos;
+  };
+  if (!word.empty() && std::ranges::all_of(word, is_plain)) {
+    return word;
+  }
+  return "'" + Join(Split(word, '\''), R"('\'')") + "'";
+}
+
 int ExitWith(const Status& status) {
   return status.ok() ? kExitOk : Fail(kExitError, Message(status));
 }

@@ -135,6 +135,9 @@ StatusOr<std::string> FindSnapshot(const FlagSet& flags,
                                    const std::string& temp_path,
                                    const std::string& flag_prefix = "");
 
+// Returns `word`, quoted for a POSIX shell if necessary.
+std::string ShellWord(const std::string& word);
+
 // Returns kExitOk if `status` is OK. Otherwise prints the error and returns kExitError.
 int ExitWith(const Status& status);
 

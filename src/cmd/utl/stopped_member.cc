@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <filesystem>
+#include <functional>
 #include <limits>
 #include <memory>
 #include <string_view>
@@ -22,6 +23,7 @@
 #include "member/backup/replay.h"
 #include "member/datadir/conf_state_json.h"
 #include "member/datadir/data_dir.h"
+#include "member/datadir/history_file.h"
 #include "member/datadir/log_salvage.h"
 #include "member/datadir/non_key_state.h"
 #include "member/takeover/etcd_dir.h"
@@ -37,6 +39,7 @@ constexpr size_t kCopyChunkBytes = 1 << 20;
 struct StoreAndLog {
   std::unique_ptr<backend::Backend> store;
   wal::Contents log;
+  membership::View members;
 };
 
 std::string EtcdDatabaseIn(const std::string& member_dir) {
@@ -110,6 +113,8 @@ StatusOr<StoreAndLog> ReadMainstayMember(const std::string& member_dir,
     MS_LOG(kWarn, "this member has lost entries of its WAL, so acknowledged writes may be missing");
   }
   out.log = std::move(plan.kept);
+  MS_ASSIGN_OR_RETURN(const auto members, server::LastKnownMembers(files, dir, *out.store));
+  out.members = *members;
   return out;
 }
 
@@ -139,6 +144,7 @@ StatusOr<StoreAndLog> ReadEtcdMember(const std::string& member_dir,
       snapshot::ImportSnapshotFile(files, etcd.database, *out.store, import).status());
   MS_RETURN_IF_ERROR(server::ReplaceMembers(*out.store, etcd.cluster));
   out.log = std::move(etcd.log);
+  out.members = std::move(etcd.cluster);
   return out;
 }
 
@@ -202,9 +208,13 @@ bool IsRunning(const MemberDirectory& member) {
   return held;
 }
 
-Status SnapshotStoppedMember(const MemberDirectory& member,
-                             const std::string& given_wal_dir,
-                             const std::string& output) {
+namespace {
+
+// Copies the member's store into the new directory `work_dir`, and passes the copy and the WAL to `use`.
+Status WithStoppedMember(const MemberDirectory& member,
+                         const std::string& given_wal_dir,
+                         const std::string& work_dir,
+                         const std::function<Status(StoreAndLog)>& use) {
   FileSystem& files = PosixFileSystem();
   // Take a shared lock, which needs no write access and prevents the member from starting while we
   // read. A copied directory may lack the lock file, but then no member is running in it.
@@ -230,7 +240,6 @@ Status SnapshotStoppedMember(const MemberDirectory& member,
         ", and the newest writes may be only there; give the member's --wal-dir as "
         "--source-wal-dir");
   }
-  const std::string work_dir = output + ".member";
   if (files.Exists(work_dir)) {  // The directory is deleted below, so it must be a new one.
     return FailedPrecondition(work_dir + " exists");
   }
@@ -238,8 +247,45 @@ Status SnapshotStoppedMember(const MemberDirectory& member,
   MS_ASSIGN_OR_RETURN(StoreAndLog read, member.of_etcd
                                             ? ReadEtcdMember(member.path, wal_dir, work_dir)
                                             : ReadMainstayMember(member.path, wal_dir, work_dir));
-  MS_RETURN_IF_ERROR(ReplayAndExport(std::move(read), output));
+  MS_RETURN_IF_ERROR(use(std::move(read)));
   return files.RemoveTree(work_dir);
+}
+
+}  // namespace
+
+Status SnapshotStoppedMember(const MemberDirectory& member,
+                             const std::string& wal_dir,
+                             const std::string& output) {
+  return WithStoppedMember(member, wal_dir, output + ".member", [&output](StoreAndLog read) {
+    return ReplayAndExport(std::move(read), output);
+  });
+}
+
+StatusOr<StoppedMemberState> InspectStoppedMember(const MemberDirectory& member,
+                                                  const std::string& wal_dir,
+                                                  const std::string& work_dir) {
+  StoppedMemberState state;
+  const auto inspect = [&state](StoreAndLog read) -> Status {
+    const wal::Contents& log = read.log;
+    MS_ASSIGN_OR_RETURN(const auto replay,
+                        backup::Replay::Open(backup::SystemEnvironment(), std::move(read.store)));
+    state = {.member = log.metadata.member.value(),
+             .cluster = log.metadata.cluster.value(),
+             .commit_index = std::max(log.hard_state.commit, replay->applied()).value(),
+             .last_term = log.snapshot.term.value(),
+             .members = std::move(read.members)};
+    for (const raft::Entry& entry : log.entries) {
+      MS_RETURN_IF_ERROR(replay->Apply(entry));
+      state.last_term = entry.term.value();
+    }
+    state.last_index = replay->applied().value();
+    state.revision = replay->revision();
+    return absl::OkStatus();
+  };
+  MS_RETURN_IF_ERROR(WithStoppedMember(member, wal_dir, work_dir, inspect));
+  MS_ASSIGN_OR_RETURN(const auto stored, server::ReadHistory(PosixFileSystem(), member.path));
+  state.history = stored ? stored->history.id : 0;
+  return state;
 }
 
 }  // namespace mainstay::cli

@@ -15,6 +15,7 @@
 #include <string>
 
 #include "base/common/status.h"
+#include "store/membership/cluster.h"
 
 namespace mainstay::cli {
 
@@ -40,5 +41,19 @@ bool IsRunning(const MemberDirectory& member);
 Status SnapshotStoppedMember(const MemberDirectory& member,
                              const std::string& wal_dir,
                              const std::string& output);
+
+// Who a stopped member is, and how far its Raft log reaches.
+struct StoppedMemberState {
+  uint64_t member = 0, cluster = 0;
+  uint64_t history = 0;  // The history ID, or 0 if the directory has none.
+  uint64_t commit_index = 0, last_term = 0, last_index = 0;
+  int64_t revision = 0;  // The revision after the last entry.
+  membership::View members{};
+};
+// Returns the state of the member. It uses the new directory `work_dir` for temporary files. `wal_dir` and
+// the errors are as for SnapshotStoppedMember().
+StatusOr<StoppedMemberState> InspectStoppedMember(const MemberDirectory& member,
+                                                  const std::string& wal_dir,
+                                                  const std::string& work_dir);
 
 }  // namespace mainstay::cli

@@ -48,7 +48,12 @@ RaftDriver::RaftDriver(Params params)
                                   "The current number of pending proposals to commit."),
           params.metrics.AddCounter(
               "mainstay_leader_slow_disk_handovers_total",
-              "Times that this member began to hand over leadership because its disk was slow.")},
+              "Times that this member began to hand over leadership because its disk was slow."),
+          params.metrics.AddGauge(
+              "mainstay_raft_last_entry_index",
+              "The index of the last entry in this member's Raft log, committed or not."),
+          params.metrics.AddGauge("mainstay_raft_last_entry_term",
+                                  "The term of the last entry in this member's Raft log.")},
       c_{.options = params.options,
          .clock = params.clock,
          .shared = params.shared,
@@ -64,6 +69,8 @@ RaftDriver::RaftDriver(Params params)
       compacted_to_(params.initial.compacted.index.value()) {
   c_.shared.leadership.Set(raft::kNoMember, params.initial.hard_state.term, false, next_tick_);
   c_.shared.commit_index.store(c_.core.commit_index().value());
+  metrics_.committed.Set(static_cast<double>(c_.core.commit_index().value()));
+  metrics_.SetLastEntry(c_.core.GetStatus().last);
 }
 
 // ---- Called from other threads
@@ -459,6 +466,11 @@ void RaftDriver::RecordLeaderChange(const raft::SoftState& state, MonoTime now) 
 void RaftDriver::HandlePersist(raft::Output& output) {
   if (output.hard_state) {
     metrics_.committed.Set(static_cast<double>(output.hard_state->commit.value()));
+  }
+  if (!output.entries.empty()) {
+    metrics_.SetLastEntry(output.entries.back().id());
+  } else if (output.snapshot) {
+    metrics_.SetLastEntry(c_.core.GetStatus().last);
   }
   WalItem item;
   item.seq = output.persist_seq;

@@ -113,6 +113,12 @@ class RaftDriver : public Task {
     Gauge& committed;
     Gauge& pending;
     Counter& slow_disk_handovers;
+    Gauge& last_index;
+    Gauge& last_term;
+    void SetLastEntry(raft::EntryId last) const {
+      last_index.Set(static_cast<double>(last.index.value()));
+      last_term.Set(static_cast<double>(last.term.value()));
+    }
   };
 
   // ---- Input to the Raft core. The bool methods return true if there was any input.

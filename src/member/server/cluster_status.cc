@@ -13,6 +13,7 @@
 #include "base/common/json.h"
 #include "base/common/text.h"
 #include "base/wire/parse.h"
+#include "member/repair/history_claim.h"
 #include "member/request/alarms.h"
 #include "member/server/admin_parts.h"
 #include "member/server/peer_calls.h"
@@ -23,16 +24,17 @@ namespace mainstay::server {
 namespace {
 
 constexpr std::chrono::milliseconds kReportTimeout{800};
+constexpr char kNoResponse[] = "does not respond";
 constexpr char kNotInSync[] = "is not in sync with a leader";
 constexpr size_t kStatusRequestsMax = 1024;
 // A member that is further behind would delay commits noticeably if the quorum came to depend on it.
 constexpr uint64_t kHealthyLagEntriesMax = 10'000;
 
-// The other members' responses to the three queries of a round, each sorted by member ID. An etcd
+// The other members' responses to the four queries of a round, each sorted by member ID. An etcd
 // member has no report.
 struct StatusRound {
-  std::vector<MemberResponse> reports, versions, probes;
-  std::atomic<int> outstanding = 3;
+  std::vector<MemberResponse> reports, versions, probes, claims;
+  std::atomic<int> outstanding = 4;
 };
 
 int64_t UnixSeconds(WallTime time) {
@@ -57,8 +59,28 @@ bool IsOk(const MemberResponse& response) {
   return response.result.ok() && response.result->status == kHttpOk;
 }
 
+// Returns why the `i`th other member has sent no report. `mainstayctl` recognizes a split cluster by the
+// words "belongs to another".
+std::string WhyNoReport(const StatusRound& round, size_t i, uint64_t own_history) {
+  // A member serves its claim to every history, but only within its cluster ID.
+  const StatusOr<transport::CallResponse>& claimed = round.claims[i].result;
+  if (claimed.ok() && claimed->status == kHttpPreconditionFailed) {
+    return "belongs to another cluster";
+  }
+  const std::optional<HistoryClaim> claim =
+      IsOk(round.claims[i]) ? DecodeClaim(claimed->body) : std::nullopt;
+  if (claim && claim->history.id != 0 && own_history != 0 && claim->history.id != own_history) {
+    return fmt::format("belongs to another history: {:016x} instead of {:016x}", claim->history.id,
+                       own_history);
+  }
+  const StatusOr<transport::CallResponse>& report = round.reports[i].result;
+  const bool refused = report.ok() ? report->status == kHttpPreconditionFailed
+                                   : Message(report.status()).ends_with("another history");
+  return claimed.ok() && refused ? "belongs to another history" : kNoResponse;
+}
+
 // Returns the report of the `i`th other member.
-MemberReport ReportOf(const StatusRound& round, size_t i) {
+MemberReport ReportOf(const StatusRound& round, size_t i, uint64_t own_history) {
   MemberReport report;
   const StatusOr<transport::CallResponse>& response = round.reports[i].result;
   if (response.ok() && response->status == kHttpNotFound && IsOk(round.versions[i])) {
@@ -67,7 +89,10 @@ MemberReport ReportOf(const StatusRound& round, size_t i) {
     report.set_version(version ? "etcd " + version->Short() : "unknown");
   } else if (!IsOk(round.reports[i]) || !wire::Parse(response->body, &report)) {
     report.Clear();
-    report.set_problem("does not respond");
+    report.set_problem(WhyNoReport(round, i, own_history));
+  } else if (report.id() != round.reports[i].member.value()) {
+    report.Clear();
+    report.set_problem("has another member's peer URL");
   }
   // A member that is cut off from the leader notices it only after an election timeout. The probe is a
   // linearizable read, which fails at once.
@@ -97,7 +122,7 @@ void CompareMembers(const membership::View& cluster, ClusterStatusResponse& stat
                                                : "follower");
     report.set_lag_entries(
         report.detailed() ? committed - std::min(committed, report.applied_index()) : 0);
-    if (report.version().empty() && !member.IsStarted()) {
+    if (report.problem() == kNoResponse && !member.IsStarted()) {
       report.set_problem("has never started");
     } else if (report.problem().empty() && report.detailed() && report.term() != term) {
       report.set_problem("follows an old leader");
@@ -299,7 +324,7 @@ void StatusCollector::StartRound(Step& step) {
       MS_CHECK(wire::Parse(own, status->add_members()));
     }
     for (size_t i = 0; i < round->reports.size(); ++i) {
-      *status->add_members() = ReportOf(*round, i);
+      *status->add_members() = ReportOf(*round, i, p_.server.history().id);
     }
     CompareMembers(*cluster, *status);
     JudgeQuorum(*status);
@@ -316,6 +341,7 @@ void StatusCollector::StartRound(Step& step) {
   for (const auto& [path, into] :
        {std::pair<const char*, std::vector<MemberResponse>*>{kReportPath, &round->reports},
         {"/version", &round->versions},
+        {transport::kHistoryPath, &round->claims},
         {kDowngradeEnabledPath, &round->probes}}) {
     QueryMembers(*p_.peers, others, {"GET", path}, kReportTimeout,
                  [round, finish, responses = into](std::vector<MemberResponse> received) {

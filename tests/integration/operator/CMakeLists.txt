@@ -7,7 +7,10 @@ foreach(name
     connections
     doctor
     history
+    identity
     join
+    log_limit
+    quorum_loss
     quota
     requests
     snapshots
@@ -15,7 +18,8 @@ foreach(name
     status
     tools
     tracing
-    usage)
+    usage
+    waits)
   mainstay_script_test(operator_${name} ${name}_test.py)
 endforeach()
 mainstay_script_test(operator_console console_test.py)

@@ -1,0 +1,127 @@
+"""Tests `mainstayctl recover-quorum`, by following the steps that it prints."""
+import os
+import pathlib
+import re
+import subprocess
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import TIMEOUT_S, FastTestCase, binary, encode, main, run, wait_until  # noqa: E402
+
+WRITES = {f'k{i}': 'v' for i in range(20)}
+
+
+def gauge(member, name):
+    return float(re.search(rf'(?m)^{name} (.*)', member.metrics())[1])
+
+
+def recover(members, *arguments):
+    return run('mainstayctl', '--endpoints', ','.join(m.address for m in members), '--dial-timeout=60s', 'recover-quorum', *arguments)
+
+
+class QuorumLossTest(FastTestCase):
+    def plan(self, members, *arguments):
+        """Waits until the members have noticed the loss of their quorum, and returns the command's output."""
+        return wait_until(lambda: recover(members, *arguments).stdout, lambda: recover(members, *arguments).stderr)
+
+    def assert_refused(self, text, members, *arguments):
+        done = wait_until(lambda: text in (done := recover(members, *arguments)).stderr and done, lambda: recover(members, *arguments))
+        self.assertEqual((done.returncode, done.stdout), (1, ''))
+
+    def follow(self, plan, first):
+        """Performs the steps 1 to 3 of the plan on the member `first`."""
+        for member in first.cluster.members:
+            member.stop()
+        variables = {'DATA_DIR': first.dir, 'NAME': first.name, 'PEER_URL': first.peer_url}
+        commands = ''.join(re.findall(r'(?m)^ {6}.*\n', plan.split('To recover:')[1]))
+        done = subprocess.run(['sh', '-ec', commands], capture_output=True, text=True, timeout=TIMEOUT_S, env={
+            'PATH': f'{binary("")}:{os.defpath}', **{name: value for name, value in variables.items() if name in plan}})
+        self.assertEqual(done.returncode, 0, plan + done.stderr)
+        self.assertTrue(list(first.dir.glob('member.before-*/wal/*.wal')))
+        first.start(*re.findall(r'Start \w+ with (--[\w-]+)', plan))
+
+    def test_the_newest_survivor_is_found_and_the_cluster_regrows(self):
+        leader, behind, newest, *others = self.cluster(5).start()
+        behind.contents()
+        behind.stop()
+        newest.put(WRITES)
+        self.assert_refused('has a quorum', [newest])
+        for member in *others, leader:
+            member.kill()
+        self.assert_refused('3 of 5 voters have survived', [newest], behind.dir, leader.dir)
+        self.assertIn(f'Newest:  {newest.name}', self.plan([behind], behind.dir))
+        behind.launch()
+        behind.ctl('endpoint', 'status')
+        plan = self.plan([behind])
+        self.assertRegex(plan, rf'(?s)\n{behind.name} [^\n]* 2\d\n.*Newest:  {newest.name}')
+        self.follow(plan, newest)
+        behind.dir.rename(behind.dir.with_suffix('.old'))
+        behind.start(re.search(r'--join=\S+', plan)[0])
+        behind.expect_log('this member is now a voter')
+        self.assertEqual(behind.contents(), WRITES)
+
+    def test_entries_after_the_commit_index_are_kept_and_no_login_is_needed(self):
+        cluster = self.cluster(2, '--election-timeout=3000')
+        leader, other = cluster.start()
+        leader.enable_auth()
+        leader.log_in()
+        other.pause()
+        leader.begin_call('kv/put', {'key': encode('last'), 'value': encode('v')})
+        wait_until(lambda: gauge(leader, 'mainstay_raft_last_entry_index') > gauge(leader, 'etcd_server_proposals_committed_total'))
+        other.kill()
+        self.follow(self.plan([leader], '--user=root:secret'), leader)
+        leader.log_in()
+        self.assertEqual(leader.contents(), {'last': 'v'})
+
+    def test_a_longer_log_of_an_earlier_term_is_not_the_newest(self):
+        cluster = self.cluster(4, '--election-timeout=3000')
+        deposed, *others = cluster.start()
+        for member in others:
+            member.pause()
+        committed = gauge(deposed, 'etcd_server_proposals_committed_total')
+        for key in WRITES:
+            deposed.begin_call('kv/put', {'key': encode(key)})
+        wait_until(lambda: gauge(deposed, 'mainstay_raft_last_entry_index') >= committed + len(WRITES))
+        deposed.stop()
+        for member in others:
+            member.kill()
+            member.launch('--election-timeout=1000')
+        newest = others[0]
+        newest.wait_ready()
+        for member in others[1:]:
+            member.kill()
+        self.assertIn(f'Newest:  {newest.name}', self.plan([newest], deposed.dir))
+
+    def test_a_connected_survivor_cannot_be_left_out(self):
+        first, second, *others = self.cluster(4).start()
+        first.enable_auth()  # The member list now needs a login, so the command cannot find the second survivor.
+        for member in others:
+            member.kill()
+        self.assert_refused('which could not be compared', [first])
+        self.assertIn('Newest:', self.plan([first, second]))
+
+    def test_an_archive_that_is_ahead_of_the_survivors_is_restored(self):
+        cluster = self.cluster(3)
+        target = cluster.work / 'backups'
+        target.mkdir()
+        cluster.flags += (f'--backup-to=file://{target}', '--backup-log-every=100ms', '--backup-keep-log=1d')
+        leader, other, behind = cluster.start()
+        behind.stop()
+        leader.put(WRITES)
+        leader.ctl('backup', 'now')
+        other.kill()
+        self.assert_refused('--without-backups', [leader])
+        self.assertIn(f'Newest:  {leader.name}', self.plan([leader], '--from', target))
+        leader.kill()
+        plan = self.plan([behind], behind.dir, '--from', target)
+        self.assertIn('Newest:  the backup archive', plan)
+        self.follow(plan, behind)
+        self.assertEqual(behind.contents(), WRITES)
+
+        behind.ctl('backup', 'now')
+        behind.stop()
+        self.assert_refused('already recovered', [other], other.dir, '--from', target)
+
+
+if __name__ == '__main__':
+    main()
