@@ -77,6 +77,7 @@ def define_steps(binaries, seed, full):
                               '-seed', seed, '-seeds', 100 if full else 1]),
         'backup': Step([sys.executable, '../integration/backup/etcd_test.py', binaries, '-v'], env={'MAINSTAY_ETCD': etcd}),
         'join': Step([sys.executable, '../integration/operator/join_test.py', binaries, '-v'], env={'MAINSTAY_ETCD': etcd}),
+        'split': Step([sys.executable, '../integration/disk/split_test.py', binaries, '-v'], env={'MAINSTAY_ETCD': etcd}),
         'console': Step([sys.executable, 'console_test.py', binaries, '-v'], env={'MAINSTAY_ETCD': etcd}),
         'kill': Step([*crash, '-rounds', 500 if full else 20]),
         'transport': Step([binaries / 'transport_etcd_test'], env={'MAINSTAY_ETCD_BIN': TOOLS}),

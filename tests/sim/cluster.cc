@@ -36,8 +36,7 @@ Cluster::~Cluster() {
 std::vector<std::unique_ptr<Node>> Cluster::MakeNodes(const ClusterOptions& options) {
   server::Options server = options.server;
   for (int i = 0; i < options.members; ++i) {
-    server.initial_cluster.push_back(
-        {fmt::format("m{}", i), {fmt::format("http://10.0.0.{}:2380", i + 1)}});
+    server.initial_cluster.push_back({fmt::format("m{}", i), {Network::PeerUrlOf(i)}});
   }
   std::vector<std::unique_ptr<Node>> out;
   for (int i = 0; i < options.members; ++i) {

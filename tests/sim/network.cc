@@ -37,8 +37,9 @@ class Network::Links : public transport::Peers {
         powered_(std::move(powered)) {}
   ~Links() override { Stop(); }
 
-  void Start(transport::Host& to, ClusterId, MemberId own, transport::Members members) override {
+  void Start(transport::Host& to, ClusterId in, MemberId own, transport::Members members) override {
     host = &to;
+    cluster = in;
     self = own;
     members_ = std::move(members);
     network_.Attach(*this);
@@ -57,6 +58,9 @@ class Network::Links : public transport::Peers {
     }
   }
   void SetMembers(transport::Members members) override { members_ = std::move(members); }
+
+  const transport::Members& members() const { return members_; }
+  bool HasRemoved(MemberId id) const { return std::ranges::count(members_.removed, id) > 0; }
 
   void Send(std::vector<raft::Message> messages) override {
     if (host == nullptr || !powered_()) {
@@ -104,6 +108,7 @@ class Network::Links : public transport::Peers {
   const Incarnation incarnation;
   Process& process;
   transport::Host* host = nullptr;  // Null before Start() and after Stop().
+  ClusterId cluster;
   MemberId self;
 
  private:
@@ -194,11 +199,74 @@ void Network::NotifyTap(int from,
 }
 
 bool Network::Admits(Links& to, Links& from) {
-  return !KnowsHistories(to.node) ||
-         to.host
-             ->AdmitHistory(from.self,
-                            !KnowsHistories(from.node) ? "" : from.host->HistoryClaimFor(to.self))
-             .ok();
+  ReportIfUnknown(to, from);
+  if (to.cluster != from.cluster) {
+    return false;
+  }
+  if (!KnowsHistories(to.node) || !KnowsHistories(from.node)) {
+    return !to.HasRemoved(from.self) &&
+           (!KnowsHistories(to.node) || to.host->AdmitHistory(from.self, "").ok());
+  }
+  const Status verdict = to.host->AdmitHistory(from.self, from.host->HistoryClaimFor(to.self));
+  if (absl::IsFailedPrecondition(verdict)) {
+    from.host->OnHistoryRefused(to.self);
+  }
+  return verdict.ok();
+}
+
+void Network::ReportIfUnknown(Links& to, const Links& from) {
+  const bool same_cluster = to.cluster == from.cluster;
+  const bool known =
+      std::ranges::count(to.members().members, from.self, &transport::PeerInfo::id) > 0;
+  if (KnowsHistories(to.node) && !(same_cluster && known)) {
+    to.host->OnUnknownCaller({PeerUrlOf(from.node)}, same_cluster);
+  }
+}
+
+std::string Network::PeerUrlOf(int node) {
+  return "http://10.0.0." + std::to_string(node + 1) + ":2380";
+}
+
+Network::Links* Network::Reach(int from, const std::string& url) const {
+  for (const auto& [node, links] : links_) {
+    if (url == PeerUrlOf(node) && !IsCut(from, node) && !IsCut(node, from) &&
+        links->process.paused_until() <= world_.now()) {
+      return links;
+    }
+  }
+  return nullptr;
+}
+
+void Network::DialAll() {
+  for (const auto& [node, from] : links_) {
+    for (const transport::PeerInfo& peer : from->members().members) {
+      Links* const to = peer.peer_urls.empty() ? nullptr : Reach(node, peer.peer_urls.front());
+      if (to == nullptr || to == from) {
+        continue;
+      }
+      const bool compares = KnowsHistories(node) && KnowsHistories(to->node);
+      if ((Admits(*to, *from) || !compares) && to->cluster == from->cluster &&
+          to->HasRemoved(from->self)) {
+        from->host->OnRemoved(peer.id);
+      }
+    }
+  }
+}
+
+StatusOr<server::PeerDocument> Network::Get(int from, const std::string& url, const char* path) {
+  Links* const to = Reach(from, url);
+  if (to == nullptr) {
+    return Unavailable("no response");
+  }
+  server::PeerDocument out{kHttpNotFound, to->cluster, ""};
+  if (KnowsHistories(to->node) || std::string_view(path) != transport::kHistoryPath) {
+    MS_CHECK(transport::IsServedToAnyHistory(path));  // These paths are served at once.
+    to->host->OnCall(raft::kNoMember, {.path = path}, [&out](transport::CallResponse response) {
+      out.status = response.status;
+      out.body = std::move(response.body);
+    });
+  }
+  return out;
 }
 
 bool Network::HaveStream(Links& a, Links& b) {

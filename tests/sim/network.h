@@ -12,8 +12,10 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <string>
 #include <vector>
 
+#include "member/state/options.h"
 #include "member/transport/peers.h"
 #include "raft/types.h"
 #include "tests/sim/machine.h"
@@ -67,6 +69,12 @@ class Network {
   // Tries to open a peer stream between the running members `a` and `b`, unless one is already
   // open. Returns true if the stream is open afterward.
   bool HaveStream(int a, int b) { return HaveStream(*links_.at(a), *links_.at(b)); }
+  // Lets each member dial the address of each of its peers, whoever runs there. The real transport
+  // does this all the time, and so tells both sides if they disagree about the cluster.
+  void DialAll();
+  // Implements server::PeerGetter for the member on the node `from`. It takes no simulated time.
+  StatusOr<server::PeerDocument> Get(int from, const std::string& url, const char* path);
+  static std::string PeerUrlOf(int node);
   void SetQuality(NetworkQuality quality) { quality_ = quality; }
   const NetworkQuality& quality() const { return quality_; }
 
@@ -81,6 +89,10 @@ class Network {
 
   Links* Find(int node, Incarnation incarnation) const;
   Links* Find(MemberId id) const;
+  // Returns the process at `url` if the node `from` can exchange packets with it, or else null.
+  Links* Reach(int from, const std::string& url) const;
+  // Tells `to` of a stream request if it does not know the member `from`.
+  void ReportIfUnknown(Links& to, const Links& from);
   Span Delay();
   bool KnowsHistories(int node) { return implementations_[node] == Implementation::kCurrent; }
   // Returns true if member `to` accepts requests from member `from`. Each restore gives the cluster

@@ -124,10 +124,13 @@ Status Node::Start() {
   incarnation_->peers = p_.network.NewPeers(p_.number, incarnation_->process, clock_,
                                             [this] { return disk_.powered(); });
   StatusOr<std::unique_ptr<server::Server>> opened = server::Server::Open(
-      p_.options,
-      {clock_, *files_, incarnation_->random, incarnation_->process, incarnation_->process,
-       incarnation_->process, incarnation_->metrics,
-       [this](const std::string& dir) { return OpenStore(dir); }, incarnation_->peers.get()});
+      p_.options, {clock_, *files_, incarnation_->random, incarnation_->process,
+                   incarnation_->process, incarnation_->process, incarnation_->metrics,
+                   [this](const std::string& dir) { return OpenStore(dir); },
+                   incarnation_->peers.get(), nullptr,
+                   [this](const std::string& url, const char* path) {
+                     return p_.network.Get(p_.number, url, path);
+                   }});
   if (!opened.ok()) {
     incarnation_.reset();
     return opened.status();
@@ -152,7 +155,7 @@ Status Node::Start() {
 // fails the run, unless a disk fault, a power loss or the member's removal explains the error.
 void Node::OnFatal(const Status& status) {
   const bool disk_failed = disk_.refusals() > refusals_;
-  if (disk_.powered() && !disk_failed && !server::WasRemoved(status)) {
+  if (disk_.powered() && !disk_failed && !may_exit && !server::WasRemoved(status)) {
     p_.world.Violation(fmt::format("member {} exited with a fatal error: {}", p_.number,
                                    std::string(Message(status))));
     return;
@@ -165,19 +168,18 @@ void Node::OnFatal(const Status& status) {
       // The error comes from a power loss during a disk operation, so unsynced data may be lost.
       return LosePower(Survival::kRandom);
     }
-    Kill();
+    may_exit&& IsRestartNeeded(status) ? Stop() : Kill();
     if (!server::WasRemoved(status)) {
-      RestartAfterDiskError();
+      RestartUntilRunning();
     }
   });
 }
 
-// Retries the startup once a second, as main() or a process supervisor would. If it never succeeds,
-// the final check of the run reports that the member is down.
-void Node::RestartAfterDiskError() {
+// If the startup never succeeds, the final check of the run reports that the member is down.
+void Node::RestartUntilRunning() {
   p_.world.After(std::chrono::seconds(1), [this] {
     if (!running() && !absent && !Start().ok()) {
-      RestartAfterDiskError();
+      RestartUntilRunning();
     }
   });
 }
@@ -225,6 +227,23 @@ void Node::EraseDataDir() {
   // Survival::kEverything syncs the whole simulated disk.
   disk_.PowerOff();
   disk_.PowerOn(Survival::kEverything, p_.world.random());
+}
+
+std::map<std::string, std::string> Node::CopyDataDir() {
+  std::map<std::string, std::string> out;
+  for (const std::string& path : disk_.FilesBelow(member_dir())) {
+    out[path.substr(member_dir().size())] = disk_.Content(path);
+  }
+  return out;
+}
+
+void Node::PutDataDir(const std::map<std::string, std::string>& files) {
+  EraseDataDir();
+  for (const auto& [name, content] : files) {
+    const std::string path = member_dir() + name;
+    MS_CHECK(disk_.MakeDirs(path.substr(0, path.rfind('/'))).ok());
+    MS_CHECK(WriteFileAtomically(disk_, path, content).ok());
+  }
 }
 
 void Node::End(bool crash, bool reset) {

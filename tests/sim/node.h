@@ -38,6 +38,8 @@ class Node {
   // Powers the machine on if necessary and starts the member. Returns the error if the server
   // cannot be opened. REQUIRES: !running().
   Status Start();
+  // Tries Start() once a second until it succeeds, as main() or a process supervisor would.
+  void RestartUntilRunning();
   // Shuts the member down gracefully, as SIGTERM does.
   void Stop();
   // Kills the member, as SIGKILL does. All data written to files survives.
@@ -61,10 +63,16 @@ class Node {
   const StoreCounts& store_counts() const { return store_counts_; }
   // Removes the data directory durably. REQUIRES: !running().
   void EraseDataDir();
+  // Returns the content of each file in the member's directory, by its path within that directory.
+  std::map<std::string, std::string> CopyDataDir();
+  // Replaces the data directory with a result of CopyDataDir(). REQUIRES: !running().
+  void PutDataDir(const std::map<std::string, std::string>& files);
   // Erases the data directory and makes the next startup join `cluster`. REQUIRES: !running().
   void Replace(server::JoinedCluster cluster);
   // While this is true, the simulator does not restart the member, because it is being replaced.
   bool absent = false;
+  // If true, a fatal error does not fail the run. The member exits and is restarted.
+  bool may_exit = false;
 
   bool running() const { return incarnation_ != nullptr; }
   // Returns the number of startups so far. Callbacks compare it to detect a restart.
@@ -115,7 +123,6 @@ class Node {
   void CheckStoreHealth();
   void CountNewPath(const std::string& path, bool renamed);
   void OnFatal(const Status& status);
-  void RestartAfterDiskError();
   void End(bool crash, bool reset);
 
   Params p_;

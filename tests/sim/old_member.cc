@@ -53,10 +53,7 @@ OldMember::OldMember(Cluster& cluster, Node& current) : world_(cluster.world) {
                                               .number = options.members,
                                               .options = source.options(),
                                               .latencies = {}});
-  for (const std::string& path : source.disk().FilesBelow(source.member_dir())) {
-    MS_CHECK(node_->disk().MakeDirs(path.substr(0, path.rfind('/'))).ok());
-    MS_CHECK(WriteFileAtomically(node_->disk(), path, source.disk().Content(path)).ok());
-  }
+  node_->PutDataDir(source.CopyDataDir());
   if (const Status status = node_->Start(); !status.ok()) {
     world_.Violation("a member of an older history does not start: " + status.ToString());
   }

@@ -115,7 +115,7 @@ void Faults::RemoveMember(MemberId id) {
 }
 
 void Faults::AddMember() {
-  const std::string url = fmt::format("http://10.0.0.{}:2380", replaced_->number() + 1);
+  const std::string url = Network::PeerUrlOf(replaced_->number());
   const int via = OtherNode(replaced_->number());
   ChangeMembers(
       via,

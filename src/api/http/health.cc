@@ -38,7 +38,7 @@ std::string_view HealthAlarmName(server::AlarmType type) {
 // an empty string on success, and with the error message on failure.
 void CheckLinearizableRead(rpc::Loop& loop, Done done) {
   server::Server& server = loop.services().server();
-  if (loop.services().starting()) {
+  if (loop.services().starting() || !server.ready()) {
     return done(rpc::kStartingText);
   }
   if (server.ReadBarrierInline()) {

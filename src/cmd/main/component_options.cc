@@ -5,6 +5,7 @@
 #include <cstdint>
 
 #include "base/common/limits.h"
+#include "base/common/url.h"
 #include "net/grpc/grpc.h"
 
 namespace mainstay::main {
@@ -12,6 +13,22 @@ namespace mainstay::main {
 namespace {
 
 constexpr size_t kMetricsMemoryBytes = 64 << 20;
+
+// Returns how long former peers need to reach a member that has just opened its peer port. They dial
+// every 100 ms. But if the host was down, their current attempt must time out first.
+std::chrono::milliseconds FounderWait(const Config& config) {
+  constexpr std::chrono::milliseconds kRedials(300);
+  const auto is_local = [](const std::string& url) {
+    const UrlParts parts = SplitUrl(url);
+    return parts.is_unix() || parts.host == "localhost" || parts.host == "::1" ||
+           parts.host.starts_with("127.");
+  };
+  const auto dial_timeout =
+      std::max(std::chrono::milliseconds(config.election_ms), std::chrono::milliseconds(1000));
+  return std::ranges::all_of(config.initial_advertise_peer_urls, is_local)
+             ? kRedials
+             : kRedials + 2 * dial_timeout;
+}
 
 }  // namespace
 
@@ -21,6 +38,7 @@ server::Options ServerOptions(const Config& config) {
   out.data_dir = config.data_dir;
   out.wal_dir = config.wal_dir;
   out.force_new_cluster = config.force_new_cluster;
+  out.founder_wait = FounderWait(config);
   out.advertise_client_urls = config.advertise_client_urls;
   out.heartbeat = std::chrono::milliseconds(config.heartbeat_ms);
   out.election_timeout = std::chrono::milliseconds(config.election_ms);

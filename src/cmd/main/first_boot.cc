@@ -185,7 +185,6 @@ Status SetFirstBoot(const Config& config, const FirstBootTools& tools, server::O
   MS_RETURN_IF_ERROR(server::CheckNewCluster(config.name, config.initial_advertise_peer_urls,
                                              cluster, tools.names));
   const MemberId self = membership::ComputeMemberId(cluster.at(config.name), source->token);
-  MS_RETURN_IF_ERROR(CheckMayBootstrap(self, config.name, cluster, tools.call_peer));
   if (!config.discovery_endpoints.empty()) {
     MS_RETURN_IF_ERROR(Discover(config, tools, self, &cluster));
   }

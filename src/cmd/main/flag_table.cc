@@ -699,8 +699,12 @@ const FlagRow kUnsafeFlags[] = {
     {.name = "force-new-cluster",
      .value = Into(&Config::force_new_cluster),
      .help = "Remove all other members and start a one-member cluster from this member's data. "
-             "Use it only to recover from a permanent loss of quorum, and remove it after one "
-             "startup."},
+             "The flag is refused while the other members have a quorum, and is ignored if the "
+             "previous start had it too."},
+    {.name = "force-new-cluster-despite-quorum",
+     .value = Into(&server::Options::force_despite_quorum),
+     .help = "Carry out --force-new-cluster although the other members have a quorum. They stop "
+             "when they reach this member, and the writes that only they have are lost."},
     {.name = "force-vote",
      .value = Into(&server::Options::force_vote),
      .help = "Let a member that has lost part of its WAL vote immediately, instead of after it "

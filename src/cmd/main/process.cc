@@ -589,9 +589,9 @@ class Process {
     step_ = kOpenDataDir;
     MS_ASSIGN_OR_RETURN(
         std::unique_ptr<server::Server> server,
-        server::Server::Open(options,
-                             {SystemClock(), files, SystemRandom(), *executor_, *read_pool_,
-                              *maintenance_pool_, *metrics_, open, peers_.get(), WakeMainThread}));
+        server::Server::Open(options, {SystemClock(), files, SystemRandom(), *executor_,
+                                       *read_pool_, *maintenance_pool_, *metrics_, open,
+                                       peers_.get(), WakeMainThread, PeerGetterOf(call_peer_)}));
     if (const Status kept = server::KeepEtcdOut(files, options.data_dir + "/member"); !kept.ok()) {
       MS_LOG(kWarn, "failed to mark the data directory so that etcd refuses it")
           .Error(Message(kept));
@@ -700,7 +700,7 @@ void EnableProfiles() {
 
 // Starts the member, runs it until it stops, and returns the exit code of the process. Returns
 // nullopt if the caller should run the member again. That happens only if `may_restart` is true and
-// a possibly transient disk error stopped the member.
+// the member stopped after a possibly transient disk error, or in order to rejoin its cluster.
 std::optional<int> RunMember(const Config& config,
                              const std::vector<std::string>& command_line,
                              bool may_restart) {
@@ -732,7 +732,7 @@ std::optional<int> RunMember(const Config& config,
       return LogRemoval(status, served);
     }
     if (may_restart && IsRestartNeeded(status) && g_signal.load() == 0) {
-      MS_LOG(kWarn, "restarting the member after a disk error").Error(Message(status));
+      MS_LOG(kWarn, "restarting the member").Error(Message(status));
       std::signal(SIGTERM, SIG_DFL);
       std::signal(SIGINT, SIG_DFL);
       return std::nullopt;
@@ -773,10 +773,8 @@ int RunProcess(const Config& config, const std::vector<std::string>& command_lin
     if (const std::optional<int> code = RunMember(next, command_line, restarts < kRestartsMax)) {
       return *code;
     }
-    // The member is about to restart within this process, so clear --force-new-cluster and
-    // --force-vote. The operator meant them for the first start only. For example, a second
-    // --force-new-cluster would remove any members that were added since.
-    next.force_new_cluster = next.member.force_vote = false;
+    // The operator meant --force-vote for the first start only.
+    next.member.force_vote = false;
     restarts = SystemClock().Now() - began < kStableRun ? restarts + 1 : 0;
     std::this_thread::sleep_for(kRestartPause);
   }

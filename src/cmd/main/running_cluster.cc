@@ -18,7 +18,7 @@ namespace {
 using std::chrono::seconds;
 
 constexpr std::chrono::nanoseconds kMembersTimeout = seconds(10);
-constexpr std::chrono::nanoseconds kBootstrappedTimeout = seconds(1);
+constexpr std::chrono::nanoseconds kSurveyTimeout = seconds(1);
 
 struct RunningCluster {
   ClusterId id;
@@ -49,10 +49,11 @@ StatusOr<RunningCluster> MembersFrom(const std::string& url,
   return out;
 }
 
-// Returns the cluster as described by the first of `urls` that responds.
+// Returns the cluster as described by the first of `urls` that responds with a member list.
 StatusOr<RunningCluster> FetchCluster(const std::vector<std::string>& urls,
                                       const UrlCaller& call_url,
                                       std::chrono::nanoseconds timeout) {
+  Status failure = Unavailable("could not retrieve cluster information from the given URLs");
   for (const std::string& url : urls) {
     StatusOr<RunningCluster> cluster = MembersFrom(url, call_url, timeout);
     if (!cluster.ok()) {
@@ -61,12 +62,12 @@ StatusOr<RunningCluster> FetchCluster(const std::vector<std::string>& urls,
           .Error(Message(cluster.status()));
       continue;
     }
-    if (cluster->members.empty()) {
-      return FailedPrecondition("failed to get raft cluster member(s) from the given URLs");
+    if (!cluster->members.empty()) {
+      return cluster;
     }
-    return cluster;
+    failure = FailedPrecondition("failed to get raft cluster member(s) from the given URLs");
   }
-  return Unavailable("could not retrieve cluster information from the given URLs");
+  return failure;
 }
 
 // Formats the cluster as etcd prints it in an error message.
@@ -84,10 +85,19 @@ std::string Describe(const RunningCluster& cluster) {
 }
 
 // Matches the running members to the names in --initial-cluster by their peer URLs, and returns the
-// member ID for each name.
+// member ID for each name that had to match. `name` is the name of this member.
 StatusOr<std::map<std::string, MemberId>> MatchMembers(const RunningCluster& running,
+                                                       const std::string& name,
                                                        const server::UrlsByName& cluster,
                                                        NameService& names) {
+  // A member that has lost its data still has the flags with which it joined. They list the members
+  // of that time, so only its own entry has to match.
+  for (const membership::Member& member : running.members) {
+    if (member.name == name && !member.client_urls.empty() &&
+        server::CompareUrls(member.peer_urls, cluster.at(name), names).ok()) {
+      return std::map<std::string, MemberId>{{name, member.id}};
+    }
+  }
   if (running.members.size() != cluster.size()) {
     return FailedPrecondition("member count is unequal");
   }
@@ -202,7 +212,7 @@ StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
     return FailedPrecondition(
         fmt::format("cannot fetch cluster info from peer urls: {}", Message(running.status())));
   }
-  const auto matched = MatchMembers(*running, params.cluster, names);
+  const auto matched = MatchMembers(*running, params.name, params.cluster, names);
   if (!matched.ok()) {
     return FailedPrecondition(fmt::format("error validating peerURLs {}: {}", Describe(*running),
                                           Message(matched.status())));
@@ -233,34 +243,12 @@ StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
   return out;
 }
 
-Status CheckMayBootstrap(MemberId id,
-                         const std::string& name,
-                         const server::UrlsByName& cluster,
-                         const UrlCaller& call_url) {
-  for (const std::string& url : UrlsOfOthers(cluster, name)) {
-    const StatusOr<RunningCluster> running = MembersFrom(url, call_url, kBootstrappedTimeout);
-    if (!running.ok()) {
-      continue;
-    }
-    for (const membership::Member& member : running->members) {
-      if (member.id == id && !member.client_urls.empty()) {
-        return FailedPrecondition(
-            fmt::format("member {:x} has already been bootstrapped", id.value()));
-      }
-      // Fail if this member was added with `member add`. In that case, the running cluster has an
-      // entry with this member's peer URLs, but with a different ID and no name yet. Members from
-      // the original --initial-cluster never match, because they always have a name.
-      if (member.id != id && !member.IsStarted() &&
-          std::ranges::is_permutation(member.peer_urls, cluster.at(name))) {
-        return FailedPrecondition(fmt::format(
-            "this member was added to the running cluster {:x} at {}, but its flags would create a "
-            "new cluster; start it with --initial-cluster-state existing",
-            running->id.value(), url));
-      }
-    }
-    break;
-  }
-  return absl::OkStatus();
+server::PeerGetter PeerGetterOf(UrlCaller call_url) {
+  return [call_url = std::move(call_url)](const std::string& url,
+                                          const char* path) -> StatusOr<server::PeerDocument> {
+    MS_ASSIGN_OR_RETURN(transport::UrlResponse got, call_url(url, {.path = path}, kSurveyTimeout));
+    return server::PeerDocument{got.response.status, got.cluster, std::move(got.response.body)};
+  };
 }
 
 }  // namespace mainstay::main

@@ -39,20 +39,13 @@ struct JoinParams {
 };
 // Implements --initial-cluster-state=existing. Returns the IDs of the running cluster and its
 // members. Fails unless the cluster has exactly the members in `params.cluster`, including this
-// one, and runs a compatible version.
+// one, and runs a compatible version. If this member has served before, the other members in
+// `params.cluster` may be out of date.
 StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
                                                    const UrlCaller& call_url,
                                                    NameService& names);
 
-// Checks whether this member may bootstrap a new cluster, by asking the other members in `cluster`.
-// `name` is this member's name, and `id` is the ID that it would have in the new cluster.
-//
-// Returns FailedPrecondition if the member must join the running cluster instead: either it has run
-// before and lost its data directory, or it was added with `member add`. Returns OK if no other
-// member responds.
-Status CheckMayBootstrap(MemberId id,
-                         const std::string& name,
-                         const server::UrlsByName& cluster,
-                         const UrlCaller& call_url);
+// Returns a PeerGetter that sends its requests through `call_url`, with a timeout of one second.
+server::PeerGetter PeerGetterOf(UrlCaller call_url);
 
 }  // namespace mainstay::main

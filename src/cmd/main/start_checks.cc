@@ -39,8 +39,11 @@ constexpr KnownCause kKnownCauses[] = {
     {"read-only file system", "mount the file system for writing, or choose another directory"},
     {"no space left on device", "free some space on that disk"},
     {"has already been bootstrapped",
-     "this member has lost its data directory; check --data-dir, or start it with "
-     "--initial-cluster-state existing to fetch the data from the other members"},
+     "this member has lost its data directory; check --data-dir. It rejoins at its next start if "
+     "the "
+     "other members have a quorum by then; otherwise see docs/operations/quorum-loss.md"},
+    {"--force-new-cluster is refused", "see docs/concepts/one-cluster.md"},
+    {"stop the other cluster", "see docs/concepts/one-cluster.md"},
     {"cannot fetch cluster info from peer urls",
      "--initial-cluster-state existing needs a running member; check the URLs in --initial-cluster "
      "and the peer certificates"},

@@ -76,6 +76,7 @@ struct BootContext {
   const Options& options;
   const Environment& env;
   const LogOpener& open_log;
+  const ForceCheck& may_force;
   // If true, damage to the store or the WAL starts a repair. If false, damage only returns an
   // error. Boot() first tries with false, because apparent damage may be a transient read error
   // that a second attempt does not see.
@@ -340,8 +341,18 @@ Status ForceNewHistory(const BootContext& boot, BootResult& out) {
                   .parent = out.history.history.id,
                   .start = HistoryStart::kForced,
                   .first_revision = out.store->revision(),
-                  .origin = fmt::format("the store of member {:x}", out.self.value())}};
+                  .origin = fmt::format("the store of member {:x}", out.self.value()),
+                  .began_ms = boot.env.clock.WallNow() / std::chrono::milliseconds(1)}};
   return WriteHistory(boot.env.files, out.dir.member, out.history);
+}
+
+// The store can lack the newest members, so the check also gets those that the WAL names.
+Status CheckForce(const BootContext& boot, const RecoveredLog& log, const BootResult& out) {
+  membership::View cluster = *out.cluster->view();
+  for (const membership::Member& member : MembersNamedIn(log.entries)) {
+    cluster.members[member.id] = member;
+  }
+  return boot.may_force(out.self, cluster);
 }
 
 Status BootFromStore(const BootContext& boot, BootResult& out) {
@@ -367,6 +378,7 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
   }
   MS_RETURN_IF_ERROR(LoadHistory(boot, log.hard_state.term > Term(1), out));
   if (options.force_new_cluster && !out.dir.is_new) {
+    MS_RETURN_IF_ERROR(CheckForce(boot, log, out));
     MS_RETURN_IF_ERROR(ForceNewHistory(boot, out));
     MS_RETURN_IF_ERROR(WriteLastMember(*out.cluster->view(), out.applied.index, options, log));
   } else if (out.cluster->view()->removed.contains(out.self)) {
@@ -457,7 +469,7 @@ StatusOr<RecoveredLog> OpenLogAtCommit(const std::string& dir, const LogOpener& 
 // as a wrong file owner, makes every member's store unreadable. Then no leader is elected and no
 // store is marked, so the operator can still fix the mistake.
 Status BootWithoutStore(const BootContext& boot, BootResult& out) {
-  const auto& [options, env, open_log, acts_on_damage] = boot;
+  const auto& [options, env, open_log, may_force, acts_on_damage] = boot;
   out.cluster = std::make_unique<membership::Cluster>(
       membership::Cluster::Options{.learners_max = options.learners_max});
   const Status members = LoadMembersCopy(env.files, out.dir.member, out.cluster.get());
@@ -551,14 +563,16 @@ StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
 // again, and start a repair only if the second attempt also finds damage.
 StatusOr<BootResult> Boot(const Options& options,
                           const Environment& env,
-                          const LogOpener& open_log) {
-  StatusOr<BootResult> first = AttemptBoot({options, env, open_log, /*acts_on_damage=*/false});
+                          const LogOpener& open_log,
+                          const ForceCheck& may_force) {
+  StatusOr<BootResult> first =
+      AttemptBoot({options, env, open_log, may_force, /*acts_on_damage=*/false});
   if (!absl::IsDataLoss(first.status())) {
     return first;
   }
   MS_LOG(kWarn, "the data directory seems to be damaged; reading it again")
       .Error(Message(first.status()));
-  return AttemptBoot({options, env, open_log, /*acts_on_damage=*/true});
+  return AttemptBoot({options, env, open_log, may_force, /*acts_on_damage=*/true});
 }
 
 }  // namespace mainstay::server

@@ -6,6 +6,7 @@
 // Errors      See Server::Open().
 #pragma once
 
+#include <functional>
 #include <memory>
 
 #include "member/datadir/data_dir.h"
@@ -57,9 +58,14 @@ struct BootResult {
   raft::InitialState initial;
 };
 
+// Returns an error if the member `self` must not carry out --force-new-cluster. `cluster` lists all
+// members that the data directory knows of.
+using ForceCheck = std::function<Status(MemberId self, const membership::View& cluster)>;
+
 // Opens the data directory and loads the member's state. `open_log` opens or creates the WAL.
 StatusOr<BootResult> Boot(const Options& options,
                           const Environment& env,
-                          const LogOpener& open_log);
+                          const LogOpener& open_log,
+                          const ForceCheck& may_force);
 
 }  // namespace mainstay::server

@@ -5,6 +5,7 @@
 //   <data-dir>/member/        mode 0700
 //     member.id               the format number and the member's identity (member_id.h)
 //     history                 the history ID (history_file.h)
+//     split, force.used       keep the member from becoming a second cluster (split_marks.h)
 //     wal/                    the WAL, unless --wal-dir is set
 //     log.newest, log.synced  record how far the WAL was written (store/wal/sync_mark.h)
 //     log.incomplete          exists if the WAL lacks acknowledged entries; forbids voting

@@ -195,4 +195,21 @@ std::vector<MemberId> ForcedOut(const std::vector<raft::Entry>& entries, Index c
   return out;
 }
 
+std::vector<membership::Member> MembersNamedIn(const std::vector<raft::Entry>& entries) {
+  std::vector<membership::Member> out;
+  for (const raft::Entry& entry : entries) {
+    if (entry.type != raft::EntryType::kConfChange) {
+      continue;
+    }
+    // A removal has no context, and a promotion has no URLs.
+    const StatusOr<raft::ConfChange> change = raft::DecodeConfChange(entry.data);
+    const auto context =
+        membership::ChangeContextFromJson(change.ok() ? change->context.view() : "");
+    if (context.ok() && !context->member.peer_urls.empty()) {
+      out.push_back(context->member);
+    }
+  }
+  return out;
+}
+
 }  // namespace mainstay::server

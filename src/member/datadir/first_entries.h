@@ -45,4 +45,7 @@ Status WriteLastMember(const membership::View& members,
 // index `commit`, for the removals that WriteLastMember() wrote.
 std::vector<MemberId> ForcedOut(const std::vector<raft::Entry>& entries, Index commit);
 
+// Returns the members that `entries` add or give new peer URLs, in the order of the entries.
+std::vector<membership::Member> MembersNamedIn(const std::vector<raft::Entry>& entries);
+
 }  // namespace mainstay::server

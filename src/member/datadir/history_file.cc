@@ -47,7 +47,7 @@ std::string HistoryToJson(const History& history) {
       R"({{"id":"{:016x}","parent":"{:016x}","start":"{}","first_revision":{},"origin":)",
       history.id, history.parent, NameOf(history.start), history.first_revision);
   AppendJsonString(&out, history.origin);
-  return out + "}";
+  return out + fmt::format(R"(,"began_ms":{}}})", history.began_ms);
 }
 
 std::optional<History> HistoryFromJson(const Json& json) {
@@ -56,7 +56,8 @@ std::optional<History> HistoryFromJson(const Json& json) {
   History out{.id = id.value_or(0),
               .parent = parent.value_or(0),
               .first_revision = json["first_revision"].Signed(),
-              .origin = json["origin"].String()};
+              .origin = json["origin"].String(),
+              .began_ms = json["began_ms"].Signed()};
   using enum HistoryStart;
   for (const HistoryStart start : {kBootstrapped, kRestored, kForced}) {
     if (json["start"].String() == NameOf(start)) {

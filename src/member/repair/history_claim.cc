@@ -46,9 +46,10 @@ std::string_view Contradiction(const HistoryClaim& witness, const HistoryClaim& 
 
 std::string EncodeClaim(const HistoryClaim& claim) {
   return fmt::format(
-      R"({{"history":{},"unused":{},"awaits_id":{},"served":{},"receiver":"{}","revision":{}}})",
+      R"({{"history":{},"unused":{},"awaits_id":{},"served":{},"receiver":"{}","revision":{},)"
+      R"("recovering":{}}})",
       HistoryToJson(claim.history), claim.unused, claim.awaits_id, claim.served,
-      kServiceNames[static_cast<size_t>(claim.receiver)], claim.revision);
+      kServiceNames[static_cast<size_t>(claim.receiver)], claim.revision, claim.recovering);
 }
 
 std::optional<HistoryClaim> DecodeClaim(std::string_view text) {
@@ -60,7 +61,8 @@ std::optional<HistoryClaim> DecodeClaim(std::string_view text) {
                    .unused = json["unused"].Bool(),
                    .awaits_id = json["awaits_id"].Bool(),
                    .served = json["served"].Bool(),
-                   .revision = json["revision"].Signed()};
+                   .revision = json["revision"].Signed(),
+                   .recovering = json["recovering"].Bool()};
   for (const Service service : {Service::kServed, Service::kNever}) {
     if (json["receiver"].String() == kServiceNames[static_cast<size_t>(service)]) {
       out.receiver = service;

@@ -47,6 +47,8 @@ struct HistoryClaim {
   Service receiver = Service::kUnknown;
   // The revision of the sender's store. 0 means unknown.
   int64_t revision = 0;
+  // True if the sender has lost its store or a part of its WAL, and needs a leader to get it back.
+  bool recovering = false;
 };
 
 // Encodes `claim` as one line of JSON.

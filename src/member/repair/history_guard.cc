@@ -21,6 +21,7 @@ constexpr std::chrono::seconds kHistoryRequestTimeout{1};
 constexpr std::chrono::seconds kRefusalWarningInterval{30};
 // A peer that is not in the member list is forgotten after it has sent nothing for this long.
 constexpr std::chrono::seconds kStrangerSilenceMax{60};
+constexpr char kBeingChecked[] = "the history of the member is being checked";
 constexpr char kOlderStore[] =
     "the second sent a snapshot with a lower revision than the first has";
 
@@ -86,6 +87,16 @@ History HistoryGuard::history() const {
   return stored_.history;
 }
 
+bool HistoryGuard::IsFounding() const {
+  MutexLock lock(mu_);
+  return IsFoundingLocked();
+}
+
+bool HistoryGuard::IsFoundingLocked() const {
+  return p_.is_only_initial_member && stored_.history.id == 0 &&
+         stored_.history.start == HistoryStart::kBootstrapped;
+}
+
 // ---- Determining the history ID
 
 bool HistoryGuard::AwaitsId(const membership::View& view) const {
@@ -103,13 +114,15 @@ void HistoryGuard::BeforePublishEntry(std::string_view entry) {
     // Compute the history ID (a cluster identifier that changes with each restore) from the Raft
     // entry, as every member of a new or restored cluster does. A cluster that began under etcd
     // (kInherited) has a random ID instead, which cannot be computed. If a peer reports such an ID,
-    // copy it.
+    // copy it. A member that starts late also copies its peer's history, to learn when that began.
+    const uint64_t id = HistoryIdOfEntry(entry);
     if (const History* offered = OfferedHistory();
-        offered != nullptr && offered->start == HistoryStart::kInherited) {
+        offered != nullptr && (offered->start == HistoryStart::kInherited || offered->id == id)) {
       SetHistory(*offered);
     } else {
       History history = stored_.history;
-      history.id = HistoryIdOfEntry(entry);
+      history.id = id;
+      history.began_ms = p_.clock.WallNow() / std::chrono::milliseconds(1);
       SetHistory(std::move(history));
     }
   }
@@ -304,6 +317,7 @@ void HistoryGuard::GenerateIdIf(bool nobody_has_one) {
     History history = stored_.history;
     history.id = generated_id_;
     history.start = HistoryStart::kInherited;
+    history.began_ms = p_.clock.WallNow() / std::chrono::milliseconds(1);
     SetHistory(std::move(history));
     next_round_ = MonoTime{0};
     p_.shared.timer.Wake();
@@ -379,12 +393,14 @@ Service HistoryGuard::ServiceOf(MemberId peer, const membership::View& view) con
 HistoryClaim HistoryGuard::OwnClaim(MemberId peer) const {
   const std::shared_ptr<const membership::View> view = p_.cluster.view();
   const membership::Member* const self = view->Find(p_.self);
-  return {.history = stored_.history,
-          .unused = stored_.unused,
-          .awaits_id = AwaitsId(*view),
-          .served = self != nullptr && HasServed(*self),
-          .receiver = ServiceOf(peer, *view),
-          .revision = p_.shared.repair.store_ok() ? p_.shared.revision.load() : 0};
+  return {
+      .history = stored_.history,
+      .unused = stored_.unused,
+      .awaits_id = AwaitsId(*view),
+      .served = self != nullptr && HasServed(*self),
+      .receiver = ServiceOf(peer, *view),
+      .revision = p_.shared.repair.store_ok() ? p_.shared.revision.load() : 0,
+      .recovering = !p_.shared.repair.store_ok() || p_.shared.repair.log() == LogPhase::kMissing};
 }
 
 std::string HistoryGuard::ClaimFor(MemberId peer) const {
@@ -416,8 +432,38 @@ void HistoryGuard::CountRefusals() {
 }
 
 Status HistoryGuard::Admit(MemberId peer, std::string_view claim) {
+  const bool connected = p_.peers != nullptr && p_.peers->ActiveSince(peer) != kNever;
   MutexLock lock(mu_);
+  // Anybody can use a member's ID, for example a restored copy of the cluster on other hosts. While
+  // the real member is connected, reject only such a request, and keep the verdict on the member.
+  if (const auto known = peers_.find(peer);
+      connected && known != peers_.end() && known->second.verdict.ok() && known->second.vouched) {
+    Peer sender = known->second;
+    sender.claim = DecodeClaim(claim);
+    sender.sends_claims = sender.claim.has_value();
+    MS_RETURN_IF_ERROR(Judge(peer, sender));
+  }
   return AdmitLocked(peer, claim);
+}
+
+void HistoryGuard::OnOtherHistory(MemberId id, const History& history) {
+  MutexLock lock(mu_);
+  if (history.id != 0 && stored_.history.id != 0 && history.id != stored_.history.id) {
+    Peer& peer = Remember(id);
+    peer.sends_claims = true;
+    peer.claim = HistoryClaim{.history = history, .served = true};
+    SetVerdict(id, peer, Judge(id, peer));
+  }
+}
+
+// A server that is missing from the member list has usually just been added. But the only voter
+// makes all membership changes itself, so it knows every member. If it is called by others, it runs
+// on an emptied or outdated directory, and their Raft log must not mix with its own.
+bool HistoryGuard::CannotBeMember(MemberId id, const Peer& peer) const {
+  const std::shared_ptr<const membership::View> view = p_.cluster.view();
+  return view->Find(id) == nullptr && !view->removed.contains(id) &&
+         ((IsFoundingLocked() && view->members.size() <= 1) ||
+          (peer.sends_claims && p_.shared.leadership.leads() && view->IsOnlyVoter(p_.self)));
 }
 
 Status HistoryGuard::AdmitLocked(MemberId id, std::string_view claim) {
@@ -452,8 +498,8 @@ Status HistoryGuard::Judge(MemberId id, Peer& peer) {
     return Refusal(id, peer, kOlderStore);
   }
   if (!peer.claim) {
-    return own.unused || own.receiver == Service::kNever
-               ? Unavailable("the history of the member is being checked")
+    return own.unused || own.receiver == Service::kNever || CannotBeMember(id, peer)
+               ? Unavailable(kBeingChecked)
                : absl::OkStatus();
   }
   if (const std::string_view conflict = HistoryConflict(own, *peer.claim); !conflict.empty()) {
@@ -463,7 +509,7 @@ Status HistoryGuard::Judge(MemberId id, Peer& peer) {
   if (own.history.id == 0 && their_id != 0 && their_id == peer.foreign_id) {
     return Refusal(id, peer, "the second has seen the first serve before the first was restored");
   }
-  return absl::OkStatus();
+  return CannotBeMember(id, peer) ? Unavailable(kBeingChecked) : absl::OkStatus();
 }
 
 Status HistoryGuard::Refusal(MemberId id, const Peer& peer, std::string_view reason) const {
@@ -483,8 +529,8 @@ Status HistoryGuard::Refusal(MemberId id, const Peer& peer, std::string_view rea
   return FailedPrecondition(fmt::format(
       "{}: members {} and {} belong to different histories, because {}. The first has {}. The "
       "second has {}. If the cluster was restored or forced, stop the member that was left out, "
-      "move its data directory away, and start it with --initial-cluster-state existing (after "
-      "`mainstayctl member add`, if it is no longer a member){}",
+      "move its data directory away, and start it with --initial-cluster-state existing and the "
+      "current members in --initial-cluster (or with --join, if it is no longer a member){}",
       transport::kHistoryMismatch, name(p_.self), name(id), reason,
       DescribeHistory(stored_.history),
       peer.sends_claims ? DescribeHistory(peer.claim->history)

@@ -60,6 +60,7 @@ class HistoryGuard {
     // The history ID (a cluster identifier that changes with each restore) and related data, as
     // read from the data directory at startup.
     StoredHistory stored;
+    bool is_only_initial_member = false;
   };
   explicit HistoryGuard(Params params);
 
@@ -67,6 +68,8 @@ class HistoryGuard {
   // cluster was created or last restored. The history ID is 0 until the member has learned it, and
   // never changes afterward.
   History history() const;
+  // Returns true if this member has created a cluster of one and has never served clients.
+  bool IsFounding() const;
 
   // ---- Determining the history ID
 
@@ -97,6 +100,9 @@ class HistoryGuard {
   // operator if the peer's data comes from another cluster, such as the cluster before a restore.
   // Returns Unavailable if the peer's member list must be fetched first.
   Status Admit(MemberId peer, std::string_view claim);
+  // Rejects `peer` if `history`, which the server at its address has reported, has another ID than
+  // this member's history.
+  void OnOtherHistory(MemberId peer, const History& history);
   // Returns true if the last check rejected `peer`, because its data may come from another cluster.
   // This method takes no lock while no peer is rejected.
   bool Refuses(MemberId peer) const;
@@ -132,6 +138,8 @@ class HistoryGuard {
   };
 
   bool AwaitsId(const membership::View& view) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  bool IsFoundingLocked() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  bool CannotBeMember(MemberId id, const Peer& peer) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Service ServiceOf(MemberId peer, const membership::View& view) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   HistoryClaim OwnClaim(MemberId peer) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);

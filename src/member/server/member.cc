@@ -8,6 +8,7 @@
 #include "base/common/log.h"
 #include "base/common/log_limit.h"
 #include "base/env/disk_errors.h"
+#include "member/repair/start_check.h"
 #include "member/state/version.h"
 
 namespace mainstay::server {
@@ -105,6 +106,7 @@ Member::Member(Options options, Environment env, BootResult boot)
       snapshot_receiver_(ReceiverParams()),
       repairs_{LogRepair(LogRepairParams()), CorruptionMonitor(CorruptionParams()),
                StoreRepair(StoreRepairParams())},
+      split_guard_(SplitGuardParams()),
       peer_host_(PeerHostParams()),
       metrics_(env_.metrics, boot_.self, options_.quota_bytes(), MetricSources()) {
   // Free the Raft entries that were read from the WAL at startup. RaftDriver has made its own copy.
@@ -131,7 +133,8 @@ HistoryGuard::Params Member::HistoryGuardParams() {
           .peers = env_.peers,
           .self = boot_.self,
           .member_dir = boot_.dir.member,
-          .stored = boot_.history};
+          .stored = boot_.history,
+          .is_only_initial_member = options_.initial_cluster.size() == 1};
 }
 
 watch::Hub::Params Member::HubParams() {
@@ -189,7 +192,10 @@ Housekeeper::Params Member::HousekeeperParams() {
           .maintain = [this] { Maintain(); },
           .free_space = [this] { FreeSpace(); },
           .may_publish =
-              [this] { return repairs_.corruption.start_checked() && !repairs_.log.looks_new(); }};
+              [this] {
+                return repairs_.corruption.start_checked() && !repairs_.log.looks_new() &&
+                       split_guard_.MayPublish();
+              }};
 }
 
 SnapshotSender::Params Member::SenderParams() {
@@ -324,6 +330,24 @@ StoreRepair::Params Member::StoreRepairParams() {
       .raise_alarm = [this](MemberId member) { RaiseCorruptAlarm(member); }};
 }
 
+SplitGuard::Params Member::SplitGuardParams() {
+  return {.options = options_,
+          .env = env_,
+          .shared = shared_,
+          .cluster = *boot_.cluster,
+          .history = history_guard_,
+          .log = repairs_.log,
+          .self = boot_.self,
+          .member_dir = boot_.dir.member,
+          .ready = [this] { return ready(); },
+          .holds_data =
+              [this] {
+                const std::shared_ptr<const auth::View> auth = Users();
+                return !store_ok() || shared_.revision.load() > 1 || boot_.lessor->size() > 0 ||
+                       !auth->users.empty() || !auth->roles.empty();
+              }};
+}
+
 PeerHost::Params Member::PeerHostParams() {
   return {.driver = driver_,
           .snapshots_out = snapshot_sender_,
@@ -331,6 +355,7 @@ PeerHost::Params Member::PeerHostParams() {
           .calls = PeerCalls(*this),
           .log_repair = repairs_.log,
           .history = history_guard_,
+          .split_guard = split_guard_,
           .shared = shared_,
           .cluster = *boot_.cluster,
           .removed = [this] {
@@ -408,11 +433,15 @@ void Member::Start() {
   shared_.wal.Open(*tasks_.emplace_back(env_.executor.Start("wal", wal_task_)));
   shared_.raft.Open(*tasks_.emplace_back(env_.executor.Start("raft", driver_)));
   shared_.timer.Open(*tasks_.emplace_back(env_.executor.Start("timer", housekeeper_)));
+  if (env_.get_from_peer) {
+    split_guard_.waker().Open(*tasks_.emplace_back(env_.executor.Start("split", split_guard_)));
+  }
   // Wake every task once, because Wake() calls made before the Open() calls above had no effect.
   shared_.apply.Wake();
   shared_.wal.Wake();
   shared_.raft.Wake();
   shared_.timer.Wake();
+  split_guard_.waker().Wake();
 }
 
 void Member::HandOver(absl::AnyInvocable<void(bool handed_over)> done) {
@@ -438,7 +467,8 @@ void Member::Stop() {
   if (started && env_.peers != nullptr) {
     env_.peers->Stop();
   }
-  for (Waker* waker : {&shared_.timer, &shared_.raft, &shared_.wal, &shared_.apply}) {
+  for (Waker* waker :
+       {&split_guard_.waker(), &shared_.timer, &shared_.raft, &shared_.wal, &shared_.apply}) {
     waker->Close();
   }
   while (!tasks_.empty()) {
@@ -458,6 +488,7 @@ void Member::Stop() {
   jobs_.Stop();
   driver_.FailAll(Error::kStopped);
   applier_.FailAll(Error::kStopped);
+  split_guard_.OnStopped();
   if (shared_.fatal.raised()) {
     return;  // After a fatal error, do not flush. The next startup replays the WAL instead.
   }
@@ -635,7 +666,7 @@ void Member::CheckInvariants() const {
 StatusOr<std::unique_ptr<Server>> OpenWithLog(Options options,
                                               Environment env,
                                               const LogOpener& open_log) {
-  MS_ASSIGN_OR_RETURN(BootResult boot, Boot(options, env, open_log));
+  MS_ASSIGN_OR_RETURN(BootResult boot, BootWithoutSplit(options, env, open_log));
   return std::make_unique<Member>(std::move(options), std::move(env), std::move(boot));
 }
 

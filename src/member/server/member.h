@@ -160,6 +160,7 @@ class Member : public Server, private watch::HeaderSource {
   CorruptionMonitor::Params CorruptionParams();
   LogRepair::Params LogRepairParams();
   StoreRepair::Params StoreRepairParams();
+  SplitGuard::Params SplitGuardParams();
   PeerHost::Params PeerHostParams();
 
   int64_t DbSize() const;
@@ -221,6 +222,7 @@ class Member : public Server, private watch::HeaderSource {
   SnapshotSender snapshot_sender_;
   SnapshotReceiver snapshot_receiver_;
   Repairs repairs_;
+  SplitGuard split_guard_;
   PeerHost peer_host_;
   MemberMetrics metrics_;
 

@@ -68,13 +68,14 @@ void PeerHost::OnDisconnected(MemberId peer) {
 // Handles a peer's report that this member was removed from the cluster. One report is not proof,
 // because a peer that was restarted with --force-new-cluster considers all other members removed.
 // This member accepts its removal only when the voters that have not reported the removal are too
-// few to form a quorum.
+// few to form a quorum. SplitGuard looks into the other case.
 void PeerHost::OnRemoved(MemberId by) {
   if (Refuses(by)) {
     // Ignore the report, because the peer belongs to another cluster, such as the cluster before a
     // restore.
     return;
   }
+  p_.split_guard.NoticeRefusal(by, Contact::kExpelled);
   if (removed_by_.insert(by).second) {
     MS_LOG(kWarn, "a peer reports that this member was removed from the cluster")
         .Hex("remote-peer-id", by.value());

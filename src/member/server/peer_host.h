@@ -12,6 +12,7 @@
 
 #include "member/repair/history_guard.h"
 #include "member/repair/log_repair.h"
+#include "member/repair/split_guard.h"
 #include "member/replication/raft_driver.h"
 #include "member/replication/snapshot_receiver.h"
 #include "member/replication/snapshot_sender.h"
@@ -30,6 +31,7 @@ class PeerHost : public transport::Host {
     PeerCalls calls;
     LogRepair& log_repair;
     HistoryGuard& history;
+    SplitGuard& split_guard;
     const SharedState& shared;
     const membership::Cluster& cluster;
     // Called when enough peers report that this member was removed from the cluster.
@@ -50,6 +52,12 @@ class PeerHost : public transport::Host {
   void OnConnected(MemberId peer) override;
   void OnDisconnected(MemberId peer) override;
   void OnRemoved(MemberId by) override;
+  void OnHistoryRefused(MemberId peer) override {
+    p_.split_guard.NoticeRefusal(peer, Contact::kRejected);
+  }
+  void OnUnknownCaller(const std::vector<std::string>& urls, bool same_cluster) override {
+    p_.split_guard.NoticeCaller(urls, same_cluster);
+  }
   void OnCall(MemberId from,
               transport::Call call,
               absl::AnyInvocable<void(transport::CallResponse)> done) override {

@@ -72,6 +72,11 @@ struct Options {
   std::optional<JoinedCluster> join{};
   // Removes all other members from the cluster at startup. Has no effect if there is no WAL.
   bool force_new_cluster = false;
+  // If true, `force_new_cluster` takes effect even while the other members have a quorum.
+  bool force_despite_quorum = false;
+  // How long the only member of a new cluster waits for former peers before it serves clients. It has
+  // no flag. See member/repair/split_guard.h.
+  std::chrono::nanoseconds founder_wait{0};
   // If true, this member votes even though it has lost part of its Raft log. The cluster may then
   // lose acknowledged writes. By default, such a member does not vote until it has caught up.
   bool force_vote = false;
@@ -185,6 +190,16 @@ struct Options {
 using BackendFactory =
     std::function<StatusOr<std::unique_ptr<backend::Backend>>(const std::string& dir)>;
 
+// A response from the peer port of any server.
+struct PeerDocument {
+  int status = 0;        // The HTTP status code.
+  ClusterId cluster_id;  // The server's cluster ID, or 0 if it gave none.
+  std::string body;
+};
+// Sends a GET request for `path` to the peer URL `url`, which need not belong to a member. Blocks
+// until the response arrives, and returns an error if none arrives in time. Thread-safe.
+using PeerGetter = std::function<StatusOr<PeerDocument>(const std::string& url, const char* path)>;
+
 // The member's interfaces to the clock, disk, threads and network. Tests and the simulator replace
 // them with fakes. All of them must outlive the Server.
 struct Environment {
@@ -203,6 +218,8 @@ struct Environment {
   // Called on the apply thread when the membership changes. Also called when `mainstayctl migrate`
   // starts or finishes copying another cluster into this one. Must not block.
   std::function<void()> cluster_changed = nullptr;
+  // If null, the member cannot notice that it has become a second cluster.
+  PeerGetter get_from_peer = nullptr;
 };
 
 }  // namespace mainstay::server

@@ -19,6 +19,7 @@
 #include "member/datadir/log_salvage.h"
 #include "member/datadir/non_key_state.h"
 #include "member/datadir/restore.h"
+#include "member/datadir/split_marks.h"
 #include "member/request/entry_codec.h"
 #include "member/request/request_kinds.h"
 #include "member/takeover/etcd_dir.h"
@@ -258,7 +259,8 @@ Status PutOwnFilesAside(FileSystem& files,
     if ((plain.starts_with("store") && name != server::kLockFile) || plain == "members.copy" ||
         plain == "spool" || name == server::kMemberIdFile || name == wal::kNewestMarkFile ||
         name == wal::kSyncedMarkFile || name == server::kOriginFile ||
-        name == server::kHistoryFile || name == kKeptSnapDir) {
+        name == server::kHistoryFile || name == server::kSplitFile ||
+        name == server::kForceUsedFile || name == kKeptSnapDir) {
       MS_RETURN_IF_ERROR(MoveDurably(files, name, member_dir, member_dir + kOwnFilesDir));
     }
   }

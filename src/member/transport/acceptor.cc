@@ -254,6 +254,10 @@ std::unique_ptr<net::StreamSink> Acceptor::ReceiveSnapshot(net::Stream& stream) 
 bool Acceptor::Admit(net::Stream& stream) {
   const Identity& identity = links_->context().identity;
   const net::Headers& headers = stream.head().headers;
+  const bool same_cluster = headers.Get("x-etcd-cluster-id") == HexId(identity.cluster.value());
+  if (!same_cluster || links_->FindMember(SenderOf(headers)) == nullptr) {
+    links_->context().host.OnUnknownCaller(PeerUrlsOf(headers), same_cluster);
+  }
   if (const std::string_view refusal = CheckSender(headers, identity); !refusal.empty()) {
     RespondError(stream, kHttpPreconditionFailed, refusal, identity.cluster);
     return false;

@@ -146,6 +146,12 @@ class Host {
   virtual void OnDisconnected(MemberId peer) = 0;
   // Reports that, according to the member `by`, this member has been removed from the cluster.
   virtual void OnRemoved(MemberId by) = 0;
+  // Reports that the server at the address of `peer` has refused a stream, because it belongs to
+  // another history.
+  virtual void OnHistoryRefused(MemberId peer) = 0;
+  // Reports Raft traffic from a server that is not a member. `urls` are the peer URLs that the server
+  // gave for itself, and `same_cluster` says whether it gave this member's cluster ID.
+  virtual void OnUnknownCaller(const std::vector<std::string>& urls, bool same_cluster) = 0;
   // Handles a non-Raft HTTP request from another member, such as GET /version. `from` is kNoMember
   // if the sender did not identify itself. `done` must be called once with the response, on any
   // thread.

@@ -158,6 +158,8 @@ void StreamReader::Refused(const std::string& text) {
   }
   if (SaysRemoved(status_, text)) {
     context_.host.OnRemoved(remote_);
+  } else if (text.starts_with(kHistoryMismatch)) {
+    context_.host.OnHistoryRefused(remote_);
   }
   reason = fmt::format("{} ({})", reason, status_);
   if (reason != logged_) {

@@ -1,4 +1,5 @@
 mainstay_script_test(disk_faults faults_test.py TIMEOUT 900)
+mainstay_script_test(disk_split split_test.py TIMEOUT 600)
 mainstay_script_test(disk_drill drill ARGS --rounds 25 TIMEOUT 600)
 mainstay_script_test(disk_takeover takeover_test.py TIMEOUT 600)
 mainstay_script_test(live_migration migrate_test.py TIMEOUT 600)

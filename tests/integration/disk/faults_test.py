@@ -323,26 +323,6 @@ class DiskFaultTest(TestCase):
         follower.start()
         self.assertEqual(follower.contents(), written)
 
-    def test_a_member_started_with_force_new_cluster_and_its_former_peers_do_not_disturb_each_other(self):
-        leader, forced, third = self.cluster(3).start()
-        before = forced.put(pairs('a', 10))
-        # Write once more, so that the WAL records a commit index that covers the puts above.
-        # --force-new-cluster keeps only the entries up to that index.
-        forced.put({'a9': before['a9']})
-        forced.kill()
-        after = leader.put(pairs('b', 3))
-        forced.start('--force-new-cluster')
-        self.assertEqual(forced.contents(), before)
-        leader.kill()
-        third.kill()
-        for member in leader, third:
-            member.launch()
-            self.assertTrue(member.wait_for_log('belong to different histories'))
-        for member in leader, third:
-            self.assertTrue(member.wait_ready())
-            self.assertEqual(member.contents(), before | after)
-            self.assertNotIn('removed from the cluster and will shut down', member.log())
-
     def wipe_one_of_two_up_to_date_members(self, *flags):
         """Leaves m1 stopped with the latest writes, m2 running on an empty directory, and m3 running without those writes."""
         m1, m2, m3 = self.cluster(3).start()
@@ -368,6 +348,7 @@ class DiskFaultTest(TestCase):
         m1, m2, written = self.wipe_one_of_two_up_to_date_members('--force-vote')
         self.assertTrue(m2.wait_ready(), m2.log())
         self.assertIn('holds committed writes that the leader lacks', m1.startup_error())
+        m2.kill()
         m1.start('--force-new-cluster')
         self.assertEqual(m1.contents(), written)
 

@@ -129,23 +129,6 @@ TEST_F(FirstBootTest, RejectsInvalidUrls) {
             "error setting up initial cluster: URL scheme must be http, https, unix, or unixs: ");
 }
 
-TEST_F(FirstBootTest, BootstrappedMemberCannotBootstrapAgain) {
-  // Make a peer report that member b has already started. Member b's ID is derived from its peer
-  // URL and the default cluster token, as in etcd.
-  const uint64_t id = membership::ComputeMemberId({"http://10.0.0.2:2380"}, "etcd-cluster").value();
-  SetResponse(
-      "http://10.0.0.1:2380/members",
-      "[{\"id\":" + std::to_string(id) +
-          R"(,"peerURLs":["http://10.0.0.2:2380"],"name":"b","clientURLs":["http://10.0.0.2:2379"]}])");
-  EXPECT_EQ(BootError(), "member " + HexId(id).substr(HexId(id).find_first_not_of('0')) +
-                             " has already been bootstrapped");
-}
-
-TEST_F(FirstBootTest, AnAddedMemberDoesNotCreateAClusterOfItsOwn) {
-  SetResponse("http://10.0.0.1:2380/members", kMembers);
-  EXPECT_THAT(BootError(), HasSubstr("start it with --initial-cluster-state existing"));
-}
-
 TEST_F(FirstBootTest, JoiningMemberTakesItsIdsFromTheCluster) {
   config_.initial_cluster_state = "existing";
   SetResponse("http://10.0.0.1:2380/members", kMembers);

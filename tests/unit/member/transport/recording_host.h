@@ -68,6 +68,8 @@ class RecordingHost : public Host {
   void OnConnected(MemberId peer) override { Event(peer, "connected"); }
   void OnDisconnected(MemberId peer) override { Event(peer, "disconnected"); }
   void OnRemoved(MemberId) override { Event({}, "removed"); }
+  void OnHistoryRefused(MemberId) override {}
+  void OnUnknownCaller(const std::vector<std::string>&, bool) override {}
   void OnCall(MemberId from, Call call, absl::AnyInvocable<void(CallResponse)> done) override {
     Event(from, call.method + " " + call.path + " " + call.body);
     if (response) {

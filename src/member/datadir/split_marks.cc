@@ -1,0 +1,134 @@
+#include "member/datadir/split_marks.h"
+
+#include <algorithm>
+
+#include "fmt/format.h"
+
+#include "base/common/log.h"
+#include "base/common/text.h"
+#include "base/env/disk_errors.h"
+
+namespace mainstay::server {
+namespace {
+
+constexpr uint64_t kSplitMarkBytesMax = 128 << 10;
+constexpr char kAbandonedPrefix[] = "/abandoned-";
+
+// Returns the content of the file at `path`, or nullopt if there is no such file.
+StatusOr<std::optional<std::string>> ReadMarkFile(FileSystem& files, const std::string& path) {
+  MS_ASSIGN_OR_RETURN(const bool exists, CheckExists(files, path));
+  if (!exists) {
+    return std::nullopt;
+  }
+  MS_ASSIGN_OR_RETURN(const std::string text, ReadWholeFile(files, path, kSplitMarkBytesMax));
+  return std::optional(text);
+}
+
+Status RemoveMarkFile(FileSystem& files, const std::string& member_dir, const char* name) {
+  MS_ASSIGN_OR_RETURN(const bool exists, CheckExists(files, member_dir + name));
+  if (!exists) {
+    return absl::OkStatus();
+  }
+  MS_RETURN_IF_ERROR(files.RemoveTree(member_dir + name));
+  return files.SyncDir(member_dir);
+}
+
+// Returns the identity in member.id as text, or an empty string if it is unknown.
+StatusOr<std::string> OwnerOf(FileSystem& files, const std::string& member_dir) {
+  MS_ASSIGN_OR_RETURN(const std::optional<LogIdentity> owner, ReadMemberId(files, member_dir));
+  return owner ? owner->ToString() : "";
+}
+
+// Moves the entries of `dir` that `selects` accepts into its subdirectory `into`. Names begin with a
+// slash.
+template <class Selects>
+Status MoveEntries(FileSystem& files,
+                   const std::string& dir,
+                   const std::string& into,
+                   Selects selects) {
+  MS_RETURN_IF_ERROR(files.MakeDirs(dir + into));
+  MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(dir));
+  for (const std::string& plain : names) {
+    if (const std::string name = "/" + plain; selects(name)) {
+      MS_RETURN_IF_ERROR(files.Rename(dir + name, dir + into + name));
+    }
+  }
+  MS_RETURN_IF_ERROR(files.SyncDir(dir + into));
+  return files.SyncDir(dir);
+}
+
+std::string ForceFlagText(const Options& flags) {
+  return fmt::format("--force-new-cluster --data-dir {} --advertise-client-urls {}\n{}",
+                     flags.data_dir, Join(flags.advertise_client_urls, ","),
+                     flags.force_despite_quorum ? "--force-new-cluster-despite-quorum\n" : "");
+}
+
+}  // namespace
+
+StatusOr<std::optional<SplitMark>> ReadSplitMark(FileSystem& files, const std::string& member_dir) {
+  MS_ASSIGN_OR_RETURN(const auto text, ReadMarkFile(files, member_dir + kSplitFile));
+  if (!text) {
+    return std::nullopt;
+  }
+  const std::string checked = text->substr(0, text->rfind(" crc "));
+  const std::vector<std::string> lines = Split(checked, '\n');
+  if (*text != LineWithChecksum(checked) || lines.size() < 2) {
+    return SplitMark{"this member has stopped in favor of another cluster; see its earlier log"};
+  }
+  MS_ASSIGN_OR_RETURN(const std::string owner, OwnerOf(files, member_dir));
+  if (!owner.empty() && !lines[0].empty() && owner != lines[0]) {
+    return std::nullopt;
+  }
+  return SplitMark{lines[1], {lines.begin() + 2, lines.end()}};
+}
+
+Status WriteSplitMark(FileSystem& files, const std::string& member_dir, const SplitMark& mark) {
+  MS_ASSIGN_OR_RETURN(const std::string owner, OwnerOf(files, member_dir));
+  std::vector<std::string> lines{owner, mark.reason};
+  std::ranges::replace(lines[1], '\n', ' ');  // The reason quotes another server.
+  lines.insert(lines.end(), mark.rejoin_urls.begin(), mark.rejoin_urls.end());
+  return WriteFileAtomically(files, member_dir + kSplitFile, LineWithChecksum(Join(lines, "\n")));
+}
+
+Status RemoveSplitMark(FileSystem& files, const std::string& member_dir) {
+  return RemoveMarkFile(files, member_dir, kSplitFile);
+}
+
+Status StoppedBySplit(const std::string& member_dir, const SplitMark& mark) {
+  return FailedPrecondition(fmt::format(
+      "{}. To continue with this member's data instead, stop the other cluster and delete {}",
+      mark.reason, member_dir + kSplitFile));
+}
+
+Status PutMemberAside(FileSystem& files, const DataDir& dir, uint64_t suffix) {
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<FileLock> lock, files.Lock(dir.member + kLockFile));
+  const std::string into = fmt::format("{}{:016x}", kAbandonedPrefix, suffix);
+  // Without Mainstay's other files, this one would make the directory look like etcd's.
+  MS_RETURN_IF_ERROR(
+      MoveEntries(files, dir.member, into, [](const auto& name) { return name == kSnapDir; }));
+  MS_RETURN_IF_ERROR(
+      MoveEntries(files, dir.wal, into, [](const auto& name) { return name.ends_with(".wal"); }));
+  MS_RETURN_IF_ERROR(MoveEntries(files, dir.member, into, [&](const std::string& name) {
+    return name != kSplitFile && name != kLockFile && dir.member + name != dir.wal &&
+           !name.starts_with(kAbandonedPrefix);
+  }));
+  MS_LOG(kInfo, "moved the files of the empty cluster aside; they may be deleted")
+      .Str("path", dir.member + into)
+      .Str("wal-path", dir.wal + into);
+  return absl::OkStatus();
+}
+
+Status RecordForceFlag(FileSystem& files, const std::string& member_dir, const Options& flags) {
+  return flags.force_new_cluster
+             ? WriteFileAtomically(files, member_dir + kForceUsedFile, ForceFlagText(flags))
+             : RemoveMarkFile(files, member_dir, kForceUsedFile);
+}
+
+StatusOr<bool> IsForceLeftOver(FileSystem& files,
+                               const std::string& member_dir,
+                               const Options& flags) {
+  MS_ASSIGN_OR_RETURN(const auto text, ReadMarkFile(files, member_dir + kForceUsedFile));
+  return text && text->starts_with(ForceFlagText(flags));
+}
+
+}  // namespace mainstay::server

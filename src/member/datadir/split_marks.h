@@ -1,0 +1,50 @@
+// Reads and writes the two files with which a member remembers, across a restart, that it must not
+// become a second cluster. See member/repair/split_rules.h.
+//
+// Threads     All functions run on the caller's thread. Those that take a FileSystem do disk I/O,
+//             and their changes are durable when they return OK.
+// Sources     "Marks against a split" in docs/internals/on-disk-format.md.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "member/datadir/data_dir.h"
+
+namespace mainstay::server {
+
+inline constexpr char kSplitFile[] = "/split";
+inline constexpr char kForceUsedFile[] = "/force.used";
+
+// Says that the member has stopped in favor of another cluster.
+struct SplitMark {
+  std::string reason;  // The cause and the remedy, for the operator.
+  // If not empty, the member holds no data, and may rejoin the cluster at these peer URLs.
+  std::vector<std::string> rejoin_urls{};
+};
+
+// Returns the mark, or nullopt if there is none or if the member's files have been replaced since it
+// was written. Returns an error if the mark cannot be read.
+StatusOr<std::optional<SplitMark>> ReadSplitMark(FileSystem& files, const std::string& member_dir);
+// Creates or replaces the mark.
+Status WriteSplitMark(FileSystem& files, const std::string& member_dir, const SplitMark& mark);
+// Removes the mark if there is one.
+Status RemoveSplitMark(FileSystem& files, const std::string& member_dir);
+// Returns the error with which a marked member exits.
+Status StoppedBySplit(const std::string& member_dir, const SplitMark& mark);
+
+// Makes `dir` count as new, by moving the member's files and its WAL segments into subdirectories
+// whose names end in `suffix`. The mark stays, so the next start repeats an interrupted move.
+Status PutMemberAside(FileSystem& files, const DataDir& dir, uint64_t suffix);
+
+// Records whether this start had --force-new-cluster.
+Status RecordForceFlag(FileSystem& files, const std::string& member_dir, const Options& flags);
+// Returns true if the previous start had --force-new-cluster too. The flag counts as new if the
+// directory has since been copied to another place, or if the override has been added.
+StatusOr<bool> IsForceLeftOver(FileSystem& files,
+                               const std::string& member_dir,
+                               const Options& flags);
+
+}  // namespace mainstay::server

@@ -1,0 +1,215 @@
+#include "member/repair/split_guard.h"
+
+#include <algorithm>
+#include <chrono>
+
+#include "base/common/log.h"
+#include "base/env/disk_errors.h"
+
+namespace mainstay::server {
+namespace {
+
+constexpr std::chrono::seconds kSurveyInterval{1};
+// How often a founder checks whether it has elected itself.
+constexpr std::chrono::milliseconds kFoundingPoll{20};
+// A server is surveyed for this long after its last contact. A refused peer dials again after at
+// most four seconds.
+constexpr std::chrono::seconds kLeadLifetime{6};
+constexpr std::chrono::seconds kFoundingWarningInterval{10};
+
+}  // namespace
+
+SplitGuard::SplitGuard(Params params)
+    : p_(std::move(params)),
+      founding_(p_.env.get_from_peer && p_.history.IsFounding()),
+      holding_(founding_) {}
+
+void SplitGuard::NoticeCaller(const std::vector<std::string>& urls, bool same_cluster) {
+  if (same_cluster) {
+    MutexLock lock(mu_);
+    called_until_ = p_.env.clock.Now() + kLeadLifetime;
+  }
+  Notice(Contact::kCalled, urls);
+}
+
+void SplitGuard::NoticeRefusal(MemberId peer, Contact contact) {
+  const std::shared_ptr<const membership::View> view = p_.cluster.view();
+  if (const membership::Member* const member = view->Find(peer)) {
+    Notice(contact, member->peer_urls);
+  }
+}
+
+void SplitGuard::Notice(Contact contact, const std::vector<std::string>& urls) {
+  const MonoTime now = p_.env.clock.Now();
+  bool any_new = false;
+  {
+    MutexLock lock(mu_);
+    for (const std::string& url : urls) {
+      const Lead lead{contact, url};
+      if (contact != Contact::kCalled || leads_.size() < kCallersMax || leads_.contains(lead)) {
+        any_new = leads_.insert_or_assign(lead, now + kLeadLifetime).second || any_new;
+      }
+    }
+    next_round_ = any_new ? now : next_round_;
+  }
+  if (any_new) {
+    waker_.Wake();
+  }
+}
+
+MonoTime SplitGuard::NextWake() const {
+  MutexLock lock(mu_);
+  return p_.shared.fatal.raised() ? kNever : next_round_;
+}
+
+std::optional<std::vector<SplitGuard::Lead>> SplitGuard::BeginRound(MonoTime now) {
+  MutexLock lock(mu_);
+  if (now < next_round_ || p_.shared.fatal.raised()) {
+    return std::nullopt;
+  }
+  std::erase_if(leads_, [now](const auto& entry) { return entry.second < now; });
+  next_round_ = leads_.empty() ? kNever : now + kSurveyInterval;
+  std::vector<Lead> out;
+  for (const auto& [lead, until] : leads_) {
+    out.push_back(lead);
+  }
+  return out;
+}
+
+OwnSide SplitGuard::DescribeSelf() const {
+  // While the WAL is replayed, the store passes through old states, in which a member may be empty
+  // and alone. A leader that has applied an entry of its own term has left those states behind.
+  const Leadership& leadership = p_.shared.leadership;
+  const bool is_current = leadership.leads() && p_.shared.repair.store_ok() &&
+                          Term(p_.shared.applied_term.load()) == leadership.term();
+  OwnSide own{Position::kMember, {.id = p_.self}, *p_.cluster.view(), p_.history.history()};
+  if (const membership::Member* const listed = own.cluster.Find(p_.self)) {
+    own.self = *listed;
+  }
+  const bool is_empty = own.history.start == HistoryStart::kBootstrapped && !p_.holds_data();
+  if (is_current && own.cluster.IsOnlyVoter(p_.self)) {
+    const bool had_peers = own.cluster.members.size() > 1 || !own.cluster.removed.empty();
+    own.position = is_empty && !had_peers ? Position::kEmptyFounder : Position::kAlone;
+  } else if (is_empty && !founding_ && own.history.id == 0 && p_.log.looks_new()) {
+    own.position = Position::kEmpty;
+  }
+  return own;
+}
+
+Survey SplitGuard::AskAll(const std::vector<Lead>& leads) {
+  const OwnSide own = DescribeSelf();
+  const auto get = [this](const std::string& url, const char* path) -> StatusOr<PeerDocument> {
+    if (!p_.shared.accepting.load()) {
+      return Unavailable("the member is stopping");
+    }
+    return p_.env.get_from_peer(url, path);
+  };
+  Survey survey(get, own.self);
+  for (const auto& [contact, url] : leads) {
+    if (contact != Contact::kCalled || own.position != Position::kMember) {
+      survey.Ask(url, contact);
+    }
+  }
+  // A rival that does not list this member never dials it, so HistoryGuard may not know of it.
+  for (const Rival& rival : survey.rivals()) {
+    for (const auto& [id, member] : own.cluster.members) {
+      if (rival.contact == Contact::kRejected &&
+          std::ranges::count(member.peer_urls, rival.url) > 0) {
+        p_.history.OnOtherHistory(id, rival.history);
+      }
+    }
+  }
+  return survey;
+}
+
+bool SplitGuard::RunOnce() {
+  const MonoTime now = p_.env.clock.Now();
+  const std::optional<std::vector<Lead>> leads = BeginRound(now);
+  if (!leads) {
+    return false;
+  }
+  const Position surveyed_as = DescribeSelf().position;
+  const Survey survey = AskAll(*leads);
+  // Look at this member again, because the survey may have taken seconds.
+  const OwnSide own = DescribeSelf();
+  const Survey::Decision decision = survey.Decide(own);
+  const bool yields = decision.ruling != Ruling::kContinue;
+  // A member that cannot serve anyway need not stop. Its directory then stays usable, in case the
+  // operator gives up the rival. A member without a history ID may just be catching up.
+  const bool could_serve = p_.ready() || own.position == Position::kEmptyFounder ||
+                           (p_.shared.leadership.has_leader() && own.history.id != 0);
+  if (decision.ruling == Ruling::kRejoin || (yields && could_serve)) {
+    StopMember(own, decision);
+    return true;
+  }
+  if (founding_) {
+    ContinueFounding(now, surveyed_as);
+  }
+  if (holding_.exchange(founding_ || yields)) {
+    p_.shared.timer.Wake();
+  }
+  return true;
+}
+
+// Ends the founder's wait if its time is over, and otherwise schedules the next look.
+void SplitGuard::ContinueFounding(MonoTime round_began, Position position) {
+  founding_until_ = std::min(founding_until_, round_began + p_.options.founder_wait);
+  MutexLock lock(mu_);
+  if (p_.cluster.view()->members.size() > 1 || !p_.history.IsFounding()) {
+    founding_ = false;  // The WAL has shown that this is not the member's first start.
+  } else if (position == Position::kMember) {
+    next_round_ = std::min(next_round_, round_began + kFoundingPoll);
+  } else if (round_began < founding_until_) {
+    next_round_ = std::min(next_round_, founding_until_);
+  } else if (round_began < called_until_) {
+    next_round_ = std::min(next_round_, round_began + kSurveyInterval);
+    if (round_began >= next_warning_) {
+      next_warning_ = round_began + kFoundingWarningInterval;
+      MS_LOG(kError, "not creating a new cluster, because a member of an existing one is calling")
+          .Str("remote-peer-url", leads_.empty() ? "" : leads_.begin()->first.second)
+          .Str("advice",
+               "this member has probably lost its data, and rejoins once it can reach the caller's "
+               "peer URL; to create a new cluster instead, stop the old members");
+    }
+  } else {
+    founding_ = false;
+  }
+}
+
+void SplitGuard::StopMember(const OwnSide& own, const Survey::Decision& decision) {
+  holding_.store(true);
+  const auto& [ruling, rival] = decision;
+  const bool rejoins = ruling == Ruling::kRejoin || ruling == Ruling::kAwaitQuorum;
+  // A client can still write before the member has stopped. So this first mark allows no rejoin.
+  const SplitMark mark{ExplainRuling(rejoins ? Ruling::kStopAsStray : ruling, own, rival)};
+  if (const Status status = WriteSplitMark(p_.env.files, p_.member_dir, mark); !status.ok()) {
+    return p_.shared.fatal.Raise(
+        FailedPrecondition(mark.reason +
+                           ". Do not restart the member on this directory, which "
+                           "could not be marked: " +
+                           std::string(Message(status))));
+  }
+  if (!rejoins) {
+    return p_.shared.fatal.Raise(StoppedBySplit(p_.member_dir, mark));
+  }
+  std::vector<std::string>& urls = rejoin_.emplace(mark).rejoin_urls;
+  const membership::Member* const place = PlaceOf(own.self, rival.members);
+  for (const membership::Member& member : rival.members) {
+    if (&member != place) {
+      urls.insert(urls.end(), member.peer_urls.begin(), member.peer_urls.end());
+    }
+  }
+  p_.shared.fatal.Raise(RestartNeeded(ExplainRuling(Ruling::kRejoin, own, rival)));
+}
+
+void SplitGuard::OnStopped() {
+  if (!rejoin_ || p_.holds_data()) {
+    return;
+  }
+  if (const Status status = WriteSplitMark(p_.env.files, p_.member_dir, *rejoin_); !status.ok()) {
+    MS_LOG(kError, "failed to record the cluster that this member must rejoin")
+        .Error(Message(status));
+  }
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,90 @@
+// SplitGuard applies the rules of split_rules.h to a running member. The peer transport reports
+// each server that disagrees with this member about the cluster. The guard surveys those servers,
+// and stops the member if the rules say so. In a healthy cluster it does nothing.
+//
+// A founder cannot tell its first start from a start after the loss of its disk, and knows no peer
+// to ask. Former peers keep dialing it, however. So the guard keeps a founder from serving until
+// they have had the time to do so (Options::founder_wait).
+//
+// Threads     The guard runs on its own thread, which waits for peers and for the disk. The Notice
+//             methods and MayPublish() are thread-safe and do not block.
+// Limits      The guard remembers at most kCallersMax URLs of servers that are not members, and
+//             surveys once per second. A new URL brings the next survey forward.
+// Sources     docs/concepts/one-cluster.md.
+#pragma once
+
+#include <atomic>
+#include <functional>
+#include <map>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "base/common/mutex.h"
+#include "member/datadir/split_marks.h"
+#include "member/repair/history_guard.h"
+#include "member/repair/log_repair.h"
+#include "member/repair/survey.h"
+
+namespace mainstay::server {
+
+class SplitGuard : public Task {
+ public:
+  struct Params {
+    const Options& options;
+    const Environment& env;
+    SharedState& shared;
+    const membership::Cluster& cluster;
+    HistoryGuard& history;
+    const LogRepair& log;
+    MemberId self;
+    std::string member_dir;
+    std::function<bool()> ready;       // Returns true once the member serves clients.
+    std::function<bool()> holds_data;  // Returns true if a client has written to the store.
+  };
+  explicit SplitGuard(Params params);
+
+  // Reports Raft traffic from a server that is not a member. `urls` are the peer URLs that the
+  // server gave for itself, and `same_cluster` says whether it gave this member's cluster ID.
+  void NoticeCaller(const std::vector<std::string>& urls, bool same_cluster);
+  // Reports that the server at the address of the member `peer` has turned this member away.
+  void NoticeRefusal(MemberId peer, Contact contact);
+  // Returns false while the member must not begin to serve clients.
+  bool MayPublish() const { return !holding_.load(); }
+  // Lets the next start rejoin the cluster, if the guard has stopped the member for that purpose.
+  // REQUIRES: All tasks have stopped, so that no write can arrive anymore.
+  void OnStopped();
+
+  Waker& waker() { return waker_; }
+  bool RunOnce() override;
+  bool HasMore() const override { return false; }
+  MonoTime NextWake() const override;
+
+ private:
+  static constexpr size_t kCallersMax = 16;
+  using Lead = std::pair<Contact, std::string>;  // How a server was noticed, and its peer URL.
+
+  void Notice(Contact contact, const std::vector<std::string>& urls);
+  // Returns the servers to survey, or nullopt if no survey is due.
+  std::optional<std::vector<Lead>> BeginRound(MonoTime now);
+  OwnSide DescribeSelf() const;
+  Survey AskAll(const std::vector<Lead>& leads);
+  void ContinueFounding(MonoTime round_began, Position position);
+  void StopMember(const OwnSide& own, const Survey::Decision& decision);
+
+  const Params p_;
+  Waker waker_;
+  bool founding_;  // True while this member is a founder that waits for former peers.
+  std::atomic<bool> holding_;
+  MonoTime founding_until_ = kNever;
+  MonoTime next_warning_{0};
+  std::optional<SplitMark> rejoin_;  // The mark that OnStopped() writes.
+
+  mutable Mutex mu_;
+  std::map<Lead, MonoTime> leads_ ABSL_GUARDED_BY(mu_);  // The values say when to forget a lead.
+  // Until this time, a caller with this member's cluster ID counts as present.
+  MonoTime called_until_ ABSL_GUARDED_BY(mu_){0};
+  MonoTime next_round_ ABSL_GUARDED_BY(mu_){0};
+};
+
+}  // namespace mainstay::server

@@ -1,0 +1,84 @@
+// The rules that keep one cluster from becoming two. They decide what a member does when it meets a
+// rival: a group of servers whose member list or history disagrees with this member's.
+//
+// Role        start_check.h applies the rules before a member starts, and SplitGuard applies them
+//             while it runs. Both get their facts from a Survey.
+// Invariants  I1 A member that holds data stops only for a rival that has a quorum.
+//             I2 A rival with another cluster ID can stop only a member that has started empty
+//                at the address and under the name of one of the rival's members.
+//             I3 A member that has peers stops only for a rival at the address of one of them.
+//             I4 No rule discards data.
+// Threads     All functions are pure and thread-safe.
+// Sources     docs/concepts/one-cluster.md has the same rules as a table. See also decision D135.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "base/common/history.h"
+#include "store/membership/cluster.h"
+
+namespace mainstay::server {
+
+// The state in which a member meets a rival.
+enum class Position : uint8_t {
+  // The member holds no data, and its flags create a cluster together with other members.
+  kEmpty,
+  // The member holds no data, and its flags create a cluster of one. Such a member is a "founder".
+  kEmptyFounder,
+  kAlone,    // The member is the only voter of its cluster, and is not an empty founder.
+  kMember,   // The member has other voters beside it, or does not know its cluster well enough yet.
+  kForcing,  // The member is about to carry out --force-new-cluster.
+};
+
+// What the rules need to know about this member.
+struct OwnSide {
+  Position position = Position::kMember;
+  membership::Member self;  // Only the ID, the name and the peer URLs are used.
+  membership::View cluster;
+  History history{};
+};
+
+// How a rival came to this member's attention.
+enum class Contact : uint8_t {
+  kListed,    // The flags or the stored member list name it, and this member has not started yet.
+  kCalled,    // It sent Raft traffic, although it is not a member. Anybody can do that.
+  kRejected,  // It has the address of a member, and says that the histories differ.
+  kExpelled,  // It has the address of a member, and says that this member was removed.
+};
+
+// A cluster as one of its servers describes it.
+struct Rival {
+  Contact contact = Contact::kListed;
+  std::string url;  // The peer URL of the server that was asked.
+  ClusterId cluster_id;
+  std::vector<membership::Member> members{};
+  History history{};  // Has the default values if the server runs etcd.
+  // True if a majority of the rival's voters respond and can vote. This member does not count.
+  bool has_quorum = false;
+};
+
+// What a member does about a rival. If there are several rivals, the greatest value wins.
+enum class Ruling : uint8_t {
+  kContinue,
+  kRefuseForce,   // The member does not start, because the cluster needs no recovery.
+  kRefuseAsNew,   // The member does not start, because it was added to the rival and must join it.
+  kAwaitQuorum,   // The member has lost its data, and serves nobody until the rival has a quorum.
+  kRejoin,        // The member takes its place in the rival, and fetches the data from there.
+  kStopAsStray,   // The member stops, because it runs alone on an empty or outdated directory.
+  kStopAsFormer,  // The member stops, because the cluster was restored or forced without it.
+};
+
+// Returns what the member `own` must do about `rival`.
+Ruling RuleOn(const OwnSide& own, const Rival& rival);
+
+// Returns the entry of `members` that has the ID or a peer URL of `self`, or null if there is none.
+const membership::Member* PlaceOf(const membership::Member& self,
+                                  const std::vector<membership::Member>& members);
+
+// Returns the cause of `ruling` and the operator's next step, as an error message.
+// REQUIRES: `ruling` is the result of RuleOn(own, rival).
+std::string ExplainRuling(Ruling ruling, const OwnSide& own, const Rival& rival);
+
+}  // namespace mainstay::server

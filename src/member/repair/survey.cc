@@ -1,0 +1,97 @@
+#include "member/repair/survey.h"
+
+#include <algorithm>
+
+#include "base/common/http_status.h"
+#include "base/common/url.h"
+#include "member/transport/peers.h"
+
+namespace mainstay::server {
+namespace {
+
+constexpr size_t kMemberListBytesMax = 64 << 10;
+
+bool IsTlsUrl(const std::string& url) {
+  return SplitUrl(url).is_tls();
+}
+
+}  // namespace
+
+const Survey::Report* Survey::ReportOf(const std::string& url) {
+  if (const auto known = reports_.find(url); known != reports_.end()) {
+    const std::optional<Report>& report = known->second;
+    return report ? &*report : nullptr;
+  }
+  if (reports_.size() >= kSurveyUrlsMax) {
+    return nullptr;
+  }
+  std::optional<Report>& report = reports_[url];
+  const StatusOr<PeerDocument> list = get_(url, "/members");
+  if (!list.ok() || list->status != kHttpOk || list->body.size() > kMemberListBytesMax) {
+    return nullptr;
+  }
+  StatusOr<std::vector<membership::Member>> members = membership::MembersFromJson(list->body);
+  const StatusOr<PeerDocument> history = get_(url, transport::kHistoryPath);
+  if (!members.ok() || !history.ok()) {
+    return nullptr;
+  }
+  const std::optional<HistoryClaim> claim =
+      history->status == kHttpNotFound ? HistoryClaim() : DecodeClaim(history->body);
+  return claim ? &report.emplace(Report{list->cluster_id, *std::move(members), *claim}) : nullptr;
+}
+
+// Returns true if the server at the address of `voter` is that member of `rival`, and can vote. The
+// server may instead have been emptied, restored or forced.
+bool Survey::VotesIn(const Rival& rival, const membership::Member& voter) {
+  for (const std::string& url : voter.peer_urls) {
+    const Report* const report = ReportOf(url);
+    if (report == nullptr) {
+      continue;
+    }
+    const auto listed = [report](const membership::Member& member) {
+      return std::ranges::count(report->members, member.id, &membership::Member::id) > 0;
+    };
+    const membership::Member* const own_entry = PlaceOf({.id = voter.id}, report->members);
+    const uint64_t history_id = report->claim.history.id;
+    return report->cluster_id == rival.cluster_id && !report->claim.recovering &&
+           own_entry != nullptr && !own_entry->client_urls.empty() &&
+           (history_id == 0 || rival.history.id == 0 || history_id == rival.history.id) &&
+           2 * std::ranges::count_if(rival.members, listed) > std::ssize(rival.members);
+  }
+  return false;
+}
+
+void Survey::Ask(const std::string& url, Contact contact) {
+  // A caller names its own URL, so it could otherwise evade the check of its certificate.
+  if (contact == Contact::kCalled && !IsTlsUrl(url) &&
+      std::ranges::all_of(self_.peer_urls, IsTlsUrl)) {
+    return;
+  }
+  const Report* const report = ReportOf(url);
+  if (report == nullptr) {
+    return;
+  }
+  Rival rival{contact, url, report->cluster_id, report->members, report->claim.history};
+  const membership::Member* const own_place = PlaceOf(self_, rival.members);
+  size_t voters = 0, voting = 0;
+  for (const membership::Member& member : rival.members) {
+    if (!member.is_learner) {
+      ++voters;
+      voting += &member != own_place && VotesIn(rival, member) ? 1U : 0U;
+    }
+  }
+  rival.has_quorum = voting > voters / 2;
+  rivals_.push_back(std::move(rival));
+}
+
+Survey::Decision Survey::Decide(const OwnSide& own) const {
+  Decision out;
+  for (const Rival& rival : rivals_) {
+    if (const Ruling ruling = RuleOn(own, rival); ruling > out.ruling) {
+      out = {ruling, rival};
+    }
+  }
+  return out;
+}
+
+}  // namespace mainstay::server

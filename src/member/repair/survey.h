@@ -1,0 +1,56 @@
+// Survey collects the facts for the rules in split_rules.h. It believes only responses to its own
+// requests, so with peer TLS each fact comes from a server whose certificate was verified. The
+// member lists come from GET /members, which etcd serves too.
+//
+// Threads     A Survey belongs to one thread, which it blocks for up to a second for each request.
+// Limits      One Survey asks at most kSurveyUrlsMax URLs, and each of them only once.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "member/repair/history_claim.h"
+#include "member/repair/split_rules.h"
+#include "member/state/options.h"
+
+namespace mainstay::server {
+
+inline constexpr size_t kSurveyUrlsMax = 32;
+
+class Survey {
+ public:
+  // `self` has the ID and the peer URLs of this member.
+  Survey(PeerGetter get, membership::Member self) : get_(std::move(get)), self_(std::move(self)) {}
+
+  // Asks the server at the peer URL `url` for its cluster, and then asks that cluster's voters. If
+  // the server responds with a member list, the cluster is added to rivals().
+  void Ask(const std::string& url, Contact contact);
+  const std::vector<Rival>& rivals() const { return rivals_; }
+
+  struct Decision {
+    Ruling ruling = Ruling::kContinue;
+    Rival rival{};  // The rival that caused the ruling, unless that is kContinue.
+  };
+  // Applies the rules to each of rivals(), and returns the greatest ruling.
+  Decision Decide(const OwnSide& own) const;
+
+ private:
+  struct Report {
+    ClusterId cluster_id;
+    std::vector<membership::Member> members;
+    HistoryClaim claim{};  // Has the default values if the server runs etcd.
+  };
+  // Returns what the server at `url` says about itself, or null if it gives no usable response.
+  const Report* ReportOf(const std::string& url);
+  bool VotesIn(const Rival& rival, const membership::Member& voter);
+
+  const PeerGetter get_;
+  const membership::Member self_;
+  std::map<std::string, std::optional<Report>> reports_;
+  std::vector<Rival> rivals_;
+};
+
+}  // namespace mainstay::server

@@ -1,0 +1,243 @@
+"""Usage: split_test.py BIN_DIR [TEST...]
+
+Tests on real members that one cluster never becomes two. tests/sim/split_test.cc covers the whole table of cases.
+If $MAINSTAY_ETCD names an etcd binary, the script runs the tests of mixed clusters instead.
+"""
+import contextlib
+import http.client
+import json
+import os
+import pathlib
+import shutil
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import TestCase, check_output, main, wait_until  # noqa: E402
+from harness.cluster import READY  # noqa: E402
+
+FORCE = '--force-new-cluster'
+REJOINING = 'rejoining the cluster instead of creating a new one'
+
+
+def initial_cluster(*members):
+    return ['--initial-cluster', ','.join(f'{m.name}={m.peer_url}' for m in members)]
+
+
+def lose_disk(member):
+    member.kill()
+    shutil.rmtree(member.dir, ignore_errors=True)
+
+
+@contextlib.contextmanager
+def paused(*members):
+    for member in members:
+        member.pause()
+    yield
+    for member in members:
+        member.resume()
+
+
+def exit_error(member):
+    """Waits until the member exits by itself, and returns its last error."""
+    wait_until(lambda: not member.is_running(), member.log)
+    return member.wait_for_fatal_error()
+
+
+def grow(first, *others):
+    """Adds the members one at a time. As under kubeadm, each one's flags list only the members of that time."""
+    for count, member in enumerate(others, 1):
+        lose_disk(member)
+        first.call('cluster/member/add', {'peerURLs': [member.peer_url]})
+        for earlier in others[:count - 1]:
+            earlier.contents()  # The new member may ask any member, so all must have applied the change.
+        member.flags += [*initial_cluster(first, *others[:count]), '--initial-cluster-state=existing']
+        member.start()
+
+
+class SplitTestCase(TestCase):
+    cluster_flags = ('--strict-reconfig-check=false',)
+
+    def grown(self, size=3, peer_binary=None):
+        """Returns the members of a cluster that has grown from its first member, and its contents."""
+        founder, *others = self.cluster(size).members
+        for member in others:
+            member.binary = peer_binary or member.binary
+        founder.flags += initial_cluster(founder)
+        founder.start()
+        grow(founder, *others)
+        return founder, *others, founder.put({'old': 'v'})
+
+    def assert_rejoins(self, member, written):
+        wait_until(lambda: READY in member.log().partition(REJOINING)[2] or not member.is_running(), member.log)
+        self.assertTrue(member.is_running(), member.log())
+        self.assertEqual(member.contents(), written)
+
+    def check_a_founder_that_has_accepted_writes_stops_until_its_directory_is_moved(self, founder, m2, m3, written):
+        lose_disk(founder)
+        with paused(m2, m3):
+            founder.start()
+            founder.put({'stray': 'v'})
+        self.assertRegex(exit_error(founder), 'cluster of its own.*This member has history.*move the data directory away')
+        with paused(m2, m3):
+            self.assertIn('cluster of its own', founder.startup_error())
+        founder.dir.rename(founder.cluster.work / 'moved')
+        founder.launch()
+        self.assert_rejoins(founder, written)
+
+
+class SplitTest(SplitTestCase):
+    def test_each_member_of_a_grown_cluster_returns_from_a_lost_disk_with_its_old_flags(self):
+        founder, *others, written = self.grown()
+        lose_disk(founder)
+        founder.launch('--wal-dir', founder.cluster.work / 'wal')
+        self.assert_rejoins(founder, written)
+        founder.expect_log('the Raft log is complete again')
+        for member in others:
+            lose_disk(member)
+            member.start()
+            self.assertEqual(member.contents(), written)
+            member.expect_log('the Raft log is complete again')
+
+    def test_an_initial_member_returns_from_a_lost_disk_only_while_the_others_have_a_quorum(self):
+        m1, m2, m3 = self.cluster(3).start()
+        written = m1.put({'old': 'v'})
+        m2.contents()
+        lose_disk(m1)
+        with paused(m3):
+            self.assertIn('has already been bootstrapped', m1.startup_error())
+        m1.launch()
+        self.assert_rejoins(m1, written)
+
+    def test_a_second_process_does_not_take_the_place_of_a_running_member(self):
+        m1, *_ = self.cluster(3).start()
+        for member in m1.cluster.members:
+            member.contents()
+        twin, = self.cluster(1).members
+        self.assertIn('is already running', twin.startup_error(*m1.identity_flags(), '--data-dir', twin.dir))
+
+    def test_a_founder_that_is_reached_late_rejoins_if_nobody_has_written_to_it(self):
+        founder, m2, m3, written = self.grown()
+        lose_disk(founder)
+        with paused(m2, m3):
+            founder.start()
+        founder.expect_log('restarting the member')
+        self.assert_rejoins(founder, written)
+
+    def test_a_founder_that_has_accepted_writes_stops_until_its_directory_is_moved(self):
+        self.check_a_founder_that_has_accepted_writes_stops_until_its_directory_is_moved(*self.grown())
+
+    def test_a_founder_remembers_a_peer_that_has_no_quorum(self):
+        founder, m2, _ = self.grown(2)
+        lose_disk(founder)
+        founder.launch()
+        self.assertIn('has already been bootstrapped', exit_error(founder))
+        m2.kill()
+        self.assertIn('this member has lost its data', founder.startup_error())
+
+    def test_force_new_cluster_is_refused_while_the_others_have_a_quorum(self):
+        m1, m2, _ = self.cluster(3).start()
+        written = m2.put({'old': 'v'})
+        m1.kill()
+        self.assertIn('the other members have a quorum', m1.startup_error(FORCE))
+        m1.start()
+        self.assertEqual(m1.contents(), written)
+
+    def test_members_that_were_forced_out_stop_and_stay_stopped(self):
+        forced, *others = self.cluster(3).start()
+        written = forced.put({'old': 'v'})
+        forced.stop()
+        forced.start(FORCE, '--force-new-cluster-despite-quorum')
+        for member in others:
+            self.assertRegex(exit_error(member), 'restored or forced without this member.*bootstrapped.*forced.*--join')
+        self.assertEqual(forced.contents(), written)
+        forced.stop()
+        for member in others:
+            self.assertIn(f'delete {member.dir}/member/split', member.startup_error())
+            (member.dir / 'member/split').unlink()
+            member.launch()
+        self.assertTrue(others[0].wait_ready())
+        self.assertEqual(others[0].contents(), written)
+
+    def test_a_leftover_flag_is_ignored_even_if_no_peer_can_be_reached(self):
+        m1, m2, m3 = self.cluster(3).start()
+        for member in m1, m2, m3:
+            member.stop()
+        m1.start(FORCE)
+        grow(m1, m2, m3)
+        written = m1.put({'old': 'v'})
+        m1.kill()
+        with paused(m2, m3):
+            m1.launch(FORCE)
+            m1.expect_log('ignoring --force-new-cluster')
+        self.assertTrue(m1.wait_ready())
+        written |= m1.put({'new': 'v'})
+        self.assertEqual(m3.contents(), written)
+
+    def test_the_flag_works_again_by_the_remedy_in_the_log(self):
+        member = self.member(FORCE)
+        member.call('cluster/member/add', {'peerURLs': [f'http://127.0.0.1:{member.cluster.reserve_port()}']})
+        member.stop()
+        member.launch(FORCE)
+        member.expect_log(f'delete {member.dir}/member/force.used')
+        member.kill()
+        (member.dir / 'member/force.used').unlink()
+        member.start(FORCE)
+        self.assertEqual(len(member.call('cluster/member/list', {})['members']), 1)
+
+    def test_a_restore_of_one_member_wins_over_the_old_majority(self):
+        founder, m2, m3, written = self.grown()
+        snapshot = founder.cluster.work / 'snapshot.db'
+        founder.ctl('snapshot', 'save', snapshot)
+        founder.put({'mistake': 'v'})
+        lose_disk(founder)
+        check_output('mainstayutl', 'snapshot', 'restore', snapshot, *founder.identity_flags(), *initial_cluster(founder))
+        founder.start()
+        for member in m2, m3:
+            self.assertIn('restored or forced without this member', exit_error(member))
+        self.assertEqual(founder.contents(), written)
+
+    def test_a_forged_history_does_not_separate_the_members(self):
+        leader, *followers = self.cluster(3).start()
+        claim = {'history': {'id': '7', 'parent': '0', 'start': 'forced', 'began_ms': 1 << 60}, 'served': True}
+        for member in followers:
+            header = member.call('maintenance/status', {})['header']
+            sender = f'{int(header["member_id"]):x}'
+            wait_until(lambda: any(entry['peer-id'] == sender for entry in leader.log_entries('peer became active')), leader.log)
+            with contextlib.closing(http.client.HTTPConnection(leader.peer_url.removeprefix('http://'))) as peer:
+                peer.request('POST', '/raft', headers={
+                    'X-Server-From': sender, 'X-Etcd-Cluster-ID': f'{int(header["cluster_id"]):x}',
+                    'X-Server-Version': '3.7.0', 'X-Mainstay-History': json.dumps(claim)})
+                self.assertIn(b'history mismatch', peer.getresponse().read())
+        leader.put({'k': 'v'})
+        self.assertNotIn('refusing a member of another history', leader.log())
+
+
+class MixedSplitTest(SplitTestCase):
+    def test_a_founder_yields_to_etcd_members(self):
+        self.check_a_founder_that_has_accepted_writes_stops_until_its_directory_is_moved(
+            *self.grown(peer_binary=os.environ['MAINSTAY_ETCD']))
+
+    def test_force_new_cluster_is_refused_beside_a_quorum_of_etcd_members(self):
+        founder, *_ = self.grown(peer_binary=os.environ['MAINSTAY_ETCD'])
+        founder.kill()
+        self.assertIn('the other members have a quorum', founder.startup_error(FORCE))
+
+    def test_members_stop_if_an_etcd_member_is_forced(self):
+        etcd, *ours = self.cluster(3).members
+        etcd.binary = os.environ['MAINSTAY_ETCD']
+        for member in etcd, *ours:
+            member.launch()
+        self.assertTrue(all(member.wait_ready() for member in (etcd, *ours)))
+        etcd.put({'old': 'v'})
+        etcd.stop()
+        etcd.start(FORCE)
+        for member in ours:
+            self.assertIn('restored or forced without this member', exit_error(member))
+
+
+def load_tests(loader, *_):
+    return loader.loadTestsFromTestCase(MixedSplitTest if 'MAINSTAY_ETCD' in os.environ else SplitTest)
+
+
+if __name__ == '__main__':
+    main()
