@@ -95,6 +95,7 @@ nav:
       - concepts/compression.md
       - concepts/how-it-is-tested.md
       - concepts/failure-handling.md
+      - concepts/one-cluster.md
       - concepts/threat-model.md
   - Benchmarks: benchmarks.md
   - Reference:
