@@ -273,7 +273,7 @@ void Core::StepAsLeader(Message&& message) {
     case MessageType::kProp: {
       std::vector<Proposal> proposals;
       for (Entry& entry : message.entries) {
-        proposals.push_back({entry.type, std::move(entry.data)});
+        proposals.push_back({entry.type, std::move(entry.data), entry.index});
       }
       AppendProposals(std::move(proposals));
       break;

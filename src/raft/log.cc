@@ -35,6 +35,7 @@ Log::Log(const CoreOptions& options, InitialState* initial)
   }
   persisted_ = in_progress_ = last_;
   unpersisted_bytes_ = 0;
+  TrimTo(0, initial->unloaded_to);
   Trim();
   CheckInvariants();
 }

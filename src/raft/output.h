@@ -28,6 +28,10 @@ namespace mainstay::raft {
 struct Proposal {
   EntryType type = EntryType::kNormal;
   Buffer data{};
+  // For a configuration change, the applied index at which the proposer found it safe, or 0 if it
+  // is unconditional. The leader drops the change if the configuration may have changed after that
+  // index. A forwarded proposal carries the value as its entry's index, which etcd ignores.
+  Index checked_at{};
 };
 
 // The result of Core::Propose(). Any value other than kAccepted and kForwarded means that the
@@ -143,6 +147,9 @@ struct InitialState {
   std::vector<Entry> entries{};
   // The store's applied index. It lies between compacted.index and the index of the last entry.
   Index applied{};
+  // The `entries` up to this index may lack their data, which Core then reads from the WAL. They
+  // must be committed.
+  Index unloaded_to{};
 };
 
 struct CoreOptions {

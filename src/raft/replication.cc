@@ -104,7 +104,8 @@ ProposeResult Core::Propose(std::vector<Proposal> proposals) {
   }
   Message forward = Make(MessageType::kProp, leader_);
   for (Proposal& proposal : proposals) {
-    forward.entries.push_back({.type = proposal.type, .data = std::move(proposal.data)});
+    forward.entries.push_back(
+        {.index = proposal.checked_at, .type = proposal.type, .data = std::move(proposal.data)});
   }
   Send(std::move(forward));
   return {.outcome = ProposeOutcome::kForwarded};
@@ -136,7 +137,9 @@ ProposeResult Core::AppendProposals(std::vector<Proposal>&& proposals) {
     if (!entries[i].is_conf_change()) {
       continue;
     }
-    if (ConfChangeFits(entries[i])) {
+    const Index checked_at = proposals[i].checked_at;
+    if (ConfChangeFits(entries[i]) &&
+        (checked_at == Index(0) || checked_at >= pending_conf_index_)) {
       pending_conf_index_ = first + i;
     } else {
       entries[i] = Entry{};

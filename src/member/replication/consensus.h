@@ -35,8 +35,11 @@ class Consensus {
   // Proposes a membership change (Raft thesis, chapter 4), and replies with a MembersResult once
   // this member has applied it. Fails with kNoLeader, with a timeout after at most
   // kMemberChangeTimeMax, or with the reason why the change is invalid, such as kMemberNotFound.
-  // See PendingProposals.
-  virtual void ProposeConfChange(raft::ConfChange change, Responder responder) = 0;
+  // Unless `checked_at` is 0, it fails with kCanceled if another change was committed after that
+  // index. See PendingProposals.
+  virtual void ProposeConfChange(raft::ConfChange change,
+                                 Index checked_at,
+                                 Responder responder) = 0;
   // Moves leadership to `to` (Raft thesis 3.10), and replies with kOk once that member is the
   // leader. If `to` is kNoMember, the most up-to-date connected voter is chosen. Errors:
   //   - kNotLeader: this member is a follower, and may request leadership only for itself.

@@ -48,7 +48,10 @@ void PendingProposals::HoldForwarded(std::vector<raft::Entry> entries) {
       bytes += entry.data.size();
       // Copy the data instead of sharing it. `entry.data` points into the buffer of the whole
       // network message, and would keep that buffer in memory.
-      held_.push_back({entry.type, Buffer::Copy(entry.data.view()), {.deadline = deadline}});
+      held_.push_back({.type = entry.type,
+                       .data = Buffer::Copy(entry.data.view()),
+                       .waiter = {.deadline = deadline},
+                       .checked_at = entry.index});
     }
   }
 }
@@ -87,7 +90,7 @@ bool PendingProposals::Run() {
     std::vector<raft::Proposal> batch;
     batch.reserve(next.size());
     for (const PendingProposal& proposal : next) {
-      batch.push_back({proposal.type, proposal.data});
+      batch.push_back({proposal.type, proposal.data, proposal.checked_at});
     }
     const raft::ProposeOutcome outcome = c_.core.Propose(std::move(batch)).outcome;
     if (outcome != raft::ProposeOutcome::kAccepted && outcome != raft::ProposeOutcome::kForwarded) {
@@ -120,15 +123,22 @@ void PendingProposals::Await(PendingProposal& proposal) {
     return;
   }
   if (proposal.type == raft::EntryType::kConfChange) {
-    conf_changes_.push_back({proposal.waiter.id, proposal.data, proposal.waiter.deadline});
+    conf_changes_.push_back(
+        {proposal.waiter.id, proposal.data, proposal.waiter.deadline, proposal.checked_at});
   }
   waiters_.Add(std::move(proposal.waiter));
 }
 
 std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry, MonoTime now) {
   const bool opens_term = std::exchange(last_committed_term_, entry.term) != entry.term;
+  if (entry.is_conf_change()) {
+    last_conf_change_ = entry.index;
+  } else if (entry.index != last_committed_.Next()) {
+    last_conf_change_ = entry.index.Prev();  // A snapshot may hide a change.
+  }
+  last_committed_ = entry.index;
   if (entry.data.empty()) {
-    // A leader drops a configuration change if an earlier change is still unapplied, and appends an
+    // A leader drops a configuration change if another change has come first, and appends an
     // empty entry in its place. So an empty entry that is not the first of its term means that a
     // change was dropped. If this member has an uncommitted change, propose it again at the next
     // tick. (etcd does not retry, and the client times out.)
@@ -189,15 +199,32 @@ void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
     Fail(p.waiter, cut_off ? Error::kNoLeader : Error::kContextDeadlineExceeded);
     return true;
   });
-  if (std::exchange(repeat_conf_change_, false) && !conf_changes_.empty()) {
-    const ProposedConfChange& oldest = conf_changes_.front();
-    held_.push_back({raft::EntryType::kConfChange, oldest.data, {.deadline = oldest.deadline}});
-    std::rotate(conf_changes_.begin(), conf_changes_.begin() + 1, conf_changes_.end());
+  if (std::exchange(repeat_conf_change_, false)) {
+    RepeatConfChanges();
   }
   // Retry the proposals that the Raft core has not accepted yet (`held_`) on every tick. The core
   // accepts no proposals during a leadership transfer. If another member requested the transfer,
   // this class is not notified when it ends.
   Retry();
+}
+
+void PendingProposals::RepeatConfChanges() {
+  std::erase_if(conf_changes_, [this](const ProposedConfChange& change) {
+    const bool conditional = change.checked_at != Index(0);
+    if (conditional && change.checked_at < last_conf_change_) {
+      if (std::optional<Waiter> waiter = waiters_.Take(change.id)) {
+        c_.replies.Add(waiter->responder, Error::kCanceled);
+      }
+      return true;
+    }
+    // The check still holds. A new leader assumes a change at the end of its log, so it needs a
+    // newer index.
+    held_.push_back({.type = raft::EntryType::kConfChange,
+                     .data = change.data,
+                     .waiter = {.deadline = change.deadline},
+                     .checked_at = conditional ? last_committed_ : Index(0)});
+    return false;
+  });
 }
 
 // Fails the requests that were probably lost in a leader change, so that their clients do not wait

@@ -71,6 +71,7 @@ class PendingProposals {
     uint64_t id;
     Buffer data;
     MonoTime deadline;
+    Index checked_at;
   };
 
   // Moves proposals from `inbox_` and `scheduler_` toward `held_`. Returns true if any has moved.
@@ -82,6 +83,9 @@ class PendingProposals {
   // `waiters_`, where it stays until the entry commits.
   void Await(PendingProposal& proposal);
   void FailLostWithLeader(MonoTime now);
+  // Proposes the uncommitted configuration changes again. A change whose safety check is out of
+  // date fails with kCanceled instead.
+  void RepeatConfChanges();
   Error TimeoutError(const Waiter& waiter) const;
   void Fail(Waiter& waiter, Error error);
   void ForgetConfChange(uint64_t id);
@@ -99,6 +103,8 @@ class PendingProposals {
   std::vector<ProposedConfChange> conf_changes_;
   bool repeat_conf_change_ = false;
   Term last_committed_term_;
+  Index last_committed_;
+  Index last_conf_change_;  // The configuration is the same from here to `last_committed_`.
   MonoTime elected_at_{0};  // When this member last became the leader.
   // The time of the last leader change. It is reset to nullopt once FailLostWithLeader() has failed
   // the requests that started before that change.

@@ -112,6 +112,7 @@ ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
     }
   }
   PendingProposal out;
+  out.work_bytes = proposal.work_bytes;
   out.waiter.id = ids_.Next();
   out.waiter.kind = static_cast<uint32_t>(proposal.kind);
   out.waiter.started = now;
@@ -179,15 +180,16 @@ void Proposer::ProposeOwn(RequestKind kind, Buffer request, Term only_term, Resp
   SubmitOwn(*std::move(prepared));
 }
 
-void Proposer::ProposeConfChange(raft::ConfChange change, Responder responder) {
+void Proposer::ProposeConfChange(raft::ConfChange change, Index checked_at, Responder responder) {
   change.id = ids_.Next();
   const MonoTime now = p_.clock.Now();
-  SubmitOwn({raft::EntryType::kConfChange,
-             raft::EncodeConfChange(change),
-             {.id = change.id,
-              .started = now,
-              .deadline = now + kMemberChangeTimeMax,
-              .responder = std::move(responder)}});
+  SubmitOwn({.type = raft::EntryType::kConfChange,
+             .data = raft::EncodeConfChange(change),
+             .waiter = {.id = change.id,
+                        .started = now,
+                        .deadline = now + kMemberChangeTimeMax,
+                        .responder = std::move(responder)},
+             .checked_at = checked_at});
 }
 
 void Proposer::SubmitOwn(PendingProposal proposal) {

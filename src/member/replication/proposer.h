@@ -46,7 +46,7 @@ class Proposer final : public Consensus {
 
   void ReadBarrier(Responder responder) override;
   void ProposeOwn(RequestKind kind, Buffer request, Term only_term, Responder responder) override;
-  void ProposeConfChange(raft::ConfChange change, Responder responder) override;
+  void ProposeConfChange(raft::ConfChange change, Index checked_at, Responder responder) override;
   void TransferLeadership(MemberId to,
                           std::chrono::nanoseconds timeout,
                           Responder responder) override;

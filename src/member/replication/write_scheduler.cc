@@ -27,6 +27,15 @@ constexpr int64_t kProtectedExpressCostMax = 256 << 10;
 constexpr std::chrono::milliseconds kOverloadWarningWait{100};
 constexpr std::chrono::seconds kOverloadWarningInterval{10};
 
+// Returns the cost of the stored data that `write` reads. Reading is much cheaper than replicating.
+int64_t CostOfWork(const PendingProposal& write) {
+  return write.work_bytes / 8;
+}
+
+size_t SizeWithWork(const PendingProposal& write) {
+  return write.data.size() + static_cast<size_t>(CostOfWork(write));
+}
+
 // Returns the client's request inside the Raft entry of `write`.
 std::string_view RequestOf(const PendingProposal& write) {
   for (WireReader reader(write.data.view()); reader.Next();) {
@@ -71,7 +80,8 @@ bool WriteScheduler::HasSpace(MonoTime now) {
 }
 
 bool WriteScheduler::MaySkipQueue(const PendingProposal& write) const {
-  if (write.data.size() > kExpressBytesMax || window_.express_cost() >= kProtectedExpressCostMax) {
+  if (SizeWithWork(write) > kExpressBytesMax ||
+      window_.express_cost() >= kProtectedExpressCostMax) {
     return false;
   }
   return (window_.express_cost() < kQuietExpressCostMax &&
@@ -137,7 +147,7 @@ void WriteScheduler::Dispatch(PendingProposal write,
                               MonoTime now) {
   switch (verdict.action) {
     case GateAction::kPass:
-      write.waiter.sequence = window_.Start(write.data.size(), express, now);
+      write.waiter.sequence = window_.Start(write.data.size(), express, now, CostOfWork(write));
       ready_.push_back(std::move(write));
       break;
     case GateAction::kWait:
@@ -162,7 +172,7 @@ void WriteScheduler::Enqueue(Queue& queue, PendingProposal write) {
   ++backlog_;
   backlog_bytes_ += write.data.size();
   const uint64_t connection = write.connection;
-  const uint64_t cost = write.data.size() + WriteWindow::kCostPerWrite;
+  const uint64_t cost = SizeWithWork(write) + WriteWindow::kCostPerWrite;
   queue.Push(connection, cost, std::move(write));
 }
 

@@ -36,8 +36,10 @@ bool WriteWindow::HasSpace(MonoTime now) {
   return cost_ < (now >= calibrate_at_ ? kCostMin : limit_);
 }
 
-uint64_t WriteWindow::Start(size_t bytes, bool express, MonoTime now) {
-  const Write write{static_cast<int64_t>(bytes) + kCostPerWrite, now, express};
+uint64_t WriteWindow::Start(size_t bytes, bool express, MonoTime now, int64_t extra_cost) {
+  const auto size = static_cast<int64_t>(bytes);
+  const Write write{size, size + kCostPerWrite + extra_cost, now, express};
+  bytes_ += size;
   const uint64_t sequence = next_sequence();
   writes_.push_back(write);
   if (express) {
@@ -77,6 +79,7 @@ void WriteWindow::Abandon(MonoTime time) {
 
 void WriteWindow::FinishOldest() {
   (writes_.front().express ? express_cost_ : cost_) -= writes_.front().cost;
+  bytes_ -= writes_.front().bytes;
   writes_.pop_front();
   ++finished_;
   if (probe_ && probe_->sequence == finished_) {

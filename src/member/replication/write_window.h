@@ -37,8 +37,9 @@ class WriteWindow {
   // Returns true if another write may start, whatever its size.
   bool HasSpace(MonoTime now);
   // Records that a write of `bytes` is proposed, and returns its sequence number. An `express` write
-  // does not count against the window, but toward express_cost().
-  uint64_t Start(size_t bytes, bool express, MonoTime now);
+  // does not count against the window, but toward express_cost(). `extra_cost` stands for work that
+  // does not show in the size.
+  uint64_t Start(size_t bytes, bool express, MonoTime now, int64_t extra_cost = 0);
   // Records that the write `sequence` has been committed at `index`.
   void OnCommitted(uint64_t sequence, Index index);
   // Finishes the writes up to the Raft index `applied`.
@@ -52,7 +53,7 @@ class WriteWindow {
   // Returns the sequence number up to which all writes have been applied or abandoned.
   uint64_t finished() const { return finished_; }
   // Returns the total size of the unfinished writes.
-  int64_t bytes() const { return cost_ + express_cost_ - kCostPerWrite * std::ssize(writes_); }
+  int64_t bytes() const { return bytes_; }
   // Returns the total cost of the unfinished express writes.
   int64_t express_cost() const { return express_cost_; }
   // Returns the current limit on the cost of the other unfinished writes.
@@ -60,6 +61,7 @@ class WriteWindow {
 
  private:
   struct Write {
+    int64_t bytes;
     int64_t cost;
     MonoTime started;
     bool express;
@@ -85,6 +87,7 @@ class WriteWindow {
   int64_t express_cost_ = 0;
   uint64_t finished_ = 0;
   std::deque<Write> writes_;  // The unfinished writes, beginning with number finished_ + 1.
+  int64_t bytes_ = 0;
   std::deque<Committed> committed_;
   std::optional<Probe> probe_;
   std::optional<std::chrono::nanoseconds> base_latency_;   // The latency of an uncrowded pipeline.

@@ -30,6 +30,8 @@ struct Proposal {
   Buffer request;
   RequestInfo info = {};
   Responder responder = {};
+  // An estimate of the stored bytes that applying the request will read (see mvcc::TxnWork).
+  int64_t work_bytes = 0;
 };
 
 }  // namespace mainstay::server

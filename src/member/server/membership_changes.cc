@@ -5,6 +5,7 @@
 
 #include "fmt/format.h"
 
+#include "base/common/limits.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
 #include "base/common/url.h"
@@ -123,34 +124,25 @@ void MembershipChanges::Change(MemberChange change, Responder responder) {
       Update(change, std::move(responder));
       break;
     case MemberChange::Kind::kRemove:
-      Remove(std::move(change), std::move(responder));
-      break;
     case MemberChange::Kind::kPromote:
-      Promote(std::move(change), std::move(responder));
+      CheckAndPropose(std::move(change), std::move(responder));
       break;
   }
 }
 
-Sequence MembershipChanges::Add(MemberChange change, Responder responder) {
+void MembershipChanges::Add(MemberChange change, Responder responder) {
   StatusOr<std::vector<std::string>> urls = membership::ParseUrls(change.peer_urls);
   if (!urls.ok()) {
-    co_return responder.Send(Error::kMemberBadUrls);
+    return responder.Send(Error::kMemberBadUrls);
   }
   if (p_.peers == nullptr) {
     MS_LOG(kWarn, "rejecting member add request; this member has no peer transport");
-    co_return responder.Send(Error::kUnhealthy);
+    return responder.Send(Error::kUnhealthy);
   }
   change.peer_urls = *std::move(urls);
   const auto now = std::chrono::duration_cast<std::chrono::seconds>(p_.clock.WallNow());
   change.id = membership::ComputeMemberId(change.peer_urls, "", now.count());
-  if (p_.options.strict_reconfig_check) {
-    Step step;
-    Check(change, step.responder());
-    if (Reply verdict = co_await step; verdict.error != Error::kOk) {
-      co_return responder.Send(std::move(verdict));
-    }
-  }
-  p_.consensus.ProposeConfChange(ToConfChange(change), std::move(responder));
+  CheckAndPropose(std::move(change), std::move(responder));
 }
 
 // Updates a member's peer URLs, keeping their order as etcd does. Unlike etcd, Mainstay validates
@@ -162,43 +154,74 @@ void MembershipChanges::Update(const MemberChange& change, Responder responder) 
       })) {
     return responder.Send(Error::kMemberBadUrls);
   }
-  p_.consensus.ProposeConfChange(ToConfChange(change), std::move(responder));
+  p_.consensus.ProposeConfChange(ToConfChange(change), Index(0), std::move(responder));
 }
 
-Sequence MembershipChanges::Remove(MemberChange change, Responder responder) {
-  Step step;
+// A promotion is always checked. etcd forwards it to the leader, because only the leader knows
+// whether the learner is in sync. Mainstay instead probes the learner directly, so any member can
+// decide. This also works for clients that authenticate with a certificate and so lack the auth
+// token that forwarding needs.
+bool MembershipChanges::NeedsCheck(const MemberChange& change) const {
   const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
   const membership::Member* const member = cluster->Find(change.id);
-  if (p_.options.strict_reconfig_check && (member == nullptr || !member->is_learner)) {
-    Check(change, step.responder());
-    if (Reply verdict = co_await step; verdict.error != Error::kOk) {
-      co_return responder.Send(std::move(verdict));
-    }
-  } else if (cluster->IsOnlyVoter(change.id)) {
-    co_return responder.Send(Error::kLastVoter);
-  }
-  // If the member to remove is the leader, transfer leadership first, to avoid a period without a
-  // leader. If this member is the leader, Raft picks the successor (kNoMember). Otherwise this
-  // member becomes the successor. The removal proceeds even if the transfer fails.
-  if (change.id == p_.shared.leadership.leader() && p_.cluster.view()->Voters().size() > 1) {
-    const MemberId successor = change.id == p_.self ? raft::kNoMember : p_.self;
-    p_.consensus.TransferLeadership(successor, 2 * p_.options.election_timeout, step.responder());
-    co_await step;
-  }
-  if (change.id == p_.self) {
-    co_return ProposeOwnRemoval(change, std::move(responder));
-  }
-  p_.consensus.ProposeConfChange(ToConfChange(change), std::move(responder));
+  const bool removes_learner =
+      change.kind == Kind::kRemove && member != nullptr && member->is_learner;
+  return change.kind == Kind::kPromote || (p_.options.strict_reconfig_check && !removes_learner);
 }
 
-void MembershipChanges::ProposeOwnRemoval(const MemberChange& change, Responder responder) {
+Sequence MembershipChanges::CheckAndPropose(MemberChange change, Responder responder) {
+  const MonoTime deadline = p_.clock.Now() + kMemberChangeTimeMax;
+  const bool removes = change.kind == Kind::kRemove;
+  Step step;
+  Reply reply{.error = Error::kCanceled};
+  while (reply.error == Error::kCanceled && p_.clock.Now() < deadline) {
+    // Read the index first, so that the check sees every change up to it.
+    const Index checked_at(std::max<uint64_t>(p_.shared.applied_index.load(), 1));
+    if (NeedsCheck(change)) {
+      Check(change, step.responder());
+      reply = co_await step;
+    } else {
+      reply.error =
+          removes && p_.cluster.view()->IsOnlyVoter(change.id) ? Error::kLastVoter : Error::kOk;
+    }
+    if (reply.error != Error::kOk) {
+      break;
+    }
+    // If the member to remove is the leader, transfer leadership first, to avoid a period without a
+    // leader. If this member is the leader, Raft picks the successor (kNoMember). Otherwise this
+    // member becomes the successor. The removal proceeds even if the transfer fails.
+    if (removes && change.id == p_.shared.leadership.leader() &&
+        p_.cluster.view()->Voters().size() > 1) {
+      const MemberId successor = change.id == p_.self ? raft::kNoMember : p_.self;
+      p_.consensus.TransferLeadership(successor, 2 * p_.options.election_timeout, step.responder());
+      co_await step;
+    }
+    if (removes && change.id == p_.self) {
+      ProposeOwnRemoval(change, checked_at, step.responder());
+    } else {
+      p_.consensus.ProposeConfChange(ToConfChange(change), checked_at, step.responder());
+    }
+    reply = co_await step;
+  }
+  if (reply.error == Error::kCanceled) {
+    reply = Refusal(Error::kTimeout, "other membership changes kept coming first; try again");
+  }
+  if (change.kind == Kind::kPromote) {
+    CountPromotion(reply.error);
+  }
+  responder.Send(std::move(reply));
+}
+
+void MembershipChanges::ProposeOwnRemoval(const MemberChange& change,
+                                          Index checked_at,
+                                          Responder responder) {
   uint64_t number = 0;
   {
     MutexLock lock(mu_);
     number = next_removal_++;
     own_removals_.emplace(number, std::move(responder));
   }
-  p_.consensus.ProposeConfChange(ToConfChange(change),
+  p_.consensus.ProposeConfChange(ToConfChange(change), checked_at,
                                  Responder::Calling([this, number](Reply&& reply) {
                                    Responder waiting;
                                    {
@@ -224,22 +247,6 @@ void MembershipChanges::OnRemovedByPeers() {
                          .raft_term = p_.shared.applied_term.load(),
                          .body = MembersResult{p_.self, std::move(rest)}});
   }
-}
-
-// Promotes a learner. etcd forwards this request to the leader, because only the leader knows
-// whether the learner is in sync. Mainstay instead probes the learner directly, so any member can
-// decide. This also works for clients that authenticate with a certificate and so lack the auth
-// token that forwarding needs.
-Sequence MembershipChanges::Promote(MemberChange change, Responder responder) {
-  Step step;
-  Check(change, step.responder());
-  Reply reply = co_await step;
-  if (reply.error == Error::kOk) {
-    p_.consensus.ProposeConfChange(ToConfChange(change), step.responder());
-    reply = co_await step;
-  }
-  CountPromotion(reply.error);
-  responder.Send(std::move(reply));
 }
 
 void MembershipChanges::CountPromotion(Error outcome) {

@@ -55,13 +55,15 @@ class MembershipChanges {
   // The members' responses to the health probe, or nullopt if they have not been probed yet.
   using Probes = std::optional<std::vector<MemberResponse>>;
 
-  Sequence Add(MemberChange change, Responder responder);
+  void Add(MemberChange change, Responder responder);
   void Update(const MemberChange& change, Responder responder);
-  Sequence Remove(MemberChange change, Responder responder);
+  // Checks and proposes an addition, a removal or a promotion. Starts over if another change is
+  // committed in between, because two changes that are safe alone can lose the quorum together.
+  Sequence CheckAndPropose(MemberChange change, Responder responder);
+  bool NeedsCheck(const MemberChange& change) const;
   // Proposes the removal of this member. `responder` gets the result from the Raft entry or from
   // OnRemovedByPeers(), whichever comes first.
-  void ProposeOwnRemoval(const MemberChange& change, Responder responder);
-  Sequence Promote(MemberChange change, Responder responder);
+  void ProposeOwnRemoval(const MemberChange& change, Index checked_at, Responder responder);
   // Probes the voters and responds with kOk if `change` is safe to propose. Otherwise logs the
   // reason and responds with the error.
   Sequence Check(MemberChange change, Responder responder);

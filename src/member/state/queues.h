@@ -40,6 +40,8 @@ struct PendingProposal {
   // Identifies the client's connection, for fair scheduling. It is 0 for the member's own proposals,
   // which never wait behind clients' writes.
   uint64_t connection = 0;
+  int64_t work_bytes = 0;  // See Proposal::work_bytes.
+  Index checked_at = {};   // See raft::Proposal::checked_at.
 };
 
 // A linearizable read that is waiting for its read index. If too many reads are waiting, the client

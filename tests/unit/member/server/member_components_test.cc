@@ -32,7 +32,7 @@ class ScriptedConsensus : public Consensus {
   void ProposeOwn(RequestKind kind, Buffer, Term, Responder r) override {
     open_.emplace_back(RequestTypeName(static_cast<uint32_t>(kind)), std::move(r));
   }
-  void ProposeConfChange(raft::ConfChange, Responder r) override {
+  void ProposeConfChange(raft::ConfChange, Index, Responder r) override {
     open_.emplace_back("change", std::move(r));
   }
   void TransferLeadership(MemberId, std::chrono::nanoseconds, Responder r) override {
