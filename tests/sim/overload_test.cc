@@ -192,6 +192,54 @@ TEST_F(OverloadTest, NewLeaderContinuesTheEmergencyCompactions) {
   EXPECT_EQ(Put(follower_, "/registry/pods/a"), Error::kOk);
 }
 
+TEST_F(OverloadTest, AlarmAloneCausesNoEmergencyCompaction) {
+  Start();
+  ASSERT_EQ(Put(leader_, "key"), Error::kOk);
+  ASSERT_EQ(Put(leader_, "key"), Error::kOk);
+  const Buffer raise =
+      server::EncodeAlarmRequest({At(leader_).id(), server::AlarmType::kNoSpace}, /*active=*/true);
+  ASSERT_EQ(Do(leader_, RequestKind::kAlarm, std::string(raise.view())), Error::kOk);
+  Pass(3 * kSimRetention);
+  EXPECT_EQ(cluster_->history.compacted(), -1);
+}
+
+TEST_F(OverloadTest, EmergencyCompactionWaitsUntilAllMembersAreKnownToRunMainstay) {
+  Start();
+  cluster_->network.ActAs(follower_, Network::Implementation::kEtcd);
+  Pass(seconds(7));
+  while (Used(leader_) < kSimQuota / 100 * 86) {
+    ASSERT_EQ(Put(leader_, "key", std::string(100'000, 'v')), Error::kOk);
+  }
+  Pass(3 * kSimRetention);
+  EXPECT_EQ(cluster_->history.compacted(), -1) << "beside an etcd member";
+  At(follower_).Kill();
+  for (const int node : {leader_, (leader_ + 2) % 3}) {
+    At(node).Kill();
+    ASSERT_TRUE(At(node).Start().ok());
+  }
+  Pass(3 * kSimRetention);
+  EXPECT_EQ(cluster_->history.compacted(), -1) << "beside a member that has never responded";
+  cluster_->network.ActAs(follower_, Network::Implementation::kCurrent);
+  ASSERT_TRUE(At(follower_).Start().ok());
+  Pass(3 * kSimRetention);
+  EXPECT_GT(cluster_->history.compacted(), 0);
+}
+
+TEST_F(OverloadTest, SmallWritesThatReadMuchDoNotDelayOtherConnections) {
+  Start();
+  std::vector<server::Proposal> writes;
+  for (int i = 0; i < 20; ++i) {
+    writes.push_back({.request = Buffer::Copy(PutBytes("costly", "")),
+                      .info = {.username = "", .client_address = "costly"},
+                      .work_bytes = 100 << 20});
+  }
+  writes.push_back({.request = Buffer::Copy(PutBytes("cheap", ""))});
+  At(leader_).server().Propose(writes);
+  Pass(seconds(3));
+  EXPECT_EQ(At(leader_).server().View().revision(), 22);
+  EXPECT_FALSE(At(leader_).server().View().Get("cheap", 3)->empty());
+}
+
 TEST_F(OverloadTest, FlagOrSmallQuotaTurnsEmergencyCompactionOff) {
   for (const bool by_flag : {true, false}) {
     ClusterOptions options = SmallStore();
@@ -228,6 +276,7 @@ TEST_F(OverloadTest, FullStoreAcceptsVitalWritesAndRecoversAfterDeletes) {
   EXPECT_EQ(Do(leader_, RequestKind::kLeaseGrant, GrantBytes(7, 15)), Error::kOk);
   EXPECT_EQ(Put(leader_, "/registry/secrets/1", kTerminating), Error::kOk);
 
+  ASSERT_TRUE(At((leader_ + 2) % 3).Start().ok());
   EXPECT_EQ(Do(leader_, RequestKind::kDeleteRange,
                DeleteBytes("/registry/secrets/", "/registry/secrets/5")),
             Error::kOk);

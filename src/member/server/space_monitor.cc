@@ -118,6 +118,12 @@ void SpaceMonitor::OnFeatures(const std::vector<MemberResponse>& responses) {
     bool supports = std::ranges::count(before, member) == 0;
     if (result.ok() && (result->status == kHttpOk || result->status == kHttpNotFound)) {
       supports = std::ranges::count(Json(result->body)["features"].Strings(), kSpaceFeature) > 0;
+      MutexLock lock(mu_);
+      if (supports) {
+        confirmed_.insert(member);
+      } else {
+        confirmed_.erase(member);
+      }
     }
     if (!supports) {
       unsupported.push_back(member);
@@ -132,6 +138,13 @@ void SpaceMonitor::OnFeatures(const std::vector<MemberResponse>& responses) {
   unsupported_members_.Set(static_cast<double>(unsupported.size()));
   p_.space.SetUnsupportedMembers(std::move(unsupported));
   polling_.store(false);
+}
+
+bool SpaceMonitor::AllMembersRunMainstay() {
+  const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
+  MutexLock lock(mu_);
+  std::erase_if(confirmed_, [&](MemberId id) { return cluster->Find(id) == nullptr; });
+  return confirmed_.size() + 1 == cluster->members.size();
 }
 
 void SpaceMonitor::WarnIfAlmostFull(const mvcc::ReadView& view,
@@ -165,11 +178,11 @@ void SpaceMonitor::CompactIfAlmostFull(const mvcc::ReadView& view,
     samples_.pop_front();
   }
   const int64_t quota = p_.options.quota_bytes();
-  // An alarm may come from a member with a smaller quota.
-  const bool alarm = p_.alarms.on_reserve() || p_.alarms.no_space();
   const int64_t compacted = std::max<int64_t>(view.compact_revision(), 0);
   const int64_t newest = samples_.front().revision;
-  if (!(alarm || HistoryFillsStore(quota, total)) || total.history_bytes == 0 ||
+  // A compaction cannot be undone. So it ignores alarms, which can be stale, and it never erases
+  // the history of an etcd member, whose operator relies on the configured retention.
+  if (!HistoryFillsStore(quota, total) || !AllMembersRunMainstay() || total.history_bytes == 0 ||
       samples_.front().time > old_enough || newest <= compacted || now < next_compaction_ ||
       !p_.shared.leadership.leads() || p_.cluster.migrating() || p_.store.published_compacting() ||
       compacting_.exchange(true)) {
@@ -178,7 +191,7 @@ void SpaceMonitor::CompactIfAlmostFull(const mvcc::ReadView& view,
   const bool worthwhile = total.history_bytes >= PercentOf(quota, 1);
   next_compaction_ =
       now + p_.options.emergency_retention / (worthwhile ? kCompactionsPerRetention : 1);
-  const bool urgent = alarm || total.bytes() >= PercentOf(quota, kUrgentPercent);
+  const bool urgent = total.bytes() >= PercentOf(quota, kUrgentPercent);
   etcdserverpb::CompactionRequest request;
   request.set_revision(urgent ? newest : newest - (newest - compacted) / 2);
   const auto done = [this, total, quota, revision = request.revision()](const Reply& reply) {

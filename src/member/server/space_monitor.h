@@ -18,7 +18,6 @@
 #include "base/common/mutex.h"
 #include "member/repair/query_members.h"
 #include "member/replication/consensus.h"
-#include "member/request/alarms.h"
 #include "member/space/space_state.h"
 #include "member/state/shared_state.h"
 #include "store/membership/cluster.h"
@@ -40,7 +39,6 @@ class SpaceMonitor {
     SpaceState& space;
     const mvcc::Store& store;
     const membership::Cluster& cluster;
-    const Alarms& alarms;
     Consensus& consensus;
     WorkPool& pool;
     transport::Peers* peers;  // Null if the member runs without a peer transport.
@@ -62,6 +60,8 @@ class SpaceMonitor {
 
   void PollMembers(MonoTime now);
   void OnFeatures(const std::vector<MemberResponse>& responses);
+  // Returns true if the last response of every other member has shown that it runs Mainstay.
+  bool AllMembersRunMainstay();
   void WarnIfAlmostFull(const mvcc::ReadView& view, const mvcc::Usage& total, MonoTime now);
   void CompactIfAlmostFull(const mvcc::ReadView& view, const mvcc::Usage& total, MonoTime now);
   // Updates the metrics of the prefix quotas. Runs on the worker pool.
@@ -75,6 +75,9 @@ class SpaceMonitor {
   // These flags are true while a compaction, a poll, ExportQuotas() or a sample is outstanding.
   std::atomic<bool> compacting_{false}, polling_{false}, exporting_{false}, sampling_{false};
   std::set<MetricLabels> exported_;  // Belongs to ExportQuotas() while `exporting_` is true.
+
+  Mutex mu_;
+  std::set<MemberId> confirmed_ ABSL_GUARDED_BY(mu_);  // The members known to have kSpaceFeature.
 
   // The fields below are used only on the timer thread.
   std::deque<Sample> samples_;    // The store's revision during the retention period, oldest first.
