@@ -152,9 +152,8 @@ Status ReplayAndExport(StoreAndLog member, const std::string& output) {
   MS_ASSIGN_OR_RETURN(const auto replay,
                       backup::Replay::Open(backup::SystemEnvironment(), std::move(member.store)));
   const std::vector<raft::Entry>& entries = member.log.entries;
-  for (const raft::Entry& entry : entries) {
-    MS_RETURN_IF_ERROR(replay->Apply(entry));
-  }
+  MS_RETURN_IF_ERROR(
+      member.log.ForEachEntry([&](const raft::Entry& entry) { return replay->Apply(entry); }));
   MS_LOG(kInfo, "read the member's store and replayed its WAL")
       .Num("revision", replay->revision())
       .Unsigned("last-index", replay->applied().value())

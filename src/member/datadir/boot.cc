@@ -141,16 +141,18 @@ Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& o
     // damaged too. Open() below verifies the store's other files, but not the checkpoint.
     MS_RETURN_IF_ERROR(boot.env.files.RemoveTree(index_checkpoint));
   }
+  // An entry whose data was not loaded counts as a possible compaction.
   MS_ASSIGN_OR_RETURN(
-      out.store, mvcc::Store::Open(
-                     *out.backend,
-                     {.record_cache_bytes = boot.options.record_cache_bytes,
-                      .compaction_batch = static_cast<size_t>(boot.options.compaction_batch_limit),
-                      .held_view_bytes_max = boot.options.held_view_bytes_max,
-                      .reader_growth_bytes_max = boot.options.reader_growth_bytes(),
-                      .index_checkpoint = {&boot.env.files, index_checkpoint},
-                      .last_compaction_entry = LastCompactionEntry(log.entries),
-                      .check_files_synchronously = out.dir.fault_may_have_passed}));
+      out.store,
+      mvcc::Store::Open(
+          *out.backend,
+          {.record_cache_bytes = boot.options.record_cache_bytes,
+           .compaction_batch = static_cast<size_t>(boot.options.compaction_batch_limit),
+           .held_view_bytes_max = boot.options.held_view_bytes_max,
+           .reader_growth_bytes_max = boot.options.reader_growth_bytes(),
+           .index_checkpoint = {&boot.env.files, index_checkpoint},
+           .last_compaction_entry = std::max(LastCompactionEntry(log.entries), log.unloaded_to),
+           .check_files_synchronously = out.dir.fault_may_have_passed}));
   return LoadNonKeyState(out, log.identity.cluster, boot.options, boot.env.metrics);
 }
 
@@ -280,6 +282,7 @@ void AdoptLog(RecoveredLog log, BootResult& out) {
   out.initial.compacted = log.compacted.index == out.applied.index ? out.applied : log.compacted;
   out.initial.entries = std::move(log.entries);
   out.initial.applied = out.applied.index;
+  out.initial.unloaded_to = log.unloaded_to;
   out.forced_out = ForcedOut(out.initial.entries, log.hard_state.commit);
   out.release_log_at_start = out.release_log_at_start || log.has_surplus_segments;
   out.log = std::move(log.log);

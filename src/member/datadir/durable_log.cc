@@ -117,6 +117,7 @@ wal::LogOptions WalOptions(const Options& options) {
   out.segment_bytes = options.wal_segment_bytes;
   out.unsafe_no_fsync = options.unsafe_no_fsync;
   out.compress_entries = true;
+  out.loaded_bytes_max = options.wal_segment_bytes / 2;
   out.segments_kept = options.max_wals;
   out.marks_dir = options.data_dir + "/member";
   return out;
@@ -184,6 +185,15 @@ LogOpener WalOpener(const Options& options, const Environment& env) {
     out.stored = found.snapshot.index;
     out.hard_state = found.hard_state;
     out.compacted = found.before;
+    if (found.read && !found.entries.empty()) {
+      // Raft needs the uncommitted entries in memory. The leader has limited their size.
+      out.unloaded_to = found.hard_state.commit;
+      const auto load = [&entries = found.entries](raft::Entry entry) {
+        entries[entry.index - entries.front().index].data = std::move(entry.data);
+        return absl::OkStatus();
+      };
+      MS_RETURN_IF_ERROR(found.ForEachEntry(load, out.unloaded_to));
+    }
     out.entries = std::move(found.entries);
     out.has_surplus_segments =
         wal_options.segments_kept != 0 && found.writer->segment_count() > wal_options.segments_kept;

@@ -58,6 +58,9 @@ struct RecoveredLog {
   raft::EntryId compacted;            // The entry just before the first element of `entries`.
   std::vector<raft::Entry> entries;   // The recovered entries, with consecutive indexes.
   bool has_surplus_segments = false;  // True if the WAL has more segments than --max-wals.
+  // The `entries` up to this index lack their data, except for configuration changes, because it is
+  // too large to hold in memory. They are all committed.
+  Index unloaded_to;
 };
 
 // A function that opens the WAL in `dir`. If `create` is set, the function creates a new WAL with

@@ -92,6 +92,7 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
   // Those entries are dropped, because they may be incomplete.
   if (commit > Index(0) && CheckLogFitsStore(log.before, log.entries, Index(0), applied).ok()) {
     kept.entries = std::move(log.entries);
+    kept.read = std::move(log.read);
   }
   const raft::EntryId last = kept.entries.empty() ? applied : kept.entries.back().id();
   plan.last_kept = last.index;

@@ -83,6 +83,9 @@ StatusOr<wal::Contents> LogAfterStore(FileSystem& files,
 // Rewrites a normal Raft entry if the given etcd version would panic on the entry or interpret it
 // differently from Mainstay. Returns true if the rewrite lowers the cluster version.
 bool AdaptEntry(Version version, raft::Entry* entry) {
+  if (entry->is_conf_change()) {
+    return false;
+  }
   // When exporting for etcd 3.5, leave v2 requests as they are instead of translating them to v3.
   // The exported member may later replicate this entry to the etcd 3.5 member that proposed it.
   // That member may still be waiting for its request, and needs it in its v2 form.
@@ -123,7 +126,7 @@ bool AdaptEntry(Version version, raft::Entry* entry) {
 // Changes `plan` so that the given etcd version can run on the exported data. etcd refuses to start
 // if the cluster version is newer than its own, so the cluster version is lowered if necessary.
 // Returns true if it was lowered.
-bool AdaptPlan(Version version, ExportPlan* plan) {
+StatusOr<bool> AdaptPlan(Version version, ExportPlan* plan) {
   std::string& cluster_version = plan->cluster.cluster_version;
   bool lowered = ParseServerVersion(cluster_version) > version;
   if (lowered) {
@@ -138,10 +141,25 @@ bool AdaptPlan(Version version, ExportPlan* plan) {
   if (ParseServerVersion(cluster_version) > server::kEtcd35) {
     meta.emplace(server::kStorageVersionKey, cluster_version);
   }
-  for (raft::Entry& entry : plan->log.entries) {
-    if (!entry.is_conf_change() && AdaptEntry(version, &entry)) {
-      lowered = true;
+  wal::Contents& log = plan->log;
+  MS_RETURN_IF_ERROR(log.ForEachEntry([&](raft::Entry entry) {
+    lowered = AdaptEntry(version, &entry) || lowered;
+    return absl::OkStatus();
+  }));
+  const auto adapted = [version](std::vector<raft::Entry> entries) {
+    for (raft::Entry& entry : entries) {
+      AdaptEntry(version, &entry);
     }
+    return entries;
+  };
+  if (log.read) {
+    log.read = [adapted, read = log.read](Index from, Index to,
+                                          size_t bytes_max) -> StatusOr<std::vector<raft::Entry>> {
+      MS_ASSIGN_OR_RETURN(std::vector<raft::Entry> entries, read(from, to, bytes_max));
+      return adapted(std::move(entries));
+    };
+  } else {
+    log.entries = adapted(std::move(log.entries));
   }
   return lowered;
 }
@@ -281,13 +299,18 @@ Status ExportEtcdDir(FileSystem& files,
                       server::LoadNonKeyBuckets(store, nullptr, plan.log.snapshot.id()));
   MS_ASSIGN_OR_RETURN(const auto cluster, server::LoadCluster(store, ClusterId(0), {}));
   plan.cluster = *cluster->view();
-  if (plan.cluster.migrating || std::ranges::any_of(plan.log.entries, IsMigrationStep)) {
+  bool migrates = plan.cluster.migrating;
+  MS_RETURN_IF_ERROR(plan.log.ForEachEntry([&](const raft::Entry& entry) {
+    migrates = migrates || IsMigrationStep(entry);
+    return absl::OkStatus();
+  }));
+  if (migrates) {
     return FailedPrecondition(
         "etcd cannot apply the steps of mainstayctl migrate that this member's store still lacks; "
         "after the hand-over, start the member and stop it with SIGTERM");
   }
   MS_ASSIGN_OR_RETURN(const auto known, server::LastKnownMembers(files, dir, store));
-  const bool lowered = AdaptPlan(options.version, &plan);
+  MS_ASSIGN_OR_RETURN(const bool lowered, AdaptPlan(options.version, &plan));
   if (lowered && known->members.size() != 1 && !options.whole_cluster) {
     return FailedPrecondition(
         fmt::format("the cluster version is above {0}, so etcd {0} cannot run beside the other "

@@ -30,18 +30,45 @@ StatusOr<FrameView> NextOf(FrameReader& frames, const std::string& path) {
 
 }  // namespace
 
+Status Contents::ForEachEntry(const std::function<Status(raft::Entry)>& visit, Index after) const {
+  constexpr size_t kChunkBytes = 4 << 20;
+  for (auto at = std::ranges::upper_bound(entries, after, {}, &raft::Entry::index);
+       at != entries.end();) {
+    if (!read) {
+      MS_RETURN_IF_ERROR(visit(*at++));
+      continue;
+    }
+    MS_ASSIGN_OR_RETURN(std::vector<raft::Entry> chunk,
+                        read(at->index, entries.back().index.Next(), kChunkBytes));
+    at += std::ssize(chunk);
+    for (raft::Entry& entry : chunk) {
+      MS_RETURN_IF_ERROR(visit(std::move(entry)));
+    }
+  }
+  return absl::OkStatus();
+}
+
 StatusOr<std::vector<raft::Entry>> Writer::Read(Index from, Index to, size_t bytes_max) const {
+  return ReadEntries(fs_, dir_, *entry_offsets_, from, to, bytes_max);
+}
+
+StatusOr<std::vector<raft::Entry>> ReadEntries(FileSystem& fs,
+                                               const std::string& dir,
+                                               const EntryOffsets& offsets,
+                                               Index from,
+                                               Index to,
+                                               size_t bytes_max) {
   std::vector<raft::Entry> out;
   size_t bytes = 0;
   Index next = from;
   EntryDecoder decoder;
   while (next < to) {
-    const std::optional<EntryOffsets::Run> run = entry_offsets_->Find(next);
+    const std::optional<EntryOffsets::Run> run = offsets.Find(next);
     if (!run) {
       break;
     }
     MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
-                        fs_.Open(dir_ + "/" + run->segment, OpenMode::kRead));
+                        fs.Open(dir + "/" + run->segment, OpenMode::kRead));
     uint32_t crc = run->crc;
     FrameReader frames(*file, run->offset, &crc);
     const Index end = std::min(run->end, to);
@@ -52,7 +79,7 @@ StatusOr<std::vector<raft::Entry>> Writer::Read(Index from, Index to, size_t byt
       }
       MS_ASSIGN_OR_RETURN(const raft::EntryId id, DecodeEntryId(frame));
       if (id.index < next) {
-        // Skip this entry, which comes before the requested range. entry_offsets_ knows the file
+        // Skip this entry, which comes before the requested range. `offsets` has the file
         // offsets of only some entries, so reading may have started a few entries early.
         continue;
       }
@@ -74,7 +101,7 @@ StatusOr<std::vector<raft::Entry>> Writer::Read(Index from, Index to, size_t byt
     }
   }
   if (out.empty()) {
-    return NotFound(fmt::format("wal: {}: index {} is not in the WAL", dir_, from.value()));
+    return NotFound(fmt::format("wal: {}: index {} is not in the WAL", dir, from.value()));
   }
   return out;
 }

@@ -55,7 +55,7 @@ struct RecordLocation {
 // passes the WAL's records to Add() in order.
 class Replay {
  public:
-  explicit Replay(Index after) : after_(after) {}
+  Replay(Index after, size_t bytes_max) : after_(after), bytes_max_(bytes_max) {}
 
   // Starts the next segment. `first` is the Raft index in the segment's file name.
   void BeginSegment(Index first) {
@@ -114,6 +114,8 @@ class Replay {
     }
   }
 
+  // Returns true if the entries were too large to keep their data.
+  bool unloaded() const { return bytes_ > bytes_max_; }
   bool has_metadata() const { return has_metadata_; }
   Index last() const { return last_; }
   Term term() const { return state_.term; }
@@ -202,11 +204,20 @@ class Replay {
     while (!entries_.empty() && entries_.back().index >= entry.index) {
       entries_.pop_back();
     }
+    const size_t already_unloaded = unloaded() ? entries_.size() : 0;
+    bytes_ += entry.data.size();
     entries_.push_back(std::move(entry));
+    for (size_t i = already_unloaded; unloaded() && i < entries_.size(); ++i) {
+      if (!entries_[i].is_conf_change()) {
+        entries_[i].data = {};
+      }
+    }
     return absl::OkStatus();
   }
 
   const Index after_;
+  const size_t bytes_max_;
+  size_t bytes_ = 0;
   EntryDecoder decoder_;
   bool has_metadata_ = false;
   Metadata metadata_;
@@ -227,7 +238,11 @@ class Replay {
 class Recovery {
  public:
   Recovery(FileSystem& fs, const std::string& dir, Index after, LogOptions options)
-      : fs_(fs), dir_(dir), after_(after), options_(std::move(options)), replay_(after) {}
+      : fs_(fs),
+        dir_(dir),
+        after_(after),
+        options_(std::move(options)),
+        replay_(after, options_.loaded_bytes_max) {}
 
   StatusOr<Recovered> Recover() {
     MS_RETURN_IF_ERROR(Scan());
@@ -247,8 +262,8 @@ class Recovery {
     writer->synced_to_ = writer->offset_ = end_;
     writer->crc_ = crc_;
     writer->last_ = replay_.last();
-    writer->entry_offsets_ = std::move(entry_offsets_);
-    Contents contents = replay_.Finish();
+    writer->entry_offsets_ = entry_offsets_;
+    Contents contents = TakeContents();
     writer->state_ = contents.hard_state;
     MS_RETURN_IF_ERROR(writer->OpenMarks());
     return Recovered{std::move(contents), std::move(writer)};
@@ -257,7 +272,7 @@ class Recovery {
   StatusOr<Salvaged> Salvage() {
     skips_damage_ = true;
     MS_RETURN_IF_ERROR(Scan());
-    return Salvaged{replay_.Finish(), damage_, mark_};
+    return Salvaged{TakeContents(), damage_, mark_};
   }
 
   Status Shrink() {
@@ -285,6 +300,17 @@ class Recovery {
   }
 
  private:
+  Contents TakeContents() {
+    Contents contents = replay_.Finish();
+    if (replay_.unloaded()) {
+      contents.read = [&fs = fs_, dir = dir_, offsets = entry_offsets_](Index from, Index to,
+                                                                        size_t bytes_max) {
+        return ReadEntries(fs, dir, *offsets, from, to, bytes_max);
+      };
+    }
+    return contents;
+  }
+
   // Aborts unless the bytes of the segment `path_` from `offset` on may be discarded. The segment
   // must be the newest one, and the sync mark must not lie beyond `offset`.
   void CheckTailIsUnsynced(uint64_t offset) const {
@@ -375,6 +401,9 @@ class Recovery {
       }
       end_ = *next;
       replay_.AllowGap();
+      // A later read must not start before the damage.
+      entry_offsets_->Clear();
+      entry_offsets_->BeginSegment(segment.sequence, segment.name);
       status = ReadFrames(*file, segment);
     }
     return status;
@@ -488,7 +517,7 @@ class Recovery {
   std::vector<Segment> segments_;
   std::optional<SyncMark> mark_;
   Replay replay_;
-  std::unique_ptr<EntryOffsets> entry_offsets_ = std::make_unique<EntryOffsets>();
+  std::shared_ptr<EntryOffsets> entry_offsets_ = std::make_shared<EntryOffsets>();
   std::string damage_;
   // The read position: the current segment, the offset in it, and the running checksum.
   std::string path_;

@@ -26,6 +26,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <span>
@@ -61,6 +62,9 @@ struct LogOptions {
   // If true, large entries are compressed on disk (entry_codec.h). Neither etcd nor a Mainstay that
   // knows only format 3 can read such a WAL. Reading does not depend on this option.
   bool compress_entries = false;
+  // If the entries that recovery finds have more data than this, it stays on disk (see
+  // Contents::read).
+  size_t loaded_bytes_max = 32 << 20;
   // Optional metrics that the Writer updates.
   Histogram* sync_seconds = nullptr;
   Histogram* write_seconds = nullptr;
@@ -84,6 +88,14 @@ struct Contents {
   // Index and term of the entry just before `entries`. The term is 0 if unknown.
   raft::EntryId before;
   std::vector<raft::Entry> entries;  // Entries with consecutive indexes.
+  // If this is set, `entries` lack their data, except for configuration changes. The function reads
+  // them like Writer::Read(), as long as the WAL is unchanged.
+  std::function<StatusOr<std::vector<raft::Entry>>(Index from, Index to, size_t bytes_max)> read{};
+
+  // Calls `visit` for each of `entries` above the index `after`, with its data. Holds only a few
+  // megabytes at a time. Returns the first error from `visit` or the disk.
+  Status ForEachEntry(const std::function<Status(raft::Entry)>& visit,
+                      Index after = Index(0)) const;
 };
 
 // Appends to a WAL. Use Create() for a new WAL, and Recover() for an existing one.
@@ -157,7 +169,8 @@ class Writer {
   Status OpenMarks();
   uint64_t SegmentsKept() const;
   Status RemoveOldest(size_t count, uint64_t kept);
-  Status Start(uint64_t sequence, Index first);
+  // Begins a segment with `pending_`. Its temporary file already holds `written` bytes.
+  Status Start(uint64_t sequence, Index first, uint64_t written = 0);
   Status Cut();
   Status ZeroAhead();
   Status Fail(Status status);
@@ -183,9 +196,17 @@ class Writer {
   Index last_;
   raft::HardState state_;
   Status failed_;
-  std::unique_ptr<EntryOffsets> entry_offsets_;
+  std::shared_ptr<EntryOffsets> entry_offsets_;
   const std::unique_ptr<EntryEncoder> encoder_;
 };
+
+// Implements Writer::Read() for the WAL in `dir`, whose entries are at `offsets`.
+StatusOr<std::vector<raft::Entry>> ReadEntries(FileSystem& fs,
+                                               const std::string& dir,
+                                               const EntryOffsets& offsets,
+                                               Index from,
+                                               Index to,
+                                               size_t bytes_max);
 
 // The result of Recover().
 struct Recovered : Contents {

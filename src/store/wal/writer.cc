@@ -87,8 +87,20 @@ Status Writer::Rebuild(FileSystem& fs,
   writer.entry_offsets_->BeginSegment(sequence, {});
   writer.FrameHead();
   MS_RETURN_IF_ERROR(writer.SaveSnapshot(contents.snapshot));
-  MS_RETURN_IF_ERROR(writer.Append(contents.entries, contents.hard_state));
-  MS_RETURN_IF_ERROR(writer.Start(sequence, contents.snapshot.index));
+  uint64_t written = 0;
+  const auto append = [&](const raft::Entry& entry) -> Status {
+    if (writer.pending_.size() >= kWriteChunkBytes) {
+      MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
+                          fs.Open(TempName(dir, sequence), OpenMode::kCreateOrOpen));
+      MS_RETURN_IF_ERROR(file->WriteAt(written, writer.pending_));
+      written += writer.pending_.size();
+      writer.pending_.clear();
+    }
+    return writer.Append({&entry, 1}, std::nullopt);
+  };
+  MS_RETURN_IF_ERROR(contents.ForEachEntry(append));
+  MS_RETURN_IF_ERROR(writer.Append({}, contents.hard_state));
+  MS_RETURN_IF_ERROR(writer.Start(sequence, contents.snapshot.index, written));
   for (const Segment& segment : old) {
     const std::string path = dir + "/" + segment.name;
     MS_RETURN_IF_ERROR(fs.Rename(path, path + ".damaged"));
@@ -143,15 +155,15 @@ Status Writer::OpenMarks() {
 
 // Creates a new segment that begins with the frames buffered in pending_, and makes it the current
 // segment. The file is written and synced under a temporary name, and then renamed.
-Status Writer::Start(uint64_t sequence, Index first) {
+Status Writer::Start(uint64_t sequence, Index first, uint64_t written) {
   // Segments are numbered consecutively (I6 in wal.h).
   MS_CHECK(segments_.empty() || sequence == segments_.back().sequence + 1);
   MS_CHECK_EQ(synced_to_, offset_);  // The previous segment must be fully synced (I6 in wal.h).
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
                       fs_.Open(TempName(dir_, sequence), OpenMode::kCreateOrOpen));
-  MS_RETURN_IF_ERROR(file->Truncate(0));
+  MS_RETURN_IF_ERROR(file->Truncate(written));
   MS_RETURN_IF_ERROR(PreallocateIfSpace(fs_, *file, options_.segment_bytes));
-  MS_RETURN_IF_ERROR(file->WriteAt(0, pending_));
+  MS_RETURN_IF_ERROR(file->WriteAt(written, pending_));
   MS_RETURN_IF_ERROR(file->DataSync());
   const std::string name = SegmentName(sequence, first);
   if (fs_.Exists(dir_ + "/" + name)) {
@@ -166,7 +178,7 @@ Status Writer::Start(uint64_t sequence, Index first) {
   MS_ASSIGN_OR_RETURN(file_, fs_.Open(dir_ + "/" + name, OpenMode::kReadWrite));
   segments_.push_back({sequence, first, name});
   entry_offsets_->BeginSegment(sequence, name);
-  synced_to_ = offset_ = pending_.size();
+  synced_to_ = offset_ = written + pending_.size();
   pending_.clear();
   zeroed_to_ = 0;
   return OpenMarks();
@@ -190,7 +202,7 @@ Status Writer::Append(std::span<const raft::Entry> entries,
     Frame(type, scratch_, true);
     last_ = entry.index;
     // Write a large batch in chunks. Skip this during Rebuild(), which has no open file yet and
-    // writes all frames at the end.
+    // writes the frames itself.
     if (pending_.size() >= kWriteChunkBytes && file_ != nullptr) {
       MS_RETURN_IF_ERROR(Write());
     }
